@@ -116,6 +116,11 @@ impl Superseded {
         let spec = record.and_then(|record| record.spec(record.rollout.target()).ok()).cloned();
         Self { leader, at_ms, wanted: record.map(|record| record.wanted), spec }
     }
+
+    /// Whether both are the same declaration of the same leader, whenever a node came across it.
+    pub fn is_same(&self, other: &Self) -> bool {
+        (self.leader, self.wanted, &self.spec) == (other.leader, other.wanted, &other.spec)
+    }
 }
 
 /// An item with the changes that it has seen.
@@ -126,6 +131,9 @@ pub struct DesiredState {
     pub item: DesiredItem,
     /// Its changes.
     pub lineage: Lineage,
+    /// What did not count of a service. It is copied along, since any node may be the one at which two parts meet.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub superseded: Option<Superseded>,
 }
 
 #[cfg(test)]

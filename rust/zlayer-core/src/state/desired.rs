@@ -52,7 +52,7 @@ impl State {
 
     /// Take over what other nodes have decided, as far as it is newer than what is known here.
     pub(super) fn adopt(&mut self, items: &[DesiredState]) -> Outcome {
-        for DesiredState { item, lineage } in items {
+        for DesiredState { item, lineage, superseded } in items {
             let key = item.key();
             let own = self.lineages.get(&key).cloned().unwrap_or_default();
             if own.covers(lineage) {
@@ -60,6 +60,11 @@ impl State {
             }
             let is_apart = !lineage.covers(&own);
             let counts = !is_apart || lineage.last() > own.last();
+            if let ItemKey::Service(name) = &key
+                && (superseded.is_some() || !is_apart)
+            {
+                self.adopt_superseded(name, superseded.as_ref());
+            }
             if is_apart {
                 self.record_conflict(&key, &own, lineage);
                 self.keep_superseded(
@@ -150,11 +155,25 @@ impl State {
             if other_counts { (other.as_deref(), own) } else { (own, other.as_deref()) };
         let lost = Superseded::of(lost, leader, self.now);
         let kept = Superseded::of(kept, leader, self.now);
-        if lost == kept {
-            // They differ in replicas alone, which nobody declared.
-            self.superseded.remove(name);
-        } else {
+        // Otherwise they differ in replicas alone, which nobody declared.
+        if lost != kept {
             self.superseded.insert(name.clone(), lost);
+        }
+    }
+
+    /// Take over what another node has found not to count, or that somebody has changed the service since.
+    fn adopt_superseded(&mut self, name: &str, lost: Option<&Superseded>) {
+        let Some(lost) = lost else {
+            self.superseded.remove(name);
+            return;
+        };
+        let known = self.superseded.insert(name.to_owned(), lost.clone());
+        if !known.is_some_and(|known| known.is_same(lost)) {
+            let detail = format!(
+                "two nodes led apart and both changed it; what node {} decided is not kept",
+                lost.leader
+            );
+            self.record_service_event(EventKind::Conflict, name, &detail);
         }
     }
 
@@ -221,7 +240,11 @@ impl State {
                 DesiredItem::Node { id: *id, cordoned: node.cordoned, drain: node.drain.clone() }
             }
         };
-        Some(DesiredState { item, lineage })
+        let superseded = match key {
+            ItemKey::Service(name) => self.superseded(name).cloned(),
+            ItemKey::Node(_) => None,
+        };
+        Some(DesiredState { item, lineage, superseded })
     }
 }
 

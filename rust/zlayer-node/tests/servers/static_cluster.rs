@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use zlayer_core::command::{Outcome, Refusal};
 use zlayer_core::service::ServiceVerb;
 use zlayer_node::{
-    AdminError, AdminRequest, AdminResponse, ProposeError, ServerNode, ServiceRequest,
+    AdminError, AdminRequest, AdminResponse, ProposeError, ServerNode, ServiceQuery, ServiceRequest,
 };
 
 use crate::fleet::{PATIENCE, json, until};
@@ -196,6 +196,22 @@ fn two_halves_both_go_on_and_what_was_changed_more_often_stays() {
     nodes.await_leaders(&[1, 1, 1, 1]);
     until("it is said", || nodes.events(1, "conflict") == 1);
     nodes.await_wanted(4);
+}
+
+#[test]
+fn the_leader_tells_what_did_not_count_also_if_two_parts_met_at_another_node() {
+    let nodes = Nodes::start(3);
+    until("everybody is known", || (1..=3).all(|id| nodes.all_ready(id)));
+    nodes.change(1, apply(1)).unwrap();
+    nodes.split(&[&[1, 2], &[3]]);
+    nodes.await_leaders(&[1, 1, 3]);
+    nodes.change(1, ServiceVerb::Scale { replicas: 2 }).unwrap();
+    nodes.change(3, ServiceVerb::Scale { replicas: 3 }).unwrap();
+    nodes.cut(2, 3, false);
+    until("it is said", || nodes.events(1, "conflict") == 1);
+    let query = ServiceQuery { name: "web".into(), why: false };
+    let service = nodes.ask(1, AdminRequest::Service(query)).unwrap();
+    assert_eq!((&service["wanted"], &service["superseded"]["wanted"]), (&2.into(), &3.into()));
 }
 
 #[test]

@@ -103,12 +103,33 @@ fn of_two_changes_that_were_made_apart_every_node_keeps_the_same() {
     let lost = one.state.superseded("web").unwrap();
     assert_eq!((lost.leader, lost.wanted), (1, Some(5)), "what did not count is kept");
     assert_eq!(there.state.superseded("web"), Some(lost));
-    // Who has seen neither change learns the outcome without a conflict.
+    // Who has seen neither change learns the outcome.
     copy(&one, &mut two);
     assert_eq!(wanted(&two), 8);
     scale(&mut one, 1, 6, 1);
     assert!(one.state.superseded("web").is_none(), "somebody has decided");
-    assert!(!two.kinds().contains(&EventKind::Conflict));
+    copy(&one, &mut two);
+    assert!(two.state.superseded("web").is_none());
+}
+
+#[test]
+fn the_leader_learns_of_a_conflict_that_another_node_has_found() {
+    let (mut one, mut two, mut three) = (node(), node(), node());
+    scale(&mut one, 1, 2, 1);
+    copy(&one, &mut three);
+    scale(&mut one, 1, 5, 1);
+    copy(&one, &mut two);
+    scale(&mut three, 3, 7, 3);
+    scale(&mut three, 3, 8, 3);
+    // Node 3 hears 2 again before it hears 1, and takes it for the leader.
+    copy(&three, &mut two);
+    copy(&two, &mut one);
+    copy(&one, &mut three);
+    for log in [&one, &two, &three] {
+        let lost = log.state.superseded("web").unwrap();
+        assert_eq!((wanted(log), lost.leader, lost.wanted), (8, 1, Some(5)));
+        assert_eq!(log.kinds().iter().filter(|kind| **kind == EventKind::Conflict).count(), 1);
+    }
 }
 
 #[test]

@@ -73,6 +73,8 @@ fn same_content<'a>(mut nodes: impl Iterator<Item = &'a Node>) -> CheckResult {
 
 /// Remove what each node has of its own.
 fn without_own(mut state: DesiredState) -> DesiredState {
+    // A note for people, of the last conflict that this node has heard of.
+    state.superseded = None;
     if let DesiredItem::Service { record: Some(record), .. } = &mut state.item {
         **record = ServiceRecord { id: 0, revision: 0, ..(**record).clone() };
     }
