@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 use zlayer_core::placement::{
-    Availability, Demand, Fleet, Grant, Node, PortDemand, PortRange, ServiceId,
+    Allocation, Availability, Demand, Fleet, Node, PortDemand, PortRange, ServiceId,
 };
 use zlayer_core::record::{Labels, Liveness, NodeId};
 
@@ -54,7 +54,7 @@ struct ShapeReport {
 struct Service {
     id: ServiceId,
     demand: Demand,
-    grants: Vec<Grant>,
+    grants: Vec<Allocation>,
 }
 
 /// Measure placement on a fleet that is made from the options.
@@ -68,7 +68,7 @@ pub(crate) fn measure(options: &PlacementOptions) -> PlacementReport {
             let mut fleet = new_fleet(nodes);
             let demands: Vec<Demand> = (0..services).map(|n| demand(n, services)).collect();
             let begin = thread_cpu_ms();
-            let grants: Vec<Vec<Grant>> = (1..)
+            let grants: Vec<Vec<Allocation>> = (1..)
                 .zip(&demands)
                 .map(|(id, demand)| fleet.place(id, demand, replicas, &BTreeMap::new()))
                 .collect();
@@ -195,9 +195,9 @@ struct Moved {
 fn move_from(fleet: &mut Fleet, services: &mut [Service], from: &BTreeSet<NodeId>) -> Moved {
     let mut moved = Moved { lost: 0, placed: 0, lookup_ms: 0.0 };
     let begin = thread_cpu_ms();
-    let mut affected: Vec<(&mut Service, Vec<Grant>)> = Vec::new();
+    let mut affected: Vec<(&mut Service, Vec<Allocation>)> = Vec::new();
     for service in services {
-        let lost: Vec<Grant> =
+        let lost: Vec<Allocation> =
             service.grants.extract_if(.., |grant| from.contains(&grant.node)).collect();
         if !lost.is_empty() {
             affected.push((service, lost));

@@ -14,7 +14,7 @@ use crate::time::UnixMs;
 /// A change of an item. Of two, the larger one counts.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Change {
+pub struct LineageChange {
     /// Number of changes up to this one that were made while most nodes were alive: a small part of a cut network does not
     /// outvote the rest.
     pub backed: u64,
@@ -25,19 +25,19 @@ pub struct Change {
 /// The changes that an item has seen: the last one of each node that changed it as the leader.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
-pub struct Lineage(BTreeMap<NodeId, Change>);
+pub struct Lineage(BTreeMap<NodeId, LineageChange>);
 
 impl Lineage {
     /// The last change, and the leader that made it; node 0 before the first.
-    pub fn last(&self) -> (Change, NodeId) {
+    pub fn last(&self) -> (LineageChange, NodeId) {
         self.0.iter().map(|(leader, change)| (*change, *leader)).max().unwrap_or_default()
     }
 
     /// Add a change of this leader, made while most nodes were alive or not.
     pub fn advance(&mut self, leader: NodeId, is_backed: bool) {
-        let (Change { backed, generation }, _) = self.last();
+        let (LineageChange { backed, generation }, _) = self.last();
         let generation = generation + 1;
-        self.0.insert(leader, Change { backed: backed + u64::from(is_backed), generation });
+        self.0.insert(leader, LineageChange { backed: backed + u64::from(is_backed), generation });
     }
 
     /// Whether all changes of the other one are in this one.

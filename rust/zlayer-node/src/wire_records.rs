@@ -1,7 +1,7 @@
 //! Records of the core and what they are on the wire.
 
 use zlayer_core::assignment::Assignment;
-use zlayer_core::placement::{DeviceGrant, Grant};
+use zlayer_core::placement::{Allocation, DeviceGrant};
 use zlayer_core::record::{Device, Inventory, PortRange};
 use zlayer_wire::v1;
 
@@ -15,7 +15,7 @@ pub(crate) fn assignment_of(wire: v1::Assignment) -> Assignment {
         service: wire.service_id,
         slot: wire.slot,
         version: wire.version,
-        grant: Grant {
+        grant: Allocation {
             node: 0,
             ports: wire.ports.into_iter().map(port).collect(),
             devices: devices
@@ -144,7 +144,7 @@ mod tests {
             service: 2,
             slot: 3,
             version: 4,
-            grant: Grant { node: 0, ports: vec![20_000], devices: vec![device] },
+            grant: Allocation { node: 0, ports: vec![20_000], devices: vec![device] },
             stopping: true,
         };
         assert_eq!(assignment_of(assignment_to_wire(&assignment)), assignment);

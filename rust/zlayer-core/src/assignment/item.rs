@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::placement::{Grant, ServiceId};
+use crate::placement::{Allocation, ServiceId};
 use crate::service::ReplicaRecord;
 
 /// A replica that a node has to run.
@@ -18,7 +18,7 @@ pub struct Assignment {
     /// Version of the service that it runs.
     pub version: u64,
     /// Ports and devices that it was given.
-    pub grant: Grant,
+    pub grant: Allocation,
     /// Whether it is to be stopped: it stays assigned until the worker reports its end.
     pub stopping: bool,
 }

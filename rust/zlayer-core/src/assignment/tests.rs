@@ -6,10 +6,10 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 
 use super::{Assignment, Desired, HISTORY_MAX, NodeAssignments, Update, UpdateError};
-use crate::placement::Grant;
+use crate::placement::Allocation;
 
 fn item(fence: u64) -> Assignment {
-    let grant = Grant { node: 1_000, ports: vec![20_000], devices: Vec::new() };
+    let grant = Allocation { node: 1_000, ports: vec![20_000], devices: Vec::new() };
     Assignment { fence, service: 1, slot: fence as u32, version: 1, grant, stopping: false }
 }
 

@@ -55,13 +55,13 @@ pub enum Refusal {
     /// No such node, or it was removed.
     #[error("there is no node {node_id}")]
     NodeNotFound {
-        /// Which.
+        /// Id of the node.
         node_id: NodeId,
     },
     /// The old key is not one of the node's.
     #[error("node {node_id} has no such key")]
     KeyUnknown {
-        /// Which.
+        /// Id of the node.
         node_id: NodeId,
     },
     /// The id was given to another server.

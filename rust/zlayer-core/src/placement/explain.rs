@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use crate::record::NodeId;
 
+use super::allocation::Allocation;
 use super::avoid::Avoid;
 use super::demand::Demand;
 use super::fleet::{Fleet, ServiceId};
-use super::grant::Grant;
 use super::node::Availability;
 use super::reason::Reason;
 
@@ -65,7 +65,7 @@ impl Fleet {
         demand: &Demand,
         node: NodeId,
         avoid: &BTreeMap<NodeId, Avoid>,
-    ) -> Result<Grant, Reason> {
+    ) -> Result<Allocation, Reason> {
         let Some(index) = self.index(node) else { return Err(Reason::Pinned { to: node }) };
         let of_class = self.classes[self.slots[index as usize].class as usize].key.lacks(demand);
         let question = self.question(service, demand, None, avoid);

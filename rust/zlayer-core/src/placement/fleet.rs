@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use crate::record::NodeId;
 
+use super::allocation::Allocation;
 use super::candidates::Scratch;
 use super::class::{Class, ClassKey};
 use super::demand::Demand;
 use super::filter::Filters;
-use super::grant::Grant;
 use super::load_tree::{Bound, LoadTree};
 use super::node::{Availability, Node};
 use super::room::Room;
@@ -115,7 +115,7 @@ impl Fleet {
     }
 
     /// Hold what was granted before, such as the log has it. Returns whether the node is known.
-    pub fn hold(&mut self, service: ServiceId, demand: &Demand, grant: &Grant) -> bool {
+    pub fn hold(&mut self, service: ServiceId, demand: &Demand, grant: &Allocation) -> bool {
         let Some(index) = self.index(grant.node) else { return false };
         self.slots[index as usize].room.hold(demand, grant);
         self.count_in(service, index);
@@ -124,7 +124,7 @@ impl Fleet {
     }
 
     /// Free a grant. The demand is the one that it was made for. Returns whether it was held.
-    pub fn release(&mut self, service: ServiceId, demand: &Demand, grant: &Grant) -> bool {
+    pub fn release(&mut self, service: ServiceId, demand: &Demand, grant: &Allocation) -> bool {
         let Some(index) = self.index(grant.node) else { return false };
         if !self.count_out(service, index) {
             return false;

@@ -14,6 +14,7 @@
 //!
 //! Nothing that is granted is moved by itself: a grant ends when its owner gives it back.
 
+mod allocation;
 mod avoid;
 mod candidates;
 mod class;
@@ -21,17 +22,16 @@ mod demand;
 mod explain;
 mod filter;
 mod fleet;
-mod grant;
 mod load_tree;
 mod node;
 mod reason;
 mod room;
 mod search;
 
+pub use allocation::{Allocation, DeviceGrant};
 pub use avoid::{Avoid, FAILURE_WINDOW_MS, FAILURES_BEFORE_EXCLUSION, Failures};
 pub use demand::{Affinity, Demand, DemandError, DeviceDemand, PortDemand, WHOLE_DEVICE};
 pub use fleet::{Fleet, ServiceId};
-pub use grant::{DeviceGrant, Grant};
 pub use node::{Availability, Node};
 
 pub use crate::record::{Device, PortRange};

@@ -2,8 +2,8 @@
 
 use crate::record::{Device, NodeId, PortRange};
 
+use super::allocation::{Allocation, DeviceGrant};
 use super::demand::{Demand, DeviceDemand, WHOLE_DEVICE};
-use super::grant::{DeviceGrant, Grant};
 use super::load_tree::Bound;
 use super::node::Node;
 use super::reason::Reason;
@@ -145,25 +145,25 @@ impl Room {
     }
 
     /// Grant what a demand wants, which must not lack anything here.
-    pub(super) fn take(&mut self, node: NodeId, demand: &Demand) -> Grant {
+    pub(super) fn take(&mut self, node: NodeId, demand: &Demand) -> Allocation {
         let devices = demand.devices.iter().flat_map(|wanted| self.choose(wanted)).collect();
         let fixed: Vec<u16> = demand.ports.iter().map(|port| port.port).collect();
         let ports = fixed.iter().map(|port| self.choose_port(*port, &fixed)).collect();
-        let grant = Grant { node, ports, devices };
+        let grant = Allocation { node, ports, devices };
         // The ports are taken already: each choice must see the one before.
         self.hold_amounts(demand, &grant);
         grant
     }
 
     /// Hold what was granted before.
-    pub(super) fn hold(&mut self, demand: &Demand, grant: &Grant) {
+    pub(super) fn hold(&mut self, demand: &Demand, grant: &Allocation) {
         for port in &grant.ports {
             self.use_port(*port);
         }
         self.hold_amounts(demand, grant);
     }
 
-    fn hold_amounts(&mut self, demand: &Demand, grant: &Grant) {
+    fn hold_amounts(&mut self, demand: &Demand, grant: &Allocation) {
         self.cpu_used += u64::from(demand.cpu_millicores);
         self.memory_used += demand.memory_bytes;
         self.replicas += 1;
@@ -180,7 +180,7 @@ impl Room {
     }
 
     /// Free what was granted.
-    pub(super) fn give_back(&mut self, demand: &Demand, grant: &Grant) {
+    pub(super) fn give_back(&mut self, demand: &Demand, grant: &Allocation) {
         // What was counted wrongly must not stop the leader; the simulator looks whether anything is.
         self.cpu_used = self.cpu_used.saturating_sub(u64::from(demand.cpu_millicores));
         self.memory_used = self.memory_used.saturating_sub(demand.memory_bytes);

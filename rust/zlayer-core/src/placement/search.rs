@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 
 use crate::record::NodeId;
 
+use super::allocation::Allocation;
 use super::avoid::Avoid;
 use super::candidates::{Candidate, NO_ZONE, Rank, Scratch};
 use super::class::Class;
 use super::demand::{Affinity, Demand};
 use super::fleet::{Fleet, ServiceId, Slot};
-use super::grant::Grant;
 use super::load_tree::{Bound, LoadTree};
 use super::node::Availability;
 
@@ -25,7 +25,7 @@ impl Fleet {
         demand: &Demand,
         wanted: u32,
         avoid: &BTreeMap<NodeId, Avoid>,
-    ) -> Vec<Grant> {
+    ) -> Vec<Allocation> {
         self.build_trees();
         let held: Vec<(u32, u32)> = self.held(service).collect();
         let filter = self.filters.get(&self.classes, demand);
@@ -96,7 +96,7 @@ impl Search<'_> {
     }
 
     /// Take the best candidates until enough replicas have a place; return the grants and the indexes of their nodes.
-    fn run(mut self, wanted: u32) -> (Vec<Grant>, Vec<u32>) {
+    fn run(mut self, wanted: u32) -> (Vec<Allocation>, Vec<u32>) {
         let (mut grants, mut taken) = (Vec::new(), Vec::new());
         for zone in 0..self.scratch.in_zone.len() as u32 {
             self.queue_zone(zone);

@@ -7,7 +7,7 @@ mod reference;
 
 use std::collections::BTreeMap;
 
-use super::{Availability, Demand, Device, Fleet, Grant, Node, PortRange};
+use super::{Allocation, Availability, Demand, Device, Fleet, Node, PortRange};
 use crate::record::{Labels, NodeId};
 
 /// A Linux node of four cores and 8 GiB, with ports 20000-20009.
@@ -43,10 +43,10 @@ fn fleet(nodes: &[Node]) -> Fleet {
 }
 
 /// Place replicas without any failures before.
-fn place(fleet: &mut Fleet, service: u64, demand: &Demand, wanted: u32) -> Vec<Grant> {
+fn place(fleet: &mut Fleet, service: u64, demand: &Demand, wanted: u32) -> Vec<Allocation> {
     fleet.place(service, demand, wanted, &BTreeMap::new())
 }
 
-fn nodes_of(grants: &[Grant]) -> Vec<NodeId> {
+fn nodes_of(grants: &[Allocation]) -> Vec<NodeId> {
     grants.iter().map(|grant| grant.node).collect()
 }

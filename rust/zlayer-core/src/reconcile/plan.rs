@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::placement::{Affinity, Fleet, Grant, Reason};
+use crate::placement::{Affinity, Allocation, Fleet, Reason};
 use crate::record::NodeId;
 use crate::rollout::{Action, Phase, ReplicaView, SlotView, Stage, Step, UpdatePolicy};
 use crate::service::{Intent, Kind, NewReplica, ReplicaRecord, ServiceRecord, Spec};
@@ -187,7 +187,7 @@ impl Plan<'_> {
     fn place(&self, version: u64, slots: Vec<u32>, fleet: &mut Fleet, change: &mut Change) {
         let Some(known) = self.service.versions.get(&version) else { return };
         let (id, demand, avoid) = (self.service.id, &known.spec.place, &self.view.avoid);
-        let mut grants: Vec<(u32, Option<Grant>)> = Vec::new();
+        let mut grants: Vec<(u32, Option<Allocation>)> = Vec::new();
         let mut anywhere = Vec::new();
         for slot in slots {
             // What was told to stop fills its slot until its end.

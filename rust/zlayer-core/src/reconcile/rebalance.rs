@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::placement::{Affinity, Avoid, Fleet, Grant};
+use crate::placement::{Affinity, Allocation, Avoid, Fleet};
 use crate::record::NodeId;
 use crate::service::{Kind, ReplicaRecord, ServiceRecord};
 
@@ -26,7 +26,7 @@ pub fn rebalance(
     };
     let replicas = service.replicas().map(|(_, replica)| replica);
     let mut candidates: Vec<&ReplicaRecord> = replicas.filter(may_move).collect();
-    let mut moves: Vec<(&ReplicaRecord, Grant)> = Vec::new();
+    let mut moves: Vec<(&ReplicaRecord, Allocation)> = Vec::new();
     while moves.len() < max_moves {
         let crowding = fleet.crowding(service.id, demand);
         let crowd = |replica: &ReplicaRecord| crowding.get(&replica.grant.node).copied();
@@ -51,7 +51,7 @@ pub fn rebalance(
     fences
 }
 
-fn undo(service: &ServiceRecord, fleet: &mut Fleet, moves: Vec<(&ReplicaRecord, Grant)>) {
+fn undo(service: &ServiceRecord, fleet: &mut Fleet, moves: Vec<(&ReplicaRecord, Allocation)>) {
     let Ok(spec) = service.spec(service.rollout.target()) else { return };
     for (replica, grant) in moves.into_iter().rev() {
         fleet.release(service.id, &spec.place, &grant);

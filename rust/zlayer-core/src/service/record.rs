@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::labels::{NAME_RULE, is_name};
-use crate::placement::{Grant, ServiceId};
+use crate::placement::{Allocation, ServiceId};
 use crate::record::NodeId;
 use crate::rollout::{Phase, Rollout};
 use crate::time::UnixMs;
@@ -98,7 +98,7 @@ pub struct ReplicaRecord {
     /// Version that it runs.
     pub version: u64,
     /// What it was given.
-    pub grant: Grant,
+    pub grant: Allocation,
     /// It is to be stopped. What it was given is free only after its end.
     pub stopping: bool,
     /// It is replaced by one on another node, and stopped then.
@@ -326,7 +326,7 @@ impl ServiceRecord {
         slot: u32,
         version: u64,
         fence: u64,
-        grant: Grant,
+        grant: Allocation,
     ) -> Result<(), ServiceError> {
         let spec = self.spec(version)?;
         // Slots of a service of one replica on each node are numbered as they come.

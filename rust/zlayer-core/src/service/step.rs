@@ -5,7 +5,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::placement::Grant;
+use crate::placement::Allocation;
 use crate::record::NodeId;
 use crate::rollout::Rollout;
 
@@ -39,7 +39,7 @@ pub struct NewReplica {
     /// Version that it runs.
     pub version: u64,
     /// What it was given.
-    pub grant: Grant,
+    pub grant: Allocation,
 }
 
 impl ServiceStep {

@@ -6,7 +6,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 
 use super::{Kind, Run, ServiceError, ServiceRecord, Spec, VERSIONS_KEPT, VersionRecord};
-use crate::placement::{Demand, Grant, PortDemand};
+use crate::placement::{Allocation, Demand, PortDemand};
 use crate::rollout::{Order, Phase, UpdatePolicy};
 use crate::time::UnixMs;
 
@@ -26,8 +26,8 @@ fn service(wanted: u32) -> ServiceRecord {
     ServiceRecord::new(7, "web", wanted, version(spec())).unwrap()
 }
 
-fn grant() -> Grant {
-    Grant { node: 1_000, ports: Vec::new(), devices: Vec::new() }
+fn grant() -> Allocation {
+    Allocation { node: 1_000, ports: Vec::new(), devices: Vec::new() }
 }
 
 #[test]

@@ -56,7 +56,7 @@ use crate::tls;
 use admin::{api_token_views, ca_views, lock_calls, members, token_views, value_watch, views};
 use relay::control_request::ControlRequest;
 use shared::Shared;
-use start::{Running, ServerParts, Started, start};
+use start::{RunningControl, ServerParts, Started, start};
 
 /// Time that `drop` gives to what `shutdown` would do. Chosen.
 const DROP_TIMEOUT: Duration = Duration::from_secs(1);
@@ -64,7 +64,7 @@ const DROP_TIMEOUT: Duration = Duration::from_secs(1);
 /// A running server. Dropping it shuts it down.
 pub struct ServerNode {
     parts: ServerParts,
-    running: Mutex<Option<Running>>,
+    running: Mutex<Option<RunningControl>>,
     /// Id of the process that the threads live in.
     process: u32,
 }

@@ -54,7 +54,7 @@ const SNAPSHOT_BYTES: u64 = 16 * 1024 * 1024;
 /// A server that has been started.
 pub(super) struct Started {
     pub(super) parts: ServerParts,
-    pub(super) running: Running,
+    pub(super) running: RunningControl,
 }
 
 /// What the methods of [`super::ServerNode`] work with.
@@ -80,13 +80,13 @@ struct OtherServers {
 }
 
 /// The control thread, to be ended by a shutdown.
-pub(super) struct Running {
+pub(super) struct RunningControl {
     thread: JoinHandle<()>,
     /// Disconnects when the thread has ended.
     ended: Receiver<()>,
 }
 
-impl Running {
+impl RunningControl {
     /// Wait for the end of the thread, for `timeout` at most.
     pub(super) fn join(self, timeout: Duration) {
         // Disconnects also if the thread panicked; the only other error is the timeout.
@@ -192,7 +192,7 @@ pub(super) fn start(options: &ServerOptions) -> Result<Started, NodeError> {
         lock_client,
         control,
     };
-    Ok(Started { parts, running: Running { thread, ended } })
+    Ok(Started { parts, running: RunningControl { thread, ended } })
 }
 
 /// Start the tasks that every server has.

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use tonic::Streaming;
 use zlayer_core::command::{Command, Outcome};
-use zlayer_core::placement::Grant;
+use zlayer_core::placement::Allocation;
 use zlayer_core::record::{Inventory, NodeId, PortRange};
 use zlayer_core::service::{Disconnect, NewReplica, Run, ServiceStep, ServiceVerb, Spec};
 use zlayer_wire::v1::watch_assignments_response::Kind;
@@ -65,7 +65,7 @@ impl<'a> Service<'a> {
         for (slot, node) in slots {
             self.last_fence += 1;
             step.forget.extend(self.slots.insert(slot, (node, self.last_fence)).map(|old| old.1));
-            let grant = Grant { node, ports: Vec::new(), devices: Vec::new() };
+            let grant = Allocation { node, ports: Vec::new(), devices: Vec::new() };
             step.start.push(NewReplica { slot, version: 1, grant });
         }
         let change = Command::ChangeService {

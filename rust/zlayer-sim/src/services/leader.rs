@@ -46,7 +46,7 @@ mod tests {
     #![allow(clippy::unwrap_used)] // A test fails by panicking.
 
     use zlayer_core::command::Command;
-    use zlayer_core::placement::Grant;
+    use zlayer_core::placement::Allocation;
     use zlayer_core::record::Liveness;
     use zlayer_core::rollout::Stage;
     use zlayer_core::scheduling::{ReplicaState, ReplicaStatus, ServiceRequest};
@@ -64,7 +64,7 @@ mod tests {
         journal.apply(1, token);
         let node = journal.enrol(1, &jti, 1).unwrap();
         let spec = Box::new(Spec::new(Run::Python("a:b".into())));
-        let grant = Grant { node, ports: Vec::new(), devices: Vec::new() };
+        let grant = Allocation { node, ports: Vec::new(), devices: Vec::new() };
         let start = vec![NewReplica { slot: 0, version: 1, grant }];
         journal.apply(
             1,

@@ -72,7 +72,7 @@ fn whole_devices_are_granted_by_id_and_shares_fill_one_device_first() {
     let mut nodes = [node(1, &[])];
     nodes[0].devices = vec![gpu("GPU-b"), gpu("GPU-a"), gpu("GPU-c")];
     let mut fleet = fleet(&nodes);
-    let held = |grants: &[super::Grant]| -> Vec<(String, u32)> {
+    let held = |grants: &[super::Allocation]| -> Vec<(String, u32)> {
         let devices = grants.iter().flat_map(|grant| grant.devices.clone());
         devices.map(|DeviceGrant { id, thousandths, .. }| (id, thousandths)).collect()
     };

@@ -13,7 +13,7 @@ use proptest::test_runner::TestRunner;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::super::{Availability, Avoid, Demand, Device, Fleet, Grant, Node, PortRange};
+use super::super::{Allocation, Availability, Avoid, Demand, Device, Fleet, Node, PortRange};
 use super::properties::{a_demand, a_node, avoided};
 use super::reference::Reference;
 use crate::record::{Labels, NodeId};
@@ -42,7 +42,7 @@ struct Placement {
     service: usize,
     wanted: u32,
     avoid: BTreeMap<NodeId, u64>,
-    grants: Vec<Grant>,
+    grants: Vec<Allocation>,
 }
 
 /// A node as placement sees it. `cordoned`: nothing new is placed there, for whatever reason.

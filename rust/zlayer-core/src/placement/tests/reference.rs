@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::super::{
-    Affinity, Availability, Avoid, Demand, DeviceGrant, Grant, Node, PortRange, Reason, ServiceId,
+    Affinity, Allocation, Availability, Avoid, Demand, DeviceGrant, Node, PortRange, Reason,
+    ServiceId,
 };
 use crate::record::NodeId;
 
@@ -11,7 +12,7 @@ use crate::record::NodeId;
 pub(super) struct Reference {
     pub(super) nodes: BTreeMap<NodeId, Node>,
     next_port: BTreeMap<NodeId, u16>,
-    pub(super) replicas: Vec<(ServiceId, Demand, Grant)>,
+    pub(super) replicas: Vec<(ServiceId, Demand, Allocation)>,
 }
 
 impl Reference {
@@ -33,7 +34,7 @@ impl Reference {
         demand: &Demand,
         wanted: u32,
         avoid: &BTreeMap<NodeId, Avoid>,
-    ) -> Vec<Grant> {
+    ) -> Vec<Allocation> {
         let mut grants = Vec::new();
         for _ in 0..wanted {
             let suitable = self
@@ -79,7 +80,7 @@ impl Reference {
     }
 
     fn count(&self, service: ServiceId, of: impl Fn(&Node) -> bool) -> usize {
-        let here = |grant: &Grant| self.nodes.get(&grant.node).is_some_and(&of);
+        let here = |grant: &Allocation| self.nodes.get(&grant.node).is_some_and(&of);
         self.replicas.iter().filter(|(owner, _, grant)| *owner == service && here(grant)).count()
     }
 
@@ -187,7 +188,7 @@ impl Reference {
         devices.map(|device| (device.id.clone(), free(&device.id))).collect()
     }
 
-    fn grant(&mut self, demand: &Demand, id: NodeId) -> Grant {
+    fn grant(&mut self, demand: &Demand, id: NodeId) -> Allocation {
         let node = self.nodes[&id].clone();
         let mut devices = Vec::new();
         for wanted in &demand.devices {
@@ -219,7 +220,7 @@ impl Reference {
             }
             granted.push(found);
         }
-        Grant { node: id, ports: granted, devices }
+        Allocation { node: id, ports: granted, devices }
     }
 }
 

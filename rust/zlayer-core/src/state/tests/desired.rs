@@ -6,7 +6,7 @@ use super::Log;
 use crate::command::{Command, DeclaredNode, Outcome};
 use crate::desired::DesiredState;
 use crate::event_record::EventKind;
-use crate::placement::Grant;
+use crate::placement::Allocation;
 use crate::record::{Labels, NodeId};
 use crate::service::{NewReplica, Run, ServiceStep, ServiceVerb, Spec};
 
@@ -26,7 +26,7 @@ fn scale(log: &mut Log, leader: NodeId, replicas: u32, on: NodeId) {
         known.map_or((0, 0), |known| (known.revision, known.slots.len() as u32));
     let spec = Box::new(Spec::new(Run::Exec(vec!["true".into()])));
     let verb = Some(ServiceVerb::Apply { replicas: Some(replicas), spec });
-    let grant = Grant { node: on, ports: Vec::new(), devices: Vec::new() };
+    let grant = Allocation { node: on, ports: Vec::new(), devices: Vec::new() };
     let start = vec![NewReplica { slot, version: 1, grant }];
     let step = Box::new(ServiceStep { start, ..ServiceStep::default() });
     let change = Command::ChangeService { name: "web".into(), if_revision, verb, step };

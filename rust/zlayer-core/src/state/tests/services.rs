@@ -9,7 +9,7 @@ use super::{Log, labels, redeem};
 use crate::assignment::{Desired, Update};
 use crate::command::{Command, Outcome, Refusal};
 use crate::event_record::EventKind;
-use crate::placement::Grant;
+use crate::placement::Allocation;
 use crate::record::{Inventory, NodeId, PortRange};
 use crate::service::{Intent, NewReplica, Run, ServiceStep, ServiceVerb, Spec};
 use crate::time::UnixMs;
@@ -30,7 +30,7 @@ fn apply(replicas: u32, word: &str) -> ServiceVerb {
 }
 
 fn start(slot: u32, version: u64, node: NodeId) -> NewReplica {
-    NewReplica { slot, version, grant: Grant { node, ports: Vec::new(), devices: Vec::new() } }
+    NewReplica { slot, version, grant: Allocation { node, ports: Vec::new(), devices: Vec::new() } }
 }
 
 fn change(if_revision: u64, verb: Option<ServiceVerb>, step: ServiceStep) -> Command {

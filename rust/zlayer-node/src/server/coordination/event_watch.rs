@@ -7,8 +7,8 @@ use zlayer_core::state::{EventsQuery, State};
 use zlayer_wire::v1;
 
 use super::caller::Caller;
+use super::message_budget::MessageBudget;
 use super::nodes;
-use super::room::Room;
 use super::watching::Cursor;
 
 /// Most events of one response.
@@ -63,7 +63,7 @@ impl EventCursor {
         let is_full = page.events.len() == EVENTS_MAX;
         let last = page.events.last().map_or(0, |event| event.revision);
         self.after = if is_full { last } else { page.last_revision.max(after) };
-        let mut room = Room::default();
+        let mut room = MessageBudget::default();
         let mut events = Vec::new();
         for event in page.events.iter().filter(|event| all || is_of_nodes(event.kind)) {
             let event = message(state, event, all);

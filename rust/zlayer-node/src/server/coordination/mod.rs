@@ -8,8 +8,8 @@
 
 mod caller;
 mod event_watch;
+mod message_budget;
 mod nodes;
-mod room;
 pub(super) mod service;
 mod service_watch;
 mod value_watch;

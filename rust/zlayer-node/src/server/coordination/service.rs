@@ -17,7 +17,7 @@ use zlayer_wire::v1::coordination_service_server::{
 
 use super::caller::Caller;
 use super::event_watch::{EventCursor, sees_all};
-use super::room::page;
+use super::message_budget::page;
 use super::service_watch::{NAMES_MAX, ServiceCursor};
 use super::value_watch::ValueCursor;
 use super::values::{lock_message, lock_of, transaction};

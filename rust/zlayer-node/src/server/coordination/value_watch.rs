@@ -9,7 +9,7 @@ use zlayer_core::state::{ValueChange, ValuesNews};
 use zlayer_wire::v1;
 
 use super::caller::Caller;
-use super::room::Room;
+use super::message_budget::MessageBudget;
 use super::values::message;
 use super::watching::Cursor;
 
@@ -38,7 +38,7 @@ impl ValueCursor {
 
     /// Return the next response, with as many of the changes as fit.
     fn part(&mut self) -> v1::WatchValuesResponse {
-        let mut room = Room::default();
+        let mut room = MessageBudget::default();
         let mut changes = Vec::new();
         while let Some(next) = self.left.front().map(change_message)
             && room.takes(&next)

@@ -16,7 +16,7 @@ use crate::peer_identity::{self, WorkerIdentity};
 use crate::refusal::SessionRefusal;
 use crate::server::port::sni::{self, Route};
 use crate::server::port::splice::{SpliceEnd, SpliceLimits, splice};
-use crate::server::session::connection::{Caller, Connection};
+use crate::server::session::connection::{CallSource, Connection};
 use crate::server::session::connection_service::{ConnectionService, PortServices};
 use crate::server::shared::Shared;
 use crate::{accept, client_verifier};
@@ -155,7 +155,7 @@ fn admit(
         connection.refuse_all(SessionRefusal::NoLeader);
     }
     shared.metrics.connections_opened.add(1);
-    let caller = Caller { connection: Arc::clone(&connection), usage };
+    let caller = CallSource { connection: Arc::clone(&connection), usage };
     let service = ConnectionService::new(services, caller);
     Some(Box::pin(ConnectionDriver::new(Arc::clone(shared), connection, *socket, service, permit)))
 }

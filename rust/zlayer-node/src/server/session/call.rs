@@ -11,7 +11,7 @@ use tonic::body::Body;
 use tonic::{Code, Status};
 use zlayer_wire::v1::{control_plane_service_server, coordination_service_server};
 
-use super::connection::Caller;
+use super::connection::CallSource;
 use crate::refusal::{Refused, SessionRefusal};
 use crate::server::shared::Shared;
 
@@ -126,10 +126,10 @@ impl CallError {
 pub(crate) fn caller<T>(
     shared: &Shared,
     request: &mut tonic::Request<T>,
-) -> Result<Caller, Status> {
+) -> Result<CallSource, Status> {
     let caller = request
         .extensions_mut()
-        .remove::<Caller>()
+        .remove::<CallSource>()
         .ok_or_else(|| Status::internal("a request without its connection"))?;
     match caller.connection.refused() {
         None => Ok(caller),

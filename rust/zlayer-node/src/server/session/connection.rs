@@ -258,7 +258,7 @@ pub(crate) struct NodeUsage {
 
 /// The connection that a request came on.
 #[derive(Clone)]
-pub(crate) struct Caller {
+pub(crate) struct CallSource {
     pub(crate) connection: Arc<Connection>,
     pub(crate) usage: Arc<NodeUsage>,
 }

@@ -14,7 +14,7 @@ use zlayer_wire::v1::control_plane_service_server::ControlPlaneServiceServer;
 use zlayer_wire::v1::coordination_service_server::CoordinationServiceServer;
 
 use super::call::{self, CalledService};
-use super::connection::Caller;
+use super::connection::CallSource;
 use super::service::WorkerService;
 use crate::server::coordination::service::Coordination;
 
@@ -28,11 +28,11 @@ pub(crate) struct PortServices {
 /// The service on one connection: attaches the connection to each request.
 pub(crate) struct ConnectionService {
     services: PortServices,
-    caller: Caller,
+    caller: CallSource,
 }
 
 impl ConnectionService {
-    pub(crate) fn new(services: PortServices, caller: Caller) -> Self {
+    pub(crate) fn new(services: PortServices, caller: CallSource) -> Self {
         Self { services, caller }
     }
 }

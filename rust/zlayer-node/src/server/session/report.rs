@@ -18,7 +18,7 @@ use zlayer_core::scheduling::NodeReport;
 use zlayer_wire::v1::{Hello, ReportStatusRequest, ReportStatusResponse};
 
 use super::call::{self, Deadline, QUOTED_MAX};
-use super::connection::Caller;
+use super::connection::CallSource;
 use crate::refusal::{Refused, SessionRefusal};
 use crate::server::lead::engine::EngineLease;
 use crate::server::lead::open_error::SessionOpenError;
@@ -37,7 +37,7 @@ const LEAVING_LIMIT: Duration = Duration::from_secs(15);
 /// One session of a worker.
 pub(crate) struct ReportStream {
     shared: Arc<Shared>,
-    caller: Caller,
+    caller: CallSource,
     session: SessionId,
     inbound: Streaming<ReportStatusRequest>,
     phase: SessionPhase,
@@ -68,7 +68,7 @@ enum SessionPhase {
 impl ReportStream {
     pub(crate) fn new(
         shared: Arc<Shared>,
-        caller: Caller,
+        caller: CallSource,
         session: SessionId,
         inbound: Streaming<ReportStatusRequest>,
         deadline: Option<Deadline>,

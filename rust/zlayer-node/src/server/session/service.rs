@@ -13,7 +13,7 @@ use zlayer_wire::v1::{
 };
 
 use super::call::{self, Deadline};
-use super::connection::Caller;
+use super::connection::CallSource;
 use super::report::ReportStream;
 use super::watch::AssignmentStream;
 use crate::refusal::{Refused, SessionRefusal};
@@ -34,7 +34,7 @@ pub(crate) fn control_plane(shared: &Arc<Shared>) -> ControlPlaneServiceServer<W
 
 impl WorkerService {
     /// Take the worker that calls out of a request; fails if its connection refuses requests.
-    fn caller<T>(&self, request: &mut tonic::Request<T>) -> Result<Caller, Status> {
+    fn caller<T>(&self, request: &mut tonic::Request<T>) -> Result<CallSource, Status> {
         let caller = call::caller(&self.shared, request)?;
         if caller.connection.is_client.load(Ordering::Relaxed) {
             let text = "this is the certificate of a client, which has no session: enrol with a token for workers";

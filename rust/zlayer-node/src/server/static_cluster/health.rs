@@ -13,7 +13,7 @@ const PROTOCOL: u32 = 1;
 
 /// The answer to a probe. Fields that a reader does not know are ignored: nodes of two versions probe each other.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Health {
+pub(super) struct HealthDocument {
     /// Version of the document.
     pub(super) protocol: u32,
     /// Id of the node that answers.
@@ -40,7 +40,7 @@ pub(super) struct Health {
     pub(super) inventory: Option<Inventory>,
 }
 
-impl Health {
+impl HealthDocument {
     /// The health document of this node.
     pub(super) fn of(cluster: &StaticCluster, shared: &Shared) -> Self {
         let inventory =
@@ -122,7 +122,7 @@ mod tests {
             "wall_ms": 1, "inventory": null, "of_a_later_version": [],
         });
         let read = |document: &serde_json::Value| {
-            Health::read(document.to_string().as_bytes(), 2, &own(), "zl-a")
+            HealthDocument::read(document.to_string().as_bytes(), 2, &own(), "zl-a")
         };
         assert_eq!(read(&good).unwrap().1, 9);
         for (field, value, told) in [

@@ -45,7 +45,7 @@ pub(super) fn begin(cluster: &Arc<StaticCluster>, net: &PeerNet, shared: &Arc<Sh
     supervision::supervise(runtime, shared, "the declaration of the nodes", declaring);
     for (place, peer) in cluster.options.peers.iter().enumerate() {
         if peer.id != cluster.node_id {
-            let probe = probe::Probe::new(cluster, shared, net.transport(), peer, place);
+            let probe = probe::PeerProbe::new(cluster, shared, net.transport(), peer, place);
             supervision::supervise(runtime, shared, "the probes of a node", probe.run());
         }
     }

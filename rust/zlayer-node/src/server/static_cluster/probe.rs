@@ -13,7 +13,7 @@ use zlayer_core::time::{MonoMs, UnixMs};
 use zlayer_raft::{Target, TransportError};
 
 use super::cluster::StaticCluster;
-use super::health::Health;
+use super::health::HealthDocument;
 use crate::options::StaticPeerOptions;
 use crate::peers::PeerTransport;
 use crate::server::lead::engine::EngineLease;
@@ -27,7 +27,7 @@ const FIRST_INTERVAL: Duration = Duration::from_millis(250);
 const STARTING: &str = "it is starting or stopping";
 
 /// The probes of one other node.
-pub(crate) struct Probe {
+pub(crate) struct PeerProbe {
     cluster: Arc<StaticCluster>,
     shared: Arc<Shared>,
     transport: Arc<PeerTransport>,
@@ -44,7 +44,7 @@ struct PeerSession {
     lease: EngineLease,
 }
 
-impl Probe {
+impl PeerProbe {
     pub(super) fn new(
         cluster: &Arc<StaticCluster>,
         shared: &Arc<Shared>,
@@ -103,8 +103,9 @@ impl Probe {
         let sent = self.shared.clock.now();
         let answer = self.ask().await;
         let received = self.shared.clock.now();
-        let checked = answer
-            .and_then(|answer| Health::read(&answer, id, &self.cluster, &self.shared.cluster_id));
+        let checked = answer.and_then(|answer| {
+            HealthDocument::read(&answer, id, &self.cluster, &self.shared.cluster_id)
+        });
         let checked = match checked {
             Ok((health, incarnation)) => {
                 self.shared.cluster_clock.note(id, UnixMs(health.wall_ms), sent, received);
@@ -206,7 +207,7 @@ impl Probe {
 
     /// Take over the node's desired state where it differs: as the leader that the node sees, or before this node counts as
     /// ready itself.
-    async fn reconcile(&self, health: &Health) -> Result<(), String> {
+    async fn reconcile(&self, health: &HealthDocument) -> Result<(), String> {
         let (cluster, shared) = (&self.cluster, &self.shared);
         let own = shared.state.with_state(State::desired_digest).to_string();
         let leads = health.leader == cluster.node_id;
@@ -218,7 +219,7 @@ impl Probe {
     }
 
     /// Record what a node says of itself: its name, and what it has for replicas.
-    async fn note_profile(&self, health: &Health) {
+    async fn note_profile(&self, health: &HealthDocument) {
         let id: NodeId = self.target.id;
         let (name, inventory) = (&health.name, &health.inventory);
         let (is_renamed, is_refitted) = self.shared.state.with_state(|state| {

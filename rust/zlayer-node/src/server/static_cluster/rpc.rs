@@ -11,7 +11,7 @@ use zlayer_raft::AppendRequests;
 use zlayer_wire::raft::{RelaySessionsRequest, RelaySessionsResponse};
 
 use super::cluster::StaticCluster;
-use super::health::Health;
+use super::health::HealthDocument;
 use super::requests::answer;
 use crate::peers::{RequestHandler, ResponseStream};
 use crate::server::relay::control_request::ControlRequest;
@@ -69,7 +69,7 @@ impl RequestHandler for StaticRpc {
     }
 
     fn health(&self) -> Option<Bytes> {
-        let health = Health::of(&self.cluster, &*self.shared.upgrade()?);
+        let health = HealthDocument::of(&self.cluster, &*self.shared.upgrade()?);
         serde_json::to_vec(&health).ok().map(Bytes::from)
     }
 }

@@ -12,7 +12,7 @@ use super::*;
 use crate::server::coordination::service::coordination;
 use crate::server::port::tls_socket::tests::{connected_over, pair};
 use crate::server::relay::forward::Forwarder;
-use crate::server::session::connection::{Caller, NodeUsage};
+use crate::server::session::connection::{CallSource, NodeUsage};
 use crate::server::session::connection_service::PortServices;
 use crate::server::session::service::control_plane;
 use crate::server::tests::Bench;
@@ -42,7 +42,8 @@ async fn an_answer_during_a_poll_does_not_take_the_wake_up_of_the_next_one() {
     // The worker's end is kept open, and silent.
     let (socket, _worker) = connected_over(metered(accepted), metered(dialled)).await;
     let connection = bench.connect(1_000);
-    let caller = Caller { connection: Arc::clone(&connection), usage: Arc::<NodeUsage>::default() };
+    let caller =
+        CallSource { connection: Arc::clone(&connection), usage: Arc::<NodeUsage>::default() };
     let service = ConnectionService::new(services(shared), caller);
     let permit = shared.connections.admit(connection.address.ip()).unwrap();
     let mut driver = Box::pin(ConnectionDriver::new(

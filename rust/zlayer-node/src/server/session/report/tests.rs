@@ -25,7 +25,7 @@ fn goodbye(bench: &Bench) -> ReportStream {
     let mut codec = SmallCodec::<ReportStatusRequest, ReportStatusRequest>::default();
     let body = EncodeBody::new_client(codec.encoder(), stream::iter([Ok(report)]), None, None);
     let inbound = Streaming::new_request(codec.decoder(), body, None, None);
-    let caller = Caller { connection: bench.connect(NODE), usage: Arc::<NodeUsage>::default() };
+    let caller = CallSource { connection: bench.connect(NODE), usage: Arc::<NodeUsage>::default() };
     let session = SessionId(bench.shared.registry.next_id());
     ReportStream::new(Arc::clone(&bench.shared), caller, session, inbound, None)
 }

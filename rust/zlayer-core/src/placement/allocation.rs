@@ -7,7 +7,7 @@ use crate::record::NodeId;
 /// A place for one replica.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Grant {
+pub struct Allocation {
     /// The node.
     pub node: NodeId,
     /// Ports in the order of the demand.

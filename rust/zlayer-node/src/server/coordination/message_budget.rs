@@ -11,9 +11,9 @@ const PAGE_MAX: usize = 500;
 
 /// Counts the bytes of the records in a response.
 #[derive(Debug, Default)]
-pub(super) struct Room(usize);
+pub(super) struct MessageBudget(usize);
 
-impl Room {
+impl MessageBudget {
     /// Return whether a record still fits, and count it; the first one always does.
     pub(super) fn takes(&mut self, record: &impl zlayer_wire::Message) -> bool {
         let bytes = self.0 + record.encoded_len() + TAG_BYTES;
@@ -31,6 +31,6 @@ pub(super) fn page<T: zlayer_wire::Message>(
     limit: u32,
 ) -> Vec<T> {
     let most = if limit == 0 { PAGE_MAX } else { PAGE_MAX.min(limit as usize) };
-    let mut room = Room::default();
+    let mut room = MessageBudget::default();
     records.take(most).take_while(|record| room.takes(record)).collect()
 }
