@@ -166,12 +166,26 @@ def _check_owner(path: Path, status: os.stat_result) -> None:
     if status.st_uid == user:
         return
     way_out = f"chown -R {user} {path}"
-    if stat.S_ISDIR(status.st_mode) and user != 0 and os.access(path, os.W_OK | os.X_OK):
+    is_folder = stat.S_ISDIR(status.st_mode)
+    if user == 0 and (is_folder or path.parent.stat().st_uid == status.st_uid):
+        # Most likely a service's state: given to root, the service would not start any more.
+        way_out = _advice_to_run_as(status.st_uid)
+    elif is_folder and os.access(path, os.W_OK | os.X_OK):
         # The root of a volume, which stays its owner's.
         way_out = f"use a folder in it, such as {path / 'zlayer'}"
     raise IdentityError(
         f"{path}: belongs to user {status.st_uid}, and this process is user {user}: {way_out}"
     )
+
+
+def _advice_to_run_as(owner: int) -> str:
+    import pwd
+
+    advice = "run this as the owner"
+    try:
+        return f"{advice}: runuser -u {pwd.getpwuid(owner).pw_name} -- COMMAND"
+    except KeyError:
+        return advice  # runuser takes names alone.
 
 
 def write_private(path: Path, content: bytes) -> None:

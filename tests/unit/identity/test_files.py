@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import pwd
 import stat
 from pathlib import Path
 
@@ -141,6 +142,20 @@ def test_files_and_folders_of_another_user_are_refused(
         files.read_private(folder / "key")
     with pytest.raises(IdentityError, match="belongs to user"):
         files.check_private_dir(folder)
+
+
+def test_root_is_told_to_run_as_the_owner(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    key = folder / "key"
+    files.write_private(key, b"k")
+    if os.geteuid() == 0:
+        for path in (folder, key):
+            os.chown(path, pwd.getpwnam("nobody").pw_uid, -1)
+    monkeypatch.setattr(os, "geteuid", lambda: 0)
+    advice = f"is user 0: run this as the owner: runuser -u {folder.owner()} -- COMMAND$"
+    with pytest.raises(IdentityError, match=advice):
+        files.read_private(key)
+    with pytest.raises(IdentityError, match=advice):
+        files.make_private_dir(folder)
 
 
 def test_folders_that_are_not_ours_alone_are_refused(folder: Path, tmp_path: Path) -> None:
