@@ -90,7 +90,8 @@ class Enroller:
         if now >= identity.not_after:
             _log.info("the certificate has expired", at=f"{identity.not_after:%F %T} UTC")
             identity = await self.renew(self._secs)
-        _, labels = self._kept_labels(asked)
+        before, labels = self._kept_labels(asked)
+        self._note_name(identity, before, labels)
         _log.info("this machine is a member", node_id=identity.node_id, labels=labels)
         return Membership(identity, labels)
 
@@ -182,9 +183,31 @@ class Enroller:
         _log.info("the labels have changed", labels=labels)
         return labels
 
+    def _note_name(
+        self, identity: Identity, asked: Mapping[str, str], granted: Mapping[str, str]
+    ) -> None:
+        """Log that another name than at the last start is not applied; keep it with the labels.
+
+        Once for each change: a machine is not told its node's name, so it can't know of a rename.
+        """
+        name, before = self._machine["name"], None
+        with contextlib.suppress(IdentityError, ValueError, KeyError, TypeError):
+            before = json.loads(files.read_private(self._store.folder / _LABELS))["name"]
+        if not name or name == before:
+            return
+        if before is not None:
+            _log.warning(
+                "this machine has another name than at its last start, and its node is not renamed"
+                " by that: an operator can do it",
+                before=before,
+                command=f"zlayerd node rename {identity.node_id} {name}",
+            )
+        with contextlib.suppress(IdentityError):  # A full disk keeps no machine out.
+            self._write_labels(asked, granted)
+
     def _write_labels(self, asked: Mapping[str, str], granted: Mapping[str, str]) -> None:
-        labels = {"asked": dict(asked), "granted": dict(granted)}
-        files.write_private(self._store.folder / _LABELS, json.dumps(labels).encode())
+        kept = {"name": self._machine["name"], "asked": dict(asked), "granted": dict(granted)}
+        files.write_private(self._store.folder / _LABELS, json.dumps(kept).encode())
 
     def _kept_labels(self, asked: dict[str, str]) -> tuple[dict[str, str], dict[str, str]]:
         """Return the labels that were requested last, and those that the cluster granted then.

@@ -44,10 +44,11 @@ def make_enroller(
     *answers: Identity | ZLayerError,
     token: TokenSource | None = None,
     labels: dict[str, str] | None = None,
+    name: str = "w1",
     **options: Any,
 ) -> tuple[Enroller, FakeRegistrar]:
     registrar = FakeRegistrar(store, *answers)
-    machine = {"name": "w1", "labels": labels or {}}
+    machine = {"name": name, "labels": labels or {}}
     token = token or TokenSource(line="the-token\n")
     return Enroller(store, registrar, token, machine, secs=None, **options), registrar
 
@@ -127,6 +128,19 @@ async def test_a_refused_label_is_told_at_each_start_and_the_old_ones_stay(
         (told,) = [r.getMessage() for r in caplog.records if r.levelno == logging.ERROR]
         assert "label zone: the token sets another value" in told
         assert "zlayerd node label" in told
+
+
+async def test_another_name_is_told_once_with_the_command_that_applies_it(
+    issuer: Issuer, store: IdentityStore, caplog: pytest.LogCaptureFixture
+):
+    first, _ = make_enroller(store, issuer.identity(), labels={"zone": "a"})
+    identity = (await first.ensure_member(now())).identity
+    for name in ("w1", "gpu-7", "gpu-7"):
+        again, _ = make_enroller(store, name=name, labels={"zone": "b"})
+        assert (await again.ensure_member(now())).labels == {"zone": "a"}
+    (told,) = [r.getMessage() for r in caplog.records if "rename" in r.getMessage()]
+    assert f"zlayerd node rename {identity.node_id} gpu-7" in told
+    assert await again.change_labels(identity) == {"zone": "b"}
 
 
 @pytest.mark.parametrize("content", [None, b"", b"{", b'{"asked": 1}', b"[]"])
