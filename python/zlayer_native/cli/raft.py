@@ -14,6 +14,7 @@ from zlayer_native.cli.confirm import check_can_ask, confirm
 from zlayer_native.cli.output import Cell, Format
 from zlayer_native.cli.raft_feature_level import app as feature_level
 from zlayer_native.cli.raft_snapshot import app as snapshot
+from zlayer_native.cli.stopped_server import ConfigFile, StoppedServer
 
 RAFT = "/api/v1/raft"
 
@@ -181,6 +182,7 @@ def recover(
             help="Its id, where it did not join with a token; 1 if not.",
         ),
     ] = None,
+    config: ConfigFile = None,
 ) -> None:
     """Let this server go on alone, after too many of the others are lost for good.
 
@@ -194,7 +196,7 @@ def recover(
     """
     from zlayer_native.cli.recovery import recover_server
 
-    kept = recover_server(data_dir, node_id, insists=insists)
+    kept = recover_server(StoppedServer.find(config, data_dir, node_id), insists=insists)
     output.plain_line("this server is the only one of its cluster now")
     output.note(f"the former control folder: {kept}")
     output.note("start it as before; add servers with `zlayerd token create --role server`")

@@ -15,6 +15,7 @@ import typer
 from zlayer_native.cli import options, output, text
 from zlayer_native.cli.client import connect
 from zlayer_native.cli.output import Cell, Format
+from zlayer_native.cli.stopped_server import ConfigFile, StoppedServer
 from zlayer_native.errors import ConfigError
 
 if TYPE_CHECKING:
@@ -165,6 +166,7 @@ def restore(
             metavar="N", min=1, max=999, help="Id of its first server: 1, or the one in cluster/."
         ),
     ] = None,
+    config: ConfigFile = None,
     form: options.Output = Format.TABLE,
 ) -> None:
     """Make a new cluster, with a CA of its own, that knows what the backup knows.
@@ -180,18 +182,19 @@ def restore(
         raise ConfigError("--cluster-id is for a new cluster; --same-cluster keeps its id")
     if even_if_reachable and not same_cluster:
         raise ConfigError("--even-if-reachable goes with --same-cluster")
+    server = StoppedServer.find(config, data_dir, node_id)
     with _plain_file(file) as plain:
         if same_cluster:
-            _resume(plain, data_dir, node_id, even_if_reachable, form)
+            _resume(plain, server, even_if_reachable, form)
         else:
-            _restore(plain, data_dir, cluster_id, node_id or 1, form)
+            _restore(plain, server, cluster_id, form)
 
 
-def _resume(file: Path, data_dir: Path, node_id: int | None, insists: bool, form: Format) -> None:
+def _resume(file: Path, server: StoppedServer, insists: bool, form: Format) -> None:
     from zlayer_native.cli.recovery import resume_cluster
 
-    own = resume_cluster(file, data_dir, node_id, insists=insists)
-    header = _inspect(file)
+    own = resume_cluster(file, server, insists=insists)
+    header, data_dir = _inspect(file), server.data_dir
     made = {"cluster_id": header["cluster_id"], "data_dir": str(data_dir), "restored": header}
     told = f"server {own} goes on alone with {_summary(header)}"
     output.outcome(form, made, header["cluster_id"], told)
@@ -199,20 +202,18 @@ def _resume(file: Path, data_dir: Path, node_id: int | None, insists: bool, form
         "no other server of the old cluster may ever run again. A lock that was taken since the"
         " backup is free at once, though its holder may rely on it for its TTL: 30 seconds unless a"
         " program chose another, an hour at most. Once the last of those servers has been stopped"
-        f" for that long, start this one: zlayerd server --data-dir {data_dir}"
+        f" for that long, start this one: {server.start_command}"
     )
 
 
-def _restore(
-    file: Path, data_dir: Path, cluster_id: str | None, node_id: int, form: Format
-) -> None:
+def _restore(file: Path, server: StoppedServer, cluster_id: str | None, form: Format) -> None:
     from zlayer_native._bridge.backup import restore_backup
     from zlayer_native.cli.admin_token import api_tokens
     from zlayer_native.identity import files
     from zlayer_native.identity.authority import Authority
     from zlayer_native.identity.names import new_cluster_id
 
-    header = _inspect(file)
+    header, data_dir = _inspect(file), server.data_dir
     new_id = cluster_id or new_cluster_id()
     if new_id == header["cluster_id"]:
         raise ConfigError(
@@ -224,14 +225,19 @@ def _restore(
         raise ConfigError(
             f"--data-dir {data_dir}: is not empty: it holds {found}; a restore overwrites nothing"
         )
+    if found := _contents(server.ca_dir):
+        raise ConfigError(
+            f"cluster.worker_ca_dir {server.ca_dir}: is not empty: it holds {found}; a new cluster"
+            " has keys of its own. Move them away, or keep the cluster with --same-cluster"
+        )
     files.make_private_dir(data_dir)
-    authority = Authority.create(data_dir / "cluster", new_id)
-    restore_backup(file, data_dir / "control", authority.cluster_id, node_id)
+    authority = Authority.create(server.ca_dir, new_id)
+    restore_backup(file, data_dir / "control", authority.cluster_id, server.node_id or 1)
     api_tokens(data_dir)
     made = {"cluster_id": authority.cluster_id, "data_dir": str(data_dir), "restored": header}
     told = f"cluster {authority.cluster_id} with {_summary(header)}"
     output.outcome(form, made, authority.cluster_id, told)
-    output.note(f"start it: zlayerd server --data-dir {data_dir}")
+    output.note(f"start it: {server.start_command}")
 
 
 def _contents(folder: Path) -> str:

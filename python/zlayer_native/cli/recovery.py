@@ -9,6 +9,7 @@ from pathlib import Path
 from zlayer_native._bridge.admin import BackupHeader
 from zlayer_native._bridge.backup import inspect_backup, read_trust, resume_backup
 from zlayer_native._bridge.recover import recover_alone, stopped_members
+from zlayer_native.cli.stopped_server import StoppedServer
 from zlayer_native.config.addresses import is_loopback, is_wildcard, split
 from zlayer_native.enroll.join_server import JoinedServer
 from zlayer_native.errors import ConfigError
@@ -19,13 +20,14 @@ from zlayer_native.identity.certificate import parse_pem
 #: Seconds to wait for another server to accept a connection.
 _CONNECT_SECS = 3.0
 
+_ELSEWHERE = "If the server's file sets cluster.worker_ca_dir, name that file with --config"
 
-def recover_server(data_dir: Path, node_id: int | None, *, insists: bool) -> Path:
+
+def recover_server(server: StoppedServer, *, insists: bool) -> Path:
     """Make a stopped server the only one of its cluster; return where its old log is kept.
 
     Args:
-        data_dir: of the server.
-        node_id: its id; None for the one that it joined with, or 1.
+        server: without an id it has the one that it joined with, or 1.
         insists: whether the operator has confirmed what is lost.
 
     Raises:
@@ -34,10 +36,13 @@ def recover_server(data_dir: Path, node_id: int | None, *, insists: bool) -> Pat
         IdentityError: the folder holds no CA.
         CoreError: the server runs, or its control log can't be read.
     """
-    folder = data_dir / "cluster"
+    data_dir, folder = server.data_dir, server.ca_dir
     if not is_there(folder):
-        raise ConfigError(f"--data-dir {data_dir}: is not the data folder of a server")
-    own, cluster_id = _server(folder, node_id)
+        raise ConfigError(
+            f"--data-dir {data_dir}: is not the data folder of a server: {folder} holds no keys."
+            f" {_ELSEWHERE}"
+        )
+    own, cluster_id = _server(folder, server.node_id)
     members = stopped_members(data_dir / "control", cluster_id, own)
     others = {server_id: addr for server_id, addr in members.items() if server_id != own}
     if not others:
@@ -56,13 +61,12 @@ def recover_server(data_dir: Path, node_id: int | None, *, insists: bool) -> Pat
     return recover_alone(data_dir / "control", cluster_id, own)
 
 
-def resume_cluster(file: Path, data_dir: Path, node_id: int | None, *, insists: bool) -> int:
+def resume_cluster(file: Path, server: StoppedServer, *, insists: bool) -> int:
     """Let the cluster of a backup go on, on the server whose `cluster/` folder is there.
 
     Args:
         file: the backup.
-        data_dir: of the server; it holds no control log.
-        node_id: its id; None for the one that it joined with, or 1.
+        server: as for `recover_server`; it has no control log.
         insists: whether the operator has confirmed that no server of the old cluster runs.
 
     Returns:
@@ -74,18 +78,19 @@ def resume_cluster(file: Path, data_dir: Path, node_id: int | None, *, insists: 
         CoreError: the backup can't be used.
     """
     header, trust = inspect_backup(file), read_trust(file)
-    folder, control = data_dir / "cluster", data_dir / "control"
+    data_dir, folder, control = server.data_dir, server.ca_dir, server.data_dir / "control"
     if not is_there(folder):
         raise ConfigError(
             f"--data-dir {data_dir}: holds no keys of a cluster, and a backup has none: put the"
-            f" folder cluster/ of one of its servers there, or a copy of it, as {folder}"
+            f" folder cluster/ of one of its servers there, or a copy of it, as {folder}."
+            f" {_ELSEWHERE}"
         )
     if control.exists() and any(control.iterdir()):
         raise ConfigError(
             f"{control}: is not empty; a restore overwrites nothing. If the log is whole, go on"
             f" with it: `zlayerd raft recover --data-dir {data_dir}`; otherwise move it away"
         )
-    own, cluster_id = _server(folder, node_id)
+    own, cluster_id = _server(folder, server.node_id)
     _check_authority(folder, cluster_id, header, trust["cas"])
     if not insists:
         servers = {int(server_id): addrs for server_id, addrs in trust["servers"].items()}

@@ -312,3 +312,51 @@ def test_a_server_that_may_run_elsewhere_is_told_of(restore: Restoring, addrs: l
     restore.trust["servers"] = {}
     assert "server 1 (no address)" in restore(code=1)
     assert len(restore.resumed) == 2
+
+
+@pytest.fixture
+def config(tmp_path: Path) -> Path:
+    """The file of server 2, whose keys are in `keys`."""
+    cluster = {
+        "mode": "worker-tier",
+        "role": "server",
+        "node_id": 2,
+        "peers": [{"id": 2, "raft_addr": "127.0.0.1:3671", "api_addr": "127.0.0.1:3669"}],
+        "worker_ca_dir": str(tmp_path / "keys"),
+    }
+    path = tmp_path / "server.json"
+    path.write_text(json.dumps({"cluster": cluster}))
+    return path
+
+
+@pytest.mark.usefixtures("_any_backup")
+def test_a_restore_makes_the_keys_where_they_are_configured(
+    zlayerd: Zlayerd, tmp_path: Path, config: Path
+) -> None:
+    verb = ("raft", "snapshot", "restore", tmp_path / "b", "-c", config, "--data-dir")
+    assert f"zlayerd server -c {config} " in zlayerd(*verb, tmp_path / "new").err
+    assert (tmp_path / "keys" / "ca.pem").exists()
+    assert not (tmp_path / "new" / "cluster").exists()
+    assert "keys: is not empty" in zlayerd(*verb, tmp_path / "newer", code=1).err
+    assert not (tmp_path / "newer").exists()
+
+
+@pytest.mark.usefixtures("_another_machine")
+def test_the_same_cluster_has_its_keys_where_they_are_configured(
+    restore: Restoring, tmp_path: Path, config: Path
+) -> None:
+    (tmp_path / "volume" / "cluster").rename(tmp_path / "keys")
+    assert "name that file with --config" in restore(code=1)
+    restore("-c", config)
+    assert restore.resumed == [(tmp_path / "volume" / "control", 2)]
+
+
+def test_a_recovery_finds_the_keys_where_they_are_configured(
+    zlayerd: Zlayerd, tmp_path: Path, config: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    Authority.create(tmp_path / "keys", "zl-old")
+    monkeypatch.setattr("zlayer_native.cli.recovery.stopped_members", lambda *_: {})
+    verb = ("raft", "recover", "--data-dir", tmp_path / "volume")
+    assert "server 2 is the only one" in zlayerd(*verb, "-c", config, code=1).err
+    monkeypatch.setenv("ZLAYER_CLUSTER__WORKER_CA_DIR", str(tmp_path / "keys"))
+    assert "server 1 is the only one" in zlayerd(*verb, code=1).err
