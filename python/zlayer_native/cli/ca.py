@@ -2,20 +2,24 @@
 
 from __future__ import annotations
 
+import time
 from functools import partial
 from typing import Annotated, Any
 
 import typer
 
-from zlayer_native.cli import options, output, text, watching
-from zlayer_native.cli.client import connect
+from zlayer_native.cli import exits, options, output, text, watching
+from zlayer_native.cli.client import Api, connect
 from zlayer_native.cli.confirm import check_can_ask, confirm
 from zlayer_native.cli.output import Cell, Format
+from zlayer_native.cli.patient_reader import PatientReader
 from zlayer_native.errors import ApiError
 
 app = options.new_app("Show and replace the CA; nobody has to enrol again for it.", group=True)
 
 _PATH = "/api/v1/cluster/ca"
+#: Seconds between two looks at a rotation. Chosen: servers look at it as often.
+_LOOK_SECS = 1.0
 
 _STAGES = {
     "trust": "1 of 2: all members are told to trust the next CA",
@@ -50,23 +54,63 @@ def rotate(
             help="Workers renew at random times within it, twice; a busy moment is avoided so.",
         ),
     ] = "10m",
+    wait: Annotated[
+        str | None,
+        typer.Option(
+            "--wait",
+            metavar="DURATION",
+            help="Wait until the old CA has ended, at most so long; exit 3 if it has not.",
+        ),
+    ] = None,
     form: options.Output = Format.TABLE,
     addr: options.Addr = options.DEFAULT_ADDR,
     token_file: options.TokenFile = None,
     ca: options.Ca = None,
     timeout: options.Timeout = 10.0,
 ) -> None:
-    """Begin to replace the CA, and return; `zlayerd ca status` says how far it is.
+    """Begin to replace the CA; `zlayerd ca status` says how far it is.
 
     It waits for machines that are off, until their certificates can't be renewed any more (some 8
     days), and for tokens that were made before. `zlayerd ca advance` goes on without them.
 
-    Example:
+    Examples:
         zlayerd ca rotate --spread 1h
+        zlayerd ca rotate --wait 30m
     """
     wanted = {"spread_secs": options.seconds(spread, "--spread")}
+    limit = None if wait is None else options.seconds(wait, "--wait")
     with connect(addr, token_file, ca, timeout) as api:
-        _show(form, api.post(f"{_PATH}/rotate", wanted))
+        begun = api.post(f"{_PATH}/rotate", wanted)
+        answer, failure = (begun, "") if limit is None else _wait_for_end(api, begun, limit)
+    _show(form, answer)
+    if failure:
+        output.note(failure)
+        raise typer.Exit(exits.DEGRADED)
+
+
+def _wait_for_end(api: Api, begun: dict[str, Any], limit: int) -> tuple[dict[str, Any], str]:
+    """Wait up to `limit` seconds; return the last answer, and why the CA is not replaced, if so."""
+    reader, end = PatientReader(api), time.monotonic() + limit
+    last, told = begun, ""
+    while True:
+        # To a server that lags, a rotation that has just begun looks like one that has ended.
+        found = reader.get(_PATH, {"consistency": "linearizable"}, within=end - time.monotonic())
+        if found is not None:
+            last, rotation = found, found["rotation"]
+            if rotation is None and len(found["certificates"]) == 1:
+                is_replaced = _signing(found) != _signing(begun)
+                return found, "" if is_replaced else "the rotation was cancelled"
+            if rotation is not None and rotation["stage"] != told:
+                told = rotation["stage"]
+                output.note(_STAGES.get(told, told))
+        if time.monotonic() >= end:
+            waited = text.span(limit * 1000)
+            return last, f"not done after {waited}; the rotation goes on: see `zlayerd ca status`"
+        time.sleep(_LOOK_SECS)
+
+
+def _signing(answer: dict[str, Any]) -> list[str]:
+    return [each["fingerprint"] for each in answer["certificates"] if each["signs"]]
 
 
 @app.command()
@@ -80,6 +124,8 @@ def advance(
 ) -> None:
     """Go on without the nodes and tokens that are missing: those nodes have to enrol again.
 
+    Those join tokens admit nobody any more. It asks first where a node or a token is missing.
+
     Example:
         zlayerd ca advance --yes
     """
@@ -88,10 +134,13 @@ def advance(
         rotation = api.get(_PATH)["rotation"]
         if rotation is None:
             raise ApiError("no rotation of the CA is under way", code="no_rotation")
-        count = rotation["missing"]["node_count"]
-        if count and not yes:
-            question = f"{count} nodes will have to enrol again. Go on?"
-            confirm(question, refused="the rotation waits on")
+        missing, losses = rotation["missing"], []
+        if missing["node_count"]:
+            losses.append(f"{missing['node_count']} nodes will have to enrol again")
+        if missing["tokens"]:
+            losses.append(f"{len(missing['tokens'])} join tokens will admit nobody any more")
+        if losses and not yes:
+            confirm(f"{', and '.join(losses)}. Go on?", refused="the rotation waits on")
         _show(form, api.post(f"{_PATH}/advance", {"stage": rotation["stage"]}))
 
 
