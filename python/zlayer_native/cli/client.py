@@ -37,6 +37,8 @@ _ANSWER_SECS_MIN = 1.0
 _PASSING = frozenset({429, 503})
 #: Statuses of proxies for a server that they can't reach.
 _GATEWAY = frozenset({502, 503, 504})
+#: Codes of a server that reaches no leader, and so has done nothing. Another one may reach one.
+_LEADERLESS = ("no_leader", "no_quorum", "not_leader")
 
 Query = Mapping[str, str | int | list[str]]
 
@@ -60,7 +62,8 @@ def connect(addr: str | None, token_file: Path | None, ca: Path | None, timeout:
 class Api:
     """Client of a cluster's API. A context manager; `timeout` is in seconds.
 
-    It calls the first server, and goes on to the next one where nobody takes the connection.
+    It calls the first server, and goes on to the next one where nobody takes the connection, a
+    read is not answered in time, or the server reaches no leader. Each has the whole `timeout`.
     """
 
     def __init__(
@@ -224,18 +227,29 @@ class Api:
 
     @contextmanager
     def _sent(self, method: str, path: str, **options: Any) -> Iterator[httpx.Response]:
-        """Send a request to the first server that takes the connection."""
+        """Send a request to one server after another, while it can't be done twice by that."""
         import httpx
 
+        # Nothing was sent without a connection, and a read changes nothing.
+        late = httpx.TimeoutException if method == "GET" else httpx.ConnectTimeout
+        refusal = None
         with ExitStack() as stack:
             for others in reversed(range(len(self._addresses))):
                 try:
                     response = stack.enter_context(self._http.stream(method, path, **options))
-                    break
-                except (httpx.ConnectError, httpx.ConnectTimeout):
+                except (httpx.ConnectError, late):
                     if not others:
-                        raise
-                    # Nothing was sent, so a write is not done twice.
+                        if refusal is None:
+                            raise
+                        response = refusal  # It says more than that the last one is down.
+                else:
+                    if response.status_code != HTTPStatus.SERVICE_UNAVAILABLE:
+                        break
+                    response = httpx.Response(response.status_code, content=_content(response))
+                    if (_document(response.content) or {}).get("code") not in _LEADERLESS:
+                        break
+                    refusal = response
+                if others:
                     self._http.close()
                     self._addresses.rotate(-1)
                     self._http = self._client()

@@ -24,7 +24,7 @@ Addr = Annotated[
         envvar="ZLAYER_ADDR",
         metavar="URL",
         help="The HTTP API of a server, or of several, separated by commas: the next one is asked"
-        " where one can't be reached.",
+        " where one can't be reached or reaches no leader.",
         show_default=f"the context's, or {LOCAL_ADDR}",
     ),
 ]
