@@ -36,7 +36,7 @@ def status(
             "--check",
             help="Exit 3 when degraded: a node is Suspect or Unreachable, a server does not answer"
             " or has a wrong clock, none leads, expiry is held, or the asked server is not ready."
-            " The reasons go to standard error.",
+            " The reasons go to standard error. The leader alone knows whether expiry is held.",
         ),
     ] = False,
     wait: Annotated[
@@ -71,6 +71,9 @@ def status(
             watching.show(api, watch, form, lambda: _fetch(api), partial(_show, form))
         found = _fetch(api)
     _show(form, found)
+    leader = found["servers"]["leader"]
+    if check and found["expiry_held"] is None and leader is not None:
+        output.note(f"not checked: whether expiry is held; ask server {leader}, which leads")
     if check and found["degraded"]:
         output.note(f"degraded: {', '.join(found['degraded'])}")
         raise typer.Exit(exits.DEGRADED)

@@ -35,6 +35,8 @@ def test_a_follower_says_what_it_does_not_know(
     facts = dict(zlayerd("status").rows)
     assert facts["workers"] == "1"
     assert facts["heartbeats"] == facts["ttl"] == "not known here; ask the server that leads"
+    told = "not checked: whether expiry is held; ask server 1, which leads\n"
+    assert zlayerd("status", "--check").err == told
 
 
 def test_a_quorum_at_a_glance(zlayerd: Zlayerd, cluster: FakeCluster) -> None:
