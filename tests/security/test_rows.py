@@ -10,9 +10,6 @@ import pytest
 FOLDER = Path(__file__).parent
 ROOT = FOLDER.parents[1]
 
-#: Rows of what is not built yet. Everything else has a test.
-NOT_YET = {"S15"}
-
 
 def table() -> dict[str, tuple[list[str], str]]:
     """Files and what is not here, by row."""
@@ -36,12 +33,8 @@ def test_every_row_is_in_the_table() -> None:
 
 
 @pytest.mark.parametrize("row", [f"S{number}" for number in range(1, 30)])
-def test_a_row_has_a_test_that_names_it_or_a_reason(row: str) -> None:
-    files, not_here = table()[row]
-    if row in NOT_YET:
-        assert not files
-        assert "not built" in not_here or "there is no" in not_here
-        return
+def test_a_row_has_a_test_that_names_it(row: str) -> None:
+    files, _ = table()[row]
     assert files
     for file in files:
         assert (ROOT / file).is_file(), file
