@@ -21,6 +21,8 @@ def record(page: str, shell: Shell) -> str:
     def again(found: re.Match[str]) -> str:
         text = found["text"]
         for command in [] if found["mark"] == "not run" else commands(text):
+            if command.prompt == "#":
+                continue  # What root types would change this machine.
             try:
                 printed = shell.run(command)
             except Differs as difference:

@@ -10,6 +10,7 @@ import pytest
 from tests.cluster.harness import Cluster
 from tests.examples.blocks import Block, blocks
 from tests.examples.shell import Shell
+from tests.examples.situations import SITUATIONS
 from tests.requirements import require
 
 ROOT = Path(__file__).parents[2]
@@ -40,7 +41,8 @@ def test_each_block_is_run_or_says_why_not(name: str) -> None:
     assert len(found) == len(fences), "a block is indented, and would not be run"
     for block in found:
         assert block.commands, "a block has no line that begins with `$ ` or `# `"
-        if block.mark != "not run":
+        has_situation = block.mark == "slow" and name in SITUATIONS
+        if block.mark != "not run" and not has_situation:
             as_root = [command.text for command in block.commands if command.prompt == "#"]
             assert not as_root, "put `<!-- not run: REASON -->` above what root types"
 
@@ -68,9 +70,26 @@ def test_the_blocks_of_a_page_work(
 
 @pytest.mark.cluster
 @pytest.mark.slow
-@pytest.mark.parametrize("name", SLOW)
+@pytest.mark.parametrize("name", [name for name in SLOW if name not in SITUATIONS])
 def test_the_slow_blocks_of_a_page_work(name: str, tmp_path: Path) -> None:
     _run(SLOW[name], Shell(tmp_path))
+
+
+@pytest.mark.parametrize("name", SITUATIONS)
+def test_each_slow_block_of_a_guide_has_a_situation(name: str) -> None:
+    for situation, block in zip(SITUATIONS[name], SLOW[name], strict=True):
+        situation.around(block)
+
+
+@pytest.mark.cluster
+@pytest.mark.slow
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize(
+    ("name", "number"),
+    [(name, number) for name, found in SITUATIONS.items() for number in range(len(found))],
+)
+def test_a_slow_block_works_in_its_situation(name: str, number: int, tmp_path: Path) -> None:
+    _run([SITUATIONS[name][number].around(SLOW[name][number])], Shell(tmp_path))
 
 
 def _run(found: list[Block], shell: Shell) -> None:
