@@ -1,4 +1,4 @@
-# The gate, the bounds of the dependencies, and what the Rust crates are licensed under.
+# The gate, the documentation, the bounds of the dependencies, and what the Rust crates are licensed under.
 name: CI
 
 on:
@@ -26,6 +26,28 @@ jobs:
           persist-credentials: false
       - run: sudo tools/system_packages.sh python3
       - run: .ci/run
+
+  docs:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    permissions:
+      contents: read
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+      - run: sudo tools/system_packages.sh python3
+      - name: Unpack promtool # Installed, the package prometheus would start a service.
+        working-directory: ${{ runner.temp }}
+        run: |
+          sudo apt-get update
+          apt-get download promtool || apt-get download prometheus
+          dpkg -x prom*.deb prometheus
+          echo "$PWD/prometheus/usr/bin" >> "$GITHUB_PATH"
+      - run: promtool --version # Without it its tests would be skipped.
+      - run: make docs
+      - run: .venv/bin/pytest -q tests/examples/test_monitoring.py
+      - run: .venv/bin/pytest -q -m slow --override-ini timeout=1200 tests/examples/test_pages.py
 
   bounds:
     runs-on: ubuntu-24.04
