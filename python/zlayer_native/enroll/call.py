@@ -21,9 +21,9 @@ async def call_server(
     Raises:
         EnrollmentError: it is not this cluster's, can't be reached, or refused.
     """
-    await check_server(address, trust)
+    verified = await check_server(address, trust)
     try:
-        async with open_channel(address, trust) as channel:
+        async with open_channel(verified, trust) as channel:
             return await work(channel)
     except grpc.aio.AioRpcError as error:
         raise error_from_rpc(error, address) from None

@@ -17,6 +17,7 @@ import grpc
 import grpc.aio
 
 from zlayer_native.config.addresses import parse_server, split
+from zlayer_native.enroll.address_race import first_address
 from zlayer_native.enroll.retry import ClockSkew, WrongServer
 from zlayer_native.errors import EnrollmentError
 from zlayer_native.identity.names import join_name
@@ -60,8 +61,11 @@ def normal_address(server: str) -> str:
         raise EnrollmentError(f"{server!r}: {error}", code="INVALID_ARGUMENT") from error
 
 
-async def check_server(address: str, trust: Trust) -> None:
+async def check_server(address: str, trust: Trust) -> str:
     """Verify the server by a TLS handshake. Nothing else is sent on that connection.
+
+    Returns:
+        `ip:port` that was verified: of a name's addresses, the first one that answered.
 
     Raises:
         WrongServer: this cluster's Enrollment service is not at that address.
@@ -76,10 +80,15 @@ async def check_server(address: str, trust: Trust) -> None:
     context.set_alpn_protocols(["h2"])
     name = join_name(trust.cluster_id)
     loop = asyncio.get_running_loop()
-    try:
+
+    async def shake_hands(ip: str) -> None:
         transport, _ = await loop.create_connection(
-            asyncio.Protocol, host, port, ssl=context, server_hostname=name
+            asyncio.Protocol, ip, port, ssl=context, server_hostname=name
         )
+        transport.abort()
+
+    try:
+        ip = await first_address(host, port, shake_hands)
     except ssl.SSLCertVerificationError as error:
         text = _VERIFY_TEXTS.get(error.verify_code, error.verify_message)
         if error.verify_code in _TIME_CODES:
@@ -93,7 +102,7 @@ async def check_server(address: str, trust: Trust) -> None:
     except OSError as error:
         text = f"{address}: can't be reached: {error.strerror or error}"
         raise EnrollmentError(text, code="UNAVAILABLE", retryable=True) from error
-    transport.abort()
+    return f"[{ip}]:{port}" if ":" in ip else f"{ip}:{port}"
 
 
 def _tls_text(error: ssl.SSLError) -> str:
@@ -127,7 +136,7 @@ def _target(address: str) -> str:
     """Return grpc's target with an explicit scheme: a host name could be taken for one."""
     host, port = split(address)
     if ":" in host:
-        return f"ipv6:[{host}]:{port}"
+        return f"ipv6:[{host.replace('%', '%25')}]:{port}"
     if host.replace(".", "").isdigit():
         return f"ipv4:{host}:{port}"
     return f"dns:///{host}:{port}"
