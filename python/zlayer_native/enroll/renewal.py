@@ -22,9 +22,12 @@ from zlayer_native.identity.authority import Authority
 from zlayer_native.identity.certificate import WorkerCertificate
 from zlayer_native.identity.csr import CSR_BYTES_MAX, check_csr
 from zlayer_native.identity.keys import key_hash
+from zlayer_native.log import get_logger
 
 #: Feature level from which the servers know `note_certificate`.
 _NOTE_LEVEL = 3
+
+_log = get_logger(__name__)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -115,6 +118,7 @@ class Renewal:
         certificate = self._authority.sign_worker(
             old.node_id, public_key, serial=serial, not_after=not_after
         )
+        _log.info("a certificate was renewed", node_id=old.node_id, serial=format(serial, "x"))
         return profiles.der(certificate)
 
     def _check_age(self, old: WorkerCertificate) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from pathlib import Path
 
 import pytest
@@ -31,6 +32,16 @@ async def test_a_machine_enrols_and_renews(tmp_path: Path) -> None:
         assert renewed.node_id == 1000
         assert renewed.key_pem != enrolled.identity.key_pem
         assert store.load() == renewed
+
+
+async def test_a_renewal_is_logged(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+    async with running_cluster(tmp_path) as cluster:
+        store = IdentityStore(tmp_path / "worker")
+        await enroll([cluster.address], await cluster.token(), store)
+        caplog.set_level(logging.INFO, "zlayer_native")
+        await renew([cluster.address], store)
+        serial = cluster.state.proposed[-1]["certificate"]["serial"]
+        assert f"a certificate was renewed node_id=1000 serial={serial}" in caplog.messages
 
 
 async def test_the_21st_machine_is_told_why(tmp_path: Path) -> None:
