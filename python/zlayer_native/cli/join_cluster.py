@@ -31,17 +31,21 @@ def as_joined(found: Resolved, cluster: WorkerTierServer, *, raft: str | None = 
         raft: value of `--raft`, if it was given.
 
     Raises:
-        ConfigError: the configuration has another server's id, or the others can't dial `raft`.
+        ConfigError: the configuration has another server's id, its peers lack this server or
+            contradict `raft`, or the others can't dial `raft`.
         IdentityError: the record of the join can't be read.
     """
     joined = JoinedServer.read(cluster.worker_ca_dir)
     if joined is None:
         return found.config
     if not is_chosen(found, "cluster", "node_id"):
+        is_listed = is_chosen(found, "cluster", "peers")
+        if is_listed:
+            _check_listed(cluster, joined.node_id, raft)
         if raft is not None:
             joined = joined.moved(cluster.worker_ca_dir, _dialled(raft))
         peer = RaftPeer(id=joined.node_id, raft_addr=joined.raft_addr, api_addr=joined.api_addr)
-        update = {"node_id": joined.node_id, "peers": (peer,)}
+        update = {"node_id": joined.node_id, "peers": cluster.peers if is_listed else (peer,)}
         return found.config.model_copy(update={"cluster": cluster.model_copy(update=update)})
     if joined.node_id != cluster.node_id:
         raise ConfigError(
@@ -61,7 +65,7 @@ def join(
     """Join a cluster, before an ordinary start; do nothing where the server has joined already.
 
     Raises:
-        ConfigError: an address is missing, or others can't dial it.
+        ConfigError: an address is missing, others can't dial it, or there are peers and no id.
         TokenInvalid, IdentityError, EnrollmentError: as `join_server`.
     """
     if JoinedServer.read(cluster.worker_ca_dir) is not None:
@@ -71,10 +75,29 @@ def join(
 
     if not servers:
         raise ConfigError("--join needs --server HOST:PORT: the worker port of a server")
+    is_numbered = is_chosen(found, "cluster", "node_id")
+    if is_chosen(found, "cluster", "peers") and not is_numbered:
+        raise ConfigError(
+            "--join: cluster.peers does not say which one this server is; set cluster.node_id,"
+            " or give --raft in place of the peers"
+        )
     line = read_token_file(Path(token_file))
-    place = _place(found.config, cluster, is_numbered=is_chosen(found, "cluster", "node_id"))
+    place = _place(found.config, cluster, is_numbered=is_numbered)
     passphrase = read_passphrase(found.config.ca)
     asyncio.run(join_server(servers, line, cluster.worker_ca_dir, place, passphrase=passphrase))
+
+
+def _check_listed(cluster: WorkerTierServer, node_id: int, raft: str | None) -> None:
+    own = next((peer for peer in cluster.peers if peer.id == node_id), None)
+    if own is None:
+        raise ConfigError(
+            f"cluster.peers: this server joined as {node_id} ({cluster.worker_ca_dir}), and no"
+            " peer has that id; add it, or leave the peers out"
+        )
+    if raft is not None and _dialled(raft) != own.raft_addr:
+        raise ConfigError(
+            f"--raft {raft}: cluster.peers has this server at {own.raft_addr}; change it there"
+        )
 
 
 def _dialled(raft: str) -> str:

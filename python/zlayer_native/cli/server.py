@@ -130,6 +130,7 @@ def server(
     def read() -> Resolved:
         return resolved(config, flags, settings, implied=single_server_defaults(raft))
 
+    check_join(servers, is_joining=join is not None)
     found = read()
     live = LiveConfig(found.config, config, lambda: read().config, to_values)
     check_raft(found.config, raft)
@@ -144,6 +145,17 @@ def server(
         raise NotSupported(f"--join: mode {cluster.mode} takes its peers from the configuration")
     else:
         _run(found.config, live)
+
+
+def check_join(servers: list[str] | None, *, is_joining: bool) -> None:
+    """Refuse `--server` without `--join`: a first start would make a cluster of its own."""
+    from zlayer_native.errors import ConfigError
+
+    if servers and not is_joining:
+        raise ConfigError(
+            "--server needs --join FILE, with a token for servers; a server that has joined"
+            " needs neither"
+        )
 
 
 def check_raft(config: Config, raft: str | None) -> None:

@@ -82,9 +82,10 @@ def server(
     Example:
         zlayerd systemd print server -c /etc/zlayer/server.yaml
     """
-    from zlayer_native.cli.server import check_raft, single_server_defaults
+    from zlayer_native.cli.server import check_join, check_raft, single_server_defaults
     from zlayer_native.cli.server_process import supported
 
+    check_join(servers, is_joining=join is not None)
     daemon = _Daemon("server", config, data_dir, settings, {}, single_server_defaults(raft))
     check_raft(daemon.config, raft)
     if raft is not None:
