@@ -24,6 +24,8 @@ from tests.ports import free_port
 PATIENCE = 60.0
 #: What makes the four files of an authority: they are the same on every server.
 AUTHORITY = ("ca.key", "ca.pem", "token.key", "cluster.json")
+#: The attributes of a server that are addresses.
+PORTS = ("http", "workers", "raft")
 
 
 class OneServer:
@@ -135,10 +137,10 @@ class OneServer:
             check=False,
         )
 
-    def move(self) -> None:
-        """Takes other ports from its next start on."""
+    def move(self, ports: Sequence[str] = PORTS) -> None:
+        """Takes other numbers for these ports from its next start on."""
         self.close()
-        for port in ("http", "workers", "raft"):
+        for port in ports:
             host = getattr(self, port).rpartition(":")[0]
             setattr(self, port, f"{host}:{free_port()}")
 

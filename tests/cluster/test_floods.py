@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from pathlib import Path
 
 import pytest
@@ -9,6 +10,9 @@ import pytest
 from tests.cluster.flood import flood
 from tests.cluster.harness import eventually
 from tests.cluster.servers import PATIENCE, OneServer, servers
+from zlayer_native.enroll.client import enroll, renew
+from zlayer_native.enroll.retry import RetryPolicy
+from zlayer_native.identity.store import IdentityStore
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(400)]
 
@@ -35,10 +39,22 @@ def is_flooded(server: OneServer) -> bool:
     )
 
 
+async def renews_at_each(asked: list[OneServer], line: str, store: IdentityStore) -> None:
+    """Enrols a machine, and has each of these servers renew its certificate."""
+    retry = RetryPolicy(total_secs=PATIENCE)
+    enrolled = await enroll([asked[0].workers], line, store, retry=retry)
+    old = enrolled.identity
+    for server in asked:
+        new = await renew([server.workers], store, retry=retry)
+        assert new.node_id == old.node_id
+        assert new.cert_pem != old.cert_pem
+        old = new
+
+
 def test_silent_sockets_keep_nobody_from_the_cluster(tmp_path: Path) -> None:
     with servers(tmp_path, heartbeat_min_ttl=10, heartbeat_grace=20) as three:
         leader = three.leader()
-        token = three.token(uses=2)
+        token = three.token(uses=3)
         three.start_worker("before", token)
         eventually(lambda: states(leader) == {"before": "Ready"}, within=PATIENCE, what="Ready")
         with flood([port for each in three.all for port in (each.http, each.workers, each.raft)]):
@@ -68,5 +84,8 @@ def test_silent_sockets_keep_nobody_from_the_cluster(tmp_path: Path) -> None:
             eventually(
                 lambda: beats_of(three.all) >= beats + 4, within=PATIENCE, what="both renew, twice"
             )
-        kinds = {event["kind"] for event in after.events(0)}
+            # Before the next machine enrols: it sends no heartbeats.
+            kinds = {event["kind"] for event in after.events(0)}
+            line = token.read_text().strip()
+            asyncio.run(renews_at_each(three.all, line, IdentityStore(tmp_path / "renewing")))
         assert "unreachable" not in kinds

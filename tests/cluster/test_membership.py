@@ -5,10 +5,8 @@ from __future__ import annotations
 import shutil
 from pathlib import Path
 
-import pytest
-
 from tests.cluster.harness import Process, eventually
-from tests.cluster.servers import PATIENCE, OneServer, Servers, servers
+from tests.cluster.servers import PATIENCE, OneServer, servers
 from tests.cluster.test_joining import Growing, nodes
 
 #: Exit codes of `zlayerd`.
@@ -145,19 +143,6 @@ def _stop(server: OneServer) -> None:
     server.process.popen.wait(PATIENCE)
 
 
-def _moved_one_at_a_time(three: Servers) -> None:
-    for server in three.all:
-        _stop(server)
-        server.move()
-        three.restart(server)
-        leader = three.leader()
-        eventually(
-            lambda leader=leader, server=server: _knows(leader, server),  # type: ignore[misc]
-            within=PATIENCE,
-            what=f"server {server.node_id} is known at its new address",
-        )
-
-
 def test_listed_servers_move_one_at_a_time_and_all_at_once(tmp_path: Path) -> None:
     with servers(tmp_path) as three:
         follower = three.follower()
@@ -179,12 +164,6 @@ def test_listed_servers_move_one_at_a_time_and_all_at_once(tmp_path: Path) -> No
             within=PATIENCE,
             what="all are known where they are",
         )
-
-
-@pytest.mark.slow
-def test_every_listed_server_moves(tmp_path: Path) -> None:
-    with servers(tmp_path) as three:
-        _moved_one_at_a_time(three)
 
 
 def test_a_server_that_joined_moves_by_flag_and_stays_there(tmp_path: Path) -> None:
