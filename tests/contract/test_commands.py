@@ -22,7 +22,7 @@ from zlayer_native._bridge.documents import parse
 from zlayer_native.enroll.admission import Admission, WorkerJoinRequest
 from zlayer_native.enroll.control_state import CoreControlState
 from zlayer_native.enroll.node_proof import NodeProofs
-from zlayer_native.enroll.renewal import Renewal, RenewalRequest
+from zlayer_native.enroll.renewal import CertificateRenewer, RenewalRequest
 from zlayer_native.enroll.token_validator import TokenValidator
 from zlayer_native.errors import REFUSALS, LimitReached, Refused
 from zlayer_native.identity import proof
@@ -191,7 +191,9 @@ async def test_what_enrolment_proposes_is_understood_by_the_core(tmp_path: Path)
         assert datetime.fromtimestamp(ends, UTC) == signed.not_valid_after_utc
 
         proofs = NodeProofs(core.authority, clocks["monotonic"])
-        renewal = Renewal(core.authority, records, proofs, life=life, grace=life, now=clocks["now"])
+        renewal = CertificateRenewer(
+            core.authority, records, proofs, life=life, grace=life, now=clocks["now"]
+        )
         csr, nonce = new_csr(new_key()), proofs.nonces.new()
         content = proof.signed_bytes(core.cluster_id, joined.certificate, csr, nonce)
         await renewal.renew(

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from zlayer_native.config.origins import Origin, Path, UntypedText
-from zlayer_native.config.problems import PROBLEMS_MAX, Problem, SyntaxProblem
+from zlayer_native.config.problems import PROBLEMS_MAX, ConfigProblem, SyntaxProblem
 
 #: Bytes of a file or a variable. The threat list (T37) asks for this at most.
 SOURCE_BYTES_MAX = 1024 * 1024
@@ -44,7 +44,7 @@ class Builder:
     def __init__(self, origin: Callable[[int], Origin], root: Path = ()) -> None:
         self.value: Any = None
         self.origins: dict[Path, Origin] = {}
-        self.problems: list[Problem] = []
+        self.problems: list[ConfigProblem] = []
         self._origin = origin
         self._last: Origin | None = None
         self._root = root
@@ -110,7 +110,7 @@ class Builder:
         if len(self.problems) >= PROBLEMS_MAX:
             raise SyntaxProblem("more is wrong than one report tells", line=line)
         path, origin = self._next_path(), self._origin_at(line)
-        self.problems.append(Problem(path, text, expected, origin=origin, unread=unread))
+        self.problems.append(ConfigProblem(path, text, expected, origin=origin, unread=unread))
 
     def _put(self, value: object, line: int) -> tuple[Path, bool]:
         self._values += 1

@@ -22,7 +22,7 @@ from collections.abc import Mapping
 
 from zlayer_native.config.keys import kinds
 from zlayer_native.config.origins import Layer, Origin
-from zlayer_native.config.problems import PROBLEMS_MAX, Problem, SyntaxProblem, nearest
+from zlayer_native.config.problems import PROBLEMS_MAX, ConfigProblem, SyntaxProblem, nearest
 from zlayer_native.config.texts import read_text
 
 PREFIX = "ZLAYER_"
@@ -61,12 +61,12 @@ _OF_REPLICA = re.compile(
 _EXPECTED = "a key of the configuration, such as ZLAYER_DATA_DIR or ZLAYER_CLUSTER__MODE"
 
 
-def read_environment(env: Mapping[str, str]) -> tuple[Layer, list[Problem]]:
+def read_environment(env: Mapping[str, str]) -> tuple[Layer, list[ConfigProblem]]:
     """Read all `ZLAYER_` variables; return their values and their problems."""
     known = {PREFIX + "__".join(map(str, path)).upper(): path for path in kinds()}
     known[_LOG_VARIABLE] = ("log", "level")
     layer = Layer()
-    problems: list[Problem] = []
+    problems: list[ConfigProblem] = []
     for name in sorted(env):
         if not name.startswith(PREFIX) or name.startswith(_OF_OPTIONS) or name in OTHER_VARIABLES:
             continue
@@ -81,12 +81,12 @@ def read_environment(env: Mapping[str, str]) -> tuple[Layer, list[Problem]]:
             names = [each.removeprefix(PREFIX) for each in (*known, *OTHER_VARIABLES)]
             near = nearest(name.removeprefix(PREFIX), names)
             hint = f", did you mean {PREFIX}{near}?" if near else ""
-            problems.append(Problem((), f"unknown variable{hint}", _EXPECTED, origin=origin))
+            problems.append(ConfigProblem((), f"unknown variable{hint}", _EXPECTED, origin=origin))
             continue
         try:
             value, found = read_text(env[name], path, origin)
         except SyntaxProblem as problem:
-            told = Problem(path, problem.text, problem.expected, origin=origin, unread=True)
+            told = ConfigProblem(path, problem.text, problem.expected, origin=origin, unread=True)
             problems.append(told)
             continue
         problems += found

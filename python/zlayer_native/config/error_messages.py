@@ -13,7 +13,7 @@ from zlayer_native.config.field_errors import ERROR_TYPE
 from zlayer_native.config.origins import Layer, Path, look_up
 from zlayer_native.config.problems import (
     PROBLEMS_MAX,
-    Problem,
+    ConfigProblem,
     place_of,
     report,
     shown,
@@ -40,7 +40,7 @@ def as_config_error(
 
 def problems_of(
     error: ValidationError, root: type[BaseModel], data: Mapping[str, Any], layer: Layer
-) -> list[Problem]:
+) -> list[ConfigProblem]:
     """Return the problems in the order of a report; at most one more than a report shows.
 
     Args:
@@ -51,7 +51,7 @@ def problems_of(
     """
     details = error.errors(include_url=False, include_input=False)
     # Sorted before they are explained: a hostile file has thousands, and a near miss costs time.
-    details.sort(key=lambda detail: place_of(Problem(detail["loc"], ""), layer).sort_key())
+    details.sort(key=lambda detail: place_of(ConfigProblem(detail["loc"], ""), layer).sort_key())
     return [
         _problem(detail["loc"], detail["type"], detail["msg"], detail.get("ctx", {}), root, data)
         for detail in details[: PROBLEMS_MAX + 1]
@@ -65,10 +65,10 @@ def _problem(
     context: Mapping[str, Any],
     root: type[BaseModel],
     data: Mapping[str, Any],
-) -> Problem:
+) -> ConfigProblem:
     if kind == ERROR_TYPE:
         sibling = context["sibling"]
-        return Problem(
+        return ConfigProblem(
             path,
             context["problem"],
             context["expected"],
@@ -81,13 +81,13 @@ def _problem(
         text, expected = unknown_key(
             str(path[-1]), known, owner=_owner(block), elsewhere=_elsewhere(block)
         )
-        return Problem(path, text, expected)
+        return ConfigProblem(path, text, expected)
     if kind == "missing" and block is not None:
-        return Problem(path, "missing", f"a value, {_owner(block)} needs it")
+        return ConfigProblem(path, "missing", f"a value, {_owner(block)} needs it")
     value = look_up(data, path)
     if kind in _SHAPES:
-        return Problem(path, f"got {shown(value)}", _SHAPES[kind])
-    return Problem(path, f"got {shown(value)}: {message}")
+        return ConfigProblem(path, f"got {shown(value)}", _SHAPES[kind])
+    return ConfigProblem(path, f"got {shown(value)}: {message}")
 
 
 def _owner(block: type[BaseModel]) -> str:

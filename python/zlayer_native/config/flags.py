@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import Any, Literal
 
 from zlayer_native.config.origins import Layer, Origin, Path, UntypedText
-from zlayer_native.config.problems import Problem, SyntaxProblem
+from zlayer_native.config.problems import ConfigProblem, SyntaxProblem
 from zlayer_native.config.texts import read_text
 
 
@@ -22,7 +22,7 @@ class Flag:
 
 def dotted_layer(
     values: Mapping[str, Any], kind: Literal["flag", "implied"]
-) -> tuple[Layer, list[Problem]]:
+) -> tuple[Layer, list[ConfigProblem]]:
     """Return a layer of values by dotted key, such as `{"cluster.heartbeat_min_ttl": "15s"}`.
 
     A value of None is a flag that was not given. Maps are merged with those of lower layers, all
@@ -32,7 +32,7 @@ def dotted_layer(
         The layer, and the problems of its texts.
     """
     layer = Layer()
-    problems: list[Problem] = []
+    problems: list[ConfigProblem] = []
     for key, given in values.items():
         flag = given if isinstance(given, Flag) else Flag(f"flag {key}", given)
         if flag.value is None:
@@ -43,7 +43,7 @@ def dotted_layer(
         try:
             value, found = _value(flag.value, path, origin)
         except SyntaxProblem as problem:
-            told = Problem(path, problem.text, problem.expected, origin=origin, unread=True)
+            told = ConfigProblem(path, problem.text, problem.expected, origin=origin, unread=True)
             problems.append(told)
             continue
         problems += found
@@ -52,7 +52,7 @@ def dotted_layer(
     return layer, problems
 
 
-def _value(given: Any, path: Path, origin: Origin) -> tuple[Any, list[Problem]]:
+def _value(given: Any, path: Path, origin: Origin) -> tuple[Any, list[ConfigProblem]]:
     value = _plain(given)
     return read_text(value, path, origin) if isinstance(value, UntypedText) else (value, [])
 

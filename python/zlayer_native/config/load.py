@@ -30,7 +30,7 @@ from zlayer_native.config.error_messages import problems_of
 from zlayer_native.config.flags import dotted_layer
 from zlayer_native.config.keys import blocks
 from zlayer_native.config.origins import Layer, Origin, Path, look_up, walk
-from zlayer_native.config.problems import Advice, Problem, is_null, report, shown
+from zlayer_native.config.problems import Advice, ConfigProblem, is_null, report, shown
 from zlayer_native.config.redaction import shown_path
 from zlayer_native.config.source import Source, read_file
 from zlayer_native.errors import ConfigError
@@ -65,7 +65,7 @@ class Resolved:
         Args:
             problems: key and text of each, at least one.
         """
-        found = [Problem(path, text) for path, text in problems]
+        found = [ConfigProblem(path, text) for path, text in problems]
         return report(found, self._layer, what=self.what)
 
     def advice(self) -> list[Advice]:
@@ -172,18 +172,18 @@ def resolve(
     return Resolved(config, what, layer)
 
 
-def _is_ignored(problem: Problem, ignored: frozenset[str]) -> bool:
+def _is_ignored(problem: ConfigProblem, ignored: frozenset[str]) -> bool:
     """Whether the problem is that of a value which another role of the mode would have."""
     path = problem.path
     return problem.unread and len(path) > 1 and path[0] == "cluster" and path[1] in ignored
 
 
-def _open_blocks(layer: Layer) -> list[Problem]:
+def _open_blocks(layer: Layer) -> list[ConfigProblem]:
     """Put a block where another value has its place, so that layers can be merged over it.
 
     Null is a block whose keys are all comments; everything else is a problem.
     """
-    found: list[Problem] = []
+    found: list[ConfigProblem] = []
     for path in blocks():
         above = look_up(layer.data, path[:-1])
         key = path[-1]
@@ -192,7 +192,7 @@ def _open_blocks(layer: Layer) -> list[Problem]:
         value = above[key]
         if not is_null(value):
             told = f"got {shown(value)}"
-            found.append(Problem(path, told, "a block of keys", unread=True))
+            found.append(ConfigProblem(path, told, "a block of keys", unread=True))
         for below in walk(value, path):
             if below != path:
                 layer.origins.pop(below, None)

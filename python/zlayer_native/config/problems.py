@@ -18,7 +18,7 @@ _SHOWN_CHARACTERS_MAX = 40
 
 
 @dataclass(frozen=True, slots=True)
-class Problem:
+class ConfigProblem:
     """One problem at a path of the document.
 
     Attributes:
@@ -60,7 +60,7 @@ class SyntaxProblem(Exception):
         self.expected = expected
 
 
-def report(problems: Iterable[Problem], layer: Layer, *, what: str) -> ConfigError:
+def report(problems: Iterable[ConfigProblem], layer: Layer, *, what: str) -> ConfigError:
     """Return one error with a line for each problem, in the order of the file.
 
     Args:
@@ -77,7 +77,7 @@ def report(problems: Iterable[Problem], layer: Layer, *, what: str) -> ConfigErr
     return ConfigError(f"{what}: {count}\n" + "\n".join(lines), problems=lines)
 
 
-def place_of(problem: Problem, layer: Layer) -> Origin:
+def place_of(problem: ConfigProblem, layer: Layer) -> Origin:
     """Return the origin with which a problem is reported."""
     if problem.origin is not None:
         return problem.origin
@@ -87,7 +87,7 @@ def place_of(problem: Problem, layer: Layer) -> Origin:
     return layer.origin_of(problem.path)
 
 
-def _placed(problem: Problem, layer: Layer) -> tuple[tuple[int, int, str, str], str]:
+def _placed(problem: ConfigProblem, layer: Layer) -> tuple[tuple[int, int, str, str], str]:
     origin = place_of(problem, layer)
     key = dotted(problem.path)
     return (*origin.sort_key(), key), _line(origin, key, problem.text, problem.expected)

@@ -16,7 +16,7 @@ from typing import Literal, TypeAlias
 
 from zlayer_native.config.builder import SOURCE_BYTES_MAX, Builder
 from zlayer_native.config.origins import Layer, Origin
-from zlayer_native.config.problems import Problem, SyntaxProblem, is_null, shown
+from zlayer_native.config.problems import ConfigProblem, SyntaxProblem, is_null, shown
 from zlayer_native.config.redaction import shown_path
 
 Format: TypeAlias = Literal["yaml", "toml", "json"]
@@ -47,7 +47,7 @@ class Source:
     """
 
     layer: Layer = field(default_factory=Layer)
-    problems: list[Problem] = field(default_factory=list)
+    problems: list[ConfigProblem] = field(default_factory=list)
     broken: bool = False
 
 
@@ -66,13 +66,15 @@ def read_file(path: pathlib.Path | str) -> Source:
         _reader(_format(path, text))(text, builder)
     except SyntaxProblem as problem:
         origin = Origin("file", name, problem.line)
-        told = Problem((), problem.text, problem.expected, origin=origin)
+        told = ConfigProblem((), problem.text, problem.expected, origin=origin)
         return Source(problems=[*builder.problems, told], broken=True)
     root = builder.value
     if root is None or is_null(root):  # An empty file, or one of comments.
         return Source(problems=builder.problems)
     if not isinstance(root, dict):
-        told = Problem((), f"got {shown(root)}", "a block of keys", origin=builder.origins[()])
+        told = ConfigProblem(
+            (), f"got {shown(root)}", "a block of keys", origin=builder.origins[()]
+        )
         return Source(problems=[*builder.problems, told], broken=True)
     return Source(Layer(root, builder.origins), builder.problems)
 

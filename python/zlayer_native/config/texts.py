@@ -14,10 +14,10 @@ from zlayer_native.config.builder import SOURCE_BYTES_MAX, Builder
 from zlayer_native.config.json_source import read_json
 from zlayer_native.config.keys import kinds
 from zlayer_native.config.origins import Origin, Path, UntypedText
-from zlayer_native.config.problems import Problem, SyntaxProblem
+from zlayer_native.config.problems import ConfigProblem, SyntaxProblem
 
 
-def read_text(text: str, path: Path, origin: Origin) -> tuple[object, list[Problem]]:
+def read_text(text: str, path: Path, origin: Origin) -> tuple[object, list[ConfigProblem]]:
     """Read the text of the value at this path; return plain data, and the problems in it.
 
     Raises:

@@ -40,7 +40,7 @@ class RenewalRequest:
     signature: bytes
 
 
-class Renewal:
+class CertificateRenewer:
     """Renews certificates for machines that prove their old key."""
 
     def __init__(

@@ -25,7 +25,7 @@ from zlayer_native.enroll.node_labels import LabelsRequest, NodeLabels
 from zlayer_native.enroll.node_proof import NodeProofs
 from zlayer_native.enroll.rate_limits import Bucket
 from zlayer_native.enroll.reasons import Reason
-from zlayer_native.enroll.renewal import Renewal, RenewalRequest
+from zlayer_native.enroll.renewal import CertificateRenewer, RenewalRequest
 from zlayer_native.enroll.rpc_status import (
     IdentityCopied,
     RateLimited,
@@ -116,7 +116,7 @@ class EnrollmentService:
         self._admission = Admission(authority, state, tokens, life=life, now=now)
         self._servers = ServerAdmission(authority, state, tokens, raft_addresses)
         self._proofs = NodeProofs(authority, monotonic)
-        self._renewal = Renewal(
+        self._renewal = CertificateRenewer(
             authority, state, self._proofs, life=life, grace=policy.renewal_grace, now=now
         )
         self._labels = NodeLabels(state, self._proofs, now=now)

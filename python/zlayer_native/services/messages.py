@@ -12,7 +12,7 @@ from pydantic import BaseModel, ValidationError
 from zlayer_native.config import registry
 from zlayer_native.config.field_errors import ERROR_TYPE
 from zlayer_native.config.origins import Layer, Path, look_up
-from zlayer_native.config.problems import PROBLEMS_MAX, Problem, place_of, shown, unknown_key
+from zlayer_native.config.problems import PROBLEMS_MAX, ConfigProblem, place_of, shown, unknown_key
 
 #: Keys that later versions will have.
 NOT_YET = ("artifact", "schedule", "env_from_secret")
@@ -24,7 +24,7 @@ _OF_KEY = "[key]"
 
 def problems_of(
     error: ValidationError, root: type[BaseModel], data: Mapping[str, Any], layer: Layer
-) -> list[Problem]:
+) -> list[ConfigProblem]:
     """Return the problems with their places; at most one more than a report shows.
 
     Args:
@@ -48,27 +48,27 @@ def _problem(
     context: Mapping[str, Any],
     root: type[BaseModel],
     data: Mapping[str, Any],
-) -> Problem:
+) -> ConfigProblem:
     if path and path[-1] == _OF_KEY:
         path = path[:-1]
     if kind == ERROR_TYPE:
         sibling = context["sibling"]
         around = (*path[:-1], sibling) if sibling else None
-        return Problem(path, context["problem"], context["expected"], sibling=around)
+        return ConfigProblem(path, context["problem"], context["expected"], sibling=around)
     block = registry.model_at(root, path[:-1], data) if path else None
     if kind == "missing":
-        return Problem(path, "missing", "a value, every service needs it")
+        return ConfigProblem(path, "missing", "a value, every service needs it")
     if kind == "extra_forbidden" and block is not None:
         if block is root and path[0] in NOT_YET:
-            return Problem(path, "not supported yet", "a service without it")
+            return ConfigProblem(path, "not supported yet", "a service without it")
         known, key = tuple(block.model_fields), str(path[-1])
         elsewhere = {} if key in known else _places(root)
         owner = "a service" if block is root else f"the block {path[-2]}"
-        return Problem(path, *unknown_key(key, known, owner=owner, elsewhere=elsewhere))
+        return ConfigProblem(path, *unknown_key(key, known, owner=owner, elsewhere=elsewhere))
     value = look_up(data, path)
     if kind in _SHAPES:
-        return Problem(path, f"got {shown(value)}", "a block of keys")
-    return Problem(path, f"got {shown(value)}: {message}")
+        return ConfigProblem(path, f"got {shown(value)}", "a block of keys")
+    return ConfigProblem(path, f"got {shown(value)}: {message}")
 
 
 @functools.cache

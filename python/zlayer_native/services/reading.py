@@ -14,7 +14,7 @@ from pydantic import ValidationError
 from zlayer_native.config.builder import SOURCE_BYTES_MAX, Builder
 from zlayer_native.config.json_source import read_json
 from zlayer_native.config.origins import Layer, Origin
-from zlayer_native.config.problems import Problem, SyntaxProblem, is_null, report, shown
+from zlayer_native.config.problems import ConfigProblem, SyntaxProblem, is_null, report, shown
 from zlayer_native.config.redaction import shown_path
 from zlayer_native.errors import ConfigError
 from zlayer_native.services.declaration import Service
@@ -46,7 +46,7 @@ def read_services(path: str) -> list[Service]:
     text = _text(path, name)
     read = read_json if path.lower().endswith(".json") else _read_yaml
     services: list[Service] = []
-    problems: list[Problem] = []
+    problems: list[ConfigProblem] = []
     lines: dict[str, int] = {}
     for document, above in _documents(text):
         builder = Builder(lambda line, above=above: Origin("file", name, line + above))  # type: ignore[misc]
@@ -55,7 +55,7 @@ def read_services(path: str) -> list[Service]:
         except SyntaxProblem as problem:
             origin = Origin("file", name, problem.line + above if problem.line else 0)
             problems += builder.problems
-            problems.append(Problem((), problem.text, problem.expected, origin=origin))
+            problems.append(ConfigProblem((), problem.text, problem.expected, origin=origin))
             continue
         service, found = _service(builder)
         problems += found
@@ -65,7 +65,7 @@ def read_services(path: str) -> list[Service]:
         if service.name in lines:
             told = f"{service.name} is in line {lines[service.name]}, too"
             origin = Origin("file", name, line)
-            problems.append(Problem(("name",), told, "each service once", origin=origin))
+            problems.append(ConfigProblem(("name",), told, "each service once", origin=origin))
         lines.setdefault(service.name, line)
         services.append(service)
     if problems:
@@ -75,13 +75,15 @@ def read_services(path: str) -> list[Service]:
     return services
 
 
-def _service(builder: Builder) -> tuple[Service | None, list[Problem]]:
+def _service(builder: Builder) -> tuple[Service | None, list[ConfigProblem]]:
     """Check what was read; return the service, if it can be used, and the problems."""
     data = builder.value
     if data is None or is_null(data):  # Nothing, or comments alone.
         return None, builder.problems
     if not isinstance(data, dict):
-        told = Problem((), f"got {shown(data)}", "a block of keys", origin=builder.origins[()])
+        told = ConfigProblem(
+            (), f"got {shown(data)}", "a block of keys", origin=builder.origins[()]
+        )
         return None, [*builder.problems, told]
     try:
         return Service.model_validate(data), builder.problems
