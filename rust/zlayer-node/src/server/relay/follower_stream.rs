@@ -233,17 +233,17 @@ impl FollowerStream {
             Some(Ok(ack)) => {
                 let move_to = self.shared.session_mover.take(self.from, served.node).unwrap_or(0);
                 response.acks.push(SessionAck { move_to, ..acked(remote_id, ack) });
-                true
+                Ok(true)
             }
-            _ => self.renew(remote_id, &mut served, response)?,
+            _ => self.renew(remote_id, &mut served, response),
         };
-        if goes_on {
-            self.shared.metrics.beats.add(1);
-            self.sessions.insert(remote_id, served);
-        } else {
+        if goes_on == Ok(false) {
             self.shared.remote_sessions.remove(served.session);
+            return Ok(());
         }
-        Ok(())
+        // Also when the leadership is lost: the session ends with the stream then.
+        self.sessions.insert(remote_id, served);
+        goes_on.map(|_| self.shared.metrics.beats.add(1))
     }
 
     /// Grant a session its first lease, or a new one after an expiry. Returns false if the session is refused.
@@ -311,9 +311,8 @@ mod tests {
     use super::*;
     use crate::server::tests::Bench;
 
-    #[tokio::test]
-    async fn a_follower_that_is_gone_is_lost_at_once_and_its_workers_may_come_back() {
-        let (bench, _effects) = Bench::new();
+    /// The stream of server 2, with its own session and that of worker 1000.
+    fn follower(bench: &Bench) -> FollowerStream {
         let (answers, _responses) = unbounded_channel();
         let mut follower = FollowerStream {
             shared: Arc::clone(&bench.shared),
@@ -333,6 +332,23 @@ mod tests {
             };
             follower.open(&opened, &mut RelaySessionsResponse::default()).unwrap();
         }
+        follower
+    }
+
+    #[tokio::test]
+    async fn a_session_whose_beat_meets_the_end_of_the_leadership_is_not_kept() {
+        let (bench, _effects) = Bench::new();
+        let mut follower = follower(&bench);
+        bench.shared.engine.end_leadership();
+        assert!(follower.beat(1_000, &mut RelaySessionsResponse::default()).is_err());
+        drop(follower);
+        assert_eq!(bench.shared.remote_sessions.len(), 0);
+    }
+
+    #[tokio::test]
+    async fn a_follower_that_is_gone_is_lost_at_once_and_its_workers_may_come_back() {
+        let (bench, _effects) = Bench::new();
+        let follower = follower(&bench);
         assert!(follower.serves_itself());
         let is_connected = |node| bench.shared.engine.view(node).unwrap().connected;
         assert!(is_connected(2) && is_connected(1_000));
