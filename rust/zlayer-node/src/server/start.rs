@@ -208,7 +208,7 @@ fn begin_tasks(
         replicated: forwarder.others.as_ref().map(|(replicated, _)| Arc::clone(replicated)),
         own: levels,
     };
-    control.spawn(level_sync.run());
+    supervision::supervise(control, shared, "the sync of feature levels", level_sync.run());
     let confirming = Arc::clone(shared);
     let confirm = async move {
         if let Some(cluster) = &confirming.static_cluster {

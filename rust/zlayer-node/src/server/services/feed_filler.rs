@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep};
 use zlayer_raft::LeaderId;
 
 use super::feed::Copied;
-use super::scheduler::leader;
+use super::scheduler::{leader, plan};
 use crate::server::admin::requests::{AdminRequest, AdminResponse};
 use crate::server::relay::control_request::ControlRequest;
 use crate::server::relay::forward::Forwarder;
@@ -70,9 +70,8 @@ impl FeedFiller {
         let (mut decisions, mut events) = (shared.decisions.subscribe(), shared.log.watch());
         (_, _) = (decisions.borrow_and_update(), events.borrow_and_update());
         let begin = Instant::now();
-        let updating = Arc::clone(shared);
-        let updated = tokio::task::spawn_blocking(move || {
-            let Shared { planner, state, clock, service_feed: feed, .. } = &*updating;
+        let updated = plan(shared, move |shared| {
+            let Shared { planner, state, clock, service_feed: feed, .. } = shared;
             let (mut services, is_all) = planner.changed(state, leader, clock.now());
             // Some may have been removed while this server did not look.
             let gone = |name: &Arc<str>| state.with_state(|state| state.service(name).is_none());

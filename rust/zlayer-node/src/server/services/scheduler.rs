@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::json;
+use tokio::task::{JoinError, spawn_blocking};
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 use zlayer_core::command::{Outcome, Refusal};
 use zlayer_core::record::NodeId;
@@ -57,9 +58,8 @@ impl Scheduler {
                 shared.planner.end();
                 continue;
             };
-            let planning = Arc::clone(shared);
-            let decisions = tokio::task::spawn_blocking(move || {
-                planning.planner.pass(&planning.state, leader, planning.clock.now())
+            let decisions = plan(shared, move |shared| {
+                shared.planner.pass(&shared.state, leader, shared.clock.now())
             });
             for decision in decisions.await.unwrap_or_default() {
                 let shared = Arc::clone(shared);
@@ -75,6 +75,21 @@ impl Scheduler {
             }
         }
     }
+}
+
+/// Use the planner in a blocking thread. A panic is logged and does not stop the server: the next leader would meet the same
+/// services, and no server would be left for heartbeats.
+pub(super) async fn plan<T: Send + 'static>(
+    shared: &Arc<Shared>,
+    work: impl FnOnce(&Shared) -> T + Send + 'static,
+) -> Result<T, JoinError> {
+    let planning = Arc::clone(shared);
+    spawn_blocking(move || work(&planning)).await.inspect_err(|error| {
+        if error.is_panic() {
+            tracing::error!(%error, "the planner of services failed, and reads them all again");
+            shared.planner.reload();
+        }
+    })
 }
 
 /// Id of this server's leadership, while a quorum confirms it.
@@ -155,9 +170,9 @@ async fn decide_and_commit(
     while Instant::now() < give_up {
         decisions.borrow_and_update();
         let leader = leader_or_error(shared)?;
-        let (planning, asked) = (Arc::clone(shared), Arc::clone(&request));
-        let decided = tokio::task::spawn_blocking(move || {
-            planning.planner.decide(&planning.state, leader, planning.clock.now(), &asked)
+        let asked = Arc::clone(&request);
+        let decided = plan(shared, move |shared| {
+            shared.planner.decide(&shared.state, leader, shared.clock.now(), &asked)
         });
         let decided = decided.await.map_err(|error| ProposeError::stopped(&error))?;
         let (decision, mut document) = match decided {
