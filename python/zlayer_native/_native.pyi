@@ -19,6 +19,7 @@ __all__ = [
     "WorkerSession",
     "backup_trust",
     "drain_logs",
+    "feature_levels",
     "grants_allow",
     "inherited_sockets",
     "inspect_backup",
@@ -34,6 +35,9 @@ __all__ = [
 
 def version() -> str:
     """Return the version of the core, equal to the package's."""
+
+def feature_levels() -> tuple[int, int]:
+    """Return the lowest and the highest feature level that this version speaks."""
 
 def grants_allow(grants: Sequence[str], needed: str) -> bool:
     """Return whether one of these grants covers what an operation needs, such as `kv:r:app/a`.

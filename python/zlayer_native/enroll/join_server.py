@@ -14,6 +14,7 @@ from pathlib import Path
 
 from cryptography.hazmat.primitives.asymmetric import ec
 
+from zlayer_native._bridge.levels import feature_levels
 from zlayer_native._proto.zlayer.cluster.v1 import enrollment_pb2 as pb
 from zlayer_native.enroll.client import Expectation, Stub, call_with_key, check_expectation
 from zlayer_native.enroll.dial import Trust
@@ -139,6 +140,7 @@ async def join_server(
 def _request(
     token_line: str, key: ec.EllipticCurvePrivateKey, description: ServerDescription
 ) -> pb.JoinServerRequest:
+    lowest, highest = feature_levels()
     return pb.JoinServerRequest(
         bootstrap_token=token_line,
         csr_der=new_csr(key),
@@ -146,6 +148,8 @@ def _request(
         node_id=description.node_id,
         raft_addr=description.raft_addr,
         api_addr=description.api_addr,
+        feature_level_min=lowest,
+        feature_level_max=highest,
     )
 
 

@@ -14,7 +14,7 @@ from zlayer_native.config.labels import NAME_EXPECTED, is_name
 from zlayer_native.enroll.admission import certificate_record
 from zlayer_native.enroll.control_state import ControlState
 from zlayer_native.enroll.token_validator import TokenValidator
-from zlayer_native.errors import InvalidRequest
+from zlayer_native.errors import FeatureLevelNotSpoken, InvalidRequest
 from zlayer_native.identity import profiles, sealed
 from zlayer_native.identity.authority import Authority
 from zlayer_native.identity.csr import check_csr
@@ -32,6 +32,8 @@ class ServerJoinRequest:
     node_id: int
     raft_addr: str
     api_addr: str
+    #: Lowest and highest feature level that it speaks; zeros if it does not say.
+    levels: tuple[int, int] = (0, 0)
 
     def __repr__(self) -> str:
         return "ServerJoinRequest(***)"
@@ -68,7 +70,8 @@ class ServerAdmission:
         Raises:
             TokenInvalid: the token does not admit a server.
             TokenUsedUp: the token is genuine and has no uses left.
-            InvalidRequest: the CSR or a field is invalid, or servers could not reach an address.
+            InvalidRequest: the CSR or a field is invalid, servers could not reach an address, or
+                it does not speak the cluster's feature level.
             KeyInUse: the key belongs to the cluster's CA or to another node.
             ServerIdTaken: the requested id is another server's.
             IdentityError: this server can't sign certificates now.
@@ -80,17 +83,26 @@ class ServerAdmission:
         self._tokens.check_key(token, record, hashed)
         serial = profiles.new_serial()
         not_after = self._authority.worker_not_after(profiles.SERVER_LIFE)
-        outcome = await self._state.propose(
-            {
-                "type": "redeem_server",
-                "jti": token.jti,
-                "id": request.node_id,
-                "name": request.name,
-                "raft_addr": raft_addr,
-                "api_addr": api_addr,
-                "certificate": certificate_record(serial, hashed, not_after),
-            }
-        )
+        lowest, highest = request.levels
+        try:
+            outcome = await self._state.propose(
+                {
+                    "type": "redeem_server",
+                    "jti": token.jti,
+                    "id": request.node_id,
+                    "name": request.name,
+                    "raft_addr": raft_addr,
+                    "api_addr": api_addr,
+                    "certificate": certificate_record(serial, hashed, not_after),
+                    "levels": {"min": lowest, "max": highest} if highest else None,
+                }
+            )
+        except FeatureLevelNotSpoken:
+            raise InvalidRequest(
+                f"this version speaks feature levels {lowest} to {highest}, and the cluster is at"
+                f" {self._state.feature_level()}: install the version that its servers have",
+                code="invalid",
+            ) from None
         node_id = int(outcome["node_id"])
         certificate = self._authority.sign_server(node_id, public_key, serial=serial)
         context = member_uri(self._authority.cluster_id, "server", node_id)

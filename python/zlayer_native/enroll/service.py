@@ -229,6 +229,7 @@ class EnrollmentService:
                 node_id=request.node_id,
                 raft_addr=request.raft_addr,
                 api_addr=request.api_addr,
+                levels=(request.feature_level_min, request.feature_level_max),
             )
         )
         _log.info("a server enrolled", node_id=joined.node_id, token=joined.token_jti)

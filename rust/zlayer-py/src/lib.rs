@@ -49,6 +49,12 @@ mod _native {
     #[pymodule_export]
     use crate::session::{WorkerSession, inherited_sockets};
 
+    /// Return the lowest and the highest feature level that this version speaks.
+    #[pyo3::pyfunction]
+    fn feature_levels() -> (u32, u32) {
+        (zlayer_core::feature_level::MIN, zlayer_core::feature_level::MAX)
+    }
+
     /// Return the version of the core, equal to the package's.
     #[pyo3::pyfunction]
     fn version() -> &'static str {

@@ -11,6 +11,7 @@ import json
 from typing import Any
 
 from zlayer_native.errors import (
+    FeatureLevelNotSpoken,
     InvalidRequest,
     KeyInUse,
     KeyUnknown,
@@ -172,8 +173,11 @@ class InMemoryState:
         raft_addr: str,
         api_addr: str,
         certificate: dict[str, Any],
+        levels: dict[str, int] | None = None,
     ) -> dict[str, Any]:
         token = self._open_token(jti, "server")
+        if levels is not None and not levels["min"] <= self.level <= levels["max"]:
+            raise FeatureLevelNotSpoken("not spoken", code="feature_level_not_spoken")
         key = certificate["key_hash"]
         known = token["uses"].get(key)
         if known is None:

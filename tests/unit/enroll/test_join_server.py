@@ -67,6 +67,17 @@ async def test_a_join_that_was_cut_short_goes_on_with_the_same_id(tmp_path: Path
         assert len(cluster.state.tokens[next(iter(cluster.state.tokens))]["uses"]) == 1
 
 
+async def test_a_server_that_is_too_old_gets_nothing_and_uses_no_token(tmp_path: Path) -> None:
+    async with running_cluster(tmp_path) as cluster:
+        line = await cluster.token(role="server")
+        level, cluster.state.level = cluster.state.level, 99
+        with pytest.raises(EnrollmentError, match="the cluster is at 99: install the version"):
+            await join(cluster, line, tmp_path / "old")
+        assert not (tmp_path / "old" / "ca.key").exists()
+        cluster.state.level = level
+        assert (await join(cluster, line, tmp_path / "new")).node_id == 1
+
+
 async def test_ids_are_each_given_once(tmp_path: Path) -> None:
     async with running_cluster(tmp_path) as cluster:
         line = await cluster.token(role="server", uses=3)

@@ -2716,6 +2716,12 @@ pub struct JoinServerRequest {
     /// `host:port` of this server's HTTP API.
     #[prost(string, tag = "6")]
     pub api_addr: ::prost::alloc::string::String,
+    /// Lowest feature level that this server speaks. A cluster at a level outside the range refuses it, before the token is used.
+    #[prost(uint32, tag = "7")]
+    pub feature_level_min: u32,
+    /// Highest feature level that it speaks. 0: it announces its levels once it is a member.
+    #[prost(uint32, tag = "8")]
+    pub feature_level_max: u32,
 }
 /// Identity of the new server. Set by the server that admits it.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

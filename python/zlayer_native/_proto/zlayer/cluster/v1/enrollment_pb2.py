@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\"zlayer/cluster/v1/enrollment.proto\x12\x11zlayer.cluster.v1\"\x83\x01\n\x0bNodeProfile\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\n\n\x02os\x18\x02 \x01(\t\x12\x0c\n\x04\x61rch\x18\x03 \x01(\t\x12\x0f\n\x07version\x18\x04 \x01(\t\x12\x11\n\tcpu_cores\x18\x05 \x01(\r\x12\x14\n\x0cmemory_bytes\x18\x06 \x01(\x04\x12\x12\n\ndisk_bytes\x18\x07 \x01(\x04\"\xed\x01\n\x0fRegisterRequest\x12\x17\n\x0f\x62ootstrap_token\x18\x01 \x01(\t\x12\x0f\n\x07\x63sr_der\x18\x02 \x01(\x0c\x12/\n\x07profile\x18\x03 \x01(\x0b\x32\x1e.zlayer.cluster.v1.NodeProfile\x12>\n\x06labels\x18\x04 \x03(\x0b\x32..zlayer.cluster.v1.RegisterRequest.LabelsEntry\x12\x10\n\x08\x63lock_ms\x18\x05 \x01(\x04\x1a-\n\x0bLabelsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\x8a\x02\n\x10RegisterResponse\x12\x0f\n\x07node_id\x18\x01 \x01(\x04\x12\x17\n\x0f\x63\x65rtificate_der\x18\x02 \x01(\x0c\x12\x0e\n\x06\x63\x61_der\x18\x03 \x03(\x0c\x12\x12\n\ncluster_id\x18\x04 \x01(\t\x12?\n\x06labels\x18\x05 \x03(\x0b\x32/.zlayer.cluster.v1.RegisterResponse.LabelsEntry\x12\x1a\n\x12heartbeat_ttl_secs\x18\x06 \x01(\r\x12\x1c\n\x14heartbeat_grace_secs\x18\x07 \x01(\r\x1a-\n\x0bLabelsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\x81\x01\n\x11JoinServerRequest\x12\x17\n\x0f\x62ootstrap_token\x18\x01 \x01(\t\x12\x0f\n\x07\x63sr_der\x18\x02 \x01(\x0c\x12\x0c\n\x04name\x18\x03 \x01(\t\x12\x0f\n\x07node_id\x18\x04 \x01(\x04\x12\x11\n\traft_addr\x18\x05 \x01(\t\x12\x10\n\x08\x61pi_addr\x18\x06 \x01(\t\"|\n\x12JoinServerResponse\x12\x0f\n\x07node_id\x18\x01 \x01(\x04\x12\x17\n\x0f\x63\x65rtificate_der\x18\x02 \x01(\x0c\x12\x0e\n\x06\x63\x61_der\x18\x03 \x03(\x0c\x12\x12\n\ncluster_id\x18\x04 \x01(\t\x12\x18\n\x10sealed_authority\x18\x05 \x01(\x0c\"\x12\n\x10\x43hallengeRequest\"6\n\x11\x43hallengeResponse\x12\r\n\x05nonce\x18\x01 \x01(\x0c\x12\x12\n\nvalid_secs\x18\x02 \x01(\r\"^\n\x0cRenewRequest\x12\x1b\n\x13old_certificate_der\x18\x01 \x01(\x0c\x12\x0f\n\x07\x63sr_der\x18\x02 \x01(\x0c\x12\r\n\x05nonce\x18\x03 \x01(\x0c\x12\x11\n\tsignature\x18\x04 \x01(\x0c\"8\n\rRenewResponse\x12\x17\n\x0f\x63\x65rtificate_der\x18\x01 \x01(\x0c\x12\x0e\n\x06\x63\x61_der\x18\x02 \x03(\x0c\x32\xe7\x02\n\x11\x45nrollmentService\x12S\n\x08Register\x12\".zlayer.cluster.v1.RegisterRequest\x1a#.zlayer.cluster.v1.RegisterResponse\x12Y\n\nJoinServer\x12$.zlayer.cluster.v1.JoinServerRequest\x1a%.zlayer.cluster.v1.JoinServerResponse\x12V\n\tChallenge\x12#.zlayer.cluster.v1.ChallengeRequest\x1a$.zlayer.cluster.v1.ChallengeResponse\x12J\n\x05Renew\x12\x1f.zlayer.cluster.v1.RenewRequest\x1a .zlayer.cluster.v1.RenewResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\"zlayer/cluster/v1/enrollment.proto\x12\x11zlayer.cluster.v1\"\x83\x01\n\x0bNodeProfile\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\n\n\x02os\x18\x02 \x01(\t\x12\x0c\n\x04\x61rch\x18\x03 \x01(\t\x12\x0f\n\x07version\x18\x04 \x01(\t\x12\x11\n\tcpu_cores\x18\x05 \x01(\r\x12\x14\n\x0cmemory_bytes\x18\x06 \x01(\x04\x12\x12\n\ndisk_bytes\x18\x07 \x01(\x04\"\xed\x01\n\x0fRegisterRequest\x12\x17\n\x0f\x62ootstrap_token\x18\x01 \x01(\t\x12\x0f\n\x07\x63sr_der\x18\x02 \x01(\x0c\x12/\n\x07profile\x18\x03 \x01(\x0b\x32\x1e.zlayer.cluster.v1.NodeProfile\x12>\n\x06labels\x18\x04 \x03(\x0b\x32..zlayer.cluster.v1.RegisterRequest.LabelsEntry\x12\x10\n\x08\x63lock_ms\x18\x05 \x01(\x04\x1a-\n\x0bLabelsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\x8a\x02\n\x10RegisterResponse\x12\x0f\n\x07node_id\x18\x01 \x01(\x04\x12\x17\n\x0f\x63\x65rtificate_der\x18\x02 \x01(\x0c\x12\x0e\n\x06\x63\x61_der\x18\x03 \x03(\x0c\x12\x12\n\ncluster_id\x18\x04 \x01(\t\x12?\n\x06labels\x18\x05 \x03(\x0b\x32/.zlayer.cluster.v1.RegisterResponse.LabelsEntry\x12\x1a\n\x12heartbeat_ttl_secs\x18\x06 \x01(\r\x12\x1c\n\x14heartbeat_grace_secs\x18\x07 \x01(\r\x1a-\n\x0bLabelsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\xb7\x01\n\x11JoinServerRequest\x12\x17\n\x0f\x62ootstrap_token\x18\x01 \x01(\t\x12\x0f\n\x07\x63sr_der\x18\x02 \x01(\x0c\x12\x0c\n\x04name\x18\x03 \x01(\t\x12\x0f\n\x07node_id\x18\x04 \x01(\x04\x12\x11\n\traft_addr\x18\x05 \x01(\t\x12\x10\n\x08\x61pi_addr\x18\x06 \x01(\t\x12\x19\n\x11\x66\x65\x61ture_level_min\x18\x07 \x01(\r\x12\x19\n\x11\x66\x65\x61ture_level_max\x18\x08 \x01(\r\"|\n\x12JoinServerResponse\x12\x0f\n\x07node_id\x18\x01 \x01(\x04\x12\x17\n\x0f\x63\x65rtificate_der\x18\x02 \x01(\x0c\x12\x0e\n\x06\x63\x61_der\x18\x03 \x03(\x0c\x12\x12\n\ncluster_id\x18\x04 \x01(\t\x12\x18\n\x10sealed_authority\x18\x05 \x01(\x0c\"\x12\n\x10\x43hallengeRequest\"6\n\x11\x43hallengeResponse\x12\r\n\x05nonce\x18\x01 \x01(\x0c\x12\x12\n\nvalid_secs\x18\x02 \x01(\r\"^\n\x0cRenewRequest\x12\x1b\n\x13old_certificate_der\x18\x01 \x01(\x0c\x12\x0f\n\x07\x63sr_der\x18\x02 \x01(\x0c\x12\r\n\x05nonce\x18\x03 \x01(\x0c\x12\x11\n\tsignature\x18\x04 \x01(\x0c\"8\n\rRenewResponse\x12\x17\n\x0f\x63\x65rtificate_der\x18\x01 \x01(\x0c\x12\x0e\n\x06\x63\x61_der\x18\x02 \x03(\x0c\x32\xe7\x02\n\x11\x45nrollmentService\x12S\n\x08Register\x12\".zlayer.cluster.v1.RegisterRequest\x1a#.zlayer.cluster.v1.RegisterResponse\x12Y\n\nJoinServer\x12$.zlayer.cluster.v1.JoinServerRequest\x1a%.zlayer.cluster.v1.JoinServerResponse\x12V\n\tChallenge\x12#.zlayer.cluster.v1.ChallengeRequest\x1a$.zlayer.cluster.v1.ChallengeResponse\x12J\n\x05Renew\x12\x1f.zlayer.cluster.v1.RenewRequest\x1a .zlayer.cluster.v1.RenewResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -46,17 +46,17 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_REGISTERRESPONSE_LABELSENTRY']._serialized_start=384
   _globals['_REGISTERRESPONSE_LABELSENTRY']._serialized_end=429
   _globals['_JOINSERVERREQUEST']._serialized_start=701
-  _globals['_JOINSERVERREQUEST']._serialized_end=830
-  _globals['_JOINSERVERRESPONSE']._serialized_start=832
-  _globals['_JOINSERVERRESPONSE']._serialized_end=956
-  _globals['_CHALLENGEREQUEST']._serialized_start=958
-  _globals['_CHALLENGEREQUEST']._serialized_end=976
-  _globals['_CHALLENGERESPONSE']._serialized_start=978
-  _globals['_CHALLENGERESPONSE']._serialized_end=1032
-  _globals['_RENEWREQUEST']._serialized_start=1034
-  _globals['_RENEWREQUEST']._serialized_end=1128
-  _globals['_RENEWRESPONSE']._serialized_start=1130
-  _globals['_RENEWRESPONSE']._serialized_end=1186
-  _globals['_ENROLLMENTSERVICE']._serialized_start=1189
-  _globals['_ENROLLMENTSERVICE']._serialized_end=1548
+  _globals['_JOINSERVERREQUEST']._serialized_end=884
+  _globals['_JOINSERVERRESPONSE']._serialized_start=886
+  _globals['_JOINSERVERRESPONSE']._serialized_end=1010
+  _globals['_CHALLENGEREQUEST']._serialized_start=1012
+  _globals['_CHALLENGEREQUEST']._serialized_end=1030
+  _globals['_CHALLENGERESPONSE']._serialized_start=1032
+  _globals['_CHALLENGERESPONSE']._serialized_end=1086
+  _globals['_RENEWREQUEST']._serialized_start=1088
+  _globals['_RENEWREQUEST']._serialized_end=1182
+  _globals['_RENEWRESPONSE']._serialized_start=1184
+  _globals['_RENEWRESPONSE']._serialized_end=1240
+  _globals['_ENROLLMENTSERVICE']._serialized_start=1243
+  _globals['_ENROLLMENTSERVICE']._serialized_end=1602
 # @@protoc_insertion_point(module_scope)

@@ -216,6 +216,8 @@ class JoinServerRequest(_message.Message):
     NODE_ID_FIELD_NUMBER: _builtins.int
     RAFT_ADDR_FIELD_NUMBER: _builtins.int
     API_ADDR_FIELD_NUMBER: _builtins.int
+    FEATURE_LEVEL_MIN_FIELD_NUMBER: _builtins.int
+    FEATURE_LEVEL_MAX_FIELD_NUMBER: _builtins.int
     bootstrap_token: _builtins.str
     """Token line as in RegisterRequest; its role is `server`."""
     csr_der: _builtins.bytes
@@ -228,6 +230,10 @@ class JoinServerRequest(_message.Message):
     """`host:port` at which the other servers dial this one."""
     api_addr: _builtins.str
     """`host:port` of this server's HTTP API."""
+    feature_level_min: _builtins.int
+    """Lowest feature level that this server speaks. A cluster at a level outside the range refuses it, before the token is used."""
+    feature_level_max: _builtins.int
+    """Highest feature level that it speaks. 0: it announces its levels once it is a member."""
     def __init__(
         self,
         *,
@@ -237,10 +243,12 @@ class JoinServerRequest(_message.Message):
         node_id: _builtins.int = ...,
         raft_addr: _builtins.str = ...,
         api_addr: _builtins.str = ...,
+        feature_level_min: _builtins.int = ...,
+        feature_level_max: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["api_addr", b"api_addr", "bootstrap_token", b"bootstrap_token", "csr_der", b"csr_der", "name", b"name", "node_id", b"node_id", "raft_addr", b"raft_addr"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["api_addr", b"api_addr", "bootstrap_token", b"bootstrap_token", "csr_der", b"csr_der", "feature_level_max", b"feature_level_max", "feature_level_min", b"feature_level_min", "name", b"name", "node_id", b"node_id", "raft_addr", b"raft_addr"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -1,0 +1,5 @@
+"""Feature levels that this version speaks. Twin of a part of `rust/zlayer-py/src/lib.rs`."""
+
+from zlayer_native._native import feature_levels
+
+__all__ = ["feature_levels"]
