@@ -203,8 +203,9 @@ impl Snapshots {
             return Ok(result);
         }
         for index in replaced {
-            if let Err(error) = self.files.remove(&self.path(index)) {
-                result.complaints.push(error.to_string());
+            let path = self.path(index);
+            if let Err(error) = self.files.fs.remove_in_steps(&path, &|took| pace(took).is_ok()) {
+                result.complaints.push(WalError::io("remove", &path, error).to_string());
             }
         }
         result.purge_to = intact[KEPT - 1];

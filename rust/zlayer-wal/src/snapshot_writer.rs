@@ -67,6 +67,7 @@ impl<'a> SnapshotWriter<'a> {
     fn write_piece(&mut self) -> io::Result<()> {
         write_all(self.file.as_mut(), &self.piece, HEAD_LEN as u64 + self.length)?;
         self.file.sync_data()?;
+        self.file.evict();
         self.crc = crc32c::crc32c_append(self.crc, &self.piece);
         self.length += self.piece.len() as u64;
         self.piece.clear();

@@ -2,10 +2,13 @@
 
 use std::fs::{self, DirBuilder, OpenOptions};
 use std::io::{self, Read};
-use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
+use std::num::NonZeroU64;
+use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt};
 use std::path::Path;
+use std::time::{Duration, Instant};
 
-use rustix::fs::{Advice, fadvise};
+use rustix::fs::{Advice, FlockOperation, fadvise, flock};
+use rustix::io::Errno;
 
 use crate::fs::file_lock;
 use crate::fs::traits::{File, Fs, Lock, LockError, ReadFile};
@@ -13,6 +16,9 @@ use crate::fs::traits::{File, Fs, Lock, LockError, ReadFile};
 /// Mode of the files: other users must not read who is a member.
 const FILE_MODE: u32 = 0o600;
 const DIR_MODE: u32 = 0o700;
+
+/// Bytes of a large file that are freed at once. Chosen: a disk that discards them takes a millisecond or two.
+const REMOVE_STEP: u64 = 4 << 20;
 
 /// The file system of this machine.
 #[derive(Debug, Clone, Copy, Default)]
@@ -63,6 +69,8 @@ impl Fs for RealFs {
         let file = fs::File::open(path)?;
         // As in `read`.
         let _ = fadvise(&file, 0, None, Advice::DontNeed);
+        // For `remove_in_steps`. Where that is under way already, reading finds the end missing.
+        let _ = flock(&file, FlockOperation::NonBlockingLockShared);
         Ok(Box::new(RealFile(file)))
     }
 
@@ -76,6 +84,33 @@ impl Fs for RealFs {
 
     fn remove(&self, path: &Path) -> io::Result<()> {
         fs::remove_file(path)
+    }
+
+    fn remove_in_steps(&self, path: &Path, pause: &dyn Fn(Duration) -> bool) -> io::Result<()> {
+        let large = OpenOptions::new().write(true).open(path).ok();
+        let Some(file) = large.filter(|_| self.len(path).is_ok_and(|len| len > REMOVE_STEP)) else {
+            return self.remove(path);
+        };
+        if flock(&file, FlockOperation::NonBlockingLockExclusive) == Err(Errno::WOULDBLOCK) {
+            return Err(io::Error::new(io::ErrorKind::ResourceBusy, "it is being read"));
+        }
+        // The name goes first, for good: no crash leaves a part of the file under it.
+        self.remove(path)?;
+        path.parent().map_or(Ok(()), |dir| self.sync_dir(dir))?;
+        let left = file.metadata()?;
+        if left.nlink() > 0 {
+            // Somebody keeps it under another name.
+            return Ok(());
+        }
+        for steps in (0..left.len().div_ceil(REMOVE_STEP)).rev() {
+            let began = Instant::now();
+            file.set_len(steps * REMOVE_STEP)?;
+            file.sync_data()?;
+            if !pause(began.elapsed()) {
+                break;
+            }
+        }
+        Ok(())
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
@@ -100,6 +135,10 @@ impl ReadFile for RealFile {
             }
         }
         bytes.truncate(read);
+        // It is read once, from the front: what lies behind would only push other files out of the page cache.
+        if let Some(behind) = NonZeroU64::new(offset) {
+            let _ = fadvise(&self.0, 0, Some(behind), Advice::DontNeed);
+        }
         Ok(bytes)
     }
 }
@@ -115,5 +154,63 @@ impl File for RealFile {
 
     fn cut(&mut self, len: u64) -> io::Result<()> {
         self.0.set_len(len)
+    }
+
+    fn evict(&self) {
+        let _ = fadvise(&self.0, 0, None, Advice::DontNeed);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)] // A test fails by panicking.
+
+    use std::cell::RefCell;
+    use std::path::PathBuf;
+
+    use super::*;
+
+    const LARGE: u64 = 2 * REMOVE_STEP + 1;
+
+    fn large_file(dir: &Path) -> (PathBuf, fs::File) {
+        let path = dir.join("large");
+        let file = fs::File::create(&path).unwrap();
+        file.set_len(LARGE).unwrap();
+        (path, file)
+    }
+
+    #[test]
+    fn a_large_file_loses_its_name_and_then_its_space_in_steps() {
+        let dir = tempfile::tempdir().unwrap();
+        let (path, file) = large_file(dir.path());
+        let lengths = RefCell::new(Vec::new());
+        let pause = |_| {
+            assert!(!path.exists());
+            lengths.borrow_mut().push(file.metadata().unwrap().len());
+            true
+        };
+        RealFs.remove_in_steps(&path, &pause).unwrap();
+        assert_eq!(lengths.into_inner(), [2 * REMOVE_STEP, REMOVE_STEP, 0]);
+    }
+
+    #[test]
+    fn a_file_that_is_being_read_stays() {
+        let dir = tempfile::tempdir().unwrap();
+        let (path, _) = large_file(dir.path());
+        let reader = RealFs.open_read(&path).unwrap();
+        let refused = RealFs.remove_in_steps(&path, &|_| true).unwrap_err();
+        assert_eq!(refused.kind(), io::ErrorKind::ResourceBusy);
+        assert!(path.exists());
+        assert_eq!(reader.read_at(LARGE - 1, 8).unwrap(), [0]);
+    }
+
+    #[test]
+    fn a_file_that_has_another_name_is_not_cut() {
+        let dir = tempfile::tempdir().unwrap();
+        let (path, file) = large_file(dir.path());
+        fs::hard_link(&path, dir.path().join("backup")).unwrap();
+        RealFs.remove_in_steps(&path, &|_| true).unwrap();
+        assert!(!path.exists());
+        assert_eq!(file.metadata().unwrap().len(), LARGE);
     }
 }

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::path::Path;
+use std::time::Duration;
 
 /// Files and directories. Names are durable only after [`Fs::sync_dir`], contents only after
 /// [`File::sync_data`].
@@ -62,6 +63,15 @@ pub trait Fs: Send + Sync + 'static {
     /// Error of the system.
     fn remove(&self, path: &Path) -> io::Result<()>;
 
+    /// Removes a file that may be large, and frees its space in steps: all at once can hold up every sync of the disk.
+    /// `pause` is called after each step with the time that it took, and says whether there is time for further ones.
+    ///
+    /// # Errors
+    /// Error of the system; [`io::ErrorKind::ResourceBusy`] for a large file that is open by [`Fs::open_read`]. It stays.
+    fn remove_in_steps(&self, path: &Path, _pause: &dyn Fn(Duration) -> bool) -> io::Result<()> {
+        self.remove(path)
+    }
+
     /// Makes the names in a directory durable.
     ///
     /// # Errors
@@ -94,6 +104,9 @@ pub trait File: Send {
     /// # Errors
     /// Error of the system.
     fn cut(&mut self, len: u64) -> io::Result<()>;
+
+    /// Advises the system to drop from its page cache what is durable of the file.
+    fn evict(&self) {}
 }
 
 /// A file that is open for reading.
