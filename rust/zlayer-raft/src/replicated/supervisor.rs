@@ -19,11 +19,12 @@ use crate::replicated::stalled_disk::DiskWatch;
 use crate::replicated::transition_log::TransitionLog;
 use crate::replicated::types::{StoredMembership, Types};
 
-/// Time between two checks. Chosen: a fraction of the time in which a leader may lose its quorum.
-const TICK: Duration = Duration::from_millis(20);
+/// Longest time between two checks; there are two for each heartbeat at least. Chosen: a fraction of the time in which a leader
+/// may lose its quorum.
+const TICK_MAX: Duration = Duration::from_millis(50);
 
-/// Ticks between two checks of what changes slowly: half a second.
-const TICKS_SLOW: u64 = 25;
+/// Ticks between two checks of what changes slowly: half a second at most.
+const TICKS_SLOW: u64 = 10;
 
 /// Timeout of one try to finish a membership change.
 const FINISH_LIMIT: Duration = Duration::from_secs(10);
@@ -55,12 +56,17 @@ impl Supervisor {
     /// Runs until the engine stops.
     pub(crate) async fn run(mut self) {
         let mut server = self.engine.raft.server_metrics();
-        let mut ticks = interval(TICK);
+        let mut progress = self.engine.raft.metrics();
+        let mut ticks = interval(TICK_MAX.min(self.engine.timers.heartbeat / 2));
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut count: u64 = 0;
         loop {
+            // A leader serves from a quorum's first answer on, not from the next tick.
+            let awaits_quorum =
+                leads(&progress.borrow_watched()) && !self.engine.confirmed.is_now();
             tokio::select! {
                 _ = self.stopping.changed() => return,
+                Ok(()) = progress.changed(), if awaits_quorum => {}
                 changed = server.changed() => {
                     if changed.is_err() {
                         return self.note_end();
