@@ -11,6 +11,9 @@ use zlayer_core::state::State;
 /// First byte of all that this file encodes.
 const FORMAT: u8 = 1;
 
+/// Room that encoding begins with, bytes. Chosen: most entries fit, and need no second allocation.
+const USUAL_BYTES: usize = 256;
+
 /// A record of a single voter's log.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
@@ -82,7 +85,8 @@ pub(crate) fn decode_snapshot(bytes: &[u8]) -> Result<SnapshotBody, CodecError> 
 }
 
 fn encode(value: &impl Serialize) -> Result<Vec<u8>, CodecError> {
-    let mut bytes = vec![FORMAT];
+    let mut bytes = Vec::with_capacity(USUAL_BYTES);
+    bytes.push(FORMAT);
     rmp_serde::encode::write_named(&mut bytes, value).map_err(|error| error.to_string())?;
     Ok(bytes)
 }

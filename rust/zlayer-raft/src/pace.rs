@@ -1,4 +1,4 @@
-//! The pace at which a snapshot is saved beside a log that goes on.
+//! The pace at which a snapshot is saved and sent beside a log that goes on.
 
 use std::time::Duration;
 
@@ -15,6 +15,15 @@ pub(crate) fn pause(took: Duration, unsaved: u64, threshold: u64) -> Duration {
     let left = half.saturating_sub(unsaved);
     let pause = took.as_secs_f64() * (PAUSE_SHARE * left) as f64 / half as f64;
     PAUSE_MAX.min(Duration::from_secs_f64(pause))
+}
+
+/// Longest pause after a piece that was sent. Chosen: a piece that takes longer has waited for the network, and has left the
+/// processor and the disk to the log meanwhile.
+const SENDING_PAUSE_MAX: Duration = Duration::from_millis(5);
+
+/// Returns the pause after a piece that took so long to be read, sent and answered.
+pub(crate) fn pause_of_sending(took: Duration) -> Duration {
+    SENDING_PAUSE_MAX.min(took * PAUSE_SHARE as u32)
 }
 
 #[cfg(test)]

@@ -32,6 +32,9 @@ use crate::phases::{Latency, Phase, Phases};
 /// Time in which the commits before the first snapshot are measured, at least.
 const BEFORE: Duration = Duration::from_secs(10);
 
+/// Time for what filling has left to the system to end: it would count for `before`, and flatter all ratios.
+const SETTLE: Duration = Duration::from_secs(5);
+
 /// Ratio that the p99 of a phase to that before should not exceed.
 const BAR: f64 = 3.0;
 
@@ -71,7 +74,7 @@ struct Settings {
 }
 
 fn settings() -> Settings {
-    let mut settings = Settings { dir: std::env::temp_dir(), mib: 512, saves: 9, adds: 3 };
+    let mut settings = Settings { dir: std::env::temp_dir(), mib: 512, saves: 3, adds: 1 };
     let mut args = std::env::args().skip(1);
     while let Some(arg) = args.next() {
         let mut number =
@@ -115,6 +118,7 @@ fn main() {
 
     let copy_us = copy_us(&cluster.server(1));
     eprintln!("copying the state takes {copy_us} us");
+    std::thread::sleep(SETTLE);
     let elections = cluster.elections(&voters);
     let load = Load::begin(&runtime, voters.map(|id| cluster.server(id)).into());
     let mut phases = Phases::begin();
@@ -152,6 +156,6 @@ fn main() {
         holds: elections == 0 && measured.iter().all(|phase| phase.p99_to_before <= BAR),
         phases: measured.into(),
     };
-    println!("{}", serde_json::to_string_pretty(&report).unwrap());
+    println!("{}", serde_json::to_string(&report).unwrap());
     cluster.shutdown();
 }

@@ -15,6 +15,7 @@
 //! | `snapshot_receiver` | a snapshot that arrives piece by piece |
 
 pub(crate) mod acknowledged;
+mod catch_up;
 mod commit_carrier;
 pub(crate) mod envelope;
 pub(crate) mod messages;

@@ -19,9 +19,11 @@ use openraft::raft::{
 };
 use openraft::{RaftNetworkV2, Snapshot};
 use tokio::task::spawn_blocking;
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, timeout};
 
+use crate::pace::pause_of_sending;
 use crate::replicated::membership::peer::Peer;
+use crate::replicated::rpc::catch_up;
 use crate::replicated::rpc::commit_carrier::carry_commits;
 use crate::replicated::rpc::messages::{self, Piece, PieceAnswer};
 use crate::replicated::rpc::peer_client::{PeerClient, PeerError};
@@ -122,7 +124,7 @@ impl PeerNetwork {
         let index = meta.last_log_id.map_or(0, |id| id.index);
         tracing::info!(server = self.to, index, bytes = length, "sending a snapshot");
         loop {
-            let offset = length.min(wanted);
+            let (began, offset) = (Instant::now(), length.min(wanted));
             let pieces = Arc::clone(&pieces);
             let read = spawn_blocking(move || pieces.read_at(offset, bytes_max)).await;
             let data = read.map_err(|error| broken(error.to_string()))?;
@@ -135,7 +137,10 @@ impl PeerNetwork {
                 .ask(to, RequestKind::Snapshot, put, messages::get_piece_answer, deadline)
                 .await?;
             match answer {
-                PieceAnswer::Want(next) => wanted = next,
+                PieceAnswer::Want(next) => {
+                    wanted = next;
+                    sleep(pause_of_sending(began.elapsed())).await;
+                }
                 PieceAnswer::Done(response) => {
                     tracing::info!(server = self.to, index, "the snapshot was sent");
                     return Ok(response);
@@ -190,7 +195,18 @@ impl RaftNetworkV2<Types> for PeerNetwork {
             let vote = Arc::new(OnceLock::new());
             let of_stream = Arc::clone(&vote);
             let client = Arc::clone(&self.peer_client);
-            let requests = carry_commits(input).scan((), move |(), request| {
+            let (membership, to) = (Arc::clone(&client.membership), self.to);
+            let paced = carry_commits(input).then(move |request| {
+                let delay =
+                    catch_up::delay(&request, || membership.read().members.voters.contains(&to));
+                async move {
+                    if let Some(delay) = delay {
+                        sleep(delay).await;
+                    }
+                    request
+                }
+            });
+            let requests = paced.scan((), move |(), request| {
                 of_stream.get_or_init(|| request.vote);
                 let known = client.acknowledged.committed();
                 let sealed = envelope.seal(|put| messages::put_append(put, &request, &known));

@@ -1,0 +1,68 @@
+//! The pace at which a server that is far behind gets entries.
+//!
+//! All of them are in the leader's memory. Sent in a row, they would keep its thread and its network from the entries that
+//! proposals wait for.
+
+use std::time::Duration;
+
+use openraft::raft::AppendEntriesRequest;
+
+use crate::replicated::byte_codec::payload_len;
+use crate::replicated::types::Types;
+
+/// Bytes of a request from which on it waits. Chosen: a follower that is just the slower of two gets less at once.
+const LARGE_BYTES: usize = 256 << 10;
+
+/// Bytes a second for a learner. Chosen: the longest log takes some seconds.
+const LEARNER_RATE: f64 = 50e6;
+
+/// Bytes a second for a voter. Chosen: a quorum may need it at any time, and waits for a second at most.
+const VOTER_RATE: f64 = 250e6;
+
+/// Returns how long a request waits before it is sent. One with entries that are not committed yet never does.
+pub(crate) fn delay(
+    request: &AppendEntriesRequest<Types>,
+    is_voter: impl Fn() -> bool,
+) -> Option<Duration> {
+    if request.leader_commit? < request.entries.last()?.log_id {
+        return None;
+    }
+    let bytes: usize = request.entries.iter().map(payload_len).sum();
+    (bytes >= LARGE_BYTES).then(|| {
+        Duration::from_secs_f64(bytes as f64 / if is_voter() { VOTER_RATE } else { LEARNER_RATE })
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)] // A test fails by panicking.
+
+    use zlayer_core::command::{Command, Entry};
+    use zlayer_core::record::Value;
+    use zlayer_core::time::UnixMs;
+
+    use super::*;
+    use crate::replicated::encoded_entry::EncodedEntry;
+    use crate::replicated::types::{LogEntry, Payload, Vote, log_id};
+
+    /// A request with entry 7, a value of so many bytes.
+    fn request(bytes: usize, committed: u64) -> AppendEntriesRequest<Types> {
+        let command =
+            Command::Put { key: "k".into(), value: Value(vec![0; bytes]), if_revision: None };
+        let entry = EncodedEntry::new(Entry { stamp_ms: UnixMs(0), command }).unwrap();
+        AppendEntriesRequest {
+            vote: Vote::new_committed(1, 1),
+            prev_log_id: Some(log_id(1, 1, 6)),
+            entries: vec![LogEntry { log_id: log_id(1, 1, 7), payload: Payload::Normal(entry) }],
+            leader_commit: Some(log_id(1, 1, committed)),
+        }
+    }
+
+    #[test]
+    fn only_large_requests_wait_that_no_proposal_waits_for() {
+        assert_eq!(delay(&request(LARGE_BYTES, 6), || false), None);
+        assert_eq!(delay(&request(100, 7), || false), None);
+        let behind = request(LARGE_BYTES, 7);
+        assert!(delay(&behind, || true).unwrap() < delay(&behind, || false).unwrap());
+    }
+}
