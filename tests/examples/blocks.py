@@ -65,4 +65,6 @@ def blocks(page: str) -> list[Block]:
 
 
 def _shape(printed: str) -> set[str]:
+    # The kernel resets the connection of a killed process if data was unread, else it closes it.
+    printed = printed.replace("reset by peer", "closed by peer")
     return {" ".join(_VARIABLE.sub("N", line).split()) for line in printed.splitlines()}
