@@ -133,8 +133,8 @@ bench: build ## pytest-benchmark and criterion suites
 	$(CARGO) bench --locked -p zlayer-core
 
 .PHONY: bench-snapshot
-bench-snapshot: ## Commits while snapshots of 512 MiB are saved, sent and installed; takes some minutes and 8 GiB
-	$(CARGO) bench --quiet --locked -p zlayer-raft --features sim --bench snapshot -- --dir $(CURDIR)/target
+bench-snapshot: build ## Commits while snapshots of 512 MiB are saved, sent and installed; takes 15 minutes and 8 GiB
+	$(BIN)/python benches/repeated.py --only snapshot
 
 # Those that can't be had are left out, and named: the newest needs Go, Debian's apt-get.
 .PHONY: etcd
@@ -171,9 +171,9 @@ bench-lock-storm: build etcd ## 1,000 clients on one lock while holders and lead
 	$(BIN)/python benches/peers/lock_storm.py
 
 .PHONY: bench-bars
-bench-bars: build ## What needs no other store, five times each; takes an hour, and needs root and strace
+bench-bars: build ## What needs no other store, five times each; takes 90 minutes, and needs root and strace
 	$(BIN)/python benches/repeated.py
-	BENCH_RESULTS=benches/results $(BIN)/pytest -q -m slow -k killed_leader tests/cluster/test_failover.py
+	BENCH_RESULTS=benches/results $(BIN)/pytest -q -m slow -k 'whole and not busy' tests/cluster/test_failover.py tests/cluster/test_swarm_failover.py
 
 .PHONY: bench-growth
 bench-growth: build ## Commits, beats, memory, failover and snapshots by workers, values and servers; takes 15 minutes

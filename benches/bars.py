@@ -6,6 +6,7 @@ from benches.figures import (
     Bar,
     beats_by,
     beats_memory,
+    beside_snapshot,
     client_commits_by,
     commits_by,
     kills,
@@ -76,6 +77,15 @@ BARS = (
         "clients-compare",
         client_commits_by(NEWEST_TLS, 64),
     ),
+    *(
+        Bar(
+            f"commits while {phase} a snapshot of 512 MiB, by those before: p99",
+            "at most 3 x",
+            "snapshot",
+            beside_snapshot(phase),
+        )
+        for phase in ("saving", "sending", "installing")
+    ),
     Bar("leader killed until writes flow again: p50", "at most 0.15 s", "failover", kills),
     Bar(
         "leader killed until writes flow again: p99", "at most 0.5 s", "failover", kills, share=0.99
@@ -104,6 +114,12 @@ BARS = (
         "at most 1 % of a core",
         "ten-thousand",
         paced_cpu,
+    ),
+    Bar(
+        "10,000 workers back after the loss of their server",
+        "at most 30 s",
+        "reconnect-storm",
+        path("all_back_s"),
     ),
     Bar("idle server: memory (PSS)", "at most 60 MB", "idle", path("server", "pss_mb")),
     Bar("idle server: CPU", "at most 1 % of a core", "idle", path("server", "cpu_percent")),

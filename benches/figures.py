@@ -152,6 +152,16 @@ def kills(result: Result) -> list[float]:
     return list(result["report"]["took_s"])
 
 
+def beside_snapshot(phase: str) -> Values:
+    """Return what reads the p99 of commits in a phase of a snapshot, by that before."""
+    return lambda result: (
+        each["p99_to_before"]
+        for report in reports(result)
+        for each in report["phases"]
+        if each["phase"] == phase
+    )
+
+
 def per_python(result: Result) -> Iterator[float]:
     """Read how much longer Python takes for the renewals of many leases."""
     for report in reports(result):

@@ -52,6 +52,14 @@ UNITS = {
     "failover_ms": " ms",
 }
 
+LOST_LEADERS = {
+    "killed": "killed",
+    "handed-over": "asked to hand over",
+    "paused": "paused",
+    "gone-silently": "on a host that is gone",
+    "disk-stalled": "on a disk that stands still",
+}
+
 Charts = dict[str, str]
 
 
@@ -133,6 +141,25 @@ def failover(charts: Charts) -> str:
         took = f"{number(alone['report']['p50_s'])} s at the median"
         text += f"\n\nOurs alone, of a newer version: {took}. {_source(alone)}"
     return text
+
+
+def lost_leaders(_: Charts) -> str:
+    """Return the time without writes and without beats, for each way to lose a leader."""
+    lines = [
+        "| the leader is | rounds | without writes | without beats | writes | lost | commit |",
+        "|---|---|---|---|---|---|---|",
+    ]
+    for kind, what in LOST_LEADERS.items():
+        if (result := newest(f"failover-{kind}")) is None:
+            return _missing("make bench-bars")
+        report = result["report"]
+        pauses = [
+            f"{number(quantile(report[key], 0.5))} s, {number(max(report[key]))} s"
+            for key in ("took_s", "without_beats_s")
+        ]
+        cells = [what, report["rounds"], *pauses, f"{report['acknowledged']:,}", report["lost"]]
+        lines.append(f"| {' | '.join(map(str, cells))} | `{commit(result)}` |")
+    return "\n".join(lines)
 
 
 def clients(_: Charts) -> str:
@@ -306,7 +333,15 @@ def _missing(command: str) -> str:
 #: What stands between the markers of each page.
 PAGES: dict[Path, Sequence[Callable[[Charts], str]]] = {
     Path("README.md"): [fleet, beside_etcd],
-    Path("docs/performance.md"): [bars, heartbeats, commits, clients, failover, growth],
+    Path("docs/performance.md"): [
+        bars,
+        heartbeats,
+        commits,
+        clients,
+        failover,
+        lost_leaders,
+        growth,
+    ],
 }
 
 

@@ -32,6 +32,8 @@ class Bench:
     repeats: int | None = None
 
 
+PROGRAMS = {"python": [sys.executable], "zlayerd": [sys.executable, "-m", "zlayer_native.cli"]}
+
 BENCHES = {
     "placement": Bench("100,000 replicas placed on 10,000 nodes", "zlayerd bench placement --json"),
     "dispatch": Bench(
@@ -43,6 +45,11 @@ BENCHES = {
     "idle": Bench("a server and a worker while nothing happens", "python benches/idle.py"),
     "lost-hosts": Bench(
         "lost leaders and workers until they are noticed", "python benches/lost_hosts.py"
+    ),
+    "snapshot": Bench(
+        "commits while snapshots of a state of 512 MiB are saved, sent and installed",
+        "cargo bench --quiet --locked -p zlayer-raft --features sim --bench snapshot"
+        " -- --dir ../../target",  # From the crate's folder; a temporary one may be in memory.
     ),
     "elections": Bench(
         "elections without a failure, on a busy machine with a slow disk",
@@ -58,13 +65,13 @@ BENCHES = {
 
 
 def once(bench: Bench, patience: float) -> dict[str, Any]:
-    """Run the command with this interpreter.
+    """Run the command, those of Python with this interpreter.
 
     Raises:
         LoadError: it failed; with the end of what it wrote.
     """
     program, *words = bench.command.split()
-    own = [sys.executable, "-m", "zlayer_native.cli"] if program == "zlayerd" else [sys.executable]
+    own = PROGRAMS.get(program, [program])
     busy = wait_quiet(patience)
     done = subprocess.run([*own, *words], cwd=ROOT, check=False, capture_output=True, text=True)
     if done.returncode:

@@ -24,6 +24,7 @@ need python3-venv "$python" -c 'import ensurepip, venv'
 command_needs bash bash
 command_needs curl curl
 command_needs faketime faketime
+command_needs strace strace
 command_needs ip iproute2
 command_needs nft nftables
 command_needs mkfs.ext4 e2fsprogs

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import contextlib
-import itertools
 import signal
+import subprocess
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
 
+from tests.cluster.beat_load import UNLIMITED, BeatLoad, longest_pause
 from tests.cluster.ledger import Trail, check_tokens, check_trails, now
 from tests.cluster.namespaces import Network, why_not
 from tests.cluster.results import keep, quantile
@@ -61,6 +62,28 @@ def test_a_killed_leader_costs_a_moment_and_no_acknowledged_write(
 
 
 @contextlib.contextmanager
+def killed(leader: OneServer, running: Servers, network: Network | None) -> Iterator[None]:
+    leader.kill()
+    yield
+    running.restart(leader)
+
+
+@contextlib.contextmanager
+def disk_stalled(leader: OneServer, running: Servers, network: Network | None) -> Iterator[None]:
+    """Its next sync of the log does not end. Needs root: nobody else may trace a daemon."""
+    require(strace="strace")
+    assert leader.process is not None
+    threads = Path(f"/proc/{leader.process.popen.pid}/task").iterdir()
+    writer = next(each.name for each in threads if (each / "comm").read_text() == "zlayer-wal\n")
+    stall = ["-e", "trace=fdatasync", "-e", "inject=fdatasync:delay_exit=120s"]
+    with subprocess.Popen(["strace", "-qq", "-o", "/dev/null", "-p", writer, *stall]) as tracer:
+        try:
+            yield
+        finally:
+            tracer.kill()
+
+
+@contextlib.contextmanager
 def paused(leader: OneServer, running: Servers, network: Network | None) -> Iterator[None]:
     """SIGSTOP: its kernel still answers for it."""
     leader.signal(signal.SIGSTOP)
@@ -103,12 +126,18 @@ def network(request: pytest.FixtureRequest) -> Iterator[Network | None]:
     ("rounds", "is_whole"),
     [
         pytest.param(2, False, marks=pytest.mark.timeout(300), id="share"),
-        pytest.param(30, True, marks=[pytest.mark.slow, pytest.mark.timeout(1800)], id="whole"),
+        pytest.param(50, True, marks=[pytest.mark.slow, pytest.mark.timeout(1800)], id="whole"),
     ],
 )
 @pytest.mark.parametrize(
     ("fault", "p50_max", "p99_max"),
-    [(paused, 1.5, 3.0), (gone_silently, 1.5, 3.0), (handed_over, 0.3, 1.0)],
+    [
+        (paused, 1.5, 3.0),
+        (gone_silently, 1.5, 3.0),
+        (handed_over, 0.3, 1.0),
+        pytest.param(killed, 0.3, 1.0, marks=pytest.mark.slow),
+        pytest.param(disk_stalled, 3.0, 6.0, marks=pytest.mark.slow),
+    ],
 )
 def test_a_leader_that_is_lost_otherwise_costs_no_acknowledged_write(
     tmp_path: Path,
@@ -120,9 +149,11 @@ def test_a_leader_that_is_lost_otherwise_costs_no_acknowledged_write(
     is_whole: bool,
 ):
     took: list[float] = []
-    with servers(tmp_path, 3, network) as running:
+    without_beats: list[float] = []
+    with servers(tmp_path, 3, network, **UNLIMITED) as running:
         trails = [Trail(server) for server in running.all]
         leader, *others = running.all
+        beats = BeatLoad(running, others[-1])
         # A request to a server that does not answer would only show the patience of its client.
         with WriteLoad(running.only(others), writers=WRITERS, pause=PAUSE) as load:
             for _ in range(rounds):
@@ -132,9 +163,8 @@ def test_a_leader_that_is_lost_otherwise_costs_no_acknowledged_write(
                 with fault(leader, running, network):
                     running.leader(among=others)
                     load.ledger.first_sent_after(now(), within=60)
-                    ended = [write.ended for write in load.ledger.acked if write.ended > before]
-                    pauses = itertools.pairwise([before, *sorted(ended)])
-                    took.append(max(later - earlier for earlier, later in pauses))
+                    took.append(longest_pause([each.ended for each in load.ledger.acked], before))
+                    without_beats.append(round(beats.longest_pause(before), 3))
                 running.leader()
                 check_trails(trails, load.ledger)
                 load.check()
@@ -144,11 +174,17 @@ def test_a_leader_that_is_lost_otherwise_costs_no_acknowledged_write(
     name = fault.__name__.replace("_", "-")
     what = f"longest time between two writes while the leader of three servers is {name}"
     limits = (p50_max, p99_max) if is_whole else (10.0, 10.0)
-    judge(f"failover-{name}", what, took, load, *limits)
+    judge(f"failover-{name}", what, took, load, *limits, without_beats_s=without_beats)
 
 
 def judge(
-    name: str, what: str, took: list[float], load: WriteLoad, p50_max: float, p99_max: float
+    name: str,
+    what: str,
+    took: list[float],
+    load: WriteLoad,
+    p50_max: float,
+    p99_max: float,
+    **more: list[float],
 ) -> None:
     """Checks how long nobody could write, and keeps the figures of a long run."""
     # The reader had the chance to see something old.
@@ -165,6 +201,7 @@ def judge(
         "unknown": len(load.ledger.unknown),
         "refused": len(load.ledger.refused),
         "linearizable_reads": load.reads,
+        **more,
     }
     print(report)
     if len(took) >= 30:

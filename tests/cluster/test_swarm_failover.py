@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import psutil
 import pytest
 
 from tests.cluster.harness import eventually
@@ -93,6 +94,46 @@ def test_a_killed_leader_costs_no_worker_its_life(tmp_path: Path, workers: int, 
         keep("swarm-failover", what, "tests/cluster/test_swarm_failover.py", figures)
 
 
+@pytest.mark.slow
+@pytest.mark.timeout(900)
+def test_a_whole_fleet_is_back_in_time_after_the_loss_of_the_server_that_held_it(tmp_path: Path):
+    workers = 10_000
+    with servers(tmp_path, max_heartbeats_per_second=CAP) as running:
+        leader = running.leader()
+        survivors = running.others(leader)
+        token = running.token(uses=workers).read_text().strip()
+        # They are told of the other servers once they are connected.
+        with Swarm(running.only([leader]), workers, token) as swarm:
+            wait_whole(running, swarm, workers, within=400)
+            hit, revision = connections(leader), leader.revision()
+            cpu_before, before = cpu_seconds(survivors), now()
+            leader.kill()
+            eventually(
+                lambda: sum(map(connections, survivors)) >= workers,
+                within=RECONNECT,
+                what="all workers are at the other servers",
+            )
+            wait_whole(running, swarm, workers, within=RECONNECT)
+            took, cpu = now() - before, cpu_seconds(survivors) - cpu_before
+            events = [each for each in survivors[0].events(revision) if each["node_id"] >= 1000]
+            report = swarm.end()
+    figures = {
+        "workers": workers,
+        "sessions_hit": hit,
+        "all_back_s": round(took, 1),
+        "events_of_workers": len(events),
+        "server_cpu_ms_per_reconnect": round(1000 * cpu / hit, 2),
+        "peak_beats_per_second": report["peak_beats_per_second"],
+        "reconnects": report["reconnects"],
+    }
+    what = "workers of a leader that held nearly all of them, when it is killed"
+    keep("reconnect-storm", what, "tests/cluster/test_swarm_failover.py", figures)
+    # Some have been moved to the others already.
+    assert hit >= 0.9 * workers
+    assert took <= RECONNECT
+    assert (events, report["false_expiries"]) == ([], 0)
+
+
 @pytest.mark.timeout(300)
 def test_a_server_that_is_back_gets_its_share_of_workers_and_no_worker_is_suspect(tmp_path: Path):
     workers = 60
@@ -144,6 +185,12 @@ def connections(server: OneServer) -> int:
     text = server.client.get("/metrics").text
     (line,) = (each for each in text.splitlines() if each.startswith("zlayer_open_connections "))
     return int(float(line.split()[1]))
+
+
+def cpu_seconds(of: list[OneServer]) -> float:
+    """Processor time that the processes of these servers have used."""
+    times = [psutil.Process(server.process.pid).cpu_times() for server in of if server.process]
+    return sum(each.user + each.system for each in times)
 
 
 def suspicions(events: list[dict]) -> list[float]:
