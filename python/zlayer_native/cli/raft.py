@@ -79,15 +79,15 @@ def _print(seen: dict[str, Any]) -> None:
         )
 
 
-_HEADERS = ("ID", "NAME", "ROLE", "RAFT", "API", "HEARD", "LAG", "NOTE")
+_HEADERS = ("ID", "ROLE", "NAME", "RAFT", "API", "HEARD", "LAG", "NOTE")
 
 
 def _row(item: dict[str, Any], leader: int | None) -> list[Cell]:
     role = "leader" if item["id"] == leader else item.get("role", "voter")
     return [
         Cell(item["id"]),
-        Cell(item.get("name", "")),
         Cell(role, "green" if role == "leader" else ""),
+        Cell(item.get("name", "")),
         Cell(item["raft_addr"]),
         Cell(item["api_addr"]),
         Cell("-" if item["id"] == leader else text.ago(item.get("silent_ms"))),

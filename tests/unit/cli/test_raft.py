@@ -27,10 +27,10 @@ def test_peers_are_listed_with_who_leads(zlayerd: Zlayerd, cluster: FakeCluster)
         server_view(4, 20, voter=False),
     ]
     rows = zlayerd("raft", "peers").rows
-    assert rows[0] == ["ID", "NAME", "ROLE", "RAFT", "API", "HEARD", "LAG", "NOTE"]
+    assert rows[0] == ["ID", "ROLE", "NAME", "RAFT", "API", "HEARD", "LAG", "NOTE"]
     assert [row[:3] for row in rows[1:]] == [
-        ["1", "server-1", "leader"], ["2", "server-2", "voter"], ["3", "server-3", "voter"],
-        ["4", "server-4", "learner"],
+        ["1", "leader", "server-1"], ["2", "voter", "server-2"], ["3", "voter", "server-3"],
+        ["4", "learner", "server-4"],
     ]  # fmt: skip
     assert rows[3][5:] == ["4s ago", "12", "server 3 has not the disk that it joined with"]
     assert json.loads(zlayerd("raft", "peers", "-o", "json").out) == cluster.state.servers
