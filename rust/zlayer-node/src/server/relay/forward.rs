@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 use zlayer_core::record::NodeId;
 use zlayer_raft::{MembershipError, ProposeError, Replicated, Target, TransportError};
 
@@ -25,6 +25,10 @@ const LEADER_WAIT: Duration = Duration::from_secs(5);
 
 /// Time between two tries with a server that no longer leads. Chosen: the next leader is usually known by then.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Time for a former leader's answer, once another server leads. Chosen: one that has handed over answers long before, also on
+/// a busy machine.
+const REPLACED_WAIT: Duration = Duration::from_millis(500);
 
 /// Submits requests to the leader, here or on another server.
 pub(crate) struct Forwarder {
@@ -87,7 +91,7 @@ impl Forwarder {
                 Some(leader) if leader == self.shared.node_id => {
                     self.handle_here(request.clone()).await
                 }
-                Some(leader) => match self.send(leader, &request).await {
+                Some(leader) => match self.send_to_leader(leader, &request).await {
                     Forwarded::Answered(result) => result,
                     Forwarded::Lost(why) => Err(ProposeError::Unknown { why }.into()),
                     Forwarded::Undelivered(why) => {
@@ -162,6 +166,29 @@ impl Forwarder {
 
     fn is_handled_here(&self, request: &ControlRequest) -> bool {
         self.others.is_none() || request.is_local()
+    }
+
+    /// Send a request to the leader, and give it up soon after another server leads: the connection to one that is silent
+    /// takes seconds to fail.
+    async fn send_to_leader(&self, leader: NodeId, request: &ControlRequest) -> Forwarded {
+        let replaced = async {
+            let mut leadership = self.shared.log.leadership();
+            leadership.wait_for(|now| now.leader.is_some_and(|id| id != leader)).await.ok()?;
+            sleep(REPLACED_WAIT).await;
+            Some(())
+        };
+        // These end a leadership, and are answered after that.
+        let replaces = matches!(
+            request,
+            ControlRequest::Admin(AdminRequest::Transfer { .. } | AdminRequest::Remove { .. })
+        );
+        tokio::select! {
+            biased;
+            forwarded = self.send(leader, request) => forwarded,
+            Some(()) = replaced, if !replaces => {
+                Forwarded::Lost(format!("server {leader} did not answer, and leads no more"))
+            }
+        }
     }
 
     async fn send(&self, leader: NodeId, request: &ControlRequest) -> Forwarded {
