@@ -1,7 +1,7 @@
 """Elections of three servers on a busy machine whose disk is slow at times, as one JSON object.
 
 Beside the servers ten programs use all the processor that they get, and strace lets each fiftieth
-fdatasync of a thread take 200 ms longer. Meanwhile eight clients write. The newest etcd comes after
+fdatasync of a thread take 200 ms longer. Meanwhile eight clients write. The newest etcd runs beside
 ours, at its defaults. No election is needed: no server fails.
 """
 
@@ -15,6 +15,7 @@ import subprocess
 import sys
 import tempfile
 from collections.abc import Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[1]
@@ -62,7 +63,7 @@ def ours(seconds: float) -> dict[str, int]:
         contextlib.closing(SlowServers(Path(folder))) as running,
     ):
         before = running.form().status()["term"]
-        with busy_machine(), WriteLoad(running, writers=WRITERS, repeat=True) as load:
+        with WriteLoad(running, writers=WRITERS, repeat=True) as load:
             load.go_on(seconds)
         term = running.leader().status()["term"]
         return {"elections": term - before, "commits": load.ledger.count()}
@@ -77,8 +78,7 @@ def etcds(program: Path, seconds: float) -> dict[str, int]:
         slow.chmod(0o755)
         with EtcdTrio(slow, folder) as trio:
             before = trio.wait_leader().status()
-            with busy_machine():
-                report = trio.commits(WRITERS, VALUE_BYTES, seconds)
+            report = trio.commits(WRITERS, VALUE_BYTES, seconds)
             after = trio.wait_leader().status()
         assert before is not None
         assert after is not None
@@ -86,16 +86,19 @@ def etcds(program: Path, seconds: float) -> dict[str, int]:
 
 
 def main() -> None:
-    """Count the elections of ours, then of the newest etcd."""
+    """Count the elections of ours and of the newest etcd."""
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--seconds", type=float, default=600, help="for each store")
+    parser.add_argument("--seconds", type=float, default=600)
     args = parser.parse_args()
     if shutil.which("strace") is None:
         raise SystemExit("strace is missing: apt-get install strace")
-    report = {"seconds": args.seconds, "zlayer": ours(args.seconds)}
-    for name, program in list(releases()[0].items())[:1]:
-        report[name] = etcds(program, args.seconds)
-    print(json.dumps(report))
+    with busy_machine(), ThreadPoolExecutor() as pool:
+        runs = {"zlayer": pool.submit(ours, args.seconds)}
+        for name, program in list(releases()[0].items())[:1]:
+            runs[name] = pool.submit(etcds, program, args.seconds)
+    print(
+        json.dumps({"seconds": args.seconds} | {name: run.result() for name, run in runs.items()})
+    )
 
 
 if __name__ == "__main__":
