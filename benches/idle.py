@@ -73,7 +73,7 @@ def measure(servers: int, seconds: float) -> dict[str, Any]:
 def main() -> None:
     """Measure one server and its worker, then three servers."""
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--seconds", type=float, default=30, help="of each measurement")
+    parser.add_argument("--seconds", type=float, default=15, help="of each measurement")
     args = parser.parse_args()
     if os.geteuid() != 0:
         raise SystemExit("only root may read the memory of a daemon")
