@@ -10,13 +10,18 @@ import asyncio
 import ipaddress
 import socket
 import ssl
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable, Coroutine
+from typing import Any
+
+from zlayer_native.supervision import start
 
 #: Seconds until the next address is dialled, too. The same as between servers.
 _NEXT_ADDRESS_SECS = 0.3
 
 
-async def first_address(host: str, port: int, probe: Callable[[str], Awaitable[None]]) -> str:
+async def first_address(
+    host: str, port: int, probe: Callable[[str], Coroutine[Any, Any, None]]
+) -> str:
     """Return the IP address of `host` at which `probe` succeeds first.
 
     Args:
@@ -35,7 +40,7 @@ async def first_address(host: str, port: int, probe: Callable[[str], Awaitable[N
         while waiting or running:
             if waiting:
                 ip = waiting.pop(0)
-                running[asyncio.ensure_future(probe(ip))] = ip
+                running[start(probe(ip))] = ip
             done, _ = await asyncio.wait(
                 running,
                 timeout=_NEXT_ADDRESS_SECS if waiting else None,
