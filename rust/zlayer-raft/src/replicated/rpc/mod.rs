@@ -10,6 +10,7 @@
 //! | `acknowledged` | what the other servers have acknowledged while this one leads |
 //! | `network` | openraft's network, over `peer_client` |
 //! | `commit_carrier` | tells followers what is committed along with the next entries |
+//! | `catch_up` | the pace of entries to a server that is far behind |
 //! | `retry` | delays between attempts to reach a server that does not answer |
 //! | `rpc_server` | checks and answers the requests of other servers |
 //! | `snapshot_receiver` | a snapshot that arrives piece by piece |
