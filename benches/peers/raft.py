@@ -185,6 +185,8 @@ def arguments() -> argparse.Namespace:
 def main() -> None:
     """Run the comparison, write the result file and print the tables."""
     args = arguments()
+    # Before anything is measured: this fails where it is not installed.
+    pysyncobj = version("pysyncobj") if "pysyncobj" in args.stores else None
     etcds, left_out = releases() if "etcd" in args.stores else ({}, [])
     to_commit, to_kill = (
         {name: run for name, run in all_of.items() if name.split()[0] in args.stores}
@@ -214,7 +216,7 @@ def main() -> None:
         "machine": machine(),
         "versions": {
             "commit": commit(),
-            "pysyncobj": version("pysyncobj") if "pysyncobj" in args.stores else None,
+            "pysyncobj": pysyncobj,
             "python": platform.python_version(),
         },
         "value_bytes": args.value_bytes,
