@@ -178,14 +178,14 @@ impl Forwarder {
             Some(())
         };
         // These end a leadership, and are answered after that.
-        let replaces = matches!(
+        let ends_leadership = matches!(
             request,
             ControlRequest::Admin(AdminRequest::Transfer { .. } | AdminRequest::Remove { .. })
         );
         tokio::select! {
             biased;
             forwarded = self.send(leader, request) => forwarded,
-            Some(()) = replaced, if !replaces => {
+            Some(()) = replaced, if !ends_leadership => {
                 Forwarded::Lost(format!("server {leader} did not answer, and leads no more"))
             }
         }
