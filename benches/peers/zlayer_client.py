@@ -22,10 +22,12 @@ import os
 import sys
 import time
 from collections import Counter
+from pathlib import Path
 from typing import Any
 
 import zlayer_native as zl
 
+LEARNED_SERVERS = Path("client/client/identity/servers.json")
 KEYS = 100
 WARM_UP_SECS = 1.0
 #: As many calls as a connection carries at once.
@@ -172,6 +174,8 @@ async def main(what: str, servers: str, *words: str) -> None:
     if what == "storm":
         name, ttl, count = words
         return await storm(servers, name, int(ttl), int(count))
+    # A client begins at any server that an earlier start has learned of; its twin at those named.
+    await asyncio.to_thread(LEARNED_SERVERS.unlink, missing_ok=True)
     async with open_client(servers, "client") as client:
         match what, words:
             case "commits", (in_flight, value_bytes, secs):
