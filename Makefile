@@ -171,7 +171,7 @@ bench-lock-storm: build etcd ## 1,000 clients on one lock while holders and lead
 	$(BIN)/python benches/peers/lock_storm.py
 
 .PHONY: bench-bars
-bench-bars: build ## What needs no other store, five times each; takes 90 minutes, and needs root and strace
+bench-bars: build ## What needs no other store, five times each; takes 90 minutes, and needs root, strace and liburing-dev
 	$(BIN)/python benches/repeated.py
 	BENCH_RESULTS=benches/results $(BIN)/pytest -q -m slow -k 'whole and not busy' tests/cluster/test_failover.py tests/cluster/test_swarm_failover.py
 

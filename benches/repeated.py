@@ -41,6 +41,9 @@ BENCHES = {
         "zlayerd bench dispatch --json",
     ),
     "leases": Bench("renewals of a million leases", "python benches/leases.py"),
+    "system-calls": Bench(
+        "server CPU for a heartbeat, and for a bare echo", "python benches/system_calls.py"
+    ),
     "startup": Bench("start-up times", "python benches/startup.py"),
     "idle": Bench("a server and a worker while nothing happens", "python benches/idle.py"),
     "lost-hosts": Bench(
