@@ -27,7 +27,7 @@ from zlayer_native.supervision import start
 #: Longest sleep, seconds: a suspended machine, or one whose clock was corrected, notices within it.
 _LOOK_SECS = 60.0
 #: An overdue renewal is spread over this share of the rest, at most this many seconds.
-_LATE_SPREAD_SECS, _LATE_SHARE = 30.0, 0.05
+_LATE_SPREAD_SECS, _LATE_SHARE = 15.0, 0.05
 #: A renewal waits for this share of the rest: a certificate so short that half of its life is over
 #: on arrival must not be renewed in a loop.
 _PAUSE_SHARE = 0.25

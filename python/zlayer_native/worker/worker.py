@@ -48,9 +48,6 @@ class Worker(WorkerCoordination):
     that raises leaves the cluster like one that ends; a removal by an operator ends the
     membership, not the block: see `state` and `wait_ready`.
 
-    No signal handler is installed, and SIGTERM ends Python without leaving the block: make it
-    raise, as by `signal.signal(signal.SIGTERM, lambda *_: sys.exit())`.
-
     `with` works everywhere, also in a notebook; it holds up the caller while the machine enrols.
     In a coroutine `async with` does not. One object is used with one of the two.
 

@@ -91,7 +91,7 @@ async def test_an_overdue_one_is_renewed_at_once_but_not_by_a_whole_fleet_togeth
         run = RenewerRun(real, Clock(draw=draw))
         await run.run(DAY, age=DAY * 0.7)
         tries += run.tries
-    assert tries == [timedelta(), timedelta(seconds=30)]
+    assert tries == [timedelta(), timedelta(seconds=15)]
 
 
 async def test_an_expired_one_does_not_wait(real: Identity):
@@ -209,4 +209,4 @@ async def test_a_clock_that_is_set_back_while_it_runs_delays_no_renewal(real: Id
 async def test_a_certificate_from_the_future_is_replaced_at_once(real: Identity):
     run = RenewerRun(real, Clock(), DAY)
     await run.run(DAY, age=-3 * DAY)
-    assert run.tries[0] <= timedelta(seconds=30)
+    assert run.tries[0] <= timedelta(seconds=15)
