@@ -68,16 +68,7 @@ def validate(
 
 @app.command()
 def show(
-    config: Annotated[
-        Path | None,
-        typer.Option(
-            "--config",
-            "-c",
-            metavar="FILE",
-            envvar="ZLAYER_CONFIG",
-            help="YAML, TOML or JSON file.",
-        ),
-    ] = None,
+    config: options.ConfigFile = None,
     resolved: Annotated[
         bool,
         typer.Option(

@@ -25,12 +25,7 @@ def bundle(
         Path | None,
         typer.Argument(metavar="FILE", help="A new .tar.gz; named after the time unless given."),
     ] = None,
-    config: Annotated[
-        Path | None,
-        typer.Option(
-            "--config", "-c", envvar="ZLAYER_CONFIG", metavar="FILE", help="The daemon's file."
-        ),
-    ] = None,
+    config: options.ConfigFile = None,
     logs: Annotated[
         list[str] | None,
         typer.Option(

@@ -15,16 +15,7 @@ app = options.new_app()
 
 @app.command()
 def init(
-    config: Annotated[
-        Path | None,
-        typer.Option(
-            "--config",
-            "-c",
-            metavar="FILE",
-            envvar="ZLAYER_CONFIG",
-            help="YAML, TOML or JSON file.",
-        ),
-    ] = None,
+    config: options.ConfigFile = None,
     data_dir: Annotated[
         Path | None, typer.Option(metavar="DIR", help="Where state is kept.")
     ] = None,

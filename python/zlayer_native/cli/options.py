@@ -80,6 +80,16 @@ Output = Annotated[
         help="table, wide (every column), json, yaml, or name (ids or names alone).",
     ),
 ]
+ConfigFile = Annotated[
+    Path | None,
+    typer.Option(
+        "--config",
+        "-c",
+        envvar="ZLAYER_CONFIG",
+        metavar="FILE",
+        help="The daemon's YAML, TOML or JSON file.",
+    ),
+]
 Watch = Annotated[
     bool,
     typer.Option(

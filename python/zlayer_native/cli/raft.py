@@ -14,7 +14,7 @@ from zlayer_native.cli.confirm import check_can_ask, confirm
 from zlayer_native.cli.output import Cell, Format
 from zlayer_native.cli.raft_feature_level import app as feature_level
 from zlayer_native.cli.raft_snapshot import app as snapshot
-from zlayer_native.cli.stopped_server import ConfigFile, StoppedServer
+from zlayer_native.cli.stopped_server import StoppedServer
 
 RAFT = "/api/v1/raft"
 
@@ -182,7 +182,7 @@ def recover(
             help="Its id, where it did not join with a token; 1 if not.",
         ),
     ] = None,
-    config: ConfigFile = None,
+    config: options.ConfigFile = None,
 ) -> None:
     """Let this server go on alone, after too many of the others are lost for good.
 
@@ -190,6 +190,8 @@ def recover(
     of them can be reached. The former control folder is kept beside the new one.
 
     With a copy of a server's data folder, it brings a cluster back whose servers are all lost.
+
+    Give --config where the server's file sets cluster.worker_ca_dir or cluster.node_id.
 
     Example:
         zlayerd raft recover --data-dir /var/lib/zlayerd --yes-i-lose-what-others-have

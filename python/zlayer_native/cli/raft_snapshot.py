@@ -15,7 +15,7 @@ import typer
 from zlayer_native.cli import options, output, text
 from zlayer_native.cli.client import connect
 from zlayer_native.cli.output import Cell, Format
-from zlayer_native.cli.stopped_server import ConfigFile, StoppedServer
+from zlayer_native.cli.stopped_server import StoppedServer
 from zlayer_native.errors import ConfigError
 
 if TYPE_CHECKING:
@@ -166,13 +166,15 @@ def restore(
             metavar="N", min=1, max=999, help="Id of its first server: 1, or the one in cluster/."
         ),
     ] = None,
-    config: ConfigFile = None,
+    config: options.ConfigFile = None,
     form: options.Output = Format.TABLE,
 ) -> None:
     """Make a new cluster, with a CA of its own, that knows what the backup knows.
 
     Certificates and join tokens of the old cluster are of no use there: workers enrol again. API
     tokens stay good. Start it with `zlayerd server --data-dir DIR`.
+
+    Give --config where the server's file sets cluster.worker_ca_dir or cluster.node_id.
 
     Examples:
         zlayerd raft snapshot restore backup.zlb --data-dir /var/lib/zlayerd

@@ -9,12 +9,14 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from zlayer_native.cli import options
+
 if TYPE_CHECKING:
     from zlayer_native.cli.live_config import LiveConfig
     from zlayer_native.config import Config
     from zlayer_native.config.load import Resolved
 
-app = typer.Typer(add_completion=False, rich_markup_mode=None, pretty_exceptions_enable=False)
+app = options.new_app()
 
 #: Default addresses of a server: reachable from this machine alone.
 _RAFT_ADDR, _API_ADDR = "127.0.0.1:3671", "127.0.0.1:3669"
@@ -41,16 +43,7 @@ def single_server_defaults(raft: str | None = None) -> dict[str, Any]:
 
 @app.command()
 def server(
-    config: Annotated[
-        Path | None,
-        typer.Option(
-            "--config",
-            "-c",
-            metavar="FILE",
-            envvar="ZLAYER_CONFIG",
-            help="YAML, TOML or JSON file.",
-        ),
-    ] = None,
+    config: options.ConfigFile = None,
     name: Annotated[str | None, typer.Option(metavar="NAME", help="Name of this server.")] = None,
     data_dir: Annotated[
         Path | None, typer.Option(metavar="DIR", help="Where state is kept.")

@@ -4,20 +4,6 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Annotated
-
-import typer
-
-ConfigFile = Annotated[
-    Path | None,
-    typer.Option(
-        "--config",
-        "-c",
-        metavar="FILE",
-        envvar="ZLAYER_CONFIG",
-        help="The server's file, where that sets cluster.worker_ca_dir or cluster.node_id.",
-    ),
-]
 
 
 @dataclass(frozen=True)
