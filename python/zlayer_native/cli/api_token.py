@@ -48,7 +48,13 @@ _Out = Annotated[
 
 @app.command()
 def create(
-    name: Annotated[str, typer.Argument(metavar="NAME", help="What the audit log calls it.")],
+    context: typer.Context,
+    name: Annotated[
+        str | None, typer.Argument(metavar="NAME", help="What the audit log calls it.")
+    ] = None,
+    name_option: Annotated[
+        str | None, typer.Option("--name", metavar="NAME", help="In place of the argument.")
+    ] = None,
     scope: Annotated[
         Scope,
         typer.Option(
@@ -76,8 +82,13 @@ def create(
 
     Examples:
         zlayerd api-token create grafana --scope read --out grafana.token
-        zlayerd api-token create app --allow kv:rw:app/ --ttl 90d
+        zlayerd api-token create --name app --allow kv:rw:app/ --ttl 90d
     """
+    source = context.get_parameter_source("name_option")
+    if name and source is not None and source.name == "COMMANDLINE":  # A variable gives way.
+        raise typer.BadParameter("expected NAME or --name, and not both")
+    if not (name := name or name_option):
+        raise typer.BadParameter("the token has no name: expected NAME or --name")
     if scope is Scope.NONE and not allow:
         raise typer.BadParameter(
             "a token without a scope and without --allow can do nothing: expected read, operate or"

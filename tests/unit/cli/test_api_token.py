@@ -30,3 +30,15 @@ def test_a_secret_in_a_file_is_nowhere_else(zlayerd: Zlayerd, tmp_path: Path) ->
         assert file.read_text() == "zlat_new\n"
         assert file.stat().st_mode & 0o777 == 0o600
         assert "zlat_new" not in done.out + done.err
+
+
+def test_the_name_is_an_argument_or_an_option(zlayerd: Zlayerd) -> None:
+    zlayerd.monkeypatch.setattr(
+        "zlayer_native.cli.client.Api.post", lambda _api, _path, wanted: {**MADE, **wanted}
+    )
+    create = ("api-token", "create", "--scope", "read", "-o", "name")
+    assert zlayerd(*create, "--name", "a").out == zlayerd(*create, "a").out == "a\n"
+    assert "has no name" in zlayerd(*create, code=2).err
+    assert "not both" in zlayerd(*create, "a", "--name", "b", code=2).err
+    zlayerd.monkeypatch.setenv("ZLAYER_CLI_API_TOKEN_CREATE_NAME", "b")
+    assert (zlayerd(*create).out, zlayerd(*create, "a").out) == ("b\n", "a\n")
