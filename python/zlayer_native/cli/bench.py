@@ -3,20 +3,17 @@
 from __future__ import annotations
 
 import enum
-import json
+from collections.abc import Callable
 from pathlib import Path
 from typing import Annotated, Any
 
 import typer
 
+from zlayer_native.cli import options, output
+from zlayer_native.cli.output import Format
 from zlayer_native.text_table import aligned
 
-app = typer.Typer(
-    add_completion=False,
-    rich_markup_mode=None,
-    pretty_exceptions_enable=False,
-    no_args_is_help=True,
-)
+app = options.new_app(group=True)
 
 _WORKERS_MAX = 60_000
 #: The core's limit for a service.
@@ -25,6 +22,8 @@ _REPLICAS_MAX = 100_000
 _IN_FLIGHT_MAX = 4_096
 #: Fewest servers of which one may fail.
 _QUORUM_SERVERS = 3
+
+_Json = Annotated[bool, typer.Option("--json", help="JSON on one line, whatever --output says.")]
 
 
 class Phase(enum.StrEnum):
@@ -55,7 +54,8 @@ def heartbeats(
         int, typer.Option(metavar="N", min=1, help="Beats at once, in turn.")
     ] = 64,
     cap: Annotated[int, typer.Option(metavar="N", min=1, help="max_heartbeats_per_second.")] = 50,
-    as_json: Annotated[bool, typer.Option("--json", help="One JSON object.")] = False,
+    form: options.Output = Format.TABLE,
+    as_json: _Json = False,
 ) -> None:
     """A real server process and a swarm of real workers: enrol, connect, beat, leave.
 
@@ -91,7 +91,7 @@ def heartbeats(
             }
         )
         report["server"] = _server_view(cluster.get("/api/v1/status"), cluster.metrics())
-    print(json.dumps(report) if as_json else _text(report))
+    _show(report, form, as_json, lambda: _text(report))
 
 
 @app.command()
@@ -113,7 +113,8 @@ def raft(
     breakdown: Annotated[
         bool, typer.Option("--breakdown", help="Also where the time of a commit goes.")
     ] = False,
-    as_json: Annotated[bool, typer.Option("--json", help="One JSON object.")] = False,
+    form: options.Output = Format.TABLE,
+    as_json: _Json = False,
 ) -> None:
     """Real server processes that agree over mTLS, each with a log on this disk: durable commits.
 
@@ -134,7 +135,8 @@ def raft(
         seconds=seconds,
         kills=kills,
     )
-    print(json.dumps(report) if as_json else bench_raft.text(report, breakdown=breakdown))
+    breakdown = breakdown or form is Format.WIDE
+    _show(report, form, as_json, lambda: bench_raft.text(report, breakdown=breakdown))
 
 
 @app.command()
@@ -145,7 +147,8 @@ def placement(
     repeats: Annotated[
         int, typer.Option(metavar="N", min=1, max=1000, help="Passes of each shape.")
     ] = 5,
-    as_json: Annotated[bool, typer.Option("--json", help="One JSON object.")] = False,
+    form: options.Output = Format.TABLE,
+    as_json: _Json = False,
 ) -> None:
     """100,000 replicas placed on a fleet, by the core alone on one thread; then single changes.
 
@@ -155,7 +158,7 @@ def placement(
     from zlayer_native._bridge.load import run_load
 
     report = run_load({"kind": "placement", "nodes": nodes, "repeats": repeats})
-    print(json.dumps(report) if as_json else _placement_text(report))
+    _show(report, form, as_json, lambda: _placement_text(report))
 
 
 @app.command()
@@ -179,7 +182,8 @@ def dispatch(
         int,
         typer.Option(metavar="N", min=1, max=10_000, help="Real processes on one worker, at once."),
     ] = 1000,
-    as_json: Annotated[bool, typer.Option("--json", help="One JSON object.")] = False,
+    form: options.Output = Format.TABLE,
+    as_json: _Json = False,
 ) -> None:
     """Assignments on their way: to a fleet of watching workers, and to processes of one worker.
 
@@ -194,7 +198,7 @@ def dispatch(
     report = bench_dispatch.measure(
         workers=workers, assignments=assignments, scales=scales, replicas=replicas
     )
-    print(json.dumps(report) if as_json else bench_dispatch.text(report))
+    _show(report, form, as_json, lambda: bench_dispatch.text(report))
 
 
 @app.command()
@@ -206,7 +210,8 @@ def watches(
         float, typer.Option(min=1, max=1000, help="New values a second; a tenth as many nodes.")
     ] = 100,
     seconds: Annotated[float, typer.Option(min=1, max=100, help="How long.")] = 60,
-    as_json: Annotated[bool, typer.Option("--json", help="One JSON object.")] = False,
+    form: options.Output = Format.TABLE,
+    as_json: _Json = False,
 ) -> None:
     """Changes on their way to workers that watch: new values, and nodes that join.
 
@@ -219,17 +224,25 @@ def watches(
     from zlayer_native.cli import bench_watches
 
     report = bench_watches.measure(workers=workers, rate=rate, seconds=seconds)
-    print(json.dumps(report) if as_json else bench_watches.text(report))
+    _show(report, form, as_json, lambda: bench_watches.text(report))
 
 
 @app.command("raft-server", hidden=True)
 def raft_server(
-    options: Annotated[Path, typer.Argument(help="The core's options, as JSON.")],
+    file: Annotated[Path, typer.Argument(help="The core's options, as JSON.")],
 ) -> None:
     """Run a server of `bench raft` for the parent process."""
     from zlayer_native.cli.bench_raft_server import run
 
-    run(options)
+    run(file)
+
+
+def _show(report: dict[str, Any], form: Format, as_json: bool, text: Callable[[], str]) -> None:
+    """Print a report; `-o name` prints its keys."""
+    if as_json:
+        output.line(Format.JSON, report)
+    else:
+        output.show(form, report, report.keys(), lambda _: print(text()))
 
 
 def _depths(text: str) -> list[int]:

@@ -77,9 +77,14 @@ def show(
         ),
     ] = False,
     form: Annotated[
-        Literal["table", "yaml", "json", "toml"] | None,
+        Literal["table", "wide", "json", "yaml", "name", "toml"] | None,
         typer.Option(
-            "--output", "-o", help="How to print it; yaml, and with --resolved table, unless set."
+            "--output",
+            "-o",
+            envvar="ZLAYER_OUTPUT",
+            metavar="FORMAT",
+            help="table, wide (with origins), json, yaml, name (keys alone), or toml; unless set"
+            " yaml, and table with --resolved.",
         ),
     ] = None,
 ) -> None:
@@ -91,9 +96,15 @@ def show(
         zlayerd config show --resolved -c /etc/zlayer/server.yaml
     """
     from zlayer_native.config import render, resolve, show_resolved
+    from zlayer_native.config.origins import dotted, leaves
+    from zlayer_native.config.plain import to_data
 
     found = resolve(config)
-    if form == "table" or resolved:
+    if form == "name":
+        output.names(dotted(path) for path, _ in leaves(to_data(found.config)))
+    elif form == "wide":
+        typer.echo(show_resolved(found), nl=False)
+    elif form == "table" or resolved:
         typer.echo(show_resolved(found, form or "table", origins=resolved), nl=False)
     else:
         typer.echo(render(found.config, form or "yaml"), nl=False)

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import json
 
+import yaml
+
 from tests.unit.cli.running import Zlayerd
 
 
@@ -20,3 +22,14 @@ def test_a_small_fleet_is_measured(zlayerd: Zlayerd) -> None:
     told = zlayerd(*args).out
     assert "services x replicas: 1 x 100000" in told
     assert "12800 placed" in told
+
+
+def test_a_report_has_the_common_formats(zlayerd: Zlayerd) -> None:
+    report = {"nodes": 40, "shapes": {"1x1": {"ms": 0.5}}}
+    zlayerd.monkeypatch.setattr("zlayer_native._bridge.load.run_load", lambda _: report)
+    assert json.loads(zlayerd("bench", "placement", "-o", "json").out) == report
+    assert zlayerd("bench", "placement", "-o", "name").out == "nodes\nshapes\n"
+    zlayerd.monkeypatch.setenv("ZLAYER_OUTPUT", "yaml")
+    assert yaml.safe_load(zlayerd("bench", "placement").out) == report
+    (line,) = zlayerd("bench", "placement", "--json").out.splitlines()
+    assert json.loads(line) == report

@@ -40,11 +40,10 @@ def test_every_command_has_examples_that_it_takes(name: str) -> None:
         COMMANDS[name].make_context(name, words[own:])
 
 
-#: Daemons and runners of other programs, texts that have a form of their own, and benchmarks.
+#: Daemons and runners of other programs, and texts that have a form of their own.
 WITHOUT_OUTPUT = {
     "dev", "server", "worker", "lock", "elect", "completion", "man", "raft recover",
     "service diff", "systemd print server", "systemd print worker",
-    "bench heartbeats", "bench raft", "bench placement", "bench dispatch", "bench watches",
 }  # fmt: skip
 
 

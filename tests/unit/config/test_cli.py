@@ -118,6 +118,16 @@ def test_show_prints_a_document_that_loads_as_the_same(tmp_path: Path, form: str
     assert str(path) not in result.stdout
 
 
+def test_show_has_the_common_formats(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    path = _write(tmp_path, WORKER)
+    table = _run("show", "-c", path, "--resolved").stdout
+    assert _run("show", "-c", path, "-o", "wide").stdout == table
+    monkeypatch.setenv("ZLAYER_OUTPUT", "name")
+    keys = _run("show", "-c", path).stdout.splitlines()
+    assert keys == [line.split()[0] for line in table.splitlines()[1:]]
+    assert "http.bind" in keys
+
+
 def test_show_resolved_gives_every_value_its_origin(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
