@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import Annotated, Any
 
 import typer
 
-from zlayer_native.cli import options, output, suggestions, text
+from zlayer_native.cli import options, output, suggestions, text, watching
 from zlayer_native.cli.client import connect
 from zlayer_native.cli.listing import Listing
 from zlayer_native.cli.new_secret import secret_sink
@@ -102,6 +103,7 @@ def create(
 
 @app.command("ls")
 def list_api_tokens(
+    watch: options.Watch = False,
     form: options.Output = Format.TABLE,
     addr: options.Addr = options.DEFAULT_ADDR,
     token_file: options.TokenFile = None,
@@ -117,7 +119,7 @@ def list_api_tokens(
         zlayerd api-token ls
     """
     with connect(addr, token_file, ca, timeout) as api:
-        _LISTING.show(form, api.get(API_TOKENS))
+        watching.show(api, watch, form, lambda: api.get(API_TOKENS), partial(_LISTING.show, form))
 
 
 def _row(item: dict[str, Any], _wide: bool) -> list[Cell]:

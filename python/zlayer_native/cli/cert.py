@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import time
+from functools import partial
 from typing import Annotated, Any
 
 import typer
 
-from zlayer_native.cli import options, output, text
+from zlayer_native.cli import options, output, text, watching
 from zlayer_native.cli.client import connect
 from zlayer_native.cli.listing import Listing
 from zlayer_native.cli.output import Cell, Format
@@ -28,6 +29,7 @@ def list_certificates(
             metavar="N", min=1, max=1000, help="Nodes and clients at most; the nearest end first."
         ),
     ] = 20,
+    watch: options.Watch = False,
     form: options.Output = Format.TABLE,
     addr: options.Addr = options.DEFAULT_ADDR,
     token_file: options.TokenFile = None,
@@ -42,7 +44,11 @@ def list_certificates(
         zlayerd cert ls
     """
     with connect(addr, token_file, ca, timeout) as api:
-        page = api.get("/api/v1/cluster/certificates", {"limit": limit})
+        fetch = partial(api.get, "/api/v1/cluster/certificates", {"limit": limit})
+        watching.show(api, watch, form, fetch, partial(_show, form))
+
+
+def _show(form: Format, page: dict[str, Any]) -> None:
     _LISTING.show(form, page)
     if page["left_out"] and not output.is_document(form):
         output.note(f"{page['left_out']} more of nodes and clients end later; --limit shows them")

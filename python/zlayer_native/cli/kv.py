@@ -10,7 +10,7 @@ from typing import Annotated, Any
 
 import typer
 
-from zlayer_native.cli import options, output, suggestions
+from zlayer_native.cli import options, output, suggestions, watching
 from zlayer_native.cli.client import Api, connect
 from zlayer_native.cli.event_stream import follow
 from zlayer_native.cli.listing import Listing
@@ -126,6 +126,7 @@ def delete(
 @app.command("ls")
 def list_command(
     prefix: Annotated[str, typer.Argument(metavar="PREFIX", help="Only keys that begin so.")] = "",
+    is_watching: options.Watch = False,
     form: options.Output = Format.TABLE,
     addr: options.Addr = options.DEFAULT_ADDR,
     token_file: options.TokenFile = None,
@@ -138,7 +139,8 @@ def list_command(
         zlayerd kv ls conf/
     """
     with connect(addr, token_file, ca, timeout) as api:
-        _KEYS.show(form, {"items": _list(api, prefix)})
+        draw = partial(_KEYS.show, form)
+        watching.show(api, is_watching, form, lambda: {"items": _list(api, prefix)}, draw)
 
 
 def _row(item: dict[str, Any], _: bool) -> list[Cell]:

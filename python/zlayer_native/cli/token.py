@@ -5,13 +5,15 @@ from __future__ import annotations
 import enum
 import shlex
 import time
+from functools import partial
 from pathlib import Path
 from typing import Annotated, Any
 
 import typer
 
-from zlayer_native.cli import options, output, suggestions, text, token_lookup
+from zlayer_native.cli import options, output, suggestions, text, token_lookup, watching
 from zlayer_native.cli.client import connect
+from zlayer_native.cli.listing import Listing
 from zlayer_native.cli.new_secret import secret_sink
 from zlayer_native.cli.output import Cell, Format
 from zlayer_native.cli.token_lookup import TOKENS, find_token, read_line, read_offline
@@ -199,6 +201,7 @@ def _fingerprints(line: str) -> list[str]:
 
 @app.command("ls")
 def list_tokens(
+    watch: options.Watch = False,
     form: options.Output = Format.TABLE,
     addr: options.Addr = options.DEFAULT_ADDR,
     token_file: options.TokenFile = None,
@@ -211,21 +214,8 @@ def list_tokens(
         zlayerd token ls -o wide
     """
     with connect(addr, token_file, ca, timeout) as api:
-        page = token_lookup.list_tokens(api)
-    items = page["items"]
-    if output.is_document(form):
-        output.document(form, page)
-    elif form is Format.NAME:
-        output.names(item["jti"] for item in items)
-    else:
-        wide = form is Format.WIDE
-        output.table(_HEADERS + _WIDE_HEADERS * wide, [_row(item, wide) for item in items])
-        if not items:
-            output.note("no tokens; make one with `zlayerd token create`")
-
-
-_HEADERS = ("ID", "NAME", "STATE", "USES", "EXPIRES")
-_WIDE_HEADERS = ("ROLE", "LABELS", "MAY SET", "MADE")
+        fetch = partial(token_lookup.list_tokens, api)
+        watching.show(api, watch, form, fetch, partial(_TOKENS.show, form))
 
 
 def _row(item: dict[str, Any], wide: bool) -> list[Cell]:
@@ -242,6 +232,16 @@ def _row(item: dict[str, Any], wide: bool) -> list[Cell]:
         row.append(Cell(",".join(item["labels_allowed"])))
         row.append(Cell(text.since(item["created_ms"])))
     return row
+
+
+_TOKENS = Listing(
+    headers=("ID", "NAME", "STATE", "USES", "EXPIRES"),
+    wide_headers=("ROLE", "LABELS", "MAY SET", "MADE"),
+    row=_row,
+    name="jti",
+    empty="no tokens; make one with `zlayerd token create`",
+    gives_way=("EXPIRES", "USES"),
+)
 
 
 def _state(item: dict[str, Any]) -> Cell:

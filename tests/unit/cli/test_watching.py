@@ -58,6 +58,22 @@ def test_remarks_are_printed_once_as_well(
     assert zlayerd("service", "ls", "-w", code=130).err.count("no services") == 1
 
 
+@pytest.mark.parametrize("verb", ["token", "api-token", "cert", "kv"])
+def test_other_lists_are_asked_for_again(zlayerd: Zlayerd, ticks: list[str], verb: str) -> None:
+    asked = []
+
+    def get(_api: object, path: str, *_: object) -> dict[str, object]:
+        asked.append(path)
+        return {"items": [], "left_out": 0, "next": None}
+
+    zlayerd.monkeypatch.setattr("zlayer_native.cli.client.Api.get", get)
+    once = zlayerd(verb, "ls").out
+    asked.clear()
+    ticks += ["Ready", "Ready"]
+    assert zlayerd(verb, "ls", "--watch", code=130).out == once
+    assert len(asked) == 3
+
+
 def test_a_server_that_goes_away_is_waited_for(zlayerd: Zlayerd, ticks: list[str]) -> None:
     ticks += ["away", "Suspect", "back"]
     done = zlayerd("node", "ls", "-w", code=130)
