@@ -154,3 +154,40 @@ def test_clients_of_before_a_fork_refuse_the_child_and_work_on(options: dict[str
         "by the child",
         "held on True",
     ], ended.errors
+
+
+_EXIT = """
+    import asyncio, json, os, sys, threading, warnings
+    import zlayer_native as zl
+
+    warnings.simplefilter("ignore", DeprecationWarning)  # Of a fork beside threads.
+    client, name = zl.Client(**json.loads(sys.argv[1])), sys.argv[2]
+
+    async def hold():
+        await client.start()
+        await client.lock(name, ttl=300).acquire()
+
+    if name == "loop-runs":
+        loop = asyncio.new_event_loop()
+        threading.Thread(target=loop.run_forever, daemon=True).start()
+        asyncio.run_coroutine_threadsafe(hold(), loop).result()
+    else:
+        asyncio.run(hold())
+    if name == "child-ends" and os.fork():
+        os._exit(os.waitstatus_to_exitcode(os.wait()[1]))
+"""
+
+
+def test_a_program_that_closes_nothing_releases_its_lock(options: dict[str, Any]) -> None:
+    ended = run_script(_EXIT, json.dumps(options), "loop-ended")
+    assert (ended.code, ended.errors) == (0, "")
+    with blocking.Client(**options) as client, client.lock("loop-ended", wait=30) as lock:
+        assert lock.fence > 0
+
+
+@pytest.mark.parametrize("name", ["loop-runs", "child-ends"])
+def test_an_exit_releases_no_lock_that_may_be_in_use(options: dict[str, Any], name: str) -> None:
+    ended = run_script(_EXIT, json.dumps(options), name)
+    assert (ended.code, ended.errors) == (0, "")
+    with blocking.Client(**options) as client, pytest.raises(zl.LockTimeout):
+        client.lock(name, wait=0).__enter__()

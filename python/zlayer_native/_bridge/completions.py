@@ -50,6 +50,10 @@ class Completions:
         self._pending[ticket] = future
         return ticket, future
 
+    def new_ticket(self) -> int:
+        """Make a ticket without a future, for a caller that drains the core itself."""
+        return next(self._tickets)
+
     def check_open(self) -> None:
         """Raise `Closed` after `close`, and `ForkedProcess` in a forked child."""
         check_process(self._process)

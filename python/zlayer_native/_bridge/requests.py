@@ -27,6 +27,8 @@ class Requests:
     def __init__(self, locks: LockCalls) -> None:
         self._locks = locks
         self._completions = Completions()
+        #: Name and fence of each lock that is held, by the ticket of its end.
+        self._held: dict[int, tuple[str, int]] = {}
 
     @property
     def is_stopped(self) -> bool:
@@ -74,7 +76,9 @@ class Requests:
             else:
                 acquired.cancel()
             raise
-        return LockLease(int(outcome["fence"]), start(self._wait_end(ended_ticket, ended)))
+        fence = int(outcome["fence"])
+        self._held[ended_ticket] = (wanted["name"], fence)
+        return LockLease(fence, start(self._wait_end(ended_ticket, ended)))
 
     async def _wait_end(self, ticket: int, ended: asyncio.Future[Any]) -> str | None:
         try:
@@ -84,6 +88,8 @@ class Requests:
             return str(error)
         finally:
             self._completions.discard(ticket)
+            if not ended.cancelled():  # The end of `asyncio.run` cancels, and releases nothing.
+                del self._held[ticket]
 
     def _release_unwanted(self, wanted: LockRequest, acquired: asyncio.Future[Any]) -> None:
         """Release the lock if it was granted to a caller that was cancelled."""

@@ -7,7 +7,9 @@ the loop then drains the queue in one go.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import os
+import select
 from collections.abc import Callable
 
 from zlayer_native._process_bound import check_process
@@ -29,6 +31,14 @@ class Wakeup:
         except BlockingIOError:
             return
         self._drain()
+
+    def wait(self, secs: float) -> None:
+        """Block until a wake-up, `secs` seconds at most, in place of a loop that has stopped."""
+        poll = select.poll()
+        poll.register(self._fd, select.POLLIN)
+        poll.poll(secs * 1000)
+        with contextlib.suppress(BlockingIOError):
+            os.read(self._fd, 8)
 
     @property
     def is_inherited(self) -> bool:
