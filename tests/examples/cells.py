@@ -1,4 +1,4 @@
-"""Python code of pages and notebooks, which may use `await` outside of functions."""
+"""Python code of pages, which may use `await` outside of functions."""
 
 from __future__ import annotations
 

@@ -12,7 +12,7 @@ from tests.cluster.harness import Cluster, cluster, eventually
 
 EXAMPLES = Path(__file__).parents[2] / "examples"
 
-#: To search behind what is installed: the real Celery and Django are used where there are any.
+#: To search behind what is installed: the real Django is used where there is one.
 STAND_INS = str(Path(__file__).parent / "stand_ins")
 
 

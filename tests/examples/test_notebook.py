@@ -1,80 +1,79 @@
-"""The cells of `examples/notebook.ipynb`, run as a notebook does: on a loop that never stops."""
+"""The cells of `examples/notebook.ipynb`, run by a Jupyter kernel."""
 
 from __future__ import annotations
 
-import asyncio
 import json
-import threading
 from collections.abc import Callable, Iterator
-from typing import Any
+from pathlib import Path
 
 import pytest
 
 from tests.cluster.harness import eventually
-from tests.examples.cells import run_cell
 from tests.examples.conftest import EXAMPLES
+from tests.examples.kernel import Kernel, kernel
 from zlayer_native import blocking
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(120)]
 
-
-class Notebook:
-    """Runs cells, which may use `await`, one after another."""
-
-    def __init__(self) -> None:
-        self.names: dict[str, Any] = {}
-        self._loop = asyncio.new_event_loop()
-        self._thread = threading.Thread(target=self._loop.run_forever)
-        self._thread.start()
-
-    def run(self, source: str) -> None:
-        """Runs a cell as a task of its own."""
-        asyncio.run_coroutine_threadsafe(run_cell(source, self.names), self._loop).result(60)
-
-    def close(self) -> None:
-        self._loop.call_soon_threadsafe(self._loop.stop)
-        self._thread.join()
-        left = asyncio.all_tasks(self._loop)
-        self._loop.close()
-        assert not left
+_TASKS = "sorted(task.get_coro().__qualname__ for task in asyncio.all_tasks())"
 
 
 @pytest.fixture
-def notebook() -> Iterator[Notebook]:
-    found = Notebook()
-    yield found
-    found.close()
+def notebook(tmp_path: Path) -> Iterator[Kernel]:
+    with kernel(tmp_path) as found:
+        yield found
 
 
 def test_the_cells_work_in_their_order(
-    notebook: Notebook, settings: Callable[[str], dict[str, object]]
+    notebook: Kernel, settings: Callable[[str], dict[str, object]]
 ) -> None:
     cells = json.loads((EXAMPLES / "notebook.ipynb").read_text())["cells"]
     sources = ["".join(cell["source"]) for cell in cells if cell["cell_type"] == "code"]
     first, *others, last = sources
     options = settings("notebook")
     notebook.run(first)
-    notebook.names["CLUSTER"] = options
+    notebook.run(f"CLUSTER = {options!r}")
+    tasks_before = notebook.value(_TASKS)
     for source in others:
         notebook.run(source)
     with blocking.Client(**options) as client:  # type: ignore[arg-type]
         client.values.put("notebook/other", "from elsewhere")
-    seen = notebook.names["seen"]
-    eventually(lambda: len(seen) == 2, within=30, what="the task in the background has seen both")
-    notebook.run(last)
+    what = "the task in the background has seen both"
+    eventually(lambda: notebook.value("len(seen)") == 2, within=30, what=what)
+    seen = notebook.value(last)
+    assert notebook.value(_TASKS) == tasks_before
     assert seen["notebook/other"] == b"from elsewhere"
     assert seen["notebook/run"].isdigit()
 
 
 def test_plain_code_works_in_a_cell(
-    notebook: Notebook, settings: Callable[[str], dict[str, object]]
+    notebook: Kernel, settings: Callable[[str], dict[str, object]]
 ) -> None:
     """Although a loop runs in the thread that calls."""
-    notebook.names["CLUSTER"] = settings("notebook")
+    notebook.run(f"import asyncio; CLUSTER = {settings('notebook')!r}")
+    tasks_before = notebook.value(_TASKS)
     notebook.run("""
 from zlayer_native import blocking
 with blocking.Client(**CLUSTER) as client, client.lock("notebook/plain") as lock:
     client.values.put("notebook/plain", str(lock.fence))
     found = client.values.get("notebook/plain").value
 """)
-    assert notebook.names["found"].isdigit()
+    assert notebook.value("found").isdigit()
+    assert notebook.value(_TASKS) == tasks_before
+
+
+def test_a_kernel_that_ends_with_an_open_client_releases_its_lock(
+    notebook: Kernel, settings: Callable[[str], dict[str, object]]
+) -> None:
+    options = settings("notebook")
+    notebook.run(f"""
+import zlayer_native as zl
+client = zl.Client(**{options!r})
+await client.start()
+lock = client.lock("notebook/left", ttl=300)
+await lock.acquire()
+""")
+    fence = notebook.value("lock.fence")
+    notebook.shut_down()
+    with blocking.Client(**options) as client, client.lock("notebook/left", wait=30) as lock:  # type: ignore[arg-type]
+        assert lock.fence > fence

@@ -2,29 +2,39 @@
 
 from __future__ import annotations
 
-import concurrent.futures
-import importlib
+import contextlib
 import json
-import multiprocessing
+import re
+import signal
 import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path
-from types import ModuleType
 
 import httpx
+import psutil
 import pytest
+from celery import Celery
 
 from tests.cluster.harness import Process, eventually
-from tests.examples.conftest import STAND_INS
 from tests.ports import free_port
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(120)]
 
-_GUNICORN = """
-import runpy, sys
-sys.path.append({path!r})
-runpy.run_module("gunicorn", run_name="__main__")
-"""
+
+@contextlib.contextmanager
+def _started(module: str, args: list[str], log: Path) -> Iterator[Process]:
+    """Runs a program; at the end kills it, and the processes that it forked."""
+    process = Process(args, log, [sys.executable, "-m", module])
+    try:
+        yield process
+    finally:
+        if process.popen.poll() is None:
+            process.signal(signal.SIGSTOP)  # It would replace them.
+            for child in psutil.Process(process.pid).children(recursive=True):
+                with contextlib.suppress(psutil.NoSuchProcess):
+                    child.kill()
+            process.kill()
+        process.close()
 
 
 @pytest.fixture
@@ -35,14 +45,10 @@ def server(
     monkeypatch.setenv("EXAMPLE_CLUSTER", json.dumps(settings("gunicorn_report")))
     monkeypatch.setenv("EXAMPLE_REPORT", str(tmp_path / "report"))
     address = f"127.0.0.1:{free_port()}"
-    args = ["--preload", "--workers", "3", "--bind", address, "tests.examples.reports:app"]
-    program = [sys.executable, "-c", _GUNICORN.format(path=STAND_INS)]
-    process = Process(args, tmp_path / "web.log", program)
-    try:
+    args = ["--preload", "--workers", "3", "--bind", address, "--no-control-socket"]
+    args += ["--timeout", "0", "tests.examples.reports:app"]
+    with _started("gunicorn", args, tmp_path / "web.log") as process:
         yield process, f"http://{address}"
-    finally:
-        process.terminate()
-        process.close()
 
 
 def test_one_of_gunicorn_s_processes_makes_the_report(
@@ -72,40 +78,59 @@ def test_one_of_gunicorn_s_processes_makes_the_report(
     maker, fence = map(int, made.text.split())
     assert maker != process.pid
     assert fence > 0
-    process.terminate()
+    assert process.terminate() == 0
     assert "Traceback" not in process.text()
 
 
 @pytest.fixture
-def tasks(
-    settings: Callable[[str], dict[str, object]], monkeypatch: pytest.MonkeyPatch
-) -> Iterator[ModuleType]:
-    """The example of a Celery worker, as it is imported before the pool forks."""
-    monkeypatch.setattr(sys, "path", [*sys.path, STAND_INS])
-    found = importlib.import_module("examples.celery_worker")
-    monkeypatch.setattr(found, "CLUSTER", settings("celery_worker"))
-    yield found
-    for name in list(sys.modules):
-        if name.startswith(("celery", "examples.celery")):
-            del sys.modules[name]
+def pool(
+    settings: Callable[[str], dict[str, object]], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> Iterator[tuple[Process, Callable[[], None]]]:
+    """A Celery worker of three processes, whose broker is a folder; and what sends it the task."""
+    written, queue = tmp_path / "written", tmp_path / "queue"
+    written.mkdir()
+    queue.mkdir()
+    broker = {
+        "broker_url": "filesystem://",
+        "broker_transport_options": {
+            "data_folder_out": str(written),
+            "data_folder_in": str(queue),
+            "control_folder": str(tmp_path / "control"),
+            "polling_interval": 0.02,
+        },
+        "worker_enable_remote_control": False,
+    }
+
+    def send() -> None:
+        with Celery(set_as_current=False, changes=broker) as app:
+            app.send_task("shop.close_month")
+        for message in written.iterdir():  # The worker would read one that is half written.
+            message.rename(queue / message.name)
+
+    monkeypatch.setenv("EXAMPLE_CLUSTER", json.dumps(settings("celery_worker")))
+    monkeypatch.setenv("EXAMPLE_CELERY", json.dumps(broker))
+    monkeypatch.setenv("EXAMPLE_DONE", str(tmp_path / "done"))
+    args = ["-A", "tests.examples.tasks", "worker", "--pool", "prefork", "--concurrency", "3"]
+    with _started("celery", [*args, "--loglevel", "info"], tmp_path / "pool.log") as process:
+        yield process, send
 
 
 def test_one_process_of_celery_s_pool_runs_the_task(
-    tasks: ModuleType, monkeypatch: pytest.MonkeyPatch
+    pool: tuple[Process, Callable[[], None]], tmp_path: Path
 ) -> None:
-    fork = multiprocessing.get_context("fork")
-    others_answered = fork.Semaphore(0)
+    process, send = pool
 
-    def work(_: object) -> None:
-        for _ in range(2):
-            assert others_answered.acquire(timeout=60)
+    def answers() -> list[str]:
+        return re.findall(r"succeeded in \S+: '(.*)'", process.text())
 
-    monkeypatch.setattr(tasks, "work", work)
-    with concurrent.futures.ProcessPoolExecutor(3, mp_context=fork) as pool:
-        running = {pool.submit(tasks.close_month) for _ in range(3)}
-        answers = []
-        for done in concurrent.futures.as_completed(running, timeout=60):
-            answers.append(done.result())
-            others_answered.release()
-    assert all(answer.startswith("it runs already, in ") for answer in answers[:2])
-    assert answers[2].startswith("closed under fence ")
+    for _ in range(3):
+        send()
+    eventually(lambda: len(answers()) == 2, within=60, what=process.text)
+    assert all(answer.startswith("it runs already, in ") for answer in answers())
+    (tmp_path / "done").touch()
+    eventually(lambda: len(answers()) == 3, within=60, what=process.text)
+    send()
+    eventually(lambda: len(answers()) == 4, within=60, what=process.text)
+    assert all(answer.startswith("closed under fence ") for answer in answers()[2:])
+    assert process.terminate() == 0
+    assert "Traceback" not in process.text()

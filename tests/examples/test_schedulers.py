@@ -12,15 +12,15 @@ from pathlib import Path
 import pytest
 
 from tests.cluster.harness import Process, eventually
-from tests.examples.conftest import STAND_INS
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(120)]
 
 _CELERY = """
+    from celery.signals import after_task_publish
     from examples import celery_beat as example
     example.app.conf.broker_url = "memory://"
     example.app.conf.beat_schedule["report"]["schedule"] = 0.05
-    example.app.send_task = lambda name, *args, **options: print("done", name, flush=True)
+    after_task_publish.connect(lambda sender, **_: print("done", sender, flush=True), weak=False)
 """
 _APSCHEDULER = """
     from examples import apscheduler_leader as example
@@ -29,7 +29,6 @@ _APSCHEDULER = """
 """
 _RUN = """
 import json, sys
-sys.path.append(sys.argv[2])
 {code}
 example.CLUSTER = json.loads(sys.argv[1])
 example.main()
@@ -45,7 +44,7 @@ def fleet(
     """Three processes of an example, whose job runs every 50 ms."""
     code = {"celery_beat": _CELERY, "apscheduler_leader": _APSCHEDULER}[request.param]
     script = _RUN.format(code=textwrap.dedent(code))
-    args = [json.dumps(settings(request.param)), STAND_INS]
+    args = [json.dumps(settings(request.param))]
     program = [sys.executable, "-c", script]
     processes = [Process(args, tmp_path / f"{number}.log", program) for number in range(3)]
     try:
