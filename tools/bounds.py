@@ -22,20 +22,19 @@ _TESTS = ["-n", "2", "--benchmark-disable", "--ignore", "tests/cluster"]
 def main(resolution: str, *arguments: str) -> int:
     """Install the dependencies and run pytest; return the exit code."""
     folder = _ROOT / "target" / "bounds" / resolution
-    environment = {
-        "UV_PYTHON": sys.executable,
-        **os.environ,
-        "VIRTUAL_ENV": str(folder),
-        "PYTHONPATH": str(_ROOT / "python"),
-    }
+    environment = {"UV_PYTHON": sys.executable, **os.environ, "VIRTUAL_ENV": str(folder)}
 
     def run(*command: str | Path) -> int:
         return subprocess.run(command, cwd=_ROOT, env=environment, check=False).returncode
 
     install = ["uv", "pip", "install", "--quiet", "--python", folder]
+    if failed := run("uv", "venv", "--quiet", "--clear", folder):
+        return failed
+    # As an editable installation does: some tests start daemons with an empty environment.
+    (packages,) = folder.glob("lib/python*/site-packages")
+    (packages / "zlayer_native.pth").write_text(f"{_ROOT / 'python'}\n")
     return (
-        run("uv", "venv", "--quiet", "--clear", folder)
-        or run(*install, "--resolution", resolution, "-r", "pyproject.toml", "--extra", "server")
+        run(*install, "--resolution", resolution, "-r", "pyproject.toml", "--extra", "server")
         # After them: what is there and fits stays.
         or run(*install, "--group", "test", "--group", "build", "--group", "protos")
         or run("uv", "pip", "list", "--python", folder)
