@@ -184,6 +184,8 @@ async fn events_that_were_dropped_before_they_were_followed_are_made_up_for() {
         })
         .await;
     let came = bench.enrol(3).await;
+    let peer = Command::JoinPeer { id: 2, name: "peer".into(), labels: Labels::new() };
+    assert_eq!(bench.propose(peer).await, Outcome::Done);
     bench.overflow_the_events(stays).await;
     let ticking = tokio::spawn(ticker.run());
     until("the connection of the removed node ends", || {
@@ -191,6 +193,7 @@ async fn events_that_were_dropped_before_they_were_followed_are_made_up_for() {
     })
     .await;
     until("the new node is known", || shared.engine.view(came).is_some()).await;
+    until("the server that is a node is known", || shared.engine.view(2).is_some()).await;
     assert!(shared.engine.view(gone).is_none());
     assert!(of_stays.draining.load(std::sync::atomic::Ordering::Relaxed));
     assert_eq!((of_stays.ending(), of_client.ending()), (None, None));
