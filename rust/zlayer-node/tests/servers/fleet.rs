@@ -38,6 +38,7 @@ pub(crate) struct Fleet {
     kept: RefCell<HashMap<(usize, u64), Result<AdminResponse, AdminError>>>,
     /// Time between heartbeats, milliseconds; 0 for the default.
     heartbeat_ms: u64,
+    grace_secs: u32,
     dir: TempDir,
 }
 
@@ -85,6 +86,11 @@ impl Fleet {
 
     /// As [`Fleet::new`], with this time between heartbeats.
     pub(crate) fn beating(count: u64, heartbeat_ms: u64) -> Self {
+        Self::with_timers(count, heartbeat_ms, 3)
+    }
+
+    /// As [`Fleet::beating`], with this grace of workers' leases.
+    pub(crate) fn with_timers(count: u64, heartbeat_ms: u64, grace_secs: u32) -> Self {
         let (ca, dir) = (Ca::new(), TempDir::new().unwrap());
         let mut fleet = Self {
             ca,
@@ -93,6 +99,7 @@ impl Fleet {
             numbers: 0,
             kept: RefCell::default(),
             heartbeat_ms,
+            grace_secs,
             dir,
         };
         for id in 1..=count {
@@ -155,7 +162,7 @@ impl Fleet {
             ttl: AdaptiveTtlConfig {
                 min_ttl_secs: 3,
                 max_ttl_secs: 600,
-                grace_secs: 3,
+                grace_secs: self.grace_secs,
                 max_heartbeats_per_second: 50,
                 failover_ttl_secs: 300,
             },

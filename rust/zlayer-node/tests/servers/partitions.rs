@@ -43,7 +43,9 @@ fn worker(fleet: &mut Fleet, at: usize) -> (u64, WorkerSession) {
 
 #[test]
 fn workers_of_a_server_that_the_leader_cannot_reach_go_to_another() {
-    let (mut fleet, proxies) = formed();
+    // The server that is cut off asks for votes all the time. At the default timers it rightly gets one as soon as this
+    // process stands still for 350 ms. Slower timers notice the cut later, so the lease is longer too.
+    let (mut fleet, proxies) = formed_of(Fleet::with_timers(3, 400, 6));
     let cut_off = fleet.follower();
     let (node, worker) = worker(&mut fleet, cut_off);
     let term = fleet.status(fleet.leader())["term"].clone();

@@ -2,13 +2,9 @@
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::thread::{sleep, spawn};
-use std::time::Duration;
-
-/// Time between two checks whether the proxy is open again.
-const LOOK: Duration = Duration::from_millis(5);
+use std::sync::{Arc, Condvar, Mutex};
+use std::thread::spawn;
 
 pub(crate) struct Proxy {
     pub(crate) address: SocketAddr,
@@ -17,7 +13,9 @@ pub(crate) struct Proxy {
 
 #[derive(Default)]
 struct State {
-    is_cut: AtomicBool,
+    is_cut: Mutex<bool>,
+    /// Each dial during a cut leaves a thread that waits for this: polling, they would use up a busy machine.
+    changed: Condvar,
     is_over: AtomicBool,
     /// Number of pieces that have come back.
     answers: AtomicUsize,
@@ -57,7 +55,8 @@ impl Proxy {
     }
 
     pub(crate) fn cut(&self, is_cut: bool) {
-        self.state.is_cut.store(is_cut, Ordering::Release);
+        *self.state.is_cut.lock().unwrap() = is_cut;
+        self.state.changed.notify_all();
     }
 }
 
@@ -72,9 +71,7 @@ impl Drop for Proxy {
 
 impl State {
     fn wait(&self) {
-        while self.is_cut.load(Ordering::Acquire) {
-            sleep(LOOK);
-        }
+        drop(self.changed.wait_while(self.is_cut.lock().unwrap(), |is_cut| *is_cut).unwrap());
     }
 
     fn pass(&self, mut from: TcpStream, mut to: TcpStream, note: impl Fn()) {
