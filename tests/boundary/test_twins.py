@@ -4,7 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import importlib
 import json
+import pkgutil
+import re
 import secrets
 from collections.abc import AsyncIterator, Callable
 from pathlib import Path
@@ -18,11 +21,13 @@ from tests.boundary.twins import (
     difference,
     expected_names,
     field_differences,
+    is_typed_dict,
     refusal,
     sample,
     variant,
     variant_differences,
 )
+from zlayer_native import _bridge
 from zlayer_native._bridge import admin, commands, coordination, load, views
 from zlayer_native._bridge import session as session_twin
 from zlayer_native._bridge.backup import inspect_backup
@@ -58,6 +63,20 @@ async def raft_core(root: Path) -> AsyncIterator[RealCore]:
             {"form": {"members": [{"id": 1, "raft_addr": address, "api_addr": "127.0.0.1:1"}]}}
         )
         yield core
+
+
+def test_no_field_of_a_twin_is_untyped() -> None:
+    modules = pkgutil.iter_modules(_bridge.__path__, f"{_bridge.__name__}.")
+    untyped = {
+        f"{kind.__name__}.{field}"
+        for module in modules
+        for kind in vars(importlib.import_module(module.name)).values()
+        if is_typed_dict(kind)
+        for field, hint in kind.__annotations__.items()
+        if re.search(r"\b(Any|object)\b", str(hint))
+    }
+    # Only the core makes and reads these.
+    assert untyped == {"Adopt.items", "ChangeService.step"}
 
 
 # --- taken by the core --------------------------------------------------------------------------

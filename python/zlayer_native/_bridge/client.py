@@ -9,7 +9,7 @@ import json
 import time
 import weakref
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any, NotRequired, TypedDict, cast
+from typing import TYPE_CHECKING, NotRequired, TypedDict, cast
 
 from zlayer_native._bridge.requests import Requests
 from zlayer_native._bridge.wakeup import Wakeup
@@ -17,7 +17,16 @@ from zlayer_native._native import ClusterClient
 from zlayer_native.errors import NoLeader, RevisionMismatch, ZLayerError
 
 if TYPE_CHECKING:
-    from zlayer_native._bridge.commands import Condition, Write
+    from zlayer_native._bridge.client_requests import (
+        ClientRequest,
+        EventsNews,
+        NodesPage,
+        SelectorQuery,
+        Transaction,
+        ValueDocuments,
+        Watched,
+    )
+    from zlayer_native._bridge.commands import Condition, Write, Written
     from zlayer_native._bridge.coordination import ValueDocument, ValuesNews
     from zlayer_native._bridge.services import ServicesNews
 
@@ -42,40 +51,6 @@ class ClientOptions(TypedDict):
     certificate_pem: str
     key_pem: str
     ca_pem: str
-
-
-class NodeDocument(TypedDict):
-    """A node, as much of it as clients are told."""
-
-    id: int
-    name: str
-    state: str
-    reason: str
-    since_ms: int
-    labels: dict[str, str]
-    #: Decimal.
-    incarnation: str
-    cordoned: bool
-    replicas: int
-
-
-class NodesPage(TypedDict):
-    """Nodes by id."""
-
-    items: list[NodeDocument]
-    #: To watch events after.
-    revision: int
-
-
-class EventsNews(TypedDict):
-    """A part of a watch of events."""
-
-    #: By revision; `node` is the node as it is now, or None.
-    items: list[dict[str, Any]]
-    #: Revision up to which all events are known with these.
-    revision: int
-    #: Events in between that are kept no more.
-    lost: int
 
 
 class Client(Requests):
@@ -107,7 +82,7 @@ class Client(Requests):
         # What is left after this is not lost: the core keeps its descriptor readable.
         self._completions.resolve(self._client.drain(_DRAIN_MAX))
 
-    async def _ask(self, request: dict[str, Any]) -> Any:
+    async def _ask(self, request: ClientRequest) -> object:
         self._wakeup.check()
         payload = _encode(request).encode()
         try:
@@ -125,7 +100,7 @@ class Client(Requests):
     async def list_values(self, prefix: str, after: str, *, stale: bool) -> list[ValueDocument]:
         """Return a page of values; see `Coordination.list_values`."""
         page = await self._ask({"list_values": {"prefix": prefix, "after": after, "stale": stale}})
-        return cast("list[ValueDocument]", page["items"])
+        return cast("ValueDocuments", page)["items"]
 
     async def put_value(self, key: str, value: str, if_revision: int | None) -> int:
         """Write a value; see `Coordination.put_value`."""
@@ -149,12 +124,12 @@ class Client(Requests):
 
     async def transact(self, writes: Sequence[Write], conditions: Sequence[Condition] = ()) -> int:
         """Write several keys; see `Coordination.transact`."""
-        request = {"conditions": list(conditions), "writes": list(writes)}
-        return int((await self._ask({"transact": request}))["revision"])
+        request: Transaction = {"conditions": list(conditions), "writes": list(writes)}
+        return cast("Written", await self._ask({"transact": request}))["revision"]
 
     async def next_values(self, watch: int, prefix: str, seen: int) -> ValuesNews:
         """Wait for changes; see `Coordination.next_values`."""
-        watched = {"values": {"prefix": prefix, "after": seen}}
+        watched: Watched = {"values": {"prefix": prefix, "after": seen}}
         return cast("ValuesNews", await self._next(watch, watched))
 
     async def next_events(self, watch: int, seen: int) -> EventsNews:
@@ -163,10 +138,10 @@ class Client(Requests):
 
     async def next_services(self, watch: int, names: Sequence[str]) -> ServicesNews:
         """Wait for changes of services, of all without names; `watch` is of `watch_numbers`."""
-        watched = {"services": {"names": list(names)}}
+        watched: Watched = {"services": {"names": list(names)}}
         return cast("ServicesNews", await self._next(watch, watched))
 
-    async def _next(self, watch: int, watched: dict[str, Any]) -> Any:
+    async def _next(self, watch: int, watched: Watched) -> object:
         self._wakeup.check()
         payload = json.dumps(watched).encode()
         return await self._call(lambda ticket: self._client.next(ticket, watch, payload))
@@ -182,7 +157,7 @@ class Client(Requests):
 
     async def list_nodes(self, selector: str, after_id: int, *, stale: bool) -> NodesPage:
         """Return a page of the nodes that are selected, with ids above `after_id`."""
-        request = {"selector": selector, "after_id": after_id, "stale": stale}
+        request: SelectorQuery = {"selector": selector, "after_id": after_id, "stale": stale}
         return cast("NodesPage", await self._ask({"list_nodes": request}))
 
     def set_identity(self, certificate_pem: str, key_pem: str, ca_pem: str) -> None:

@@ -5,49 +5,15 @@ Durations are milliseconds. A field that is `NotRequired` has a default in Rust.
 
 from __future__ import annotations
 
-from typing import Any, Literal, NotRequired, TypeAlias, TypedDict
+from typing import Literal, NotRequired, TypeAlias, TypedDict
 
-ServiceKind: TypeAlias = Literal["service", "per_node"]
+from zlayer_native._bridge.spec import ServiceKind, Spec
+
 Intent: TypeAlias = Literal["run", "stop", "remove"]
 Phase: TypeAlias = Literal["rolling", "done", "rolling_back", "rolled_back", "held"]
 ReplicaState: TypeAlias = Literal[
     "starting", "healthy", "unhealthy", "failed", "stopping", "unknown"
 ]
-
-
-class Exec(TypedDict):
-    """A program with its arguments."""
-
-    exec: list[str]
-
-
-class PythonFunction(TypedDict):
-    """A Python function, as `module:function`."""
-
-    python: str
-
-
-class Spec(TypedDict):
-    """What a service is: one version of it, as the core reads it.
-
-    `zlayer_native.services` converts it from and to the service file's form.
-    """
-
-    run: Exec | PythonFunction | Literal["attached"]
-    kind: NotRequired[ServiceKind]
-    singleton: NotRequired[bool]
-    env: NotRequired[dict[str, str]]
-    workdir: NotRequired[str | None]
-    umask: NotRequired[int | None]
-    user: NotRequired[str | None]
-    limit: NotRequired[Literal["none", "hard"]]
-    health: NotRequired[dict[str, Any] | None]
-    restart: NotRequired[dict[str, Any]]
-    stop_signal: NotRequired[int]
-    logs: NotRequired[dict[str, Any]]
-    place: NotRequired[dict[str, Any]]
-    update: NotRequired[dict[str, Any]]
-    disconnect: NotRequired[dict[str, Any]]
 
 
 class Declaration(TypedDict):
@@ -341,11 +307,33 @@ class ServiceView(ServiceDetails):
     superseded: Superseded | None
 
 
+class ServiceItem(TypedDict):
+    """A service in a watch."""
+
+    version: int
+    wanted: int
+    ready: int
+    phase: Phase
+
+
+class ReplicaItem(TypedDict):
+    """A replica in a watch."""
+
+    slot: int
+    version: int
+    node_id: int
+    node_name: str
+    state: ReplicaState
+    restarts: int
+    detail: str
+    ports: dict[str, int]
+
+
 class ItemOfService(TypedDict):
     """A service without its replicas, under `service`; or a replica, under `replica`."""
 
-    service: NotRequired[dict[str, Any]]
-    replica: NotRequired[dict[str, Any]]
+    service: NotRequired[ServiceItem]
+    replica: NotRequired[ReplicaItem]
 
 
 class ItemChange(TypedDict):

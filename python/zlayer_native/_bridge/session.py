@@ -7,9 +7,10 @@ import contextlib
 import json
 from collections import deque
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any, Literal, NotRequired, TypeAlias, TypedDict, cast
+from typing import TYPE_CHECKING, Literal, NotRequired, TypeAlias, TypedDict, cast
 
 from zlayer_native._bridge.inventory import Inventory
+from zlayer_native._bridge.spec import Spec
 from zlayer_native._bridge.threads import in_thread
 from zlayer_native._bridge.wakeup import Wakeup
 from zlayer_native._native import WorkerSession
@@ -52,8 +53,8 @@ class NewReplica(TypedDict):
     #: In the order of the declaration.
     ports: list[int]
     devices: list[DeviceGrant]
-    #: The declaration: `_bridge/services.py`, with every field.
-    spec: dict[str, Any]
+    #: The declaration, with every field.
+    spec: Spec
 
 
 class Plan(TypedDict):

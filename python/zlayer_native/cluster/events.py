@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import AsyncIterator, Callable, Iterable
+from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, TypedDict
 
@@ -107,7 +107,7 @@ class EventsPart(TypedDict):
     """Events with the nodes that they are about."""
 
     #: By revision; `node` is the node as it is now, None if it is gone or the event is about none.
-    items: list[dict[str, Any]]
+    items: Sequence[Mapping[str, Any]]
     #: Revision up to which all events are known with these.
     revision: int
     #: Events before them that are kept no more.
@@ -169,7 +169,7 @@ async def events_of_core(core: Server, after: int) -> AsyncIterator[EventsPart]:
                 return
 
 
-def _event(item: dict[str, Any]) -> NodeEvent | None:
+def _event(item: Mapping[str, Any]) -> NodeEvent | None:
     kind = _KINDS.get(item["kind"])
     if kind is None:
         return None  # About tokens or servers.

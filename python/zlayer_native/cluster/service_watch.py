@@ -5,10 +5,9 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Sequence
 from dataclasses import dataclass
-from typing import Any
 
 from zlayer_native._bridge.admin import Administers
-from zlayer_native._bridge.services import ServicesNews, TablePosition
+from zlayer_native._bridge.services import ItemOfService, ServicesNews, TablePosition
 from zlayer_native._public import public
 from zlayer_native.cluster.replica import Replica
 from zlayer_native.errors import PASSING
@@ -47,7 +46,7 @@ class ServiceState:
 async def follow_services(parts: AsyncIterator[ServicesNews]) -> AsyncGenerator[ServiceState]:
     """Yield each service that the parts tell of, and again whenever it is another one."""
     told: dict[str, ServiceState] = {}
-    items: dict[str, dict[int, dict[str, Any]]] = {}
+    items: dict[str, dict[int, ItemOfService]] = {}
     changed: set[str] = set()
     async for part in parts:
         if part["reset"]:
@@ -59,7 +58,7 @@ async def follow_services(parts: AsyncIterator[ServicesNews]) -> AsyncGenerator[
             if item is None:
                 items.get(name, {}).pop(fence, None)
             else:
-                items.setdefault(name, {})[fence] = item.get("replica") or item["service"]
+                items.setdefault(name, {})[fence] = item
         if part["more"]:
             continue
         for name in sorted(changed):
@@ -74,12 +73,12 @@ async def follow_services(parts: AsyncIterator[ServicesNews]) -> AsyncGenerator[
         changed = set()
 
 
-def _state(name: str, items: dict[int, dict[str, Any]]) -> ServiceState:
-    summary = items.get(0)
-    if summary is None:
+def _state(name: str, items: dict[int, ItemOfService]) -> ServiceState:
+    if 0 not in items:
         return ServiceState(name, 0, 0, 0, "removed", ())
+    summary = items[0]["service"]
     replicas = (
-        Replica.of({**item, "name": f"{name}.{item['slot']}", "fence": fence})
+        Replica.of({**item["replica"], "name": f"{name}.{item['replica']['slot']}", "fence": fence})
         for fence, item in items.items()
         if fence
     )

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import random
-from collections.abc import Callable, Mapping
-from typing import Any
+from collections.abc import Callable
+
+from zlayer_native._bridge.spec import Restart
 
 
 class Backoff:
@@ -17,7 +18,7 @@ class Backoff:
 
     def __init__(
         self,
-        policy: Mapping[str, Any],
+        policy: Restart,
         draw: Callable[[], float] = random.random,
     ) -> None:
         self._policy = policy

@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from zlayer_native._bridge.session import NewReplica
+from zlayer_native._bridge.spec import Restart, Spec
 from zlayer_native.errors import ZLayerError
 from zlayer_native.replicas.assigned import name_of, port_variable, ports_of, variables_of
 
@@ -91,7 +92,7 @@ def _workdir(replica: NewReplica, folder: Path, user: Mapping[str, Any] | None) 
     return path
 
 
-def _limits(spec: Mapping[str, Any]) -> dict[str, Any]:
+def _limits(spec: Spec) -> dict[str, Any]:
     if spec["limit"] != "hard":
         return {}
     place = spec["place"]
@@ -101,7 +102,7 @@ def _limits(spec: Mapping[str, Any]) -> dict[str, Any]:
     }
 
 
-def _restart(restart: Mapping[str, Any]) -> dict[str, Any]:
+def _restart(restart: Restart) -> dict[str, Any]:
     return {
         "on": restart["on"],
         "delay_ms": restart["delay_ms"],

@@ -6,10 +6,10 @@ the value is converted.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import Any, NamedTuple, TypeAlias, cast
 
-from zlayer_native._bridge.services import Spec
+from zlayer_native._bridge.spec import Spec
 from zlayer_native.config.origins import look_up
 from zlayer_native.services import units
 from zlayer_native.services.declaration import Service
@@ -163,7 +163,7 @@ def declaration_of(name: str, replicas: int | None, spec: Spec) -> dict[str, Any
     return declared
 
 
-def _probed(probe: dict[str, Any]) -> dict[str, Any]:
+def _probed(probe: Mapping[str, Any]) -> dict[str, Any]:
     if "http" in probe:
         return {"http": probe["http"]["path"], "port": probe["http"]["port"]}
     return {"tcp": True, "port": probe["tcp"]["port"]} if "tcp" in probe else dict(probe)
