@@ -107,7 +107,7 @@ def server(
     """
     from zlayer_native.cli.live_config import LiveConfig
     from zlayer_native.cli.server_process import supported
-    from zlayer_native.cli.settings import resolved
+    from zlayer_native.cli.settings import is_chosen, resolved
     from zlayer_native.config import WorkerTierServer
     from zlayer_native.config.plain import to_values
     from zlayer_native.errors import NotSupported
@@ -126,14 +126,16 @@ def server(
     check_join(servers, is_joining=join is not None)
     found = read()
     live = LiveConfig(found.config, config, lambda: read().config, to_values)
-    check_raft(found.config, raft)
+    check_raft(found.config, raft, knows_id=is_chosen(found, "cluster", "node_id"))
     cluster = supported(found.config)
     if isinstance(cluster, WorkerTierServer):
         from zlayer_native.cli import join_cluster  # Brings grpc, which the other modes don't need.
 
         if join is not None:
             join_cluster.join(found, cluster, token_file=join, servers=servers or ())
-        _run(join_cluster.as_joined(found, cluster, raft=raft), live)
+        joined = join_cluster.as_joined(found, cluster, raft=raft)
+        check_raft(joined, raft, knows_id=True)
+        _run(joined, live)
     elif join is not None:
         raise NotSupported(f"--join: mode {cluster.mode} takes its peers from the configuration")
     else:
@@ -151,8 +153,14 @@ def check_join(servers: list[str] | None, *, is_joining: bool) -> None:
         )
 
 
-def check_raft(config: Config, raft: str | None) -> None:
-    """Refuse `--raft` where the configuration lists peers: it would have no effect."""
+def check_raft(config: Config, raft: str | None, *, knows_id: bool) -> None:
+    """Refuse a `--raft` that is not this server's configured address: it would have no effect.
+
+    Args:
+        config: the configuration, with what `--raft` implies.
+        raft: value of `--raft`, if it was given.
+        knows_id: whether `cluster.node_id` is final; a server that has joined may have another.
+    """
     from zlayer_native.config.addresses import parse_bind
     from zlayer_native.errors import ConfigError
 
@@ -163,11 +171,23 @@ def check_raft(config: Config, raft: str | None) -> None:
     except ValueError as error:
         raise ConfigError(f"--raft {raft!r}: {error}") from None
     cluster: Any = config.cluster
+    if cluster.mode == "static":
+        raise ConfigError("--raft: mode static has no Raft port; leave the option out")
+    if wanted == getattr(cluster, "raft_bind", None):
+        return
     peers = getattr(cluster, "peers", ())
-    if wanted not in {getattr(cluster, "raft_bind", None), *(peer.raft_addr for peer in peers)}:
+    named = next((peer for peer in peers if peer.raft_addr == wanted), None)
+    if named is None:
         raise ConfigError(
             "--raft: the configuration says where the servers are; set this one's raft_addr in"
             " cluster.peers, or cluster.raft_bind"
+        )
+    if knows_id and named.id != cluster.node_id:
+        own = next(peer for peer in peers if peer.id == cluster.node_id)
+        raise ConfigError(
+            f"--raft {raft}: cluster.peers has server {named.id} there, and this is server"
+            f" {own.id}, at {own.raft_addr}; leave --raft out, or set cluster.node_id to"
+            f" {named.id} if this is that server"
         )
 
 

@@ -87,7 +87,7 @@ def server(
 
     check_join(servers, is_joining=join is not None)
     daemon = _Daemon("server", config, data_dir, settings, {}, single_server_defaults(raft))
-    check_raft(daemon.config, raft)
+    check_raft(daemon.config, raft, knows_id=daemon.knows_id)
     if raft is not None:
         daemon.command += ["--raft", raft]
     daemon.name_servers(servers)
@@ -152,6 +152,7 @@ class _Daemon:
             flags = {**flags, "data_dir": str(data_dir)}
         found = resolved(config, flags, settings, implied=implied, env={})
         self.config = found.config
+        self.knows_id = is_chosen(found, "cluster", "node_id")
         self.folders = [found.config.data_dir]
         if not is_chosen(found, "data_dir"):
             data_dir = _DATA_DIR

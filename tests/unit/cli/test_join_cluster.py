@@ -65,3 +65,40 @@ def test_peers_that_contradict_a_joined_server_are_refused(
 def test_a_server_does_not_join_with_the_address_of_peer_1(alone: Zlayerd) -> None:
     done = alone("server", "--join", "token", "--server", "10.0.1.1:3670", *peers(1, 2, 3), code=1)
     assert "set cluster.node_id" in done.err
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        "server",
+        "server --set cluster.node_id=1",
+        "server --set cluster.node_id=1 --set cluster.mode=raft",
+        "server --set cluster.node_id=1 --join token --server 10.0.1.2:3670",
+        "systemd print server --set cluster.node_id=1",
+    ],
+)
+def test_the_raft_address_of_another_peer_is_refused(
+    alone: Zlayerd, started: list[Any], command: str
+) -> None:
+    done = alone(*command.split(), *peers(1, 2, 3), "--raft", "10.0.1.3:3671", code=1)
+    assert "this is server 1, at 10.0.1.1:3671" in done.err
+    assert "set cluster.node_id to 3" in done.err
+    assert not started
+
+
+def test_the_own_raft_address_is_taken(
+    alone: Zlayerd, started: list[Any], joined: list[str]
+) -> None:
+    flags = [*peers(1, 2, 3), "--raft", "10.0.1.2:3671"]
+    alone("server", "--set", "cluster.node_id=2", *flags)
+    alone(*joined, *flags)
+    alone("systemd", "print", *joined, *flags)
+    assert [cluster.node_id for cluster in started] == [2, 2]
+
+
+def test_mode_static_has_no_raft_address(alone: Zlayerd, tmp_path: Path) -> None:
+    cluster = {"mode": "static", "node_id": 1, "peers": [{"id": 1, "api_addr": "10.0.1.1:3670"}]}
+    file = tmp_path / "static.json"
+    file.write_text(json.dumps({"cluster": cluster}))
+    done = alone("server", "-c", str(file), "--raft", "10.0.1.1:3671", code=1)
+    assert "mode static has no Raft port" in done.err
