@@ -88,6 +88,8 @@ class Api:
     def _client(self) -> httpx.Client:
         import httpx
 
+        from zlayer_native.cli.racing_transport import RacingTransport
+
         address = self._address
         headers = {
             "Authorization": f"Bearer {self._secret.value}",
@@ -95,14 +97,18 @@ class Api:
             "User-Agent": "zlayerd",
         }
         try:
+            context = tls_context(self._ca) if address.is_tls else _no_tls()
+            # A proxy for the outside has no business between a machine and itself.
+            proxy = None if address.is_loopback else find_proxy(address.url)
             return httpx.Client(
                 base_url=address.url,
                 headers=headers,
                 timeout=self._timeout,
-                verify=tls_context(self._ca) if address.is_tls else _no_tls(),
+                verify=context,
                 trust_env=False,
-                # A proxy for the outside has no business between a machine and itself.
-                proxy=None if address.is_loopback else find_proxy(address.url),
+                proxy=proxy,
+                # A proxy resolves the name itself, and an unused loopback address refuses at once.
+                transport=None if proxy or address.is_loopback else RacingTransport(context),
                 follow_redirects=False,
             )
         except (httpx.InvalidURL, ValueError, ImportError) as error:

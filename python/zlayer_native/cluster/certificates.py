@@ -15,6 +15,7 @@ from cryptography import x509
 from zlayer_native._bridge.admin import Member
 from zlayer_native.cluster.core import CoreCluster
 from zlayer_native.config.addresses import split
+from zlayer_native.enroll.address_race import first_address
 from zlayer_native.errors import IdentityError, ZLayerError
 from zlayer_native.identity.certificate import is_issued_by
 from zlayer_native.identity.names import server_name
@@ -121,13 +122,21 @@ async def _look_at_api(addr: str) -> x509.Certificate:
 async def _look(addr: str, name: str, context: ssl.SSLContext) -> x509.Certificate:
     """Return the certificate that is shown at `addr`, whoever issued it."""
     host, port = split(addr)
-    async with asyncio.timeout(_HANDSHAKE_SECS):
-        _, writer = await asyncio.open_connection(host, port, ssl=context, server_hostname=name)
-    try:
-        content = writer.get_extra_info("ssl_object").getpeercert(binary_form=True)
-        return x509.load_der_x509_certificate(content)
-    finally:
-        writer.close()
-        with contextlib.suppress(OSError, TimeoutError):
-            async with asyncio.timeout(_HANDSHAKE_SECS):
-                await writer.wait_closed()
+    shown: dict[str, bytes] = {}
+    connections = contextlib.AsyncExitStack()
+
+    async def shake_hands(ip: str) -> None:
+        _, writer = await asyncio.open_connection(ip, port, ssl=context, server_hostname=name)
+        connections.push_async_callback(_close, writer)
+        shown[ip] = writer.get_extra_info("ssl_object").getpeercert(binary_form=True)
+
+    async with connections, asyncio.timeout(_HANDSHAKE_SECS):
+        first = await first_address(host, port, shake_hands)
+    return x509.load_der_x509_certificate(shown[first])
+
+
+async def _close(writer: asyncio.StreamWriter) -> None:
+    writer.close()
+    with contextlib.suppress(OSError, TimeoutError):
+        async with asyncio.timeout(_HANDSHAKE_SECS):
+            await writer.wait_closed()

@@ -10,7 +10,7 @@ import asyncio
 import ipaddress
 import socket
 import ssl
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Sequence
 from typing import Any
 
 from zlayer_native.supervision import start
@@ -27,13 +27,18 @@ async def first_address(
     Args:
         host: a name or an IP address.
         port: the TCP port.
-        probe: dials one IP address and leaves nothing open. It is cancelled when another one wins.
+        probe: dials one IP address. It is cancelled when another one wins; several may succeed.
 
     Raises:
         ssl.SSLCertVerificationError: at once, so that a silent address does not hide it.
         OSError: the name is unknown, or all probes failed.
     """
-    waiting = await _resolve(host, port)
+    return await first_of(await _resolve(host, port), probe)
+
+
+async def first_of(ips: Sequence[str], probe: Callable[[str], Coroutine[Any, Any, None]]) -> str:
+    """Return the one of these IP addresses at which `probe` succeeds first, as `first_address`."""
+    waiting = list(ips)
     running: dict[asyncio.Future[None], str] = {}
     errors: list[OSError] = []
     try:
@@ -68,6 +73,11 @@ async def _resolve(host: str, port: int) -> list[str]:
         return [str(ipaddress.ip_address(host))]
     except ValueError:
         found = await asyncio.get_running_loop().getaddrinfo(host, port, type=socket.SOCK_STREAM)
+    return ips_of(found)
+
+
+def ips_of(found: Sequence[tuple[Any, ...]]) -> list[str]:
+    """Return the IP addresses in an answer of `getaddrinfo`, in its order, each once."""
     # `getnameinfo` keeps the zone of a link-local address; with these flags it asks nobody.
     numeric = socket.NI_NUMERICHOST | socket.NI_NUMERICSERV
     return list(dict.fromkeys(socket.getnameinfo(entry[4], numeric)[0] for entry in found))

@@ -10,6 +10,9 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, cast
 
+import pytest
+
+from tests.unit.addresses import NAME, bad_address, resolve_name
 from tests.unit.cli.certificates import self_signed
 from tests.unit.core_views import server_view
 from zlayer_native._bridge.server import Server
@@ -90,3 +93,19 @@ async def test_what_was_not_seen_is_said(tmp_path: Path) -> None:
     assert "another CA" in found["server", 2].error
     assert "127.0.0.1" in found["server", 3].error
     assert found["server", 2].not_after is found["server", 3].not_after is None
+
+
+@pytest.mark.parametrize("fault", ["drops", "accepts", "refuses"])
+async def test_the_next_address_of_a_name_is_asked(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, fault: str
+) -> None:
+    resolve_name(monkeypatch)
+    authority = Authority.create(tmp_path / "ca")
+    other = authority.issue_server(2)
+    other.save(tmp_path / "other.pem")
+    async with showing(tmp_path / "other.pem", tmp_path / "other.pem") as raft:
+        port = int(raft.rpartition(":")[2])
+        own = server(authority, tmp_path / "ca", server_view(2, 5, raft_addr=f"{NAME}:{port}"))
+        with bad_address(port, fault):
+            found = by_owner(await shown_certificates(own, None))["server", 2]
+    assert (found.error, found.not_after) == ("", other.not_after)

@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import socket
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -13,13 +11,12 @@ import pytest
 import uvloop
 
 from tests.ports import free_port
+from tests.unit.addresses import BAD, GOOD, NAME, bad_address
 from tests.unit.enroll.cluster import QUICK_RETRY, running_cluster
 from zlayer_native.config.addresses import split
 from zlayer_native.enroll.client import enroll, renew
 from zlayer_native.errors import EnrollmentError
 from zlayer_native.identity.store import IdentityStore
-
-NAME, BAD, GOOD = "servers.invalid", "127.0.0.2", "127.0.0.1"
 
 
 def resolving(base: Any) -> Any:
@@ -29,17 +26,6 @@ def resolving(base: Any) -> Any:
         return [(socket.AF_INET, socket.SOCK_STREAM, 6, "", (ip, port)) for ip in (BAD, GOOD)]
 
     return type("Resolving", (base,), {"getaddrinfo": getaddrinfo})
-
-
-@contextlib.contextmanager
-def bad_address(port: int, fault: str) -> Iterator[None]:
-    with socket.socket() as listener, socket.socket() as waiting:
-        listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        if fault != "refuses":
-            listener.bind((BAD, port))
-            listener.listen(0 if fault == "drops" else 8)
-            waiting.connect((BAD, port))  # Fills a backlog of 0: Linux drops further SYNs.
-        yield
 
 
 @pytest.mark.parametrize("fault", ["drops", "accepts", "refuses"])
