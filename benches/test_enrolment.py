@@ -45,7 +45,7 @@ def test_verify_token(benchmark, authority):
         labels_allowed=(),
     )
     line = authority.token_signer.issue(claims)
-    assert benchmark(authority.token_signer.verify, line, now) == claims
+    assert benchmark(authority.token_signer.verify, line, now).labels == claims.labels
 
 
 def test_make_key_and_csr(benchmark):

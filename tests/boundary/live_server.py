@@ -138,7 +138,6 @@ class _Verbs:
 
     async def token(self, uses: int, labels_allowed: list[str]) -> str:
         command = create_token(uses_max=uses, labels={}, labels_allowed=labels_allowed)
-        await self._core.propose(command)
         now_s = int(time.time())
         claims = SignedClaims(
             cluster_id=self._authority.cluster_id,
@@ -149,7 +148,10 @@ class _Verbs:
             labels={},
             labels_allowed=tuple(labels_allowed),
         )
-        return self._authority.token_signer.issue(claims)
+        line = self._authority.token_signer.issue(claims)
+        command["jti"] = self._authority.token_signer.jti_of(line)
+        await self._core.propose(command)
+        return line
 
     async def token_uses(self) -> int:
         return sum(token["use_count"] for token in json.loads(self._core.tokens({}))["items"])

@@ -64,7 +64,6 @@ class RealCore:
     async def token_line(self, *, uses: int = 1, ttl_s: int = 3600, **fields: Any) -> str:
         """Makes a token; returns its line."""
         command = create_token(uses_max=uses, ttl_s=ttl_s, **fields)
-        await self.server.propose(command)
         created_s = int(time.time())
         claims = SignedClaims(
             cluster_id=self.cluster_id,
@@ -75,7 +74,10 @@ class RealCore:
             labels=fields.get("labels", {}),
             labels_allowed=tuple(fields.get("labels_allowed", ())),
         )
-        return self.authority.token_signer.issue(claims)
+        line = self.authority.token_signer.issue(claims)
+        command["jti"] = self.authority.token_signer.jti_of(line)
+        await self.server.propose(command)
+        return line
 
     async def node(self, jti: str | None = None, **fields: Any) -> int:
         """Redeems a token for a new key; returns the node's id."""

@@ -94,7 +94,7 @@ def decode_token(text: str) -> Token:
     count = take(1)[0]
     assert count in (1, 2)
     cas = tuple(take(int.from_bytes(take(2), "big")) for _ in range(count))
-    assert len(rest) == 64, "the signature ends the token"
+    assert len(rest) == 64, "the proof ends the token"
     return Token(line, claims["cluster"], cas, claims)
 
 

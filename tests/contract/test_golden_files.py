@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -23,7 +24,8 @@ def test_files_of_a_released_version_are_read(kept: Path, tmp_path: Path) -> Non
     assert identity.node_id == golden.NODE
     assert identity.ca_pem == authority.ca_pem
     line = (folder / "join.token").read_text(encoding="utf-8").strip()
-    assert authority.token_signer.verify(line, golden.CREATED_S) == golden.CLAIMS
+    claims = authority.token_signer.verify(line, golden.CREATED_S)
+    assert claims == replace(golden.CLAIMS, jti=claims.jti)
     assert decode(line).cas == authority.certificates
     tokens = ApiTokens.from_json((folder / "api-tokens.json").read_bytes())
     found = tokens.authenticate(golden.SECRET, golden.CREATED_S)

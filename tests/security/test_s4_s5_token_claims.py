@@ -42,6 +42,8 @@ def authority(tmp_path_factory: pytest.TempPathFactory) -> Authority:
 
 def signed(authority: Authority, body: bytes, monkeypatch: pytest.MonkeyPatch) -> str:
     """A line with any body, signed by the cluster's own key: what a buggy issuer could make."""
+    # Also for the check that follows, so that only the body can be the reason for a refusal.
+    monkeypatch.setattr(token_module, "_jti", lambda *_: GOOD["jti"])
     with monkeypatch.context() as patched:
         patched.setattr(token_module, "claims_json", lambda *_: body)
         patched.setattr(token_module, "parse_claims", lambda _: None)
@@ -102,6 +104,9 @@ def test_s4_signed_claims_out_of_range_are_refused(
     line = signed(authority, json.dumps({**GOOD, **change}).encode(), monkeypatch)
     with pytest.raises(TokenInvalid, match="does not admit"):
         authority.token_signer.verify(line, NOW)
+    if "jti" in change:  # A server refuses any other id, whatever its form.
+        with pytest.raises(TokenInvalid, match="no usable token"):
+            decode(line)
 
 
 @pytest.mark.parametrize("missing", sorted(GOOD))
@@ -238,7 +243,7 @@ def test_s5_a_former_signer_is_refused(authority: Authority) -> None:
         labels_allowed=(),
     )
     line = encode(made, "c1", former, authority.ca_der_list)
-    assert decode(line).claims == made
+    assert decode(line).cas == authority.certificates
     with pytest.raises(TokenInvalid):
         authority.token_signer.verify(line, NOW)
 

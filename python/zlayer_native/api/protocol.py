@@ -108,7 +108,6 @@ class Core(Proposes, Administers, Coordination, Protocol):
 class TokenClaims:
     """Claims of a bootstrap token. Times are Unix seconds."""
 
-    jti: str
     created_s: int
     expires_s: int
     role: str = "worker"
@@ -126,6 +125,9 @@ class TokenIssuer(Protocol):
 
     def issue(self, claims: TokenClaims) -> str:
         """Sign a token; return its line, a secret that is stored nowhere."""
+
+    def jti_of(self, line: str) -> str:
+        """Return the id of a token that `issue` returned."""
 
 
 def _always() -> bool:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import secrets
 import time
 from collections.abc import Callable
 from typing import Annotated, TypedDict
@@ -183,7 +182,6 @@ class Tokens:
             )
         created_s = int(self._now())
         claims = TokenClaims(
-            jti=secrets.token_hex(16),
             created_s=created_s,
             expires_s=created_s + ttl_secs,
             role=body.role,
@@ -193,9 +191,10 @@ class Tokens:
         )
         # Signed first: labels that do not fit into a line must not leave a record behind.
         line = self._issuer.issue(claims)
+        jti = self._issuer.jti_of(line)
         command: CreateToken = {
             "type": "create_token",
-            "jti": claims.jti,
+            "jti": jti,
             "name": body.name,
             "expires_ms": claims.expires_s * 1000,
             "role": body.role,
@@ -207,7 +206,7 @@ class Tokens:
             command["grants"] = body.grants
         await self._core.propose(by_caller(request, command))
         answer: TokenMade = {
-            "jti": claims.jti,
+            "jti": jti,
             "name": body.name,
             "token": line,
             "cluster_id": self._issuer.cluster_id,

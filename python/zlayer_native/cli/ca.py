@@ -124,7 +124,8 @@ def advance(
 ) -> None:
     """Go on without the nodes and tokens that are missing: those nodes have to enrol again.
 
-    Those join tokens admit nobody any more. It asks first where a node or a token is missing.
+    Join tokens from before the rotation admit nobody any more.
+    It asks first where a node or a token is missing.
 
     Example:
         zlayerd ca advance --yes

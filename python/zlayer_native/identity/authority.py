@@ -2,7 +2,7 @@
 
     ca.key        P-256 private key, 0600; encrypted where there is a passphrase
     ca.pem        its certificate; during a rotation a second one that is still trusted
-    token.key     Ed25519 private key that signs bootstrap tokens, as `ca.key`
+    token.key     Ed25519 private key whose bytes sign bootstrap tokens (HMAC), as `ca.key`
     cluster.json  {"cluster_id": …}
 
 The folder has mode 0700. It is made whole or not at all: while a file `creating` exists, nothing in

@@ -33,11 +33,7 @@ def fault(why: str) -> InvalidRequest:
 
 
 class Claims(Protocol):
-    """The claims of a token. Times are Unix seconds."""
-
-    @property
-    def jti(self) -> str:
-        """Token id, 32 lower-case hex digits."""
+    """The claims of a token to make; its id can't be chosen. Times are Unix seconds."""
 
     @property
     def created_s(self) -> int:
@@ -69,6 +65,7 @@ class SignedClaims:
     """Claims with their cluster's id, as they are read from a token line; see `Claims`."""
 
     cluster_id: str
+    #: Token id, 32 lower-case hex digits.
     jti: str
     created_s: int
     expires_s: int
@@ -78,11 +75,11 @@ class SignedClaims:
     labels_allowed: Sequence[str]
 
 
-def claims_json(claims: Claims, cluster_id: str) -> bytes:
+def claims_json(claims: Claims, cluster_id: str, jti: str) -> bytes:
     """Return the claims as they are signed."""
     document = {
         "cluster": cluster_id,
-        "jti": claims.jti,
+        "jti": jti,
         "iat": claims.created_s,
         "exp": claims.expires_s,
         "role": claims.role,

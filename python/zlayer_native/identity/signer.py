@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from cryptography.hazmat.primitives.asymmetric import ed25519
 
 from zlayer_native.identity.claims import Claims, SignedClaims
-from zlayer_native.identity.token import encode, verify
+from zlayer_native.identity.token import decode, encode, verify
 
 
 class TokenSigner:
@@ -18,7 +18,6 @@ class TokenSigner:
     ) -> None:
         self._cluster_id = cluster_id
         self._key = key
-        self._verifier = key.public_key()
         self._ca_ders = ca_ders
 
     def __repr__(self) -> str:
@@ -30,17 +29,21 @@ class TokenSigner:
         return self._cluster_id
 
     def trust(self, ca_ders: Sequence[bytes]) -> None:
-        """Name these CAs in new tokens, in place of those before."""
+        """Name these CAs in new tokens, in place of those before; the signing one first."""
         self._ca_ders = ca_ders
 
     def issue(self, claims: Claims) -> str:
-        """Return the token line. It is a secret: it is returned once and stored nowhere.
+        """Return the line of a token with a new id: a secret, returned once and stored nowhere.
 
         Raises:
             InvalidRequest: the claims are out of their ranges, or do not fit into a line.
         """
         return encode(claims, self._cluster_id, self._key, self._ca_ders)
 
+    def jti_of(self, line: str) -> str:
+        """Return the id of a token that `issue` returned."""
+        return decode(line).claims.jti
+
     def verify(self, line: str, now_s: float) -> SignedClaims:
         """Verify a presented line; see `zlayer_native.identity.token.verify`."""
-        return verify(line, self._verifier, self._cluster_id, self._ca_ders, now_s)
+        return verify(line, self._key, self._cluster_id, self._ca_ders, now_s)

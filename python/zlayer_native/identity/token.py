@@ -1,10 +1,14 @@
 """Bootstrap tokens: one line with which a machine finds the right cluster and enrols.
 
     line    = URL-safe base64, no padding, of
-    bytes   = magic and version (3) | claims | CA certificates | signature (64)
+    bytes   = magic and version (3) | claims | CA certificates | secret (32) | signature (32)
     claims  = u16 length | JSON
     CAs     = u8 count | (u16 length | DER) …
-    signature = Ed25519 over "zlayer-bootstrap-token" 0x00 and every byte before it
+    signature = HMAC-SHA256 over "zlayer-bootstrap-token" 0x00 and every byte before it
+    id      = 16 bytes of SHA-256 over "zlayer-token-id" 0x00 | CAs | secret
+
+The secret is random and in the line alone, so no key of a server makes a token of an id, or gives a
+token other CAs. The signature only keeps lines of strangers away from the control state.
 
 The magic makes every line of this version begin with `zlt1`. The version fixes the algorithm: there
 is no field for it that could be changed. The line is a secret; the control state, not the line,
@@ -15,13 +19,15 @@ from __future__ import annotations
 
 import base64
 import binascii
+import hashlib
+import hmac
 import re
+import secrets
 from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
 from cryptography import x509
-from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ed25519
 
@@ -36,7 +42,8 @@ _SKEW_SECS = 60
 
 _MAGIC = base64.b64decode("zlt1")
 _DOMAIN = b"zlayer-bootstrap-token\0"
-_SIGNATURE_BYTES = 64
+_ID_DOMAIN = b"zlayer-token-id\0"
+_ID_BYTES, _SECRET_BYTES, _SIGNATURE_BYTES = 16, 32, 32
 _LINE = re.compile(r"[A-Za-z0-9_-]+")
 
 _REFUSED = "the token does not admit"
@@ -57,18 +64,16 @@ class UnverifiedToken:
 def encode(
     claims: Claims, cluster_id: str, signer: ed25519.Ed25519PrivateKey, ca_ders: Sequence[bytes]
 ) -> str:
-    """Return the token line. It is a secret: show it once, store it nowhere.
+    """Return the line of a token with a new id. It is a secret: show it once, store it nowhere.
 
     Raises:
         InvalidRequest: the claims are out of their ranges, or too many labels for a line.
     """
-    body = claims_json(claims, check_cluster_id(cluster_id))
+    secret = secrets.token_bytes(_SECRET_BYTES)
+    body = claims_json(claims, check_cluster_id(cluster_id), _jti(ca_ders, secret))
     parse_claims(body)
-    content = bytearray(_MAGIC + len(body).to_bytes(2, "big") + body)
-    content.append(len(ca_ders))
-    for ca_der in ca_ders:
-        content += len(ca_der).to_bytes(2, "big") + ca_der
-    content += signer.sign(_DOMAIN + content)
+    content = _MAGIC + len(body).to_bytes(2, "big") + body + _encode_cas(ca_ders) + secret
+    content += _signature(signer, content)
     line = base64.urlsafe_b64encode(content).rstrip(b"=").decode()
     if len(line) > TOKEN_CHARACTERS_MAX:
         raise InvalidRequest(
@@ -94,18 +99,18 @@ def decode(line: str) -> UnverifiedToken:
 
 def verify(
     line: str,
-    verifier: ed25519.Ed25519PublicKey,
+    signer: ed25519.Ed25519PrivateKey,
     cluster_id: str,
     ca_ders: Sequence[bytes],
     now_s: float,
 ) -> SignedClaims:
-    """Verify a presented line: form, signature, cluster, time.
+    """Verify a presented line: form, signature, id, cluster, CA, time.
 
     Args:
         line: as it came.
-        verifier: public half of the cluster's token signer.
+        signer: key of the cluster's token signer.
         cluster_id: of this cluster.
-        ca_ders: CA certificates of this cluster.
+        ca_ders: CA certificates of this cluster, the signing one first.
         now_s: Unix seconds.
 
     Raises:
@@ -116,18 +121,23 @@ def verify(
     """
     try:
         content = _decode_base64(line)
-        claims, carried, signature = _split(content)
+        claims, carried, secret = _split(content)
         token = parse_claims(claims)
         # The signature of another cluster can't be checked here. One of our tokens with a changed
         # cluster id carries our CA, and has no name of its own.
         if token.cluster_id != cluster_id and not set(carried) & set(ca_ders):
             raise _wrong_cluster()
-        verifier.verify(signature, _DOMAIN + content[:-_SIGNATURE_BYTES])
-    except (InvalidRequest, InvalidSignature) as error:
-        cause = error if isinstance(error, InvalidRequest) else fault("the signature is not ours")
-        raise TokenInvalid(_REFUSED, code="token_invalid") from cause
+        signed, signature = content[:-_SIGNATURE_BYTES], content[-_SIGNATURE_BYTES:]
+        if not hmac.compare_digest(signature, _signature(signer, signed)):
+            raise fault("the signature is not ours")
+        if token.jti != _jti(carried, secret):
+            raise fault("it is signed with our token.key, but its id is forged")
+    except InvalidRequest as error:
+        raise TokenInvalid(_REFUSED, code="token_invalid") from error
     if token.cluster_id != cluster_id:
         raise _wrong_cluster()
+    if ca_ders[0] not in carried:
+        raise not_admitted(token.jti, "is of a CA that has been replaced: make a new token")
     _check_time(token, now_s)
     return token
 
@@ -146,6 +156,19 @@ def expired(jti: str, expires_s: float, now_s: float) -> TokenInvalid:
     """Return the error for a genuine token whose time is over. Times are Unix seconds."""
     ended, now = (datetime.fromtimestamp(each, UTC) for each in (expires_s, now_s))
     return not_admitted(jti, f"expired at {ended:%F %T}, and it is {now:%F %T} UTC in the cluster")
+
+
+def _encode_cas(ca_ders: Sequence[bytes]) -> bytes:
+    return bytes([len(ca_ders)]) + b"".join(len(ca).to_bytes(2, "big") + ca for ca in ca_ders)
+
+
+def _jti(ca_ders: Sequence[bytes], secret: bytes) -> str:
+    return hashlib.sha256(_ID_DOMAIN + _encode_cas(ca_ders) + secret).digest()[:_ID_BYTES].hex()
+
+
+def _signature(signer: ed25519.Ed25519PrivateKey, content: bytes) -> bytes:
+    # An Ed25519 key is 32 random bytes, in a form that a passphrase can seal (PKCS #8).
+    return hmac.digest(signer.private_bytes_raw(), _DOMAIN + content, "sha256")
 
 
 def _wrong_cluster() -> TokenInvalid:
@@ -176,7 +199,7 @@ def _decode_base64(line: str) -> bytes:
 
 
 def _split(content: bytes) -> tuple[bytes, list[bytes], bytes]:
-    """Split the bytes into claims, CA certificates and signature, whose lengths must add up."""
+    """Split the bytes into claims, CA certificates and secret, whose lengths must add up."""
     if not content.startswith(_MAGIC):
         raise fault("it does not begin with zlt1: not a token, or of a newer version")
     reader = _Reader(content[len(_MAGIC) : -_SIGNATURE_BYTES])
@@ -185,9 +208,10 @@ def _split(content: bytes) -> tuple[bytes, list[bytes], bytes]:
     if not 1 <= count <= CA_CERTIFICATES_MAX:
         raise fault("it carries no CA certificate, or too many")
     ca_ders = [reader.take(reader.number(2)) for _ in range(count)]
+    secret = reader.take(_SECRET_BYTES)
     if reader.rest():
         raise fault("it has bytes that belong to nothing")
-    return claims, ca_ders, content[-_SIGNATURE_BYTES:]
+    return claims, ca_ders, secret
 
 
 class _Reader:

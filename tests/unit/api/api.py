@@ -40,6 +40,9 @@ class FakeIssuer:
         self.issued.append(claims)
         return "zlt1-secret-line"
 
+    def jti_of(self, line: str) -> str:
+        return f"{len(self.issued):032x}"
+
 
 class AtTime:
     """`ApiTokens` at a time that a test sets."""

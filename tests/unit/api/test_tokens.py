@@ -62,7 +62,7 @@ async def test_a_token_is_made_once_and_in_step_with_its_record(
     }
     assert command == {"type": "create_token", **shared}
     assert {key: answer[key] for key in shared} == shared
-    assert (signed.jti, signed.uses_max, signed.expires_s * 1000) == (
+    assert (api.issuer.jti_of(answer["token"]), signed.uses_max, signed.expires_s * 1000) == (
         answer["jti"],
         uses,
         answer["expires_ms"],

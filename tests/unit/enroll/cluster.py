@@ -67,10 +67,11 @@ class RunningCluster:
         claims = self.claims(
             uses=uses, ttl_s=ttl_s, labels=labels, labels_allowed=labels_allowed, role=role
         )
+        line = self.authority.token_signer.issue(claims)
         await self.state.propose(
             {
                 "type": "create_token",
-                "jti": claims.jti,
+                "jti": self.authority.token_signer.jti_of(line),
                 "expires_ms": claims.expires_s * 1000,
                 "role": role,
                 "uses_max": uses,
@@ -79,7 +80,7 @@ class RunningCluster:
             }
         )
         self.state.proposed.clear()
-        return self.authority.token_signer.issue(claims)
+        return line
 
     def claims(
         self,

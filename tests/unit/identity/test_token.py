@@ -52,11 +52,17 @@ def test_it_is_read_as_it_was_made(
     made = claims(expires_s=NOW + ttl, uses_max=uses, labels=labels, labels_allowed=tuple(allowed))
     line = authority.token_signer.issue(made)
     read = decode(line)
+    made = replace(made, jti=authority.token_signer.jti_of(line))
     assert read.claims == made
     assert read.cas == authority.certificates
     assert authority.token_signer.verify(line, NOW) == made
     assert re.fullmatch(r"zlt1[A-Za-z0-9_-]+", line)
     assert len(line) <= TOKEN_CHARACTERS_MAX
+
+
+def test_each_token_has_an_id_of_its_own(authority: Authority) -> None:
+    signer = authority.token_signer
+    assert signer.jti_of(signer.issue(claims())) != signer.jti_of(signer.issue(claims()))
 
 
 def test_a_plain_token_is_short(authority: Authority) -> None:
@@ -84,10 +90,6 @@ def test_labels_that_fill_more_than_a_line_are_refused(authority: Authority) -> 
         ("expires_s", 2**63 - 1),
         ("created_s", -1),
         ("created_s", 2**63 - 1),
-        ("jti", ""),
-        ("jti", "0" * 31),
-        ("jti", "A" * 32),
-        ("jti", "0" * 32 + "\n"),
         ("labels", {"a b": "c"}),
         ("labels", {"a": " "}),
         ("labels", {"a": "../b"}),
