@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
 import socket
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -11,6 +13,7 @@ from zlayer_native._bridge.backup import inspect_backup, read_trust, resume_back
 from zlayer_native._bridge.recover import recover_alone, stopped_members
 from zlayer_native.cli.stopped_server import StoppedServer
 from zlayer_native.config.addresses import is_loopback, is_wildcard, split
+from zlayer_native.enroll.address_race import first_of, ips_of
 from zlayer_native.enroll.join_server import JoinedServer
 from zlayer_native.errors import ConfigError
 from zlayer_native.identity import files
@@ -159,14 +162,19 @@ def _answers(addr: str) -> bool | None:
     """
     host, port = split(addr)
     try:
-        socket.create_connection((host, port), timeout=_CONNECT_SECS).close()
-    except OSError:
-        pass
-    else:
-        return True
-    try:
         found = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
     except OSError:
         return None
+    with contextlib.suppress(OSError):
+        asyncio.run(first_of(ips_of(found), lambda ip: _connect(ip, port)))
+        return True
     hosts = [str(address[0]) for *_, address in found]
     return None if any(is_loopback(host) or is_wildcard(host) for host in hosts) else False
+
+
+async def _connect(ip: str, port: int) -> None:
+    # Each address has the whole time: a server that is overlooked leads to two clusters.
+    async with asyncio.timeout(_CONNECT_SECS):
+        loop = asyncio.get_running_loop()
+        transport, _ = await loop.create_connection(asyncio.Protocol, ip, port)
+    transport.close()

@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+import socket
 import ssl
+import time
 from pathlib import Path
 
 import pytest
 
 from tests.ports import free_port
-from tests.unit.addresses import NAME, bad_address, resolve_name
+from tests.unit.addresses import GOOD, NAME, bad_address, resolve_name
 from tests.unit.cli.certificates import self_signed
 from tests.unit.cli.scripted import answer, said, scripted
+from zlayer_native.cli import recovery
 from zlayer_native.cli.client import connect
 from zlayer_native.errors import Unreachable
 
@@ -95,3 +98,14 @@ def test_a_host_with_one_address_is_not_probed(
         connect(f"127.0.0.1:{server.port}", None, ca, TIMEOUT) as api,
     ):
         assert api.get("/a") == api.get("/a") == {}
+
+
+def test_a_recovery_finds_a_running_server_behind_a_silent_address(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(recovery, "_CONNECT_SECS", TIMEOUT)
+    port = free_port()
+    with socket.create_server((GOOD, port)), bad_address(port, "drops"):
+        began = time.monotonic()
+        assert recovery._answers(f"{NAME}:{port}")
+        assert time.monotonic() - began < TIMEOUT

@@ -15,6 +15,7 @@ from tests.ports import free_port
 from tests.unit.cli.fake_cluster import FakeCluster
 from tests.unit.cli.fake_state import server_view
 from tests.unit.cli.running import Zlayerd
+from zlayer_native.cli.recovery import _connect
 from zlayer_native.errors import MembershipChangeRefused, NoLeader, NoQuorum
 from zlayer_native.identity.authority import Authority
 
@@ -211,12 +212,12 @@ def test_a_restore_says_what_is_in_the_way(zlayerd: Zlayerd, tmp_path: Path) -> 
 @pytest.fixture
 def _another_machine(monkeypatch: pytest.MonkeyPatch) -> None:
     """`lost.example` is a machine where nothing listens; other names there are unknown."""
-    connect, resolve = socket.create_connection, socket.getaddrinfo
+    resolve = socket.getaddrinfo
 
-    def connecting(address: tuple[str, int], timeout: float) -> socket.socket:
-        if address[0].endswith(".example"):
+    async def connecting(ip: str, port: int) -> None:
+        if ip == "192.0.2.1":
             raise ConnectionRefusedError
-        return connect(address, timeout)
+        await _connect(ip, port)
 
     def resolving(host: str, port: int, *args: int, **named: int) -> list[Any]:
         if host == "lost.example":
@@ -225,9 +226,9 @@ def _another_machine(monkeypatch: pytest.MonkeyPatch) -> None:
             raise socket.gaierror
         return resolve(host, port, *args, **named)
 
-    recovery = "zlayer_native.cli.recovery.socket"
-    monkeypatch.setattr(f"{recovery}.create_connection", connecting)
-    monkeypatch.setattr(f"{recovery}.getaddrinfo", resolving)
+    recovery = "zlayer_native.cli.recovery"
+    monkeypatch.setattr(f"{recovery}._connect", connecting)
+    monkeypatch.setattr(f"{recovery}.socket.getaddrinfo", resolving)
 
 
 @dataclass
