@@ -82,6 +82,9 @@ def _unpacked_sdist() -> Path:
     (sdist,) = (work / "sdist").iterdir()
     with tarfile.open(sdist) as archive:
         archive.extractall(work / "source", filter="data")
+    # An sdist has one old time for all files: cargo would keep what it built from earlier ones.
+    for path in (work / "source").rglob("*"):
+        path.touch()
     _DIST.mkdir(exist_ok=True)
     shutil.copy2(sdist, _DIST)
     (source,) = (work / "source").iterdir()
