@@ -35,8 +35,11 @@ $(VENV)/.built: $(VENV)/.installed pyproject.toml $(RUST_SOURCES)
 	PATH="$(abspath $(BIN)):$$PATH" $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-deps --no-build-isolation --editable .
 	touch $@
 
+# With bytecode, as a wheel is installed: where PYTHONDONTWRITEBYTECODE is set, as in many images, each process of a
+# test or benchmark would compile the package again.
 .PHONY: build
 build: $(VENV)/.built ## Set up the virtual environment and build the core into it
+	@$(BIN)/python -m compileall -q python
 
 # --- The two README commands --------------------------------------------------------------------
 
