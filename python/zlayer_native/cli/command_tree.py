@@ -11,7 +11,6 @@ from typing import cast
 import typer
 from typer.core import TyperCommand, TyperGroup, TyperOption
 
-from zlayer_native.cli.context_option import context_option
 from zlayer_native.cli.option_variables import (
     UNKNOWN,
     has_variable,
@@ -76,6 +75,8 @@ def name_variables(command: Command, verb: str) -> None:
 def _prepare(command: Command) -> None:
     """Complete the options and the help of a command and those below it."""
     if any(param.name == "addr" for param in command.params):
+        from zlayer_native.cli.context_option import context_option  # Not for `zlayerd --help`.
+
         command.params.append(context_option())
     _prepare_help(command)
     if isinstance(command, TyperGroup):
