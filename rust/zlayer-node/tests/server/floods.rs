@@ -249,6 +249,7 @@ fn s19_a_connection_without_a_first_byte_is_closed_early() {
     begun.write_all(&hello[..50]).unwrap();
     answer(&mut connect(cluster.address()));
     cluster.wait_metric("handshakes_failed_total_no_request", 1);
-    assert_eq!(cluster.metric("handshakes_in_flight"), 1, "the one that has begun stays");
-    assert!(!is_closed(&begun));
+    // A failure is counted before its place is given back.
+    cluster.wait("one is left", |cluster| cluster.metric("handshakes_in_flight") == 1);
+    assert!(!is_closed(&begun), "the one that has begun stays");
 }

@@ -302,5 +302,5 @@ fn s19_a_slow_hello_is_given_up() {
         std::thread::sleep(Duration::from_millis(5));
     }
     cluster.wait_metric("handshakes_failed_total_timeout", 3);
-    assert_eq!(cluster.metric("handshakes_in_flight"), 0);
+    cluster.wait("all are gone", |cluster| cluster.metric("handshakes_in_flight") == 0);
 }
