@@ -1,4 +1,4 @@
-//! Membership changes: forming the cluster, adding, promoting, removing and moving servers, handing over.
+//! Membership changes: forming the cluster, adding, promoting, removing and moving servers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -31,14 +31,14 @@ pub const SERVERS_MAX: usize = 7;
 /// Time limit of committing a change of voters. Chosen: several elections; who asked for it should hear what is wrong.
 const CHANGE_WAIT: Duration = Duration::from_secs(10);
 
-/// Time between two checks of a learner's lag.
-const LOOK: Duration = Duration::from_millis(20);
+/// Time between two checks of what a change waits for.
+pub(super) const LOOK: Duration = Duration::from_millis(20);
 
-type Changed<T> = Result<T, MembershipError>;
+pub(super) type Changed<T> = Result<T, MembershipError>;
 
 impl Engine {
     /// Confirms that this server leads, and waits until all committed entries are applied. Returns its leadership.
-    async fn lead(&self) -> Changed<RaftLeaderId> {
+    pub(super) async fn lead(&self) -> Changed<RaftLeaderId> {
         let asked = self.raft.get_read_linearizer(ReadPolicy::ReadIndex).await;
         let linearizer = asked.map_err(MembershipError::of_read)?;
         let leader = *linearizer.read_log_id().committed_leader_id();
@@ -46,7 +46,7 @@ impl Engine {
         Ok(leader)
     }
 
-    async fn look_at_members(&self) -> Changed<()> {
+    pub(super) async fn look_at_members(&self) -> Changed<()> {
         let looked = self.peer_client.membership.look(&self.raft).await;
         looked.map_err(|error| MembershipError::stopped(&error))
     }
@@ -170,26 +170,27 @@ impl Engine {
             if members.voters.contains(id) {
                 return Err(MembershipError::NoLearner { id: *id });
             }
-            self.await_caught_up(*id).await?;
+            self.await_caught_up(*id, None).await?;
         }
         self.check_quorum(&members.voters.union(&ids).copied().collect()).await?;
         self.change(leader, ChangeMembers::AddVoterIds(ids), true).await
     }
 
-    async fn await_caught_up(&self, id: u64) -> Changed<()> {
+    /// Waits until a server has nearly the whole log, and the entry with the index `needed`.
+    pub(super) async fn await_caught_up(&self, id: u64, needed: Option<u64>) -> Changed<()> {
         let deadline = Instant::now() + self.timers.snapshot;
         loop {
-            let lag = {
+            let (matched, lag) = {
                 let metrics = self.raft.metrics();
                 let metrics = metrics.borrow_watched();
                 let Some(replication) = &metrics.replication else {
                     return Err(MembershipError::elsewhere(metrics.current_leader));
                 };
-                let matched = replication.get(&id).copied().flatten().map(|id| id.index + 1);
+                let matched = replication.get(&id).copied().flatten().map(|id| id.index);
                 let last = metrics.last_log_index.map_or(0, |index| index + 1);
-                last.saturating_sub(matched.unwrap_or(0))
+                (matched, last.saturating_sub(matched.map_or(0, |index| index + 1)))
             };
-            if lag <= VOTER_LAG_MAX {
+            if lag <= VOTER_LAG_MAX && matched >= needed {
                 return Ok(());
             }
             if Instant::now() >= deadline {
@@ -236,34 +237,6 @@ impl Engine {
         };
         let peer = Peer { raft_addr, api_addr, store: member.store };
         self.change(leader, ChangeMembers::SetNodes([(id, peer)].into()), true).await
-    }
-
-    /// Hands the leadership over to a voter when it has nearly the whole log.
-    pub(crate) async fn transfer(&self, to: u64) -> Changed<()> {
-        let _changing = self.changing.lock().await;
-        self.lead().await?;
-        self.look_at_members().await?;
-        let members = self.peer_client.membership.read().members.clone();
-        if !members.voters.contains(&to) {
-            return Err(MembershipError::NoVoter { id: to });
-        }
-        if to == self.peer_client.id {
-            return Ok(());
-        }
-        self.await_caught_up(to).await?;
-        let asked = self.raft.trigger().transfer_leader(to).await;
-        asked.map_err(|error| MembershipError::stopped(&error))?;
-        let deadline = Instant::now() + 4 * self.timers.election_max;
-        loop {
-            if self.raft.metrics().borrow_watched().current_leader == Some(to) {
-                return Ok(());
-            }
-            if Instant::now() >= deadline {
-                let why = format!("server {to} does not lead yet");
-                return Err(MembershipError::Unknown { why });
-            }
-            sleep(LOOK).await;
-        }
     }
 }
 

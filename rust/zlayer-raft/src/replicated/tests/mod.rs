@@ -20,4 +20,5 @@ mod rig;
 mod saving;
 mod suite;
 mod take_over;
+mod transfer;
 mod traps;
