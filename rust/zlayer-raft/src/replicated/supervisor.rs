@@ -41,6 +41,8 @@ pub(crate) struct Supervisor {
     disk: DiskWatch,
     /// The last task that updated the view of the members.
     looking: Option<JoinHandle<()>>,
+    /// Whether openraft's timer runs.
+    is_ticking: bool,
 }
 
 impl Supervisor {
@@ -50,7 +52,16 @@ impl Supervisor {
         stopping: watch::Receiver<bool>,
     ) -> Self {
         let (transitions, disk) = Default::default();
-        Self { engine, saved, stopping, seen: None, transitions, disk, looking: None }
+        Self {
+            engine,
+            saved,
+            stopping,
+            seen: None,
+            transitions,
+            disk,
+            looking: None,
+            is_ticking: true,
+        }
     }
 
     /// Runs until the engine stops.
@@ -94,6 +105,7 @@ impl Supervisor {
                 let committed = &metrics.committed_membership_config;
                 self.follow_members(&metrics.membership_config, committed);
             }
+            self.tick_if_needed(&progress.borrow_watched());
             self.note_committed();
             self.note_leadership();
         }
@@ -112,6 +124,16 @@ impl Supervisor {
             // Fails only if the engine has ended.
             let _ = membership.look(&raft).await;
         }));
+    }
+
+    /// Stops openraft's timer while this server leads and is the only member. It has nobody to send heartbeats to or to lose an
+    /// election against, and the timer is most of what an idle server does.
+    fn tick_if_needed(&mut self, metrics: &RaftMetrics<Types>) {
+        let has_others = metrics.membership_config.nodes().any(|(id, _)| *id != metrics.id);
+        let is_needed = has_others || !leads(metrics);
+        if std::mem::replace(&mut self.is_ticking, is_needed) != is_needed {
+            self.engine.raft.runtime_config().tick(is_needed);
+        }
     }
 
     /// Notes what is committed of what the other servers have acknowledged to this one, while it leads.

@@ -7,7 +7,7 @@ use tokio::time::{Instant, sleep};
 
 use super::gated_fs::SnapshotGate;
 use super::rig::{Cluster, PATIENCE, create_token};
-use crate::{ControlLog, Timers};
+use crate::{ControlLog, RequestKind, Timers};
 
 /// Returns three servers that wait for a silent leader for at least so long.
 async fn patient(election_min: Duration) -> Cluster {
@@ -61,6 +61,8 @@ async fn a_leader_whose_disk_stands_still_hands_over_unless_all_disks_do() {
     let of_server = disks.clone();
     cluster.wrap_fs = Box::new(move |id, fs| of_server[&id].fs(fs));
     let cluster = cluster.formed(3).await;
+    // A server knows its leader only once it has written the vote: before the disks stop.
+    cluster.converge().await;
     let (first, leader) = cluster.leader().await;
     let term = leader.health().term;
 
@@ -114,5 +116,21 @@ async fn a_server_that_was_cut_off_comes_back_without_an_election() {
                 "as server {id} sees it"
             );
         }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_that_was_idle_alone_commits_and_sends_heartbeats_to_who_joins() {
+    let mut cluster = Cluster::of(1).await;
+    let (_, leader) = cluster.leader().await;
+    let idle = 3 * cluster.timers.election_max;
+    sleep(idle).await;
+    leader.propose(create_token(100)).await.unwrap();
+    cluster.add(2).await.unwrap();
+    sleep(idle).await;
+    let (before, began) = (cluster.network.calls(RequestKind::Append), Instant::now());
+    while cluster.network.calls(RequestKind::Append) < before + 5 {
+        assert!(began.elapsed() < PATIENCE, "no heartbeats");
+        sleep(cluster.timers.heartbeat).await;
     }
 }
