@@ -205,7 +205,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_dead_host_is_noticed_within_15_s() {
+    fn a_dead_host_is_noticed_within_10_s() {
         let listener = bind("127.0.0.1:0").unwrap();
         let stream = TcpStream::connect(listener.local_addr()).unwrap();
         let user_timeout =
@@ -220,7 +220,7 @@ mod tests {
         while noticed < user_timeout {
             noticed += probe_each;
         }
-        assert!(noticed + probe_each <= Duration::from_secs(15), "{noticed:?} + {probe_each:?}");
+        assert!(noticed + probe_each <= Duration::from_secs(10), "{noticed:?} + {probe_each:?}");
         assert!(socket.keepalive().unwrap() && stream.nodelay().unwrap());
     }
 

@@ -233,7 +233,7 @@ pub struct ServerLimits {
     pub bytes_per_second_per_worker: u32,
     /// The same for a worker or client that has grants, and used one. Default 16 MiB.
     pub bytes_per_second_with_grants: u32,
-    /// Time after which a silent host's connection is given up, milliseconds. Default 12 s.
+    /// Time after which a silent host's connection is given up, milliseconds. Default 9 s.
     pub tcp_user_timeout_ms: u64,
     /// Join connections at once, and as many again from sources that have a worker connection. One more closes the
     /// oldest. Default 256.
@@ -275,7 +275,7 @@ impl Default for ServerLimits {
             beats_per_second_per_worker: 10,
             bytes_per_second_per_worker: 64 * 1024,
             bytes_per_second_with_grants: 16 * 1024 * 1024,
-            tcp_user_timeout_ms: 12_000,
+            tcp_user_timeout_ms: 9_000,
             splices_max: 256,
             splices_per_source_max: 64,
             splices_per_second_per_source: 50,
