@@ -252,6 +252,10 @@ impl LeaseTable {
     fn __len__(&self, py: Python<'_>) -> usize {
         self.with(py, |table| table.len())
     }
+
+    fn __repr__(&self, py: Python<'_>) -> String {
+        format!("<LeaseTable of {} leases>", self.__len__(py))
+    }
 }
 
 /// Read a buffer of native 64-bit handles: `array("Q")`, a numpy array of `uint64`, or the `bytes` that
