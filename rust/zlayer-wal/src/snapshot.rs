@@ -45,7 +45,8 @@ pub struct Saved {
     pub complaints: Vec<String>,
 }
 
-/// A snapshot that is open for reading piece by piece, also after it was removed for a newer one.
+/// A snapshot that is open for reading piece by piece, also after newer ones replace it: a large file is not removed while
+/// it is open.
 pub struct SnapshotReader {
     file: Box<dyn ReadFile>,
     path: PathBuf,

@@ -16,7 +16,7 @@ use zlayer_core::time::{MonoMs, UnixMs};
 use zlayer_raft::{ControlLog, Leadership, Role, StateView};
 
 use super::admin::metrics::Metrics;
-use super::lead::engine::{Engine, EngineLease};
+use super::lead::engine::{EngineLease, SharedLiveness};
 use super::lead::lock_leases::LockLeases;
 use super::lead::open_error::{EngineError, SessionOpenError};
 use super::lead::session_mover::SessionMover;
@@ -75,7 +75,7 @@ pub(crate) struct Shared {
     /// Sessions that followers serve, on the leader.
     pub(crate) remote_sessions: RemoteSessions,
     pub(crate) metrics: Metrics,
-    pub(crate) engine: Engine,
+    pub(crate) engine: SharedLiveness,
     /// Workers that are to move to other servers, on the leader.
     pub(crate) session_mover: SessionMover,
     /// Leases of locks, on the leader.
@@ -127,7 +127,7 @@ impl Shared {
         options: &ServerOptions,
         cluster_clock: Arc<ClusterClock>,
         tls: Arc<ServerConfig>,
-        engine: Engine,
+        engine: SharedLiveness,
         log: Arc<dyn ControlLog>,
         wake: Arc<WakeFd>,
         metrics: Metrics,

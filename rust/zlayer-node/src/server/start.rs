@@ -22,7 +22,7 @@ use super::admin::members;
 use super::admin::metrics::Metrics;
 use super::control::ControlThread;
 use super::lead::clock_sync::ClockSync;
-use super::lead::engine::Engine;
+use super::lead::engine::SharedLiveness;
 use super::lead::level_sync::LevelSync;
 use super::lead::membership_sync::MembershipSync;
 use super::lead::own_membership::OwnMembership;
@@ -129,7 +129,7 @@ pub(super) fn start(options: &ServerOptions) -> Result<Started, NodeError> {
     let static_net = static_net.map(|others| PeerNet::start(&options, &others.listen));
     let static_net = static_net.transpose()?.map(Arc::new);
     cluster_clock.note_stamp(log.state().with_state(State::stamp));
-    let (engine, effects) = Engine::new(clock, options.ttl, liveness_limits(&options));
+    let (engine, effects) = SharedLiveness::new(clock, options.ttl, liveness_limits(&options));
     let confirming = Arc::clone(&log);
     let engine = engine.confirmed_by(move || confirming.is_confirmed());
     if others.is_some() {

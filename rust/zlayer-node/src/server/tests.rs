@@ -19,7 +19,7 @@ use zlayer_core::time::UnixMs;
 use zlayer_raft::{LogOptions, SingleVoter};
 
 use super::admin::metrics::Metrics;
-use super::lead::engine::{Engine, EngineEffect};
+use super::lead::engine::{EngineEffect, SharedLiveness};
 use super::lead::open_error::SessionOpenError;
 use super::lead::ticker::Ticker;
 use super::session::connection::Connection;
@@ -66,7 +66,7 @@ impl Bench {
             snapshot_bytes: u64::MAX,
         });
         let clock = Clock::new();
-        let (engine, effects) = Engine::new(clock, options.ttl, LivenessLimits::default());
+        let (engine, effects) = SharedLiveness::new(clock, options.ttl, LivenessLimits::default());
         let wake = Arc::new(WakeFd::new().unwrap());
         let cluster_clock = Arc::new(ClusterClock::new(1, clock));
         let (log, metrics) = (Arc::new(log.unwrap()), Metrics::default());

@@ -18,7 +18,7 @@ use crate::replicated::membership::view::MembershipView;
 use crate::replicated::options::ReplicatedOptions;
 use crate::replicated::pending::PendingProposals;
 use crate::replicated::planted::PlantedRaftBug;
-use crate::replicated::replica::{Replicated, Running};
+use crate::replicated::replica::{EngineTasks, Replicated};
 use crate::replicated::rpc::network::PeerNetworkFactory;
 use crate::replicated::rpc::peer_client::PeerClient;
 use crate::replicated::rpc::rpc_server::RpcServer;
@@ -135,7 +135,7 @@ impl Replicated {
         let snapshot_thread =
             snapshot_thread::start(state_machine, copies, saved).map_err(OpenError::Thread)?;
         let (stop, stopping) = watch::channel(false);
-        let running = Running { runtime, stop, snapshot_thread };
+        let running = EngineTasks { runtime, stop, snapshot_thread };
         let replicated =
             Self { engine, handle: handle.clone(), running: Mutex::new(Some(running)) };
         let engine = Arc::clone(&replicated.engine);

@@ -42,11 +42,11 @@ const END_LOOK: Duration = Duration::from_millis(5);
 pub struct Replicated {
     pub(super) engine: Arc<Engine>,
     pub(super) handle: Handle,
-    pub(super) running: Mutex<Option<Running>>,
+    pub(super) running: Mutex<Option<EngineTasks>>,
 }
 
 /// The parts that run until the log is shut down.
-pub(super) struct Running {
+pub(super) struct EngineTasks {
     pub(super) runtime: EngineRuntime,
     pub(super) stop: watch::Sender<bool>,
     pub(super) snapshot_thread: JoinHandle<()>,
@@ -235,7 +235,7 @@ impl Replicated {
         engine.is_closing.store(true, Ordering::Release);
         // Locked until the engine has ended, so that other callers wait, too.
         let mut running = self.running.lock().unwrap_or_else(PoisonError::into_inner);
-        let Some(Running { runtime, stop, snapshot_thread }) = running.take() else { return };
+        let Some(EngineTasks { runtime, stop, snapshot_thread }) = running.take() else { return };
         let patience = Instant::now() + patience;
         while engine.pending.waiting() > 0
             && engine.failure().is_none()

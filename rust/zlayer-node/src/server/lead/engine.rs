@@ -41,8 +41,8 @@ pub(crate) struct EngineLease {
 /// An effect, and the generation of the engine that caused it.
 pub(crate) type EngineEffect = (Generation, Effect);
 
-/// The engine of one server.
-pub(crate) struct Engine {
+/// The liveness engine of one server, shared by its threads.
+pub(crate) struct SharedLiveness {
     clock: Clock,
     ttl: AdaptiveTtlConfig,
     limits: LivenessLimits,
@@ -59,7 +59,7 @@ pub(crate) struct Engine {
     effects: UnboundedSender<EngineEffect>,
 }
 
-impl Engine {
+impl SharedLiveness {
     /// Make the engine of a leader, and the receiver of its effects.
     pub(crate) fn new(
         clock: Clock,
@@ -272,7 +272,7 @@ impl Engine {
     /// Renew a session's lease. Takes no lock of this type.
     ///
     /// # Errors
-    /// [`LeaseError::Stale`]: call [`Engine::open`] again, which also answers for a leader that is not confirmed.
+    /// [`LeaseError::Stale`]: call [`SharedLiveness::open`] again, which also answers for a leader that is not confirmed.
     pub(crate) fn beat(&self, lease: &EngineLease) -> Result<Ack, LeaseError> {
         let current = self.current.load();
         if current.generation != lease.generation {
@@ -341,7 +341,7 @@ mod tests {
         let confirmed = Arc::new(AtomicBool::new(true));
         let seen = Arc::clone(&confirmed);
         let (ttl, limits) = (AdaptiveTtlConfig::default(), LivenessLimits::default());
-        let (engine, _effects) = Engine::new(Clock::new(), ttl, limits);
+        let (engine, _effects) = SharedLiveness::new(Clock::new(), ttl, limits);
         let engine = engine.confirmed_by(move || seen.load(Ordering::Relaxed));
         engine.handle(Event::Enrolled { node: 1_000, liveness: Liveness::Suspect, epoch: 0 });
         let open = || engine.open(1_000, SessionId(1), 7);
