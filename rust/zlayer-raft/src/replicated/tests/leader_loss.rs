@@ -62,6 +62,7 @@ async fn a_leader_whose_disk_stands_still_hands_over_unless_all_disks_do() {
     cluster.wrap_fs = Box::new(move |id, fs| of_server[&id].fs(fs));
     let cluster = cluster.formed(3).await;
     // A server knows its leader only once it has written the vote: before the disks stop.
+    cluster.token().await;
     cluster.converge().await;
     let (first, leader) = cluster.leader().await;
     let term = leader.health().term;
