@@ -8,7 +8,9 @@ from __future__ import annotations
 
 import importlib
 import warnings
-from typing import TYPE_CHECKING
+
+# Not from `typing`, which takes longer to import than all the rest. Type checkers know the name.
+TYPE_CHECKING = False
 
 if TYPE_CHECKING:
     from zlayer_native import blocking
