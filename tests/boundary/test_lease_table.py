@@ -132,3 +132,9 @@ def test_s26_threads_share_one_table():
         thread.join()
     assert stale == []
     assert len(table) == 1000
+
+
+def test_a_table_shows_how_many_leases_it_has():
+    table = LeaseTable()
+    table.grant_many(3, now_ms=0, window_ms=10)
+    assert repr(table) == "<LeaseTable of 3 leases>"

@@ -154,3 +154,25 @@ def test_s26_an_interrupt_during_a_call_comes_after_it(tmp_path: Path) -> None:
     )
     assert ended.code == 0, ended.errors
     assert ended.output.splitlines()[-1] == "interrupted stopped"
+
+
+_LEFT_OPEN = """
+    import asyncio, sys
+    import zlayer_native as zl
+
+    async def hold():
+        global cluster
+        cluster = await zl.Cluster.open(sys.argv[1])
+        await cluster.wait_ready(timeout=30)
+        await cluster.lock("report", ttl=300, wait=0).acquire()
+
+    asyncio.run(hold())
+"""
+
+
+def test_a_cluster_that_is_left_open_releases_its_lock(tmp_path: Path):
+    config = tmp_path / "cluster.yaml"
+    config.write_text(f"data_dir: {tmp_path / 'data'}\ncluster:\n  mode: single-node\n")
+    for _ in range(2):
+        ended = run_script(_LEFT_OPEN, str(config))
+        assert (ended.code, ended.errors) == (0, ""), ended.errors

@@ -2,19 +2,13 @@
 
 from __future__ import annotations
 
-import asyncio
-import atexit
-import contextlib
 import json
-import time
-import weakref
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, NotRequired, TypedDict, cast
 
 from zlayer_native._bridge.requests import Requests
-from zlayer_native._bridge.wakeup import Wakeup
 from zlayer_native._native import ClusterClient
-from zlayer_native.errors import NoLeader, RevisionMismatch, ZLayerError
+from zlayer_native.errors import NoLeader, RevisionMismatch
 
 if TYPE_CHECKING:
     from zlayer_native._bridge.client_requests import (
@@ -30,10 +24,6 @@ if TYPE_CHECKING:
     from zlayer_native._bridge.coordination import ValueDocument, ValuesNews
     from zlayer_native._bridge.services import ServicesNews
 
-#: Completions taken from the core at one wake-up before the loop gets its turn. Chosen.
-_DRAIN_MAX = 1024
-#: Seconds for the release of locks when the interpreter ends. Chosen.
-_EXIT_SECS = 2.0
 #: Requests are made here and hold no cycles; to look for them takes half of the time.
 _encode = json.JSONEncoder(check_circular=False).encode
 
@@ -59,15 +49,6 @@ class Client(Requests):
     def __init__(self, client: ClusterClient) -> None:
         super().__init__(client)
         self._client = client
-        self._wakeup = Wakeup(client.wake_fd(), self._drain)
-        self._loop = asyncio.get_running_loop()
-        own = weakref.ref(self)  # One that the program has dropped must stop renewing its locks.
-
-        def at_exit() -> None:
-            if (found := own()) is not None:
-                found._release_at_exit()
-
-        self._at_exit = atexit.register(at_exit)
 
     @classmethod
     def start(cls, options: ClientOptions) -> Client:
@@ -77,10 +58,6 @@ class Client(Requests):
             CoreError: a certificate, an address or an option can't be used.
         """
         return cls(ClusterClient.start(json.dumps(options).encode()))
-
-    def _drain(self) -> None:
-        # What is left after this is not lost: the core keeps its descriptor readable.
-        self._completions.resolve(self._client.drain(_DRAIN_MAX))
 
     async def _ask(self, request: ClientRequest) -> object:
         self._wakeup.check()
@@ -173,30 +150,10 @@ class Client(Requests):
         """Fail what waits; locks that are held end with their TTL. Nothing in a forked child."""
         if self._completions.is_closed or self.is_inherited:
             return
-        atexit.unregister(self._at_exit)
         self._completions.close()
-        self._wakeup.close()
+        self._detach()
         self._client.stop()
         self._completions.fail_pending()
-
-    def _release_at_exit(self) -> None:
-        """Release the locks of a loop that has stopped without ending its tasks, as Jupyter's does.
-
-        A loop that still runs, in another thread, may be in the body of a lock: it keeps them.
-        """
-        if not self._held or self.is_inherited or self._loop.is_running():
-            return
-        waiting = {self._completions.new_ticket(): held for held in self._held.values()}
-        deadline = time.monotonic() + _EXIT_SECS
-        with contextlib.suppress(ZLayerError):  # Then they end with their TTL.
-            for ticket, (name, fence) in waiting.items():
-                self._client.release(ticket, name, fence)
-            while waiting and (left := deadline - time.monotonic()) > 0:
-                self._wakeup.wait(left)
-                for ticket, _, _ in self._client.drain(_DRAIN_MAX):
-                    waiting.pop(ticket, None)
-        if not self._loop.is_closed():
-            self.close()  # If a later exit handler runs the loop again, its locks are lost.
 
 
 def _condition(key: str, revision: int | None) -> list[Condition]:

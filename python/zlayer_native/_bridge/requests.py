@@ -3,19 +3,31 @@
 from __future__ import annotations
 
 import asyncio
+import atexit
+import contextlib
 import json
+import time
+import weakref
 from collections.abc import Callable
 from typing import Any, Protocol
 
-from zlayer_native._bridge.completions import Completions
+from zlayer_native._bridge.completions import Completion, Completions
 from zlayer_native._bridge.coordination import LockLease, LockRequest
-from zlayer_native.errors import CoreStopped
+from zlayer_native._bridge.wakeup import Wakeup
+from zlayer_native.errors import CoreStopped, ZLayerError
 from zlayer_native.supervision import start
 
+#: Completions taken from the core at one wake-up before the loop gets its turn. Chosen.
+DRAIN_MAX = 1024
+#: Seconds for the release of locks when the interpreter ends. Chosen.
+_EXIT_SECS = 2.0
 
-class LockCalls(Protocol):
-    """The part of a core that holds locks."""
 
+class CoreCalls(Protocol):
+    """The part of a core that answers by ticket and holds locks."""
+
+    def wake_fd(self) -> int: ...
+    def drain(self, most: int, /) -> list[Completion]: ...
     def acquire_lock(self, ticket: int, ended: int, wanted_json: bytes) -> None: ...
     def cancel_acquire(self, ticket: int) -> None: ...
     def release(self, ticket: int, name: str, fence: int) -> None: ...
@@ -24,11 +36,20 @@ class LockCalls(Protocol):
 class Requests:
     """Calls of a core whose answers come under their tickets."""
 
-    def __init__(self, locks: LockCalls) -> None:
-        self._locks = locks
+    def __init__(self, core: CoreCalls) -> None:
+        self._core = core
         self._completions = Completions()
         #: Name and fence of each lock that is held, by the ticket of its end.
         self._held: dict[int, tuple[str, int]] = {}
+        self._wakeup = Wakeup(core.wake_fd(), self._drain)
+        self._loop = asyncio.get_running_loop()
+        own = weakref.ref(self)  # One that the program has dropped must stop renewing its locks.
+
+        def at_exit() -> None:
+            if (found := own()) is not None:
+                found._release_at_exit()
+
+        self._at_exit = atexit.register(at_exit)
 
     @property
     def is_stopped(self) -> bool:
@@ -49,6 +70,15 @@ class Requests:
         """
         self._completions.check_open()
 
+    def _drain(self) -> None:
+        # What is left after this is not lost: the core keeps its descriptor readable.
+        self._completions.resolve(self._core.drain(DRAIN_MAX))
+
+    def _detach(self) -> None:
+        """Take no more wake-ups, and do nothing when the interpreter ends."""
+        atexit.unregister(self._at_exit)
+        self._wakeup.close()
+
     async def _call(self, send: Callable[[int], None]) -> Any:
         """Send under a new ticket, and wait for its completion."""
         ticket, future = self._completions.open()
@@ -65,14 +95,14 @@ class Requests:
         ticket, acquired = self._completions.open()
         acquired.add_done_callback(lambda _: self._completions.discard(ticket))
         try:
-            self._locks.acquire_lock(ticket, ended_ticket, payload)
+            self._core.acquire_lock(ticket, ended_ticket, payload)
             # Shielded: a grant that has come, or comes, although the caller gives up is released.
             outcome = await asyncio.shield(acquired)
         except BaseException as error:
             self._completions.discard(ended_ticket)
             if isinstance(error, asyncio.CancelledError):
                 acquired.add_done_callback(lambda _: self._release_unwanted(wanted, acquired))
-                self._locks.cancel_acquire(ticket)
+                self._core.cancel_acquire(ticket)
             else:
                 acquired.cancel()
             raise
@@ -102,8 +132,34 @@ class Requests:
         # Nobody waits for the answer: without a leader the lock ends with its TTL.
         released.add_done_callback(lambda done: done.cancelled() or done.exception())
         released.add_done_callback(lambda _: self._completions.discard(ticket))
-        self._locks.release(ticket, wanted["name"], int(fence))
+        self._core.release(ticket, wanted["name"], int(fence))
 
     async def release(self, name: str, fence: int) -> None:
         """Release a lock; see `Coordination.release`."""
-        await self._call(lambda ticket: self._locks.release(ticket, name, fence))
+        await self._call(lambda ticket: self._core.release(ticket, name, fence))
+
+    def _release_at_exit(self) -> None:
+        """Release the locks of a loop that has stopped without ending its tasks, as Jupyter's does.
+
+        A loop that still runs, in another thread, may be in the body of a lock: it keeps them.
+        """
+        if (
+            not self._held
+            or self.is_stopped
+            or self._wakeup.is_inherited
+            or self._loop.is_running()
+        ):
+            return
+        waiting = {self._completions.new_ticket(): held for held in self._held.values()}
+        deadline = time.monotonic() + _EXIT_SECS
+        with contextlib.suppress(ZLayerError):  # Then they end with their TTL.
+            for ticket, (name, fence) in waiting.items():
+                self._core.release(ticket, name, fence)
+            while waiting and (left := deadline - time.monotonic()) > 0:
+                self._wakeup.wait(left)
+                for ticket, _, _ in self._core.drain(DRAIN_MAX):
+                    waiting.pop(ticket, None)
+        if not self._loop.is_closed():
+            # If a later exit handler runs the loop again, its locks are lost.
+            self._completions.close()
+            self._completions.fail_pending()

@@ -10,7 +10,7 @@ from typing import Literal, cast, overload
 from zlayer_native._bridge import admin, commands, services
 from zlayer_native._bridge.coordination import ValuesNews
 from zlayer_native._bridge.documents import Document, T, parse
-from zlayer_native._bridge.requests import Requests
+from zlayer_native._bridge.requests import DRAIN_MAX, Requests
 from zlayer_native._bridge.server_options import ServerOptions
 from zlayer_native._bridge.threads import in_thread
 from zlayer_native._bridge.views import (
@@ -36,12 +36,8 @@ from zlayer_native._bridge.views import (
     Value,
     ValuesPage,
 )
-from zlayer_native._bridge.wakeup import Wakeup
 from zlayer_native._native import ServerNode
 from zlayer_native.errors import CoreStopped, RemovedFromCluster
-
-#: Completions taken from the core at one wake-up before the loop gets its turn. Chosen.
-_DRAIN_MAX = 1024
 
 #: Values on one page. Chosen: some milliseconds to read.
 _VALUES_PAGE = 500
@@ -57,7 +53,6 @@ class Server(Requests):
         super().__init__(node)
         self._node = node
         self._changed = asyncio.Event()
-        self._wakeup = Wakeup(node.wake_fd(), self._drain)
         self._stopped = False
         #: Done when the core has ended by itself.
         self.failed: asyncio.Future[CoreStopped] = asyncio.get_running_loop().create_future()
@@ -213,8 +208,7 @@ class Server(Requests):
         """End a watch; see `Coordination.close_watch`."""
 
     def _drain(self) -> None:
-        # What is left after this is not lost: the core keeps its descriptor readable.
-        self._completions.resolve(self._node.drain(_DRAIN_MAX))
+        super()._drain()
         self._changed.set()
         self._changed = asyncio.Event()
         self._check_health()
@@ -362,8 +356,8 @@ class Server(Requests):
             await in_thread(self._node.hand_over, _HAND_OVER_SECS)
             await in_thread(self._node.shutdown, timeout)
         finally:
-            self._wakeup.close()
-            while completions := self._node.drain(_DRAIN_MAX):
+            self._detach()
+            while completions := self._node.drain(DRAIN_MAX):
                 self._completions.resolve(completions)
             self._completions.fail_pending()
 
