@@ -1,4 +1,4 @@
-"""A worker that starts again with other labels has them, as far as its token allows."""
+"""A worker that starts again with other labels or another name has them, if its token allows."""
 
 from __future__ import annotations
 
@@ -39,3 +39,13 @@ def test_other_labels_of_a_restart_are_taken_or_refused_by_name(tmp_path: Path) 
             what="the refusal in the worker's log",
         )
         assert labels() == {"gpu": "h100"}
+
+
+def test_another_name_of_a_restart_is_taken(tmp_path: Path) -> None:
+    with cluster(tmp_path) as running:
+        worker = running.start_worker("w1", running.token())
+        running.wait_states({"w1": "Ready"}, within=60)
+        worker.terminate()
+        running.start_worker("w1", None, ["--name", "gpu-7"])
+        running.wait_states({"gpu-7": "Ready"}, within=60)
+        assert running.get("/api/v1/cluster/nodes/1000")["name"] == "gpu-7"

@@ -252,6 +252,20 @@ async def change_labels(
     return dict(answer.labels)
 
 
+async def change_name(address: str, identity: Identity, name: str, signed: str) -> None:
+    async with join_channel(address, identity.cluster_id, identity.cas) as channel:
+        nonce = (await call(channel, "Challenge")).nonce
+        await call(
+            channel,
+            "ChangeName",
+            "MemberService",
+            certificate_der=identity.certificate,
+            name=name,
+            nonce=nonce,
+            signature=proof(identity, signed.encode(), nonce, b"zlayer-name-v1"),
+        )
+
+
 # --- Session --------------------------------------------------------------------------------------
 
 

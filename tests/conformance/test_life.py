@@ -70,6 +70,10 @@ async def test_a_worker_changes_its_labels_within_its_tokens_bounds(running: Clu
     with pytest.raises(Refused) as refused:
         await client.change_labels(address(running), identity, {"zone": "b"})
     assert refused.value.reason == "label_not_permitted"
+    with pytest.raises(Refused) as refused:
+        await client.change_name(address(running), identity, "renamed", signed="another")
+    assert refused.value.reason == "proof_refused"
+    await client.change_name(address(running), identity, "renamed", signed="renamed")
 
 
 async def test_a_goodbye_may_be_the_first_report(running: Cluster) -> None:

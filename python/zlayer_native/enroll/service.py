@@ -1,4 +1,4 @@
-"""The calls of the join name: Register, JoinServer, Challenge, Renew and ChangeLabels.
+"""The calls of the join name: Register, JoinServer, Challenge, Renew, ChangeLabels, ChangeName.
 
 Every call passes the same checks: TLS version, concurrency, rate, parsing. An error becomes one of
 the statuses of `rpc_status`. Text of a request is logged only after `printable`.
@@ -21,7 +21,7 @@ from zlayer_native._proto.zlayer.cluster.v1 import enrollment_pb2 as pb
 from zlayer_native._proto.zlayer.cluster.v1 import member_pb2
 from zlayer_native.enroll.admission import Admission, WorkerJoinRequest
 from zlayer_native.enroll.control_state import ControlState
-from zlayer_native.enroll.node_labels import LabelsRequest, NodeLabels
+from zlayer_native.enroll.member_changes import MemberChanges, SignedBy
 from zlayer_native.enroll.node_proof import NodeProofs
 from zlayer_native.enroll.rate_limits import Bucket
 from zlayer_native.enroll.reasons import Reason
@@ -119,7 +119,7 @@ class EnrollmentService:
         self._renewal = CertificateRenewer(
             authority, state, self._proofs, life=life, grace=policy.renewal_grace, now=now
         )
-        self._labels = NodeLabels(state, self._proofs, now=now)
+        self._members = MemberChanges(state, self._proofs, now=now)
         #: Number of calls by result: their name in lower case, or the reason of the refusal.
         self.counts: Counter[str] = Counter()
 
@@ -132,7 +132,8 @@ class EnrollmentService:
             "Renew": self._handler(pb.RenewRequest, self._renew),
         }
         of_members = {
-            "ChangeLabels": self._handler(member_pb2.ChangeLabelsRequest, self._change_labels)
+            "ChangeLabels": self._handler(member_pb2.ChangeLabelsRequest, self._change_labels),
+            "ChangeName": self._handler(member_pb2.ChangeNameRequest, self._change_name),
         }
         return [
             grpc.method_handlers_generic_handler(SERVICE_NAME, methods),
@@ -259,17 +260,18 @@ class EnrollmentService:
     async def _change_labels(
         self, request: member_pb2.ChangeLabelsRequest
     ) -> member_pb2.ChangeLabelsResponse:
-        node_id, labels = await self._labels.change(
-            LabelsRequest(
-                certificate=request.certificate_der,
-                new=dict(request.set),
-                unset=list(request.unset),
-                nonce=request.nonce,
-                signature=request.signature,
-            )
-        )
+        signed = SignedBy(request.certificate_der, request.nonce, request.signature)
+        node_id, labels = await self._members.change_labels(signed, request.set, request.unset)
         _log.info("a worker changed its labels", node_id=node_id)
         return member_pb2.ChangeLabelsResponse(labels=labels)
+
+    async def _change_name(
+        self, request: member_pb2.ChangeNameRequest
+    ) -> member_pb2.ChangeNameResponse:
+        signed = SignedBy(request.certificate_der, request.nonce, request.signature)
+        node_id = await self._members.change_name(signed, request.name)
+        _log.info("a worker changed its name", node_id=node_id)
+        return member_pb2.ChangeNameResponse()
 
     def _record_refusal(self, answer: RpcStatus, error: Exception) -> None:
         self.counts[answer.reason] += 1

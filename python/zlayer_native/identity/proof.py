@@ -1,4 +1,4 @@
-"""Proof of possession of a worker's key, for a renewal or a change of labels."""
+"""Proof of possession of a worker's key, for a renewal or a change of its node."""
 
 from __future__ import annotations
 
@@ -16,6 +16,7 @@ from zlayer_native.errors import ProofRefused
 #: Domain tags: no signature made for anything else is valid for one of them.
 RENEWAL = b"zlayer-renew-v1"
 LABELS = b"zlayer-labels-v1"
+NAME = b"zlayer-name-v1"
 
 #: An ECDSA P-256 signature in DER has at most 72 bytes.
 SIGNATURE_BYTES_MAX = 72
@@ -34,7 +35,7 @@ def signed_bytes(
     Args:
         cluster_id: id of the cluster.
         certificate: of the worker, DER.
-        content: what is asked for: the CSR (DER) of a renewal, or `label_change`.
+        content: what is asked for: the CSR (DER) of a renewal, `label_change`, or a name.
         nonce: of the server that is asked.
         domain: what the proof is for.
     """

@@ -208,7 +208,7 @@ class Agent:
                     group.create_task(self._monitor.report_disconnection(session))
                     group.create_task(self._renewer.run(identity))
                     group.create_task(sampler.report(session))
-                    group.create_task(self._change_labels(identity))
+                    group.create_task(self._update_node(identity))
                     if (services := self._settings.services) is not None:
                         self._runner = self._new_runner(session, identity.node_id, services)
                         group.create_task(self._runner.run())
@@ -281,9 +281,10 @@ class Agent:
     async def _renew(self) -> Identity:
         return await self._enroller.renew(_RENEW_SECS)
 
-    async def _change_labels(self, identity: Identity) -> None:
-        """Ask for the labels that are configured now, once a server answers."""
+    async def _update_node(self, identity: Identity) -> None:
+        """Ask for the name and the labels that are configured now, once a server answers."""
         await self._monitor.is_connected.wait()
+        await self._enroller.change_name(identity)
         labels = await self._enroller.change_labels(identity)
         if labels is not None and self.member is not None:
             self.member = Membership(self.member.identity, labels)

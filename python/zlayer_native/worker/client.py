@@ -129,6 +129,7 @@ class Client(ClusterAccess):
         timing = Timing()
         async with _alone(folder, settings.enrol_secs):
             identity = (await enroller.ensure_member(timing.now())).identity
+            enroller.note_name(identity)
         server_list = ServerList(folder)
         core = self._own = Core.start(
             {

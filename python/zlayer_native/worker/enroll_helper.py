@@ -89,7 +89,7 @@ async def _renew(request: dict[str, Any], report: _Report) -> dict[str, Any]:
 
 
 async def _change_labels(request: dict[str, Any], report: _Report) -> dict[str, Any]:
-    from zlayer_native.enroll.label_client import change_labels
+    from zlayer_native.enroll.member_client import change_labels
     from zlayer_native.enroll.retry import RetryPolicy
 
     labels = await change_labels(
@@ -103,9 +103,24 @@ async def _change_labels(request: dict[str, Any], report: _Report) -> dict[str, 
     return {"labels": labels}
 
 
+async def _change_name(request: dict[str, Any], report: _Report) -> dict[str, Any]:
+    from zlayer_native.enroll.member_client import change_name
+    from zlayer_native.enroll.retry import RetryPolicy
+
+    await change_name(
+        request["servers"],
+        Identity.of(*request["identity"]),
+        request["name"],
+        retry=RetryPolicy(total_secs=None),
+        on_failure=lambda error: report({"failed": encode_error(error)}),
+    )
+    return {}
+
+
 _WORK: dict[str, Callable[[dict[str, Any], _Report], Coroutine[Any, Any, dict[str, Any]]]] = {
     "load": _load,
     "enrol": _enrol,
     "renew": _renew,
     "change_labels": _change_labels,
+    "change_name": _change_name,
 }

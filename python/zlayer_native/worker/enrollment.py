@@ -90,8 +90,7 @@ class Enroller:
         if now >= identity.not_after:
             _log.info("the certificate has expired", at=f"{identity.not_after:%F %T} UTC")
             identity = await self.renew(self._secs)
-        before, labels = self._kept_labels(asked)
-        self._note_name(identity, before, labels)
+        _, labels = self._kept_labels(asked)
         _log.info("this machine is a member", node_id=identity.node_id, labels=labels)
         return Membership(identity, labels)
 
@@ -117,7 +116,7 @@ class Enroller:
                 _log.info("the token file has another token by now: trying that", why=str(error))
                 token = newer
         # Written after the identity: without this file the requested labels are assumed.
-        self._write_labels(asked, granted)
+        self._keep(self._machine["name"], asked, granted)
         identity = await self._load_new()
         _log.info("enrolled", node_id=identity.node_id, labels=granted)
         return Membership(identity, granted)
@@ -171,7 +170,7 @@ class Enroller:
         on_failure = _log_failures("no server has changed this machine's labels yet")
         try:
             labels = await self._registrar.change_labels(identity, new, unset, on_failure)
-            self._write_labels(asked, labels)
+            self._keep(self._kept_name(), asked, labels)
         except ZLayerError as error:
             _log.error(
                 "this machine keeps its labels, other ones are configured: an operator can set them"
@@ -183,31 +182,59 @@ class Enroller:
         _log.info("the labels have changed", labels=labels)
         return labels
 
-    def _note_name(
-        self, identity: Identity, asked: Mapping[str, str], granted: Mapping[str, str]
-    ) -> None:
-        """Log that another name than at the last start is not applied; keep it with the labels.
+    async def change_name(self, identity: Identity) -> None:
+        """Ask for the configured name, if it is another one than the last time.
 
-        Once for each change: a machine is not told its node's name, so it can't know of a rename.
+        A name that an operator has given stays otherwise. A refusal is logged, at each start.
         """
-        name, before = self._machine["name"], None
-        with contextlib.suppress(IdentityError, ValueError, KeyError, TypeError):
-            before = json.loads(files.read_private(self._store.folder / _LABELS))["name"]
+        name, before = self._machine["name"], self._kept_name()
+        if not name or name == before:
+            return
+        if before is not None:
+            on_failure = _log_failures("no server has changed this machine's name yet")
+            try:
+                await self._registrar.change_name(identity, name, on_failure)
+            except ZLayerError as error:
+                _log.error(
+                    "this machine keeps its name: an operator can set the one that is configured",
+                    command=f"zlayerd node rename {identity.node_id} {name}",
+                    why=str(error),
+                )
+                return
+            _log.info("the name has changed", before=before, now=name)
+        self._keep_name(name)
+
+    def note_name(self, identity: Identity) -> None:
+        """Log, once for each change, that a client's new name is not applied.
+
+        Processes of different names may share a client's identity.
+        """
+        name, before = self._machine["name"], self._kept_name()
         if not name or name == before:
             return
         if before is not None:
             _log.warning(
-                "this machine has another name than at its last start, and its node is not renamed"
-                " by that: an operator can do it",
+                "this client has another name than at its last start, and is not renamed by that:"
+                " an operator can do it",
                 before=before,
                 command=f"zlayerd node rename {identity.node_id} {name}",
             )
-        with contextlib.suppress(IdentityError):  # A full disk keeps no machine out.
-            self._write_labels(asked, granted)
+        self._keep_name(name)
 
-    def _write_labels(self, asked: Mapping[str, str], granted: Mapping[str, str]) -> None:
-        kept = {"name": self._machine["name"], "asked": dict(asked), "granted": dict(granted)}
+    def _keep_name(self, name: str) -> None:
+        with contextlib.suppress(IdentityError):  # A full disk keeps no machine out.
+            self._keep(name, *self._kept_labels(dict(self._machine["labels"])))
+
+    def _keep(self, name: str | None, asked: Mapping[str, str], granted: Mapping[str, str]) -> None:
+        kept = {"name": name, "asked": dict(asked), "granted": dict(granted)}
         files.write_private(self._store.folder / _LABELS, json.dumps(kept).encode())
+
+    def _kept_name(self) -> str | None:
+        """Return the name that was requested last; None where the file is missing or damaged."""
+        with contextlib.suppress(IdentityError, ValueError, KeyError, TypeError):
+            name: str | None = json.loads(files.read_private(self._store.folder / _LABELS))["name"]
+            return name
+        return None
 
     def _kept_labels(self, asked: dict[str, str]) -> tuple[dict[str, str], dict[str, str]]:
         """Return the labels that were requested last, and those that the cluster granted then.

@@ -35,6 +35,9 @@ class Registrar(Protocol):
     ) -> dict[str, str]:
         """Change labels of the node, however long that takes; return all that it has then."""
 
+    async def change_name(self, identity: Identity, name: str, on_failure: FailureCallback) -> None:
+        """Change the name of the node, however long that takes."""
+
 
 async def load_identity(folder: Path, known: Identity | None) -> Identity | None:
     """Read and check an identity in a subprocess, so that this process needs no cryptography.
@@ -120,3 +123,9 @@ class SubprocessRegistrar:
         done = await run_enroll_subprocess({**self._common(), **asked}, on_failure)
         labels: dict[str, str] = done["labels"]
         return labels
+
+    async def change_name(self, identity: Identity, name: str, on_failure: FailureCallback) -> None:
+        """Implement `Registrar`."""
+        pems = [identity.cert_pem, identity.key_pem, identity.ca_pem]
+        asked = {"verb": "change_name", "identity": pems, "name": name}
+        await run_enroll_subprocess({**self._common(), **asked}, on_failure)

@@ -242,6 +242,10 @@ class InMemoryState:
         self.nodes[node_id]["labels"] = {**kept, **set}
         return {"type": "done"}
 
+    def _set_name(self, node_id: int, name: str) -> dict[str, Any]:
+        self.nodes[node_id]["name"] = name
+        return {"type": "done"}
+
     def _remove_node(self, node_id: int) -> dict[str, Any]:
         if node_id not in self.nodes:
             raise NodeNotFound(f"there is no node {node_id}", code="node_not_found")

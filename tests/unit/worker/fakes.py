@@ -82,6 +82,7 @@ class FakeRegistrar:
         self.failures: list[ZLayerError] = []
         self.labels: dict[str, str] = {}
         #: Changes of labels that were asked for, and why they are refused.
+        self.names: list[str] = []
         self.changes: list[tuple[dict[str, str], list[str]]] = []
         self.refusal: ZLayerError | None = None
 
@@ -115,6 +116,13 @@ class FakeRegistrar:
         kept = {key: value for key, value in self.labels.items() if key not in unset}
         self.labels = {**kept, **new}
         return self.labels
+
+    async def change_name(
+        self, identity: Identity, name: str, on_failure: Callable[[ZLayerError], None]
+    ) -> None:
+        self.names.append(name)
+        if self.refusal is not None:
+            raise self.refusal
 
     def _answer(self, on_failure: Callable[[ZLayerError], None]) -> None:
         for error in self.failures:

@@ -130,7 +130,24 @@ async def test_a_refused_label_is_told_at_each_start_and_the_old_ones_stay(
         assert "zlayerd node label" in told
 
 
-async def test_another_name_is_told_once_with_the_command_that_applies_it(
+async def test_another_name_is_asked_for_until_it_is_taken(
+    issuer: Issuer, store: IdentityStore, caplog: pytest.LogCaptureFixture
+):
+    first, _ = make_enroller(store, issuer.identity(), labels={"zone": "a"})
+    identity = (await first.ensure_member(now())).identity
+    again, registrar = make_enroller(store, name="gpu-7", labels={"zone": "b"})
+    registrar.refusal = EnrollmentError("the token of this node was revoked")
+    await again.change_name(identity)
+    (told,) = [r.getMessage() for r in caplog.records if r.levelno == logging.ERROR]
+    assert f"zlayerd node rename {identity.node_id} gpu-7" in told
+    registrar.refusal = None
+    assert await again.change_labels(identity) == {"zone": "b"}
+    for _ in range(2):
+        await again.change_name(identity)
+    assert registrar.names == ["gpu-7", "gpu-7"]
+
+
+async def test_a_clients_other_name_is_told_once_with_the_command_that_applies_it(
     issuer: Issuer, store: IdentityStore, caplog: pytest.LogCaptureFixture
 ):
     first, _ = make_enroller(store, issuer.identity(), labels={"zone": "a"})
@@ -138,6 +155,7 @@ async def test_another_name_is_told_once_with_the_command_that_applies_it(
     for name in ("w1", "gpu-7", "gpu-7"):
         again, _ = make_enroller(store, name=name, labels={"zone": "b"})
         assert (await again.ensure_member(now())).labels == {"zone": "a"}
+        again.note_name(identity)
     (told,) = [r.getMessage() for r in caplog.records if "rename" in r.getMessage()]
     assert f"zlayerd node rename {identity.node_id} gpu-7" in told
     assert await again.change_labels(identity) == {"zone": "b"}

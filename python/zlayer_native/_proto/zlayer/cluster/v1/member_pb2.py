@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1ezlayer/cluster/v1/member.proto\x12\x11zlayer.cluster.v1\"\xc9\x01\n\x13\x43hangeLabelsRequest\x12\x17\n\x0f\x63\x65rtificate_der\x18\x01 \x01(\x0c\x12<\n\x03set\x18\x02 \x03(\x0b\x32/.zlayer.cluster.v1.ChangeLabelsRequest.SetEntry\x12\r\n\x05unset\x18\x03 \x03(\t\x12\r\n\x05nonce\x18\x04 \x01(\x0c\x12\x11\n\tsignature\x18\x05 \x01(\x0c\x1a*\n\x08SetEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\x8a\x01\n\x14\x43hangeLabelsResponse\x12\x43\n\x06labels\x18\x01 \x03(\x0b\x32\x33.zlayer.cluster.v1.ChangeLabelsResponse.LabelsEntry\x1a-\n\x0bLabelsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x32p\n\rMemberService\x12_\n\x0c\x43hangeLabels\x12&.zlayer.cluster.v1.ChangeLabelsRequest\x1a\'.zlayer.cluster.v1.ChangeLabelsResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1ezlayer/cluster/v1/member.proto\x12\x11zlayer.cluster.v1\"\xc9\x01\n\x13\x43hangeLabelsRequest\x12\x17\n\x0f\x63\x65rtificate_der\x18\x01 \x01(\x0c\x12<\n\x03set\x18\x02 \x03(\x0b\x32/.zlayer.cluster.v1.ChangeLabelsRequest.SetEntry\x12\r\n\x05unset\x18\x03 \x03(\t\x12\r\n\x05nonce\x18\x04 \x01(\x0c\x12\x11\n\tsignature\x18\x05 \x01(\x0c\x1a*\n\x08SetEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\x8a\x01\n\x14\x43hangeLabelsResponse\x12\x43\n\x06labels\x18\x01 \x03(\x0b\x32\x33.zlayer.cluster.v1.ChangeLabelsResponse.LabelsEntry\x1a-\n\x0bLabelsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\\\n\x11\x43hangeNameRequest\x12\x17\n\x0f\x63\x65rtificate_der\x18\x01 \x01(\x0c\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\r\n\x05nonce\x18\x03 \x01(\x0c\x12\x11\n\tsignature\x18\x04 \x01(\x0c\"\x14\n\x12\x43hangeNameResponse2\xcb\x01\n\rMemberService\x12_\n\x0c\x43hangeLabels\x12&.zlayer.cluster.v1.ChangeLabelsRequest\x1a\'.zlayer.cluster.v1.ChangeLabelsResponse\x12Y\n\nChangeName\x12$.zlayer.cluster.v1.ChangeNameRequest\x1a%.zlayer.cluster.v1.ChangeNameResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -43,6 +43,10 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_CHANGELABELSRESPONSE']._serialized_end=396
   _globals['_CHANGELABELSRESPONSE_LABELSENTRY']._serialized_start=351
   _globals['_CHANGELABELSRESPONSE_LABELSENTRY']._serialized_end=396
-  _globals['_MEMBERSERVICE']._serialized_start=398
-  _globals['_MEMBERSERVICE']._serialized_end=510
+  _globals['_CHANGENAMEREQUEST']._serialized_start=398
+  _globals['_CHANGENAMEREQUEST']._serialized_end=490
+  _globals['_CHANGENAMERESPONSE']._serialized_start=492
+  _globals['_CHANGENAMERESPONSE']._serialized_end=512
+  _globals['_MEMBERSERVICE']._serialized_start=515
+  _globals['_MEMBERSERVICE']._serialized_end=718
 # @@protoc_insertion_point(module_scope)

@@ -129,3 +129,57 @@ class ChangeLabelsResponse(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ChangeLabelsResponse: _TypeAlias = ChangeLabelsResponse  # noqa: Y015
+
+@_typing.final
+class ChangeNameRequest(_message.Message):
+    """Set by the worker whose name changes."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    CERTIFICATE_DER_FIELD_NUMBER: _builtins.int
+    NAME_FIELD_NUMBER: _builtins.int
+    NONCE_FIELD_NUMBER: _builtins.int
+    SIGNATURE_FIELD_NUMBER: _builtins.int
+    certificate_der: _builtins.bytes
+    """The worker's certificate, X.509, DER, as the cluster issued it. It must not have expired."""
+    name: _builtins.str
+    """The new name; not empty."""
+    nonce: _builtins.bytes
+    """From a ChallengeResponse of this server, not expired."""
+    signature: _builtins.bytes
+    """ECDSA P-256 with SHA-256 (DER), made with the key of the certificate, over
+
+      "zlayer-name-v1" || 0x00 || cluster id || 0x00 || SHA-256(certificate_der) || SHA-256(name) || nonce
+    """
+    def __init__(
+        self,
+        *,
+        certificate_der: _builtins.bytes = ...,
+        name: _builtins.str = ...,
+        nonce: _builtins.bytes = ...,
+        signature: _builtins.bytes = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificate_der", b"certificate_der", "name", b"name", "nonce", b"nonce", "signature", b"signature"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ChangeNameRequest: _TypeAlias = ChangeNameRequest  # noqa: Y015
+
+@_typing.final
+class ChangeNameResponse(_message.Message):
+    """Says that the node has the new name."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    def __init__(
+        self,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ChangeNameResponse: _TypeAlias = ChangeNameResponse  # noqa: Y015

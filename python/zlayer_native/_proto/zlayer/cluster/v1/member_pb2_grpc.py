@@ -40,6 +40,11 @@ class MemberServiceStub:
                 request_serializer=zlayer_dot_cluster_dot_v1_dot_member__pb2.ChangeLabelsRequest.SerializeToString,
                 response_deserializer=zlayer_dot_cluster_dot_v1_dot_member__pb2.ChangeLabelsResponse.FromString,
                 _registered_method=True)
+        self.ChangeName = channel.unary_unary(
+                '/zlayer.cluster.v1.MemberService/ChangeName',
+                request_serializer=zlayer_dot_cluster_dot_v1_dot_member__pb2.ChangeNameRequest.SerializeToString,
+                response_deserializer=zlayer_dot_cluster_dot_v1_dot_member__pb2.ChangeNameResponse.FromString,
+                _registered_method=True)
 
 
 class MemberServiceServicer:
@@ -58,6 +63,16 @@ class MemberServiceServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ChangeName(self, request, context):
+        """Changes the name of the node. A token allows every name, as at the enrolment; a revoked token allows none. A repeat
+        changes nothing.
+
+        Errors: as ChangeLabels; INVALID_ARGUMENT for a malformed name.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_MemberServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -65,6 +80,11 @@ def add_MemberServiceServicer_to_server(servicer, server):
                     servicer.ChangeLabels,
                     request_deserializer=zlayer_dot_cluster_dot_v1_dot_member__pb2.ChangeLabelsRequest.FromString,
                     response_serializer=zlayer_dot_cluster_dot_v1_dot_member__pb2.ChangeLabelsResponse.SerializeToString,
+            ),
+            'ChangeName': grpc.unary_unary_rpc_method_handler(
+                    servicer.ChangeName,
+                    request_deserializer=zlayer_dot_cluster_dot_v1_dot_member__pb2.ChangeNameRequest.FromString,
+                    response_serializer=zlayer_dot_cluster_dot_v1_dot_member__pb2.ChangeNameResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -95,6 +115,33 @@ class MemberService:
             '/zlayer.cluster.v1.MemberService/ChangeLabels',
             zlayer_dot_cluster_dot_v1_dot_member__pb2.ChangeLabelsRequest.SerializeToString,
             zlayer_dot_cluster_dot_v1_dot_member__pb2.ChangeLabelsResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ChangeName(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/zlayer.cluster.v1.MemberService/ChangeName',
+            zlayer_dot_cluster_dot_v1_dot_member__pb2.ChangeNameRequest.SerializeToString,
+            zlayer_dot_cluster_dot_v1_dot_member__pb2.ChangeNameResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -41,6 +41,12 @@ class MemberServiceStub:
     signature do not prove it), ABORTED (the nonce is not valid here: get another one), INVALID_ARGUMENT (a malformed
     label, or too many).
     """
+    ChangeName: _grpc.UnaryUnaryMultiCallable[_member_pb2.ChangeNameRequest, _member_pb2.ChangeNameResponse]
+    """Changes the name of the node. A token allows every name, as at the enrolment; a revoked token allows none. A repeat
+    changes nothing.
+
+    Errors: as ChangeLabels; INVALID_ARGUMENT for a malformed name.
+    """
 
 @_typing.type_check_only
 class MemberServiceAsyncStub(MemberServiceStub):
@@ -54,6 +60,12 @@ class MemberServiceAsyncStub(MemberServiceStub):
     Errors: PERMISSION_DENIED (a label outside the token's bounds; a removed node), UNAUTHENTICATED (certificate, key or
     signature do not prove it), ABORTED (the nonce is not valid here: get another one), INVALID_ARGUMENT (a malformed
     label, or too many).
+    """
+    ChangeName: _aio.UnaryUnaryMultiCallable[_member_pb2.ChangeNameRequest, _member_pb2.ChangeNameResponse]  # type: ignore[assignment]
+    """Changes the name of the node. A token allows every name, as at the enrolment; a revoked token allows none. A repeat
+    changes nothing.
+
+    Errors: as ChangeLabels; INVALID_ARGUMENT for a malformed name.
     """
 
 class MemberServiceServicer(metaclass=_abc_1.ABCMeta):
@@ -71,6 +83,18 @@ class MemberServiceServicer(metaclass=_abc_1.ABCMeta):
         Errors: PERMISSION_DENIED (a label outside the token's bounds; a removed node), UNAUTHENTICATED (certificate, key or
         signature do not prove it), ABORTED (the nonce is not valid here: get another one), INVALID_ARGUMENT (a malformed
         label, or too many).
+        """
+
+    @_abc_1.abstractmethod
+    def ChangeName(
+        self,
+        request: _member_pb2.ChangeNameRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_member_pb2.ChangeNameResponse, _abc.Awaitable[_member_pb2.ChangeNameResponse]]:
+        """Changes the name of the node. A token allows every name, as at the enrolment; a revoked token allows none. A repeat
+        changes nothing.
+
+        Errors: as ChangeLabels; INVALID_ARGUMENT for a malformed name.
         """
 
 def add_MemberServiceServicer_to_server(servicer: MemberServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

@@ -1,4 +1,4 @@
-"""A worker changes its labels, as far as the token that admitted it allows."""
+"""A worker changes its labels and its name, as far as the token that admitted it allows."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import pytest
 
 from tests.unit.enroll.cluster import QUICK_RETRY, RunningCluster, running_cluster
 from zlayer_native.enroll.client import Machine, enroll
-from zlayer_native.enroll.label_client import change_labels
+from zlayer_native.enroll.member_client import change_labels, change_name
 from zlayer_native.errors import EnrollmentError, FeatureLevelTooLow
 from zlayer_native.identity.store import Identity, IdentityStore
 
@@ -70,6 +70,8 @@ async def test_a_revoked_token_allows_nothing(tmp_path: Path) -> None:
         await cluster.state.propose({"type": "revoke_token", "jti": jti})
         with pytest.raises(EnrollmentError, match="zlayerd node label"):
             await change(cluster, identity, {"gpu": "h100"})
+        with pytest.raises(EnrollmentError, match="zlayerd node rename"):
+            await change_name([cluster.address], identity, "gpu-7", retry=QUICK_RETRY)
 
 
 async def test_an_expired_certificate_and_a_removed_node_change_nothing(tmp_path: Path) -> None:
@@ -91,3 +93,14 @@ async def test_a_cluster_that_is_being_upgraded_is_asked_again(tmp_path: Path) -
         with pytest.raises(EnrollmentError, match="is being upgraded") as refused:
             await change(cluster, identity, {"gpu": "h100"})
         assert refused.value.retryable
+
+
+async def test_a_name_changes_if_it_is_one(tmp_path: Path) -> None:
+    async with running_cluster(tmp_path) as cluster:
+        identity = await enrolled(cluster, tmp_path)
+        for name in ("", "a b"):
+            with pytest.raises(EnrollmentError, match="name: expected"):
+                await change_name([cluster.address], identity, name, retry=QUICK_RETRY)
+        await change_name([cluster.address], identity, "gpu-7", retry=QUICK_RETRY)
+        assert cluster.state.nodes[1000]["name"] == "gpu-7"
+        assert cluster.state.actors == ["node 1000"]
