@@ -46,6 +46,12 @@ def test_another_name_of_a_restart_is_taken(tmp_path: Path) -> None:
         worker = running.start_worker("w1", running.token())
         running.wait_states({"w1": "Ready"}, within=60)
         worker.terminate()
-        running.start_worker("w1", None, ["--name", "gpu-7"])
+        worker = running.start_worker("w1", None, ["--name", "gpu-7"])
         running.wait_states({"gpu-7": "Ready"}, within=60)
+        worker.terminate()
+        # Without a name of its own it has the host's, which renames nothing.
+        address, folder = f"127.0.0.1:{running.worker_port}", str(running.root / "w1")
+        worker = Process(["worker", "--server", address, "--data-dir", folder], tmp_path / "log")
+        running.processes.append(worker)
+        eventually(lambda: "is not renamed" in worker.text(), within=60, what="the warning")
         assert running.get("/api/v1/cluster/nodes/1000")["name"] == "gpu-7"

@@ -187,6 +187,7 @@ def settings_of(config: Config) -> Settings:
         identity_dir=cluster.identity_dir,
         data_dir=config.data_dir,
         name=config.name,
+        is_host_name="name" not in config.model_fields_set,
         labels=dict(cluster.labels),
         token=TokenSource(file=cluster.token_file),
         enrol_secs=None,

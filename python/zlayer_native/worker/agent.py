@@ -74,6 +74,7 @@ class Settings:
         identity_dir: folder of cert.pem, key.pem and ca.pem.
         data_dir: folder on the disk that is reported.
         name: name of the node; None takes the host's name.
+        is_host_name: `name` was not configured but made from the host's, and renames no node.
         labels: requested at enrolment, and whenever others are configured.
         token: bootstrap token, used while there is no identity.
         enrol_secs: how long to retry an enrolment while servers can't be reached; None retries for
@@ -86,6 +87,7 @@ class Settings:
     identity_dir: Path
     data_dir: Path
     name: str | None = None
+    is_host_name: bool = False
     labels: Mapping[str, str] = field(default_factory=dict)
     token: TokenSource = field(default_factory=TokenSource)
     enrol_secs: float | None = None
@@ -284,11 +286,14 @@ class Agent:
     async def _update_node(self, identity: Identity) -> None:
         """Ask for the name and the labels that are configured now, once a server answers."""
         await self._monitor.is_connected.wait()
-        await self._enroller.change_name(identity)
         labels = await self._enroller.change_labels(identity)
         if labels is not None and self.member is not None:
             self.member = Membership(self.member.identity, labels)
             self._on_change()
+        if self._settings.name is None or self._settings.is_host_name:
+            self._enroller.note_name(identity)
+        else:
+            await self._enroller.change_name(identity)
 
     def _use(self, identity: Identity) -> None:
         """Pass a new certificate to the session, which stays connected."""

@@ -111,7 +111,8 @@ async def _change_name(request: dict[str, Any], report: _Report) -> dict[str, An
         request["servers"],
         Identity.of(*request["identity"]),
         request["name"],
-        retry=RetryPolicy(total_secs=None),
+        # Not for ever: a feature level without renames may be held for days.
+        retry=RetryPolicy(total_secs=60),
         on_failure=lambda error: report({"failed": encode_error(error)}),
     )
     return {}

@@ -190,32 +190,32 @@ class Enroller:
         name, before = self._machine["name"], self._kept_name()
         if not name or name == before:
             return
-        if before is not None:
-            on_failure = _log_failures("no server has changed this machine's name yet")
-            try:
-                await self._registrar.change_name(identity, name, on_failure)
-            except ZLayerError as error:
-                _log.error(
-                    "this machine keeps its name: an operator can set the one that is configured",
-                    command=f"zlayerd node rename {identity.node_id} {name}",
-                    why=str(error),
-                )
-                return
-            _log.info("the name has changed", before=before, now=name)
+        on_failure = _log_failures("no server has changed this machine's name yet")
+        try:
+            await self._registrar.change_name(identity, name, on_failure)
+        except ZLayerError as error:
+            _log.error(
+                "this machine keeps its name: an operator can set the one that is configured",
+                command=f"zlayerd node rename {identity.node_id} {name}",
+                why=str(error),
+            )
+            return
+        _log.info("the name has changed", before=before, now=name)
         self._keep_name(name)
 
     def note_name(self, identity: Identity) -> None:
-        """Log, once for each change, that a client's new name is not applied.
+        """Log, once for each change, that a new name is not applied.
 
-        Processes of different names may share a client's identity.
+        For a host's name, which a container may have anew at each start, and for a client, whose
+        identity processes of different names may share.
         """
         name, before = self._machine["name"], self._kept_name()
         if not name or name == before:
             return
         if before is not None:
             _log.warning(
-                "this client has another name than at its last start, and is not renamed by that:"
-                " an operator can do it",
+                "this machine has another name than at its last start, and its node is not renamed"
+                " by that: an operator can do it",
                 before=before,
                 command=f"zlayerd node rename {identity.node_id} {name}",
             )

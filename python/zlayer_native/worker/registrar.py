@@ -36,7 +36,7 @@ class Registrar(Protocol):
         """Change labels of the node, however long that takes; return all that it has then."""
 
     async def change_name(self, identity: Identity, name: str, on_failure: FailureCallback) -> None:
-        """Change the name of the node, however long that takes."""
+        """Change the name of the node; give up after a minute."""
 
 
 async def load_identity(folder: Path, known: Identity | None) -> Identity | None:
