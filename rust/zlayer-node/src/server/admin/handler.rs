@@ -8,7 +8,7 @@ use zlayer_core::command::{Command, HeldLock, Outcome};
 use zlayer_core::record::ServerRecord;
 use zlayer_raft::{ControlLog, MembershipError, ProposeError, Replicated, backup};
 
-use super::members::{addresses, document, local_document, successor};
+use super::members::{addresses, document, local_document, transfer_to_any};
 use super::requests::{AdminError, AdminRequest, AdminResponse};
 use super::views;
 use crate::clock::Clock;
@@ -71,8 +71,10 @@ pub(crate) async fn handle_admin_request(
             replicated.move_member(id, raft_addr, api_addr)
         }
         AdminRequest::Transfer { to } => {
-            let to = to.map_or_else(|| successor(&replicated.health()), Ok)?;
-            replicated.transfer_leadership(to).await?;
+            let to = match to {
+                Some(to) => replicated.transfer_leadership(to).await.map(|()| to)?,
+                None => transfer_to_any(replicated).await?,
+            };
             return Ok(AdminResponse::Document(json!({"leader": to})));
         }
         AdminRequest::Members {} => {

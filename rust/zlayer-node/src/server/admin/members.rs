@@ -44,25 +44,35 @@ pub(crate) async fn form(replicated: Arc<Replicated>, members: Vec<MemberOptions
 
 /// Transfer the leadership to the most up-to-date voter. Returns whether another server leads then.
 pub(crate) async fn hand_over(replicated: Arc<Replicated>, limit: Duration) -> bool {
-    let Ok(to) = successor(&replicated.health()) else { return false };
-    match timeout(limit, replicated.transfer_leadership(to)).await {
-        Ok(Ok(())) => {
+    match timeout(limit, transfer_to_any(&replicated)).await {
+        Ok(Ok(to)) => {
             tracing::info!(to, "the leadership was handed over");
-            true
+            return true;
         }
-        Ok(Err(error)) => {
-            tracing::warn!(to, %error, "the leadership was not handed over");
-            false
+        Ok(Err(MembershipError::NoLeader | MembershipError::LastVoter)) => {}
+        Ok(Err(error)) => tracing::warn!(%error, "the leadership was not handed over"),
+        Err(_) => tracing::warn!("the leadership was not handed over in time"),
+    }
+    false
+}
+
+/// Give up the leadership; return the id of the server that has it then.
+pub(crate) async fn transfer_to_any(replicated: &Replicated) -> Result<u64, MembershipError> {
+    let health = replicated.health();
+    let to = successor(&health)?;
+    match replicated.transfer_leadership(to).await {
+        // Another one was elected, which is as good. If it were asked, it might hand the leadership back.
+        Err(MembershipError::NotLeader { leader })
+            if health.peers.iter().any(|peer| peer.id == leader) =>
+        {
+            Ok(leader)
         }
-        Err(_) => {
-            tracing::warn!(to, "the leadership was not handed over in time");
-            false
-        }
+        done => done.map(|()| to),
     }
 }
 
 /// The voter to transfer the leadership to: of those that respond, the one with the smallest lag.
-pub(crate) fn successor(health: &LogHealth) -> Result<u64, MembershipError> {
+fn successor(health: &LogHealth) -> Result<u64, MembershipError> {
     if health.role != Role::Leader {
         return Err(MembershipError::NoLeader);
     }
