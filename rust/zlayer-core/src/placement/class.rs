@@ -5,7 +5,7 @@ use crate::record::{Labels, NodeId};
 use super::demand::Demand;
 use super::load_tree::LoadTree;
 use super::node::Node;
-use super::reason::Reason;
+use super::reason::PlacementReason;
 
 /// What all nodes of a class have in common.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -27,22 +27,25 @@ impl ClassKey {
     }
 
     /// The first thing that keeps a demand from these nodes.
-    pub(super) fn lacks(&self, demand: &Demand) -> Option<Reason> {
+    pub(super) fn lacks(&self, demand: &Demand) -> Option<PlacementReason> {
         let is_offered = match demand.attached.as_str() {
             "" => self.attached.is_empty(),
             service => self.attached.iter().any(|offered| offered == service),
         };
         if !is_offered {
             let (wants, has) = (demand.attached.clone(), self.attached.clone());
-            return Some(Reason::Attached { wants, has });
+            return Some(PlacementReason::Attached { wants, has });
         }
         if !demand.os.is_empty() && demand.os != self.os {
-            return Some(Reason::Os { wants: demand.os.clone(), has: self.os.clone() });
+            return Some(PlacementReason::Os { wants: demand.os.clone(), has: self.os.clone() });
         }
         if !demand.arch.is_empty() && demand.arch != self.arch {
-            return Some(Reason::Arch { wants: demand.arch.clone(), has: self.arch.clone() });
+            return Some(PlacementReason::Arch {
+                wants: demand.arch.clone(),
+                has: self.arch.clone(),
+            });
         }
-        demand.selector.unmet(&self.labels).map(|unmet| Reason::Label {
+        demand.selector.unmet(&self.labels).map(|unmet| PlacementReason::Label {
             wants: unmet.to_string(),
             has: self.labels.get(&unmet.key).cloned(),
         })

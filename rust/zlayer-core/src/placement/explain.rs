@@ -9,7 +9,7 @@ use super::avoid::Avoid;
 use super::demand::Demand;
 use super::fleet::{Fleet, ServiceId};
 use super::node::Availability;
-use super::reason::Reason;
+use super::reason::PlacementReason;
 
 /// What all reasons of one service have in common.
 struct Question<'a> {
@@ -34,10 +34,10 @@ impl Fleet {
         demand: &Demand,
         pinned: Option<NodeId>,
         avoid: &BTreeMap<NodeId, Avoid>,
-    ) -> Vec<(NodeId, Reason)> {
+    ) -> Vec<(NodeId, PlacementReason)> {
         let question = self.question(service, demand, pinned, avoid);
         // What a class lacks is the same for all of its members.
-        let mut of_class: BTreeMap<u32, Option<Reason>> = BTreeMap::new();
+        let mut of_class: BTreeMap<u32, Option<PlacementReason>> = BTreeMap::new();
         self.indexes()
             .map(|index| {
                 let slot = &self.slots[index as usize];
@@ -65,12 +65,14 @@ impl Fleet {
         demand: &Demand,
         node: NodeId,
         avoid: &BTreeMap<NodeId, Avoid>,
-    ) -> Result<Allocation, Reason> {
-        let Some(index) = self.index(node) else { return Err(Reason::Pinned { to: node }) };
+    ) -> Result<Allocation, PlacementReason> {
+        let Some(index) = self.index(node) else {
+            return Err(PlacementReason::Pinned { to: node });
+        };
         let of_class = self.classes[self.slots[index as usize].class as usize].key.lacks(demand);
         let question = self.question(service, demand, None, avoid);
         match self.reason(index, of_class.as_ref(), &question) {
-            Reason::NotChosen => {}
+            PlacementReason::NotChosen => {}
             reason => return Err(reason),
         }
         let grant = self.slots[index as usize].room.take(node, demand);
@@ -109,25 +111,30 @@ impl Fleet {
         self.classes[self.slots[index as usize].class as usize].key.zone(&demand.over)
     }
 
-    fn reason(&self, index: u32, of_class: Option<&Reason>, question: &Question<'_>) -> Reason {
+    fn reason(
+        &self,
+        index: u32,
+        of_class: Option<&PlacementReason>,
+        question: &Question<'_>,
+    ) -> PlacementReason {
         let slot = &self.slots[index as usize];
         match slot.availability {
             Availability::Available => {}
-            Availability::NotReady(state) => return Reason::NotReady { state },
-            Availability::Draining => return Reason::Draining,
-            Availability::Cordoned => return Reason::Cordoned,
-            Availability::RunsNothing => return Reason::RunsNothing,
+            Availability::NotReady(state) => return PlacementReason::NotReady { state },
+            Availability::Draining => return PlacementReason::Draining,
+            Availability::Cordoned => return PlacementReason::Cordoned,
+            Availability::RunsNothing => return PlacementReason::RunsNothing,
         }
         if let Some(reason) = of_class {
             return reason.clone();
         }
         if let Some(to) = question.pinned.filter(|to| *to != slot.id) {
-            return Reason::Pinned { to };
+            return PlacementReason::Pinned { to };
         }
         if let Some(&Avoid { failures, retry_in_ms }) = question.avoid.get(&slot.id)
             && retry_in_ms > 0
         {
-            return Reason::RecentlyFailed { failures, retry_in_ms };
+            return PlacementReason::RecentlyFailed { failures, retry_in_ms };
         }
         if let Some(reason) = slot.room.lacks(question.demand) {
             return reason;
@@ -135,13 +142,13 @@ impl Fleet {
         let Demand { max_per_node, max_per_zone, .. } = *question.demand;
         let count = question.counts.get(&index).copied().unwrap_or(0);
         if max_per_node != 0 && count >= max_per_node {
-            return Reason::MaxPerNode { max: max_per_node };
+            return PlacementReason::MaxPerNode { max: max_per_node };
         }
         let zone = self.zone(index, question.demand);
         let count = question.in_zone.get(zone).copied().unwrap_or(0);
         if max_per_zone != 0 && count >= max_per_zone {
-            return Reason::MaxPerZone { zone: zone.to_owned(), max: max_per_zone };
+            return PlacementReason::MaxPerZone { zone: zone.to_owned(), max: max_per_zone };
         }
-        Reason::NotChosen
+        PlacementReason::NotChosen
     }
 }

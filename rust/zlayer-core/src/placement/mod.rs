@@ -35,7 +35,7 @@ pub use fleet::{Fleet, ServiceId};
 pub use node::{Availability, Node};
 
 pub use crate::record::{Device, PortRange};
-pub use reason::{Reason, ReasonKind};
+pub use reason::{PlacementReason, ReasonKind};
 
 #[cfg(test)]
 mod tests;

@@ -9,7 +9,7 @@ use crate::record::{Liveness, NodeId};
 /// The first reason, in the order of this list, that a node does not take one more replica of a service.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(tag = "reason", rename_all = "snake_case")]
-pub enum Reason {
+pub enum PlacementReason {
     /// The node is not `Ready`.
     NotReady {
         /// Liveness that the node has instead.
@@ -115,7 +115,7 @@ pub enum Reason {
 /// Kind of a reason, to count nodes by.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
-#[allow(missing_docs)] // The kinds are those of `Reason`.
+#[allow(missing_docs)] // The kinds are those of `PlacementReason`.
 pub enum ReasonKind {
     NotReady,
     Draining,
@@ -137,7 +137,7 @@ pub enum ReasonKind {
     NotChosen,
 }
 
-impl Reason {
+impl PlacementReason {
     /// Whether it is gone once others leave the node, or with time.
     pub fn is_passing(&self) -> bool {
         matches!(
@@ -176,7 +176,7 @@ impl Reason {
     }
 }
 
-impl fmt::Display for Reason {
+impl fmt::Display for PlacementReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NotReady { state } => write!(f, "not ready: {state:?}"),

@@ -6,7 +6,7 @@ use super::allocation::{Allocation, DeviceGrant};
 use super::demand::{Demand, DeviceDemand, WHOLE_DEVICE};
 use super::load_tree::Bound;
 use super::node::Node;
-use super::reason::Reason;
+use super::reason::PlacementReason;
 
 /// Capacity of a node and what is granted of it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -80,14 +80,14 @@ impl Room {
     }
 
     /// The first thing that a replica with this demand lacks here.
-    pub(super) fn lacks(&self, demand: &Demand) -> Option<Reason> {
+    pub(super) fn lacks(&self, demand: &Demand) -> Option<PlacementReason> {
         let free = self.free_cpu();
         if free < demand.cpu_millicores {
-            return Some(Reason::Cpu { wants: demand.cpu_millicores, free });
+            return Some(PlacementReason::Cpu { wants: demand.cpu_millicores, free });
         }
         let free = self.free_memory();
         if free < demand.memory_bytes {
-            return Some(Reason::Memory { wants: demand.memory_bytes, free });
+            return Some(PlacementReason::Memory { wants: demand.memory_bytes, free });
         }
         demand
             .devices
@@ -96,23 +96,23 @@ impl Room {
             .or_else(|| self.lacks_port(demand))
     }
 
-    fn lacks_device(&self, wanted: &DeviceDemand) -> Option<Reason> {
+    fn lacks_device(&self, wanted: &DeviceDemand) -> Option<PlacementReason> {
         let free = self.devices_of(&wanted.kind).map(DeviceRoom::free);
         let free = match wanted.whole() {
             0 => free.max().unwrap_or(0),
             _ => free.filter(|free| *free == WHOLE_DEVICE).sum(),
         };
-        (free < wanted.thousandths).then(|| Reason::Device {
+        (free < wanted.thousandths).then(|| PlacementReason::Device {
             kind: wanted.kind.clone(),
             wants: wanted.thousandths,
             free,
         })
     }
 
-    fn lacks_port(&self, demand: &Demand) -> Option<Reason> {
+    fn lacks_port(&self, demand: &Demand) -> Option<PlacementReason> {
         let fixed = demand.ports.iter().filter(|port| port.port != 0);
         if let Some(taken) = fixed.clone().find(|port| self.is_used(port.port)) {
-            return Some(Reason::Port { port: taken.port });
+            return Some(PlacementReason::Port { port: taken.port });
         }
         let wants = demand.range_ports();
         if wants == 0 {
@@ -125,7 +125,7 @@ impl Room {
         let used = self.ports_used.chunk_by(|a, b| a == b);
         let used = used.filter(|same| self.range.contains(same[0])).count();
         let free = self.range.len() - used - fixed;
-        (free < wants).then_some(Reason::PortRange { wants, free })
+        (free < wants).then_some(PlacementReason::PortRange { wants, free })
     }
 
     fn devices_of(&self, kind: &str) -> impl Iterator<Item = &DeviceRoom> {

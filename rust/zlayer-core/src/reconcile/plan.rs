@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::placement::{Affinity, Allocation, Fleet, Reason};
+use crate::placement::{Affinity, Allocation, Fleet, PlacementReason};
 use crate::record::NodeId;
 use crate::rollout::{Action, Phase, ReplicaView, SlotView, Stage, Step, UpdatePolicy};
 use crate::service::{Intent, Kind, NewReplica, ReplicaRecord, ServiceRecord, Spec};
@@ -106,7 +106,7 @@ impl Plan<'_> {
                 let place = &self.spec.place;
                 for (id, why) in fleet.explain(self.service.id, place, None, &self.view.avoid) {
                     let Ok(slot) = u32::try_from(id) else { continue };
-                    if why == Reason::NotChosen {
+                    if why == PlacementReason::NotChosen {
                         slots.insert(slot);
                     } else if why.is_passing() && !slots.contains(&slot) {
                         change.pending.push(slot);

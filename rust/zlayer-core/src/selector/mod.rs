@@ -23,7 +23,7 @@ use crate::record::Labels;
 
 pub use error::SelectorError;
 pub use parse::SELECTOR_BYTES_MAX;
-pub use requirement::{Condition, Requirement};
+pub use requirement::{Requirement, ValueRule};
 
 /// Test of a node's labels: the conjunction of its requirements.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]

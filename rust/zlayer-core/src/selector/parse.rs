@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use crate::labels::{KEY_RULE, RESERVED_PREFIX, VALUE_RULE, is_label_key, is_label_value};
 
 use super::error::SelectorError;
-use super::requirement::{Condition, Requirement};
+use super::requirement::{Requirement, ValueRule};
 
 /// Most bytes of a selector's text. Chosen: some twenty requirements with long names.
 pub const SELECTOR_BYTES_MAX: usize = 2_048;
@@ -49,25 +49,25 @@ impl<'a> Reader<'a> {
     fn requirement(&mut self) -> Result<Requirement, SelectorError> {
         if self.peek() == Some('!') {
             self.take(1);
-            return Ok(Requirement { key: self.key()?, condition: Condition::NotExists });
+            return Ok(Requirement { key: self.key()?, condition: ValueRule::NotExists });
         }
         let key = self.key()?;
         let condition = match self.peek() {
-            None | Some(',') => Condition::Exists,
+            None | Some(',') => ValueRule::Exists,
             Some('=') => {
                 self.take(1);
-                Condition::In(BTreeSet::from([self.value()?]))
+                ValueRule::In(BTreeSet::from([self.value()?]))
             }
             Some('!') => {
                 if !self.rest().starts_with("!=") {
                     return Err(self.unexpected("expected '!='"));
                 }
                 self.take(2);
-                Condition::NotIn(BTreeSet::from([self.value()?]))
+                ValueRule::NotIn(BTreeSet::from([self.value()?]))
             }
             Some(_) => match self.word() {
-                "in" => Condition::In(self.values()?),
-                "notin" => Condition::NotIn(self.values()?),
+                "in" => ValueRule::In(self.values()?),
+                "notin" => ValueRule::NotIn(self.values()?),
                 word => {
                     self.at -= word.len();
                     return Err(self.unexpected("expected '=', '!=', 'in', 'notin' or ','"));

@@ -11,12 +11,12 @@ pub struct Requirement {
     /// Key of the label.
     pub key: String,
     /// What holds for the label.
-    pub condition: Condition,
+    pub condition: ValueRule,
 }
 
 /// What a requirement wants of its label.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub enum Condition {
+pub enum ValueRule {
     /// The label is there.
     Exists,
     /// The label is not there.
@@ -32,10 +32,10 @@ impl Requirement {
     pub fn matches(&self, labels: &Labels) -> bool {
         let value = labels.get(&self.key);
         match &self.condition {
-            Condition::Exists => value.is_some(),
-            Condition::NotExists => value.is_none(),
-            Condition::In(values) => value.is_some_and(|value| values.contains(value)),
-            Condition::NotIn(values) => value.is_none_or(|value| !values.contains(value)),
+            ValueRule::Exists => value.is_some(),
+            ValueRule::NotExists => value.is_none(),
+            ValueRule::In(values) => value.is_some_and(|value| values.contains(value)),
+            ValueRule::NotIn(values) => value.is_none_or(|value| !values.contains(value)),
         }
     }
 }
@@ -44,10 +44,10 @@ impl fmt::Display for Requirement {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let key = &self.key;
         match &self.condition {
-            Condition::Exists => f.write_str(key),
-            Condition::NotExists => write!(f, "!{key}"),
-            Condition::In(values) => write_values(f, key, values, "=", "in"),
-            Condition::NotIn(values) => write_values(f, key, values, "!=", "notin"),
+            ValueRule::Exists => f.write_str(key),
+            ValueRule::NotExists => write!(f, "!{key}"),
+            ValueRule::In(values) => write_values(f, key, values, "=", "in"),
+            ValueRule::NotIn(values) => write_values(f, key, values, "!=", "notin"),
         }
     }
 }

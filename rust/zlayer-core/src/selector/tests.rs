@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use proptest::prelude::*;
 
-use super::{Condition, Requirement, SELECTOR_BYTES_MAX, Selector};
+use super::{Requirement, SELECTOR_BYTES_MAX, Selector, ValueRule};
 use crate::record::Labels;
 
 fn selects(text: &str, labels: &[(&str, &str)]) -> bool {
@@ -92,13 +92,13 @@ fn word() -> impl Strategy<Value = String> {
     r"[a-c]|in|notin|x\.y/z-1"
 }
 
-fn condition() -> impl Strategy<Value = Condition> {
+fn condition() -> impl Strategy<Value = ValueRule> {
     let values = || proptest::collection::btree_set(r"|a|b|in|A\.1", 1..4);
     prop_oneof![
-        Just(Condition::Exists),
-        Just(Condition::NotExists),
-        values().prop_map(Condition::In),
-        values().prop_map(Condition::NotIn),
+        Just(ValueRule::Exists),
+        Just(ValueRule::NotExists),
+        values().prop_map(ValueRule::In),
+        values().prop_map(ValueRule::NotIn),
     ]
 }
 

@@ -6,8 +6,8 @@ use super::entry::{Entry, Output};
 use super::{Child, Guard, Source};
 use crate::logs::Stream;
 use crate::policy::Now;
-use crate::policy::exit::{Reason, Status};
-use crate::policy::replica::{Action, Event, Phase};
+use crate::policy::exit::{Reason, WaitStatus};
+use crate::policy::replica::{Action, Phase, ReplicaEvent};
 use crate::policy::spec::Spec;
 use crate::sys::poller::{CHANGE, READ};
 use crate::sys::process::{Start, marks};
@@ -15,7 +15,7 @@ use crate::sys::tree::{Session, Tree};
 
 impl Guard {
     /// Gives an event to a replica, and carries out what it decides.
-    pub(super) fn drive(&mut self, now: Now, name: &str, event: Event) {
+    pub(super) fn drive(&mut self, now: Now, name: &str, event: ReplicaEvent) {
         let mut events = vec![event];
         while let Some(event) = events.pop() {
             let Some(entry) = self.replicas.get_mut(name) else { return };
@@ -57,20 +57,20 @@ impl Guard {
         self.due.extend(due.map(|at| (at, name.to_owned())));
     }
 
-    pub(super) fn spawn(&mut self, now: Now, name: &str) -> Event {
-        let Some(entry) = self.replicas.get_mut(name) else { return Event::Tick };
+    pub(super) fn spawn(&mut self, now: Now, name: &str) -> ReplicaEvent {
+        let Some(entry) = self.replicas.get_mut(name) else { return ReplicaEvent::Tick };
         entry.log_run = entry.log.end();
         let spec = entry.replica.spec.clone();
         if let Some(reason) = taken_port(&spec) {
-            return Event::NotSpawned { reason };
+            return ReplicaEvent::NotSpawned { reason };
         }
         match self.try_spawn(name, &spec) {
             Ok(pid) => {
                 self.children.insert(pid, Child::Main { replica: name.to_owned() });
                 self.note(now, name, &format!("started as process {pid}"));
-                Event::Spawned { pid }
+                ReplicaEvent::Spawned { pid }
             }
-            Err(detail) => Event::NotSpawned { reason: Reason::Spawn { detail } },
+            Err(detail) => ReplicaEvent::NotSpawned { reason: Reason::Spawn { detail } },
         }
     }
 
@@ -170,24 +170,24 @@ impl Guard {
         }
     }
 
-    fn kill(&mut self, name: &str) -> Option<Event> {
+    fn kill(&mut self, name: &str) -> Option<ReplicaEvent> {
         let entry = self.replicas.get_mut(name)?;
         let leader = entry.replica.pid();
         let tree = entry.tree.as_mut()?;
         tree.kill(leader);
-        tree.is_empty().then_some(Event::Empty)
+        tree.is_empty().then_some(ReplicaEvent::Empty)
     }
 
-    pub(super) fn main_ended(&mut self, now: Now, name: &str, status: Status) {
+    pub(super) fn main_ended(&mut self, now: Now, name: &str, status: WaitStatus) {
         let Some(entry) = self.replicas.get(name) else { return };
         let oom = entry.tree.as_ref().and_then(Tree::out_of_memory);
-        self.drive(now, name, Event::Exited { status, oom });
+        self.drive(now, name, ReplicaEvent::Exited { status, oom });
     }
 
     pub(super) fn look_whether_empty(&mut self, now: Now, name: &str) {
         let Some(entry) = self.replicas.get_mut(name) else { return };
         if entry.tree.as_mut().is_some_and(Tree::is_empty) {
-            self.drive(now, name, Event::Empty);
+            self.drive(now, name, ReplicaEvent::Empty);
         }
     }
 
@@ -244,7 +244,7 @@ impl Guard {
             })
             .collect();
         for (name, timeout_ms) in all {
-            self.drive(now, &name, Event::Stop { timeout_ms });
+            self.drive(now, &name, ReplicaEvent::Stop { timeout_ms });
         }
     }
 

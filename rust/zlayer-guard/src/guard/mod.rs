@@ -25,7 +25,7 @@ use self::entry::Entry;
 use self::kept::Kept;
 use crate::logs::{MAX_RECORD, Stream};
 use crate::policy::lease::Lease;
-use crate::policy::replica::Event;
+use crate::policy::replica::ReplicaEvent;
 use crate::policy::{Chance, Now};
 use crate::sys::cgroup::Subtree;
 use crate::sys::clock::{Timer, now};
@@ -238,7 +238,7 @@ impl Guard {
             .map(|(_, name)| name.clone())
             .collect();
         for name in due {
-            self.drive(now, &name, Event::Tick);
+            self.drive(now, &name, ReplicaEvent::Tick);
         }
         self.answer_waiting(now);
         self.give_up_check(now);

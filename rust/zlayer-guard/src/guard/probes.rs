@@ -10,16 +10,16 @@ use rustix::net::{AddressFamily, SocketFlags, SocketType, connect, socket_with};
 use super::entry::ProbeRun;
 use super::{Child, Guard, Source};
 use crate::policy::Now;
-use crate::policy::exit::Status;
+use crate::policy::exit::WaitStatus;
 use crate::policy::health::Probe;
-use crate::policy::replica::Event;
+use crate::policy::replica::ReplicaEvent;
 use crate::sys::poller::READ;
 use crate::sys::process::{Start, signal};
 use crate::sys::tree::Tree;
 
 impl Guard {
     /// Starts a probe; an event when it has failed already.
-    pub(super) fn start_probe(&mut self, name: &str) -> Option<Event> {
+    pub(super) fn start_probe(&mut self, name: &str) -> Option<ReplicaEvent> {
         let entry = self.replicas.get(name)?;
         let probe = entry.replica.spec.health.as_ref()?.probe.clone();
         let started = match probe {
@@ -33,7 +33,7 @@ impl Guard {
                 entry.probe = Some(run);
                 None
             }
-            Err(detail) => Some(Event::Probed(Err(detail))),
+            Err(detail) => Some(ReplicaEvent::Probed(Err(detail))),
         }
     }
 
@@ -83,16 +83,16 @@ impl Guard {
         }
     }
 
-    pub(super) fn exec_probe_ended(&mut self, now: Now, name: &str, status: Status) {
+    pub(super) fn exec_probe_ended(&mut self, now: Now, name: &str, status: WaitStatus) {
         if let Some(entry) = self.replicas.get_mut(name) {
             entry.probe = None;
         }
         let result = match status {
-            Status::Code(0) => Ok(()),
-            Status::Code(code) => Err(format!("the probe exited with {code}")),
-            Status::Signal(signal) => Err(format!("the probe was ended by signal {signal}")),
+            WaitStatus::Code(0) => Ok(()),
+            WaitStatus::Code(code) => Err(format!("the probe exited with {code}")),
+            WaitStatus::Signal(signal) => Err(format!("the probe was ended by signal {signal}")),
         };
-        self.drive(now, name, Event::Probed(result));
+        self.drive(now, name, ReplicaEvent::Probed(result));
     }
 
     /// The socket of a probe is ready.
@@ -119,7 +119,7 @@ impl Guard {
         };
         if let Some(result) = result {
             self.cancel_probe(name);
-            self.drive(now, name, Event::Probed(result));
+            self.drive(now, name, ReplicaEvent::Probed(result));
         }
     }
 }

@@ -6,7 +6,7 @@ use super::{Guard, Source};
 use crate::logs::directory;
 use crate::logs::writer::LogWriter;
 use crate::policy::Now;
-use crate::policy::replica::{Event as Happened, Replica};
+use crate::policy::replica::{Replica, ReplicaEvent};
 use crate::policy::spec::Spec;
 use crate::sys::clock::now;
 use crate::sys::poller::{READ, Token};
@@ -128,7 +128,7 @@ impl Guard {
             Request::Stop { replica, fence, timeout_ms } => {
                 let timeout = self.find(&replica, fence)?.replica.spec.stop.timeout_ms;
                 let timeout_ms = timeout_ms.unwrap_or(timeout);
-                self.drive(now, &replica, Happened::Stop { timeout_ms });
+                self.drive(now, &replica, ReplicaEvent::Stop { timeout_ms });
                 self.changed(&replica);
                 let status = self.find(&replica, fence)?.status();
                 self.answer(token, id, status);

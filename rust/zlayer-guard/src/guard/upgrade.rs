@@ -16,7 +16,7 @@ use super::{Child, Guard, Parts, Settings};
 use crate::logs::writer::LogWriter;
 use crate::logs::{Stream, directory};
 use crate::policy::Now;
-use crate::policy::exit::Status;
+use crate::policy::exit::WaitStatus;
 use crate::policy::lease::Lease;
 use crate::policy::replica::Replica;
 use crate::sys::cgroup::{Cgroup, Subtree};
@@ -111,9 +111,9 @@ impl Guard {
         self.upgrade_failed(&check, &format!("it did not answer within {CHECK_MS} ms"));
     }
 
-    pub(super) fn check_ended(&mut self, status: Status) {
+    pub(super) fn check_ended(&mut self, status: WaitStatus) {
         let Some(check) = self.check.take() else { return };
-        if status != Status::Code(0) {
+        if status != WaitStatus::Code(0) {
             let text = format!("it does not read state of version {STATE_VERSION} ({status:?})");
             return self.upgrade_failed(&check, &text);
         }

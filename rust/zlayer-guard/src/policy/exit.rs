@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 /// What the kernel says about an ended process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Status {
+pub(crate) enum WaitStatus {
     /// It exited with this code.
     Code(i32),
     /// This signal ended it.

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::backoff::Backoff;
-use super::exit::{Exit, OutOfMemory, Reason, Status};
+use super::exit::{Exit, OutOfMemory, Reason, WaitStatus};
 use super::health::{Due, Health, OnUnhealthy, Verdict};
 use super::lease::Lease;
 use super::spec::Spec;
@@ -32,13 +32,13 @@ pub(crate) enum Phase {
 
 /// What happened.
 #[derive(Debug, Clone)]
-pub(crate) enum Event {
+pub(crate) enum ReplicaEvent {
     /// The start succeeded.
     Spawned { pid: i32 },
     /// The start failed.
     NotSpawned { reason: Reason },
     /// The main process ended.
-    Exited { status: Status, oom: Option<OutOfMemory> },
+    Exited { status: WaitStatus, oom: Option<OutOfMemory> },
     /// No process of the replica is left.
     Empty,
     /// A person or the cluster wants it stopped, within so many milliseconds.
@@ -80,7 +80,7 @@ pub(crate) struct Replica {
     /// Why the present run is being ended, when the guard ends it.
     cause: Option<Reason>,
     /// What the kernel said of the main process of the run that is ending.
-    status: Option<(Status, Option<OutOfMemory>)>,
+    status: Option<(WaitStatus, Option<OutOfMemory>)>,
     /// No restart follows.
     last_run: bool,
 }
@@ -144,18 +144,18 @@ impl Replica {
         &mut self,
         now: Now,
         lease: Lease,
-        event: Event,
+        event: ReplicaEvent,
         chance: &mut Chance,
         out: &mut Vec<Action>,
     ) {
         match event {
-            Event::Spawned { pid } => {
+            ReplicaEvent::Spawned { pid } => {
                 self.started = now;
                 self.health = self.spec.health.as_ref().map(|spec| Health::new(now.boot, spec));
                 self.phase = Phase::Running { pid };
                 self.tick(now, lease, out);
             }
-            Event::NotSpawned { reason } => {
+            ReplicaEvent::NotSpawned { reason } => {
                 self.started = now;
                 // A taken port is the placement's matter: the same place would fail again.
                 self.last_run |= matches!(reason, Reason::PortTaken { .. });
@@ -163,15 +163,15 @@ impl Replica {
                 self.status = None;
                 self.end(now, chance);
             }
-            Event::Exited { status, oom } => self.exited(now, status, oom, out),
-            Event::Empty => {
+            ReplicaEvent::Exited { status, oom } => self.exited(now, status, oom, out),
+            ReplicaEvent::Empty => {
                 if matches!(self.phase, Phase::Killing { pid: None, .. }) {
                     self.end(now, chance);
                 }
             }
-            Event::Stop { timeout_ms } => self.stop(now, timeout_ms, out),
-            Event::Probed(result) => self.probed(now, result, out),
-            Event::Tick => self.tick(now, lease, out),
+            ReplicaEvent::Stop { timeout_ms } => self.stop(now, timeout_ms, out),
+            ReplicaEvent::Probed(result) => self.probed(now, result, out),
+            ReplicaEvent::Tick => self.tick(now, lease, out),
         }
     }
 
@@ -212,7 +212,7 @@ impl Replica {
     fn exited(
         &mut self,
         now: Now,
-        status: Status,
+        status: WaitStatus,
         oom: Option<OutOfMemory>,
         out: &mut Vec<Action>,
     ) {
@@ -315,15 +315,15 @@ impl Replica {
         let (status, oom) =
             self.status.take().map_or((None, None), |(status, oom)| (Some(status), oom));
         let (code, signal) = match status {
-            Some(Status::Code(code)) => (Some(code), None),
-            Some(Status::Signal(signal)) => (None, Some(signal)),
+            Some(WaitStatus::Code(code)) => (Some(code), None),
+            Some(WaitStatus::Signal(signal)) => (None, Some(signal)),
             None => (None, None),
         };
         let reason = match (self.cause.take(), oom, status) {
             (Some(cause), ..) => cause,
             (None, Some(oom), _) => Reason::Oom(oom),
-            (None, None, Some(Status::Code(code))) => Reason::Code { code },
-            (None, None, Some(Status::Signal(signal))) => Reason::Signal { signal },
+            (None, None, Some(WaitStatus::Code(code))) => Reason::Code { code },
+            (None, None, Some(WaitStatus::Signal(signal))) => Reason::Signal { signal },
             (None, None, None) => {
                 Reason::Spawn { detail: "it was lost before it was waited for".into() }
             }

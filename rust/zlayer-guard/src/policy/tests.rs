@@ -1,10 +1,10 @@
 //! The decisions, driven by seeds.
 
 use super::backoff::{Backoff, RestartOn, RestartPolicy};
-use super::exit::{Reason, Status};
+use super::exit::{Reason, WaitStatus};
 use super::health::{Due, Health, HealthSpec, OnUnhealthy, Probe, Verdict};
 use super::lease::Lease;
-use super::replica::{Action, Event, Phase, Replica};
+use super::replica::{Action, Phase, Replica, ReplicaEvent};
 use super::rotation::{LogPolicy, LogSize, over_cap};
 use super::spec::Spec;
 use super::{Chance, Now};
@@ -37,16 +37,16 @@ impl Bench {
         Self { replica: Replica::new(at(0), spec), lease, chance: Chance::new(1) }
     }
 
-    fn on(&mut self, now: u64, event: Event) -> Vec<Action> {
+    fn on(&mut self, now: u64, event: ReplicaEvent) -> Vec<Action> {
         let mut out = Vec::new();
         self.replica.handle(at(now), self.lease, event, &mut self.chance, &mut out);
         out
     }
 
     fn run_until_exit(&mut self, from: u64, to: u64, code: i32) {
-        self.on(from, Event::Spawned { pid: 5 });
-        self.on(to, Event::Exited { status: Status::Code(code), oom: None });
-        self.on(to, Event::Empty);
+        self.on(from, ReplicaEvent::Spawned { pid: 5 });
+        self.on(to, ReplicaEvent::Exited { status: WaitStatus::Code(code), oom: None });
+        self.on(to, ReplicaEvent::Empty);
     }
 }
 
@@ -58,7 +58,7 @@ fn delays_grow_to_the_cap_and_start_over_after_a_good_run() {
         bench.run_until_exit(now, now + 10, 1);
         assert_eq!(bench.replica.phase, Phase::Backoff { until: now + 10 + expected });
         now += 10 + expected;
-        assert_eq!(bench.on(now, Event::Tick), [Action::Spawn]);
+        assert_eq!(bench.on(now, ReplicaEvent::Tick), [Action::Spawn]);
     }
     bench.run_until_exit(now, now + 60_000, 1);
     assert_eq!(bench.replica.phase, Phase::Backoff { until: now + 61_000 });
@@ -75,7 +75,7 @@ fn a_clean_exit_is_no_failure_and_a_limit_of_restarts_gives_up() {
     never_again.restart.give_up_after = Some(1);
     let mut bench = Bench::new(never_again);
     bench.run_until_exit(0, 10, 3);
-    bench.on(2000, Event::Tick);
+    bench.on(2000, ReplicaEvent::Tick);
     bench.run_until_exit(2000, 2010, 3);
     assert!(bench.replica.is_ended());
     assert_eq!(
@@ -91,26 +91,26 @@ fn always_restarts_after_success_but_not_after_a_stop() {
     let mut bench = Bench::new(always);
     bench.run_until_exit(0, 10, 0);
     assert!(matches!(bench.replica.phase, Phase::Backoff { .. }));
-    bench.on(11, Event::Stop { timeout_ms: 5 });
+    bench.on(11, ReplicaEvent::Stop { timeout_ms: 5 });
     assert!(bench.replica.is_ended());
 }
 
 #[test]
 fn a_stop_signals_waits_kills_and_ends_when_nothing_is_left() {
     let mut bench = Bench::new(spec());
-    bench.on(0, Event::Spawned { pid: 5 });
+    bench.on(0, ReplicaEvent::Spawned { pid: 5 });
     assert_eq!(
-        bench.on(10, Event::Stop { timeout_ms: 5000 }),
+        bench.on(10, ReplicaEvent::Stop { timeout_ms: 5000 }),
         [Action::CancelProbe, Action::Signal]
     );
     assert_eq!(bench.replica.deadline(bench.lease), Some(5010));
-    assert_eq!(bench.on(5009, Event::Tick), []);
-    assert_eq!(bench.on(5010, Event::Tick), [Action::CancelProbe, Action::Kill]);
-    assert_eq!(bench.on(5010, Event::Empty), [], "the main process was not waited for yet");
+    assert_eq!(bench.on(5009, ReplicaEvent::Tick), []);
+    assert_eq!(bench.on(5010, ReplicaEvent::Tick), [Action::CancelProbe, Action::Kill]);
+    assert_eq!(bench.on(5010, ReplicaEvent::Empty), [], "the main process was not waited for yet");
     assert!(bench.replica.is_live());
-    bench.on(5011, Event::Exited { status: Status::Signal(9), oom: None });
+    bench.on(5011, ReplicaEvent::Exited { status: WaitStatus::Signal(9), oom: None });
     assert!(bench.replica.is_live(), "its tree is not empty yet");
-    bench.on(5012, Event::Empty);
+    bench.on(5012, ReplicaEvent::Empty);
     assert!(bench.replica.is_ended());
     let exit = bench.replica.exit.clone().expect("it ended");
     assert_eq!((exit.reason, exit.signal), (Reason::Stopped { killed: true }, Some(9)));
@@ -119,24 +119,27 @@ fn a_stop_signals_waits_kills_and_ends_when_nothing_is_left() {
 #[test]
 fn a_second_stop_hurries_and_never_stretches() {
     let mut bench = Bench::new(spec());
-    bench.on(0, Event::Spawned { pid: 5 });
-    bench.on(0, Event::Stop { timeout_ms: 5000 });
-    bench.on(1, Event::Stop { timeout_ms: 50_000 });
+    bench.on(0, ReplicaEvent::Spawned { pid: 5 });
+    bench.on(0, ReplicaEvent::Stop { timeout_ms: 5000 });
+    bench.on(1, ReplicaEvent::Stop { timeout_ms: 50_000 });
     assert_eq!(bench.replica.deadline(bench.lease), Some(5000));
-    assert!(bench.on(2, Event::Stop { timeout_ms: 0 }).contains(&Action::Kill));
+    assert!(bench.on(2, ReplicaEvent::Stop { timeout_ms: 0 }).contains(&Action::Kill));
 }
 
 #[test]
 fn a_tree_that_stays_is_killed_again() {
     let mut bench = Bench::new(spec());
-    bench.on(0, Event::Spawned { pid: 5 });
-    bench.on(1, Event::Exited { status: Status::Code(1), oom: None });
+    bench.on(0, ReplicaEvent::Spawned { pid: 5 });
+    bench.on(1, ReplicaEvent::Exited { status: WaitStatus::Code(1), oom: None });
     let mut kills = 0;
     let mut now = 1;
     while now < 10_000 {
         now = bench.replica.deadline(bench.lease).expect("it is being killed");
-        kills +=
-            bench.on(now, Event::Tick).iter().filter(|action| **action == Action::Kill).count();
+        kills += bench
+            .on(now, ReplicaEvent::Tick)
+            .iter()
+            .filter(|action| **action == Action::Kill)
+            .count();
     }
     assert!((8..=30).contains(&kills), "{kills} kills in ten seconds");
 }
@@ -146,13 +149,13 @@ fn the_lease_fences_what_asked_for_it_in_every_phase() {
     let mut fenced = spec();
     fenced.fence_after_ms = Some(500);
     let mut bench = Bench::new(fenced.clone());
-    bench.on(0, Event::Spawned { pid: 5 });
+    bench.on(0, ReplicaEvent::Spawned { pid: 5 });
     assert_eq!(bench.replica.deadline(bench.lease), Some(1_000_500));
     bench.lease.renew(2_000_000);
-    assert_eq!(bench.on(1_000_500, Event::Tick), []);
-    assert_eq!(bench.on(2_000_507, Event::Tick), [Action::CancelProbe, Action::Kill]);
-    bench.on(2_000_508, Event::Exited { status: Status::Signal(9), oom: None });
-    bench.on(2_000_508, Event::Empty);
+    assert_eq!(bench.on(1_000_500, ReplicaEvent::Tick), []);
+    assert_eq!(bench.on(2_000_507, ReplicaEvent::Tick), [Action::CancelProbe, Action::Kill]);
+    bench.on(2_000_508, ReplicaEvent::Exited { status: WaitStatus::Signal(9), oom: None });
+    bench.on(2_000_508, ReplicaEvent::Empty);
     assert!(bench.replica.is_ended(), "a fence is not followed by a restart");
     assert_eq!(
         bench.replica.exit.as_ref().map(|exit| exit.reason.clone()),
@@ -161,15 +164,15 @@ fn the_lease_fences_what_asked_for_it_in_every_phase() {
 
     let mut waiting = Bench::new(fenced);
     waiting.run_until_exit(999_990, 999_999, 1);
-    assert_eq!(waiting.on(1_000_500, Event::Tick), []);
+    assert_eq!(waiting.on(1_000_500, ReplicaEvent::Tick), []);
     assert!(waiting.replica.is_ended(), "nothing is started after the lease");
 }
 
 #[test]
 fn a_replica_that_may_outlive_the_lease_does() {
     let mut bench = Bench::new(spec());
-    bench.on(0, Event::Spawned { pid: 5 });
-    assert_eq!(bench.on(u64::MAX / 2, Event::Tick), []);
+    bench.on(0, ReplicaEvent::Spawned { pid: 5 });
+    assert_eq!(bench.on(u64::MAX / 2, ReplicaEvent::Tick), []);
     assert_eq!(bench.replica.deadline(bench.lease), None);
 }
 
@@ -219,18 +222,18 @@ fn a_probe_that_hangs_fails_and_a_start_that_hangs_ends_it() {
     let mut hanging = spec();
     hanging.health = Some(health());
     let mut bench = Bench::new(hanging);
-    assert_eq!(bench.on(0, Event::Spawned { pid: 5 }), [Action::Probe]);
-    assert_eq!(bench.on(299, Event::Tick), []);
-    assert_eq!(bench.on(300, Event::Tick), [Action::CancelProbe]);
+    assert_eq!(bench.on(0, ReplicaEvent::Spawned { pid: 5 }), [Action::Probe]);
+    assert_eq!(bench.on(299, ReplicaEvent::Tick), []);
+    assert_eq!(bench.on(300, ReplicaEvent::Tick), [Action::CancelProbe]);
     let mut now = 300;
     while matches!(bench.replica.phase, Phase::Running { .. }) {
         now = bench.replica.deadline(bench.lease).expect("it is probed").max(now);
-        bench.on(now, Event::Tick);
+        bench.on(now, ReplicaEvent::Tick);
         assert!(now <= 10_000, "it was to be healthy within ten seconds");
     }
     assert_eq!(now, 10_000);
-    bench.on(now, Event::Exited { status: Status::Signal(9), oom: None });
-    bench.on(now, Event::Empty);
+    bench.on(now, ReplicaEvent::Exited { status: WaitStatus::Signal(9), oom: None });
+    bench.on(now, ReplicaEvent::Empty);
     let exit = bench.replica.exit.clone().expect("it ended");
     assert!(
         matches!(exit.reason, Reason::Probe { ref detail } if detail.contains("no answer within 300 ms")),
@@ -244,23 +247,29 @@ fn unhealthy_is_only_reported_where_that_was_asked() {
     let mut reported = spec();
     reported.health = Some(HealthSpec { on_unhealthy: OnUnhealthy::Report, ..health() });
     let mut bench = Bench::new(reported);
-    bench.on(0, Event::Spawned { pid: 5 });
-    bench.on(1, Event::Probed(Ok(())));
+    bench.on(0, ReplicaEvent::Spawned { pid: 5 });
+    bench.on(1, ReplicaEvent::Probed(Ok(())));
     for now in 2..9 {
-        assert_eq!(bench.on(now, Event::Probed(Err("500".into()))), []);
+        assert_eq!(bench.on(now, ReplicaEvent::Probed(Err("500".into()))), []);
     }
     assert_eq!(bench.replica.verdict(), Some(Verdict::Unhealthy));
-    bench.on(10, Event::Probed(Ok(())));
+    bench.on(10, ReplicaEvent::Probed(Ok(())));
     assert_eq!(bench.replica.verdict(), Some(Verdict::Healthy));
 }
 
 #[test]
 fn a_taken_port_is_not_tried_again() {
     let mut bench = Bench::new(spec());
-    bench.on(0, Event::NotSpawned { reason: Reason::PortTaken { port: 80, name: "http".into() } });
+    bench.on(
+        0,
+        ReplicaEvent::NotSpawned { reason: Reason::PortTaken { port: 80, name: "http".into() } },
+    );
     assert!(bench.replica.is_ended());
     let mut bench = Bench::new(spec());
-    bench.on(0, Event::NotSpawned { reason: Reason::Spawn { detail: "no such file".into() } });
+    bench.on(
+        0,
+        ReplicaEvent::NotSpawned { reason: Reason::Spawn { detail: "no such file".into() } },
+    );
     assert!(matches!(bench.replica.phase, Phase::Backoff { .. }));
 }
 
@@ -306,7 +315,7 @@ proptest! {
             // Timers fire as they are due, as the loop of the guard sees to.
             while let Some(due) = bench.replica.deadline(bench.lease).filter(|&due| due <= now) {
                 let before = bench.replica.phase.clone();
-                wanted.extend(bench.on(due, Event::Tick));
+                wanted.extend(bench.on(due, ReplicaEvent::Tick));
                 if bench.replica.phase == before && wanted.is_empty() { break; }
                 if wanted.contains(&Action::Spawn) { break; }
                 wanted.retain(|action| *action == Action::Spawn);
@@ -315,20 +324,20 @@ proptest! {
                 prop_assert_eq!(processes, 0);
                 prop_assert!(!stopped);
                 wanted.clear();
-                wanted.extend(bench.on(now, Event::Spawned { pid: 7 }));
+                wanted.extend(bench.on(now, ReplicaEvent::Spawned { pid: 7 }));
                 processes = 2;
                 main = true;
             }
             let event = match kind {
-                0 => Event::Stop { timeout_ms: gap },
-                1 | 2 if main && kind == 1 => { main = false; processes -= 1; Event::Exited { status: Status::Code(gap as i32 % 3), oom: None } },
-                3 if !main && matches!(bench.replica.phase, Phase::Killing { .. }) => { processes = 0; Event::Empty },
-                4 => Event::Probed(Ok(())),
-                5 => Event::Probed(Err("x".into())),
-                6 => { bench.lease.renew(now + gap); Event::Tick },
-                _ => Event::Tick,
+                0 => ReplicaEvent::Stop { timeout_ms: gap },
+                1 | 2 if main && kind == 1 => { main = false; processes -= 1; ReplicaEvent::Exited { status: WaitStatus::Code(gap as i32 % 3), oom: None } },
+                3 if !main && matches!(bench.replica.phase, Phase::Killing { .. }) => { processes = 0; ReplicaEvent::Empty },
+                4 => ReplicaEvent::Probed(Ok(())),
+                5 => ReplicaEvent::Probed(Err("x".into())),
+                6 => { bench.lease.renew(now + gap); ReplicaEvent::Tick },
+                _ => ReplicaEvent::Tick,
             };
-            stopped |= matches!(event, Event::Stop { .. });
+            stopped |= matches!(event, ReplicaEvent::Stop { .. });
             wanted.extend(bench.on(now, event));
             wanted.retain(|action| *action == Action::Spawn);
             if matches!(bench.replica.phase, Phase::Running { .. } | Phase::Stopping { .. }) {

@@ -13,7 +13,7 @@ use std::process::{Command, Stdio};
 
 use rustix::process::{Resource, Rlimit, WaitOptions, getrlimit, setrlimit, wait};
 
-use crate::policy::exit::Status;
+use crate::policy::exit::WaitStatus;
 use crate::policy::spec::{Spec, User};
 use crate::sys::group_start;
 
@@ -198,13 +198,13 @@ impl OpenFiles {
 }
 
 /// Children that ended, among them orphans of replicas, which the kernel gave to the guard.
-pub(crate) fn reap() -> Vec<(i32, Status)> {
+pub(crate) fn reap() -> Vec<(i32, WaitStatus)> {
     let mut ended = Vec::new();
     while let Ok(Some((pid, status))) = wait(WaitOptions::NOHANG) {
         let status = status
             .exit_status()
-            .map(Status::Code)
-            .or_else(|| status.terminating_signal().map(Status::Signal));
+            .map(WaitStatus::Code)
+            .or_else(|| status.terminating_signal().map(WaitStatus::Signal));
         ended.extend(status.map(|status| (pid.as_raw_nonzero().get(), status)));
     }
     ended

@@ -61,7 +61,7 @@ type Dialled = Result<H2Client, DialFailure>;
 type Dial = Shared<Pin<Box<dyn Future<Output = Dialled> + Send>>>;
 
 /// A connection to one server for one purpose. Dials by itself.
-pub(super) struct Channel {
+pub(super) struct PeerChannel {
     target: Target,
     /// Thread that dials.
     dialling: Handle,
@@ -83,7 +83,7 @@ struct State {
     failures: u32,
 }
 
-impl Channel {
+impl PeerChannel {
     pub(super) fn new(
         target: Target,
         (dialling, serving): (Handle, Handle),
@@ -107,10 +107,10 @@ impl Channel {
             .max_encoding_message_size(MESSAGE_BYTES_MAX))
     }
 
-    /// Return the connection itself, as [`Channel::client`] does.
+    /// Return the connection itself, as [`PeerChannel::client`] does.
     ///
     /// # Errors
-    /// As [`Channel::client`].
+    /// As [`PeerChannel::client`].
     pub(super) async fn requests(&self) -> Result<H2Client, TransportError> {
         let dial = self.dial()?;
         dial.await.map_err(|failure| TransportError::Unreachable(failure.why))

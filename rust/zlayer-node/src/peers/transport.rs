@@ -27,7 +27,7 @@ use zlayer_wire::raft::peer_service_client::PeerServiceClient;
 use zlayer_wire::raft::{AppendEntriesRequest, CallRequest, ForwardRequest};
 
 use super::address_book::AddressBook;
-use super::channel::Channel;
+use super::channel::PeerChannel;
 use super::credentials::Credentials;
 use super::service::HEALTH_PATH;
 use super::threads::Threads;
@@ -51,7 +51,7 @@ enum ChannelKind {
 }
 
 /// A channel with the address that it dials.
-type Addressed = (String, Arc<Channel>);
+type Addressed = (String, Arc<PeerChannel>);
 
 /// Sends requests to the other servers.
 pub(crate) struct PeerTransport {
@@ -81,14 +81,14 @@ impl PeerTransport {
     }
 
     /// Return the channel to a server; a new one if the server's address has changed.
-    fn channel(&self, target: &Target, kind: ChannelKind) -> Arc<Channel> {
+    fn channel(&self, target: &Target, kind: ChannelKind) -> Arc<PeerChannel> {
         let mut channels = self.channels.lock().unwrap_or_else(PoisonError::into_inner);
         let key = (target.id, kind);
         match channels.get(&key) {
             Some((addr, channel)) if *addr == target.addr => Arc::clone(channel),
             _ => {
                 let credentials = Arc::clone(&self.credentials);
-                let channel = Arc::new(Channel::new(
+                let channel = Arc::new(PeerChannel::new(
                     target.clone(),
                     (self.threads.others.clone(), self.thread(kind).clone()),
                     credentials,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::super::{
-    Affinity, Availability, Avoid, Demand, DeviceDemand, DeviceGrant, PortDemand, Reason,
+    Affinity, Availability, Avoid, Demand, DeviceDemand, DeviceGrant, PlacementReason, PortDemand,
 };
 use super::{fleet, gpu, node, nodes_of, place};
 use crate::record::Liveness;
@@ -104,7 +104,7 @@ fn a_fixed_port_is_granted_once_and_a_freed_one_of_the_range_last() {
     let mut fleet = fleet(&[node(1, &[])]);
     assert_eq!(place(&mut fleet, 1, &ports(&[80, 20_001, 0]), 2).len(), 1);
     let reasons = fleet.explain(1, &ports(&[80]), None, &BTreeMap::new());
-    assert_eq!(reasons, [(1, Reason::Port { port: 80 })]);
+    assert_eq!(reasons, [(1, PlacementReason::Port { port: 80 })]);
     let taken = place(&mut fleet, 2, &ports(&[0]), 1);
     assert_eq!(taken[0].ports, [20_002]);
     assert!(fleet.release(2, &ports(&[0]), &taken[0]));
@@ -114,7 +114,7 @@ fn a_fixed_port_is_granted_once_and_a_freed_one_of_the_range_last() {
         [20_003, 20_004, 20_005, 20_006, 20_007, 20_008, 20_009, 20_002]
     );
     let reasons = fleet.explain(2, &ports(&[0]), None, &BTreeMap::new());
-    assert_eq!(reasons, [(1, Reason::PortRange { wants: 1, free: 0 })]);
+    assert_eq!(reasons, [(1, PlacementReason::PortRange { wants: 1, free: 0 })]);
 }
 
 #[test]
@@ -129,9 +129,9 @@ fn limits_of_nodes_and_zones_hold() {
     assert_eq!(
         reasons,
         [
-            (1, Reason::MaxPerNode { max: 2 }),
-            (2, Reason::MaxPerZone { zone: "a".to_owned(), max: 3 }),
-            (3, Reason::MaxPerNode { max: 2 }),
+            (1, PlacementReason::MaxPerNode { max: 2 }),
+            (2, PlacementReason::MaxPerZone { zone: "a".to_owned(), max: 3 }),
+            (3, PlacementReason::MaxPerNode { max: 2 }),
         ]
     );
 }
@@ -177,9 +177,9 @@ fn a_pinned_slot_waits_for_its_node() {
     let demand = Demand { affinity: Affinity::Pin, ..Demand::default() };
     fleet.set_availability(2, Availability::NotReady(Liveness::Unreachable));
     let refused = fleet.place_on(1, &demand, 2, &BTreeMap::new());
-    assert_eq!(refused, Err(Reason::NotReady { state: Liveness::Unreachable }));
+    assert_eq!(refused, Err(PlacementReason::NotReady { state: Liveness::Unreachable }));
     let reasons = fleet.explain(1, &demand, Some(2), &BTreeMap::new());
-    assert_eq!(reasons[0], (1, Reason::Pinned { to: 2 }));
+    assert_eq!(reasons[0], (1, PlacementReason::Pinned { to: 2 }));
     fleet.set_availability(2, Availability::Available);
     assert_eq!(fleet.place_on(1, &demand, 2, &BTreeMap::new()).map(|grant| grant.node), Ok(2));
 }

@@ -7,7 +7,8 @@ use proptest::prelude::*;
 use proptest::sample::select;
 
 use super::super::{
-    Affinity, Availability, Avoid, Demand, DeviceDemand, Fleet, Node, PortDemand, PortRange, Reason,
+    Affinity, Availability, Avoid, Demand, DeviceDemand, Fleet, Node, PlacementReason, PortDemand,
+    PortRange,
 };
 use super::reference::Reference;
 use super::{gpu, node};
@@ -169,19 +170,21 @@ fn run(nodes: &[Node], demands: &[Demand], ops: Vec<Op>) {
                 assert_eq!(reference.replicas.len() - before, grants.len());
                 if grants.len() < wanted as usize {
                     let pending = fleet.explain(id, demand, None, &avoid);
-                    assert!(pending.iter().all(|(_, reason)| *reason != Reason::NotChosen));
+                    assert!(
+                        pending.iter().all(|(_, reason)| *reason != PlacementReason::NotChosen)
+                    );
                 }
             }
             Op::PlaceOn { service, node } => {
                 let (id, demand) = (service as u64, &demands[service]);
                 let wanted = match reference.nodes.get(&node) {
                     Some(_) => reference.reason(id, demand, node, &BTreeMap::new()),
-                    None => Reason::Pinned { to: node },
+                    None => PlacementReason::Pinned { to: node },
                 };
                 match fleet.place_on(id, demand, node, &BTreeMap::new()) {
                     // Any other node would be a mistake; which ports and devices is the same choice.
                     Ok(grant) => {
-                        assert_eq!((grant.node, wanted), (node, Reason::NotChosen));
+                        assert_eq!((grant.node, wanted), (node, PlacementReason::NotChosen));
                         assert!(fleet.release(id, demand, &grant));
                         // The search for ports goes on behind what was given back, here only.
                         let kept = reference.nodes[&node].clone();
@@ -231,7 +234,7 @@ fn check_same_as_held(fleet: &mut Fleet, reference: &Reference) {
 }
 
 /// What is free on a node, but for the ports' order.
-fn free(fleet: &Fleet, id: NodeId) -> (super::super::load_tree::Bound, Option<Reason>) {
+fn free(fleet: &Fleet, id: NodeId) -> (super::super::load_tree::Bound, Option<PlacementReason>) {
     let slot = &fleet.slots[fleet.index(id).unwrap() as usize];
     let ports = vec![PortDemand { name: "p".to_owned(), port: 0 }; 99];
     let everything = Demand { ports, ..Demand::default() };

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::super::{
-    Affinity, Allocation, Availability, Avoid, Demand, DeviceGrant, Node, PortRange, Reason,
-    ServiceId,
+    Affinity, Allocation, Availability, Avoid, Demand, DeviceGrant, Node, PlacementReason,
+    PortRange, ServiceId,
 };
 use crate::record::NodeId;
 
@@ -37,10 +37,9 @@ impl Reference {
     ) -> Vec<Allocation> {
         let mut grants = Vec::new();
         for _ in 0..wanted {
-            let suitable = self
-                .nodes
-                .keys()
-                .filter(|id| self.reason(service, demand, **id, avoid) == Reason::NotChosen);
+            let suitable = self.nodes.keys().filter(|id| {
+                self.reason(service, demand, **id, avoid) == PlacementReason::NotChosen
+            });
             let Some(id) = suitable.min_by_key(|id| self.rank(service, demand, **id, avoid)) else {
                 break;
             };
@@ -90,61 +89,64 @@ impl Reference {
         demand: &Demand,
         id: NodeId,
         avoid: &BTreeMap<NodeId, Avoid>,
-    ) -> Reason {
+    ) -> PlacementReason {
         let node = &self.nodes[&id];
         match node.availability {
             Availability::Available => {}
-            Availability::NotReady(state) => return Reason::NotReady { state },
-            Availability::Draining => return Reason::Draining,
-            Availability::Cordoned => return Reason::Cordoned,
-            Availability::RunsNothing => return Reason::RunsNothing,
+            Availability::NotReady(state) => return PlacementReason::NotReady { state },
+            Availability::Draining => return PlacementReason::Draining,
+            Availability::Cordoned => return PlacementReason::Cordoned,
+            Availability::RunsNothing => return PlacementReason::RunsNothing,
         }
         let runs_itself = node.attached.contains(&demand.attached);
         let starts_processes = node.attached.is_empty();
         if !(if demand.attached.is_empty() { starts_processes } else { runs_itself }) {
             let (wants, has) = (demand.attached.clone(), node.attached.clone());
-            return Reason::Attached { wants, has };
+            return PlacementReason::Attached { wants, has };
         }
         if !demand.os.is_empty() && demand.os != node.os {
-            return Reason::Os { wants: demand.os.clone(), has: node.os.clone() };
+            return PlacementReason::Os { wants: demand.os.clone(), has: node.os.clone() };
         }
         if !demand.arch.is_empty() && demand.arch != node.arch {
-            return Reason::Arch { wants: demand.arch.clone(), has: node.arch.clone() };
+            return PlacementReason::Arch { wants: demand.arch.clone(), has: node.arch.clone() };
         }
         if let Some(unmet) = demand.selector.unmet(&node.labels) {
             let has = node.labels.get(&unmet.key).cloned();
-            return Reason::Label { wants: unmet.to_string(), has };
+            return PlacementReason::Label { wants: unmet.to_string(), has };
         }
         if let Some(&Avoid { failures, retry_in_ms }) = avoid.get(&id)
             && retry_in_ms > 0
         {
-            return Reason::RecentlyFailed { failures, retry_in_ms };
+            return PlacementReason::RecentlyFailed { failures, retry_in_ms };
         }
         if let Some(reason) = self.lacks(demand, node) {
             return reason;
         }
         let on_node = self.count(service, |other| other.id == id);
         if demand.max_per_node != 0 && on_node >= demand.max_per_node as usize {
-            return Reason::MaxPerNode { max: demand.max_per_node };
+            return PlacementReason::MaxPerNode { max: demand.max_per_node };
         }
         let in_zone = self.count(service, |other| zone(other, demand) == zone(node, demand));
         if demand.max_per_zone != 0 && in_zone >= demand.max_per_zone as usize {
-            return Reason::MaxPerZone { zone: zone(node, demand), max: demand.max_per_zone };
+            return PlacementReason::MaxPerZone {
+                zone: zone(node, demand),
+                max: demand.max_per_zone,
+            };
         }
-        Reason::NotChosen
+        PlacementReason::NotChosen
     }
 
-    fn lacks(&self, demand: &Demand, node: &Node) -> Option<Reason> {
+    fn lacks(&self, demand: &Demand, node: &Node) -> Option<PlacementReason> {
         let on_node = || self.replicas.iter().filter(|(_, _, grant)| grant.node == node.id);
         let used: u32 = on_node().map(|(_, demand, _)| demand.cpu_millicores).sum();
         let (wants, free) = (demand.cpu_millicores, node.cpu_millicores.saturating_sub(used));
         if wants > free {
-            return Some(Reason::Cpu { wants, free });
+            return Some(PlacementReason::Cpu { wants, free });
         }
         let used: u64 = on_node().map(|(_, demand, _)| demand.memory_bytes).sum();
         let (wants, free) = (demand.memory_bytes, node.memory_bytes.saturating_sub(used));
         if wants > free {
-            return Some(Reason::Memory { wants, free });
+            return Some(PlacementReason::Memory { wants, free });
         }
         for wanted in &demand.devices {
             let free = self.free_devices(node, &wanted.kind).into_values();
@@ -155,19 +157,19 @@ impl Reference {
             };
             if wanted.thousandths > free {
                 let (kind, wants) = (wanted.kind.clone(), wanted.thousandths);
-                return Some(Reason::Device { kind, wants, free });
+                return Some(PlacementReason::Device { kind, wants, free });
             }
         }
         let fixed: Vec<u16> =
             demand.ports.iter().map(|port| port.port).filter(|port| *port != 0).collect();
         if let Some(port) = fixed.iter().copied().find(|port| self.is_used(node, *port)) {
-            return Some(Reason::Port { port });
+            return Some(PlacementReason::Port { port });
         }
         let wants = demand.ports.len() - fixed.len();
         let free = ports(node.ports)
             .filter(|port| !self.is_used(node, *port) && !fixed.contains(port))
             .count();
-        (wants > free).then_some(Reason::PortRange { wants, free })
+        (wants > free).then_some(PlacementReason::PortRange { wants, free })
     }
 
     fn is_used(&self, node: &Node, port: u16) -> bool {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
-use zlayer_core::placement::{Avoid, Reason, ReasonKind};
+use zlayer_core::placement::{Avoid, PlacementReason, ReasonKind};
 use zlayer_core::reconcile::Change;
 use zlayer_core::record::NodeId;
 use zlayer_core::rollout::{Order, Phase, Stage};
@@ -279,13 +279,13 @@ fn explain(
     service: &ServiceRecord,
     spec: &Spec,
     avoid: &BTreeMap<NodeId, Avoid>,
-) -> Vec<(NodeId, Reason)> {
+) -> Vec<(NodeId, PlacementReason)> {
     fleet.fleet.explain(service.id, &spec.place, None, avoid)
 }
 
 /// The reasons with the number of nodes that have each, most frequent first, and one node as an example.
-fn counts(reasons: &[(NodeId, Reason)]) -> Vec<Value> {
-    let mut kinds: BTreeMap<ReasonKind, (u64, NodeId, &Reason)> = BTreeMap::new();
+fn counts(reasons: &[(NodeId, PlacementReason)]) -> Vec<Value> {
+    let mut kinds: BTreeMap<ReasonKind, (u64, NodeId, &PlacementReason)> = BTreeMap::new();
     for (id, reason) in reasons {
         kinds.entry(reason.kind()).or_insert((0, *id, reason)).0 += 1;
     }
