@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 import ipaddress
 import random
+import warnings
 from collections.abc import Callable
 from typing import Any
 
@@ -74,6 +75,12 @@ BASIC_CONSTRAINTS = bytes.fromhex("300f0603551d130101ff040530030101ff")
 NAMED = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "spiffe://c1/worker/1")])
 
 
+def of_dsa() -> bytes:
+    with warnings.catch_warnings():
+        warnings.filterwarnings("ignore", "DSA is deprecated")  # Only to make one.
+        return built(dsa.generate_private_key(1024))
+
+
 def off_curve() -> bytes:
     return forge.spki(flipped(forge.point(KEY), 64))
 
@@ -119,7 +126,7 @@ REFUSED: dict[str, Callable[[], bytes]] = {
     "brainpool": lambda: built(ec.generate_private_key(ec.BrainpoolP256R1())),
     "ed25519": lambda: built(ed25519.Ed25519PrivateKey.generate(), algorithm=None),
     "ed448": lambda: built(ed448.Ed448PrivateKey.generate(), algorithm=None),
-    "dsa": lambda: built(dsa.generate_private_key(1024)),
+    "dsa": of_dsa,
     "sha384": lambda: built(algorithm=hashes.SHA384()),
     "sha512": lambda: built(algorithm=hashes.SHA512()),
     "off_curve": lambda: forge.csr(KEY, public=off_curve()),
