@@ -12,6 +12,8 @@ from zlayer_native.errors import ConfigError
 
 #: Folder that `StateDirectory=` is relative to.
 _STATE = Path("/var/lib")
+#: Folders whose contents `PrivateTmp=` hides.
+_TEMPORARY = ("/tmp/", "/var/tmp/")  # noqa: S108 - compared with, not written to
 #: Seconds for replicas to end (the default `stop.timeout` of a service), and for the goodbye.
 _REPLICAS_SECS, _GOODBYE_SECS = 60, 30
 #: Characters that mean the same in every setting of a unit.
@@ -105,7 +107,7 @@ ProtectKernelLogs=yes
 ProtectKernelModules=yes
 ProtectKernelTunables=yes
 PrivateDevices=yes
-PrivateTmp=yes
+{temporary}
 LockPersonality=yes
 RestrictAddressFamilies=AF_INET AF_INET6 AF_NETLINK AF_UNIX
 RestrictNamespaces=yes
@@ -160,7 +162,7 @@ class Unit:
             prevent=f"{exits.USAGE} {exits.NOT_ALLOWED}",
         )
         if self.stop_secs is None:
-            body = _WITHOUT_REPLICAS.format(stop_secs=_GOODBYE_SECS)
+            body = _WITHOUT_REPLICAS.format(stop_secs=_GOODBYE_SECS, temporary=self._temporary())
         else:
             secs = self.stop_secs + _REPLICAS_SECS + _GOODBYE_SECS
             body = _WITH_REPLICAS.format(stop_secs=secs) + _OF_REPLICAS
@@ -202,6 +204,13 @@ class Unit:
             yield f"# Make it first: install -d -m 0700 -o {self.user} {_plain(path)}"
             if self.stop_secs is None:
                 yield f"ReadWritePaths={_plain(path)}"
+
+    def _temporary(self) -> str:
+        """Return the setting for temporary folders: its own, unless that hides what it needs."""
+        paths = [*(word.rpartition("=")[2] for word in self.command), *map(str, self.folders)]
+        if not any(path.startswith(_TEMPORARY) for path in paths):
+            return "PrivateTmp=yes"
+        return "# No PrivateTmp=, which would hide a path above. Move it: a boot may delete it."
 
     def _token(self) -> Iterator[str]:
         if self.token is not None:

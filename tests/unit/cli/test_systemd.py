@@ -12,6 +12,7 @@ import pytest
 from tests.requirements import require
 from tests.systemd_units import service_settings
 from tests.unit.cli.running import Zlayerd
+from zlayer_native.cli.systemd_unit import Unit
 
 SERVER = ["--server", "10.0.0.1:3670"]
 
@@ -110,3 +111,18 @@ def test_words_and_paths_mean_what_they_say(alone: Zlayerd):
 def test_a_configuration_of_the_other_role_is_refused(alone: Zlayerd, tmp_path: Path):
     path = config_file(tmp_path, {"cluster": {"mode": "single-node"}})
     assert "no workers" in alone("systemd", "print", "worker", "-c", path, code=2).err
+
+
+@pytest.mark.parametrize(
+    ("program", "folder", "is_private"),
+    [
+        ("/opt/tmp/zlayerd", "/var/lib/zlayer", True),
+        ("/tmp/venv/bin/zlayerd", "/var/lib/zlayer", False),
+        ("/opt/zlayerd", "/var/tmp/zlayer", False),
+    ],
+)
+def test_the_sandbox_hides_neither_the_program_nor_its_data(
+    program: str, folder: str, is_private: bool
+):
+    unit = Unit(role="server", command=[program], user="zlayer", folders=[Path(folder)])
+    assert ("PrivateTmp" in service_settings(unit.text())) == is_private
