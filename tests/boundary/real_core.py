@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import itertools
 import secrets
@@ -11,6 +12,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+from zlayer_native._bridge.documents import parse
+from zlayer_native._bridge.levels import feature_levels
 from zlayer_native._bridge.server import Server
 from zlayer_native.identity.authority import Authority
 from zlayer_native.identity.claims import SignedClaims
@@ -54,6 +57,23 @@ class RealCore:
     @property
     def cluster_id(self) -> str:
         return self.authority.cluster_id
+
+    async def highest_level(self) -> None:
+        """Wait until the server has raised the feature level, by a log entry of its own."""
+        async with asyncio.timeout(30):
+            while True:
+                if parse(self.server.status())["feature_level"]["level"] == feature_levels()[1]:
+                    return
+                await asyncio.sleep(0.005)  # A raise makes no event.
+
+    async def form(self) -> None:
+        """Form a cluster of one from a server with a Raft port, at its highest feature level."""
+        address = self.server.raft_address
+        assert address is not None
+        await self.server.admin_request(
+            {"form": {"members": [{"id": 1, "raft_addr": address, "api_addr": "127.0.0.1:1"}]}}
+        )
+        await self.highest_level()
 
     async def token(self, *, uses: int = 1, **fields: Any) -> str:
         """Makes a token's record; returns its id."""
@@ -116,11 +136,14 @@ class RealCore:
 
 @contextlib.asynccontextmanager
 async def real_core(root: Path, **options: Any) -> AsyncIterator[RealCore]:
-    """A server that is stopped with the block."""
+    """A server that is stopped with the block; without a Raft port, at its highest level."""
     authority = Authority.open_or_create(root / "cluster")
     server = await Server.start(server_options(authority, root, **options))
     try:
-        yield RealCore(authority, server)
+        core = RealCore(authority, server)
+        if server.raft_address is None:
+            await core.highest_level()
+        yield core
     finally:
         await server.stop()
 

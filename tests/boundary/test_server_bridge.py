@@ -52,6 +52,14 @@ def test_ten_thousand_commands_are_answered_each_with_its_own(
         runner.run(run())
 
 
+async def test_a_cluster_that_has_just_formed_takes_commands_of_every_level(tmp_path: Path) -> None:
+    async with real_core(tmp_path, raft={"listen": "127.0.0.1:0", "members": []}) as core:
+        member = {"id": 1, "raft_addr": core.server.raft_address, "api_addr": "127.0.0.1:1"}
+        await core.server.admin_request({"form": {"members": [member]}})
+        jti = await core.token(role="client", grants=["kv:rw:"])
+        assert core.server.token(jti) is not None
+
+
 async def test_one_callers_commands_keep_their_order(tmp_path: Path) -> None:
     async with real_core(tmp_path) as core:
         kinds = ["token_created", "token_revoked"] * 100

@@ -57,11 +57,7 @@ async def raft_core(root: Path) -> AsyncIterator[RealCore]:
     """A cluster of one with a Raft port."""
     raft = {"listen": "127.0.0.1:0", "members": []}
     async with real_core(root, ttl=FAST_TTL, raft=raft) as core:
-        address = core.server.raft_address
-        assert address is not None
-        await core.server.admin_request(
-            {"form": {"members": [{"id": 1, "raft_addr": address, "api_addr": "127.0.0.1:1"}]}}
-        )
+        await core.form()
         yield core
 
 

@@ -15,10 +15,8 @@ from cryptography import x509
 
 from tests.boundary.real_core import RealCore, create_token, real_core
 from tests.contract.golden import filled, load, mismatch
-from tests.contract.test_cluster import until
 from tests.unit.api.api import NODES, TOKENS, running_api
 from tests.unit.enroll.in_memory_state import InMemoryState
-from zlayer_native._bridge.documents import parse
 from zlayer_native.enroll.admission import Admission, WorkerJoinRequest
 from zlayer_native.enroll.control_state import CoreControlState
 from zlayer_native.enroll.node_proof import NodeProofs
@@ -52,8 +50,6 @@ async def tell(propose: Propose) -> list[str]:
 
 async def test_the_core_answers_as_it_is_written(tmp_path: Path) -> None:
     async with real_core(tmp_path) as core:
-        # The server raises the level by itself, by an entry that counts in the revisions.
-        await until(lambda: parse(core.server.status())["feature_level"]["level"] == 3)
         assert await tell(core.server.propose) == []
 
 

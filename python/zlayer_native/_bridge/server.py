@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
 from typing import Literal, cast, overload
 
 from zlayer_native._bridge import admin, commands, services
@@ -12,6 +12,7 @@ from zlayer_native._bridge.coordination import ValuesNews
 from zlayer_native._bridge.documents import Document, T, parse
 from zlayer_native._bridge.requests import DRAIN_MAX, Requests
 from zlayer_native._bridge.server_options import ServerOptions
+from zlayer_native._bridge.settling import once_settled
 from zlayer_native._bridge.threads import in_thread
 from zlayer_native._bridge.views import (
     ApiTokensPage,
@@ -100,11 +101,7 @@ class Server(Requests):
     async def propose(self, command: commands.PlainCommand | commands.By) -> commands.Done: ...
     async def propose(self, command: commands.Command) -> commands.Outcome:
         """Commit a command and return its outcome; see `commands.Proposes`."""
-        payload = json.dumps(command).encode()
-        return cast(
-            "commands.Outcome",
-            await self._call(lambda ticket: self._node.submit(ticket, payload)),
-        )
+        return cast("commands.Outcome", await self._send_settled(self._node.submit, command))
 
     @overload
     async def admin_request(self, request: admin.Transfer) -> admin.Transferred: ...
@@ -132,11 +129,13 @@ class Server(Requests):
     async def admin_request(self, request: admin.PlainRequest) -> commands.Done: ...
     async def admin_request(self, request: admin.AdminRequest) -> admin.AdminAnswer:
         """Send a request to the servers and return the answer; see `admin.Administers`."""
-        payload = json.dumps(request).encode()
-        return cast(
-            "admin.AdminAnswer",
-            await self._call(lambda ticket: self._node.admin_request(ticket, payload)),
-        )
+        answer = await self._send_settled(self._node.admin_request, request)
+        return cast("admin.AdminAnswer", answer)
+
+    async def _send_settled(self, send: Callable[[int, bytes], None], document: object) -> object:
+        """Send a document and return the answer; wait for a feature level that is about to rise."""
+        payload = json.dumps(document).encode()
+        return await once_settled(lambda: self._call(lambda ticket: send(ticket, payload)))
 
     async def read_barrier(self) -> None:
         """Wait until reads here hold all that any server acknowledged before the call.

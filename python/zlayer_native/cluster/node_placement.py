@@ -8,7 +8,6 @@ from collections.abc import Iterable, Mapping
 
 from zlayer_native._bridge.commands import PlainCommand, SetDraining
 from zlayer_native._bridge.server import Server
-from zlayer_native.cluster.feature_level import once_settled
 from zlayer_native.cluster.lock import owner
 from zlayer_native.errors import PASSING, DrainTimeout, NodeNotFound
 
@@ -88,4 +87,4 @@ def _replicas(core: Server, node_id: int) -> int:
 
 
 async def _propose(core: Server, command: PlainCommand) -> None:
-    await once_settled(lambda: core.propose({"type": "by", "actor": owner(), "command": command}))
+    await core.propose({"type": "by", "actor": owner(), "command": command})

@@ -12,7 +12,6 @@ from zlayer_native._bridge.services import Change, Verb
 from zlayer_native._bridge.services import ServiceView as ServiceDocument
 from zlayer_native._process_bound import ProcessBound
 from zlayer_native._public import public
-from zlayer_native.cluster.feature_level import once_settled
 from zlayer_native.cluster.lock import Duration, owner
 from zlayer_native.cluster.service_model import (
     PlacementReason,
@@ -239,9 +238,7 @@ class ClusterServices(ProcessBound):
             "dry_run": dry_run,
             "if_revision": if_revision,
         }
-        return ServiceChange.of(
-            await once_settled(lambda: self._core.admin_request({"change_service": change}))
-        )
+        return ServiceChange.of(await self._core.admin_request({"change_service": change}))
 
 
 async def _declared(service: Service | Mapping[str, Any] | str | os.PathLike[str]) -> Service:

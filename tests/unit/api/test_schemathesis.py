@@ -10,19 +10,13 @@ import pytest
 
 from tests.unit.api.over_core import Running, api_over_core
 from tests.unit.api.test_auth import SERVICES
-from tests.unit.api.test_event_stream import until
-from zlayer_native._bridge.documents import parse
 
 CONFIG = Path(__file__).with_name("schemathesis.toml")
 
 
 async def fill(running: Running) -> None:
     """Forms a cluster of one server, and makes what the settings name."""
-    server = running.core.server
-    member = {"id": 1, "raft_addr": server.raft_address, "api_addr": "127.0.0.1:3669"}
-    await server.admin_request({"form": {"members": [member]}})
-    # The server raises the level by itself; services need it.
-    await until(lambda: parse(server.status())["feature_level"]["level"] == 2)
+    await running.core.form()
     jti = await running.core.token(uses=2)
     assert [await running.core.node(jti) for _ in range(2)] == [1000, 1001]
     for name in ("web", "gone"):

@@ -15,7 +15,8 @@ _T = TypeVar("_T")
 
 #: Seconds until a refusal is final. Chosen: the servers look at the level twice a second.
 _SETTLING_SECS = 3.0
-_RETRY_SECS = 0.05
+#: Seconds between two tries. A try that is refused for its level does not enter the log.
+_RETRY_SECS = 0.1
 
 
 async def once_settled(send: Callable[[], Awaitable[_T]]) -> _T:

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import pytest
 
-from zlayer_native.cluster import feature_level
-from zlayer_native.cluster.feature_level import once_settled
+from zlayer_native._bridge import settling
+from zlayer_native._bridge.settling import once_settled
 from zlayer_native.errors import FeatureLevelTooLow
 
 
 @pytest.fixture
 def calls(monkeypatch: pytest.MonkeyPatch) -> list[int]:
-    monkeypatch.setattr(feature_level, "_RETRY_SECS", 0)
+    monkeypatch.setattr(settling, "_RETRY_SECS", 0)
     return []
 
 
@@ -29,7 +29,7 @@ async def test_a_level_that_rises_is_waited_for(calls: list[int]) -> None:
 async def test_a_level_that_stays_is_a_refusal(
     calls: list[int], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(feature_level, "_SETTLING_SECS", 0.02)
+    monkeypatch.setattr(settling, "_SETTLING_SECS", 0.02)
 
     async def send() -> None:
         calls.append(1)
