@@ -7,6 +7,8 @@
 mod cluster;
 #[path = "../session/pki.rs"]
 mod pki;
+#[path = "../session/ports.rs"]
+mod ports;
 
 use std::fs::File;
 use std::io::Read;

@@ -8,6 +8,8 @@
 mod cluster;
 #[path = "../session/pki.rs"]
 mod pki;
+#[path = "../session/ports.rs"]
+mod ports;
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;

@@ -18,6 +18,7 @@ use zlayer_node::clock::Clock;
 use zlayer_node::{AdminResponse, Completion, ServerLimits, ServerNode, ServerOptions};
 
 use crate::pki::{CLUSTER, Ca, Leaf};
+use crate::ports::ReservedPort;
 
 /// Time limit of every wait. Chosen: far beyond what any of them takes, also on a busy machine.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
@@ -31,6 +32,7 @@ pub(crate) struct Cluster {
     /// Counter for tickets, tokens and keys: none is used twice.
     numbers: Cell<u64>,
     dir: TempDir,
+    _port: ReservedPort,
 }
 
 impl Cluster {
@@ -44,13 +46,13 @@ impl Cluster {
     }
 
     pub(crate) fn with(set: impl FnOnce(&mut ServerOptions)) -> Self {
-        let (ca, dir) = (Ca::new(), TempDir::new().unwrap());
+        let (ca, dir, port) = (Ca::new(), TempDir::new().unwrap(), ReservedPort::new());
         let server = ca.server();
         let mut options = ServerOptions {
             feature_level_max: zlayer_core::feature_level::MAX,
             cluster_id: CLUSTER.into(),
             node_id: 1,
-            listen: "127.0.0.1:0".into(),
+            listen: port.address().to_string(),
             join_socket: dir.path().join("join.sock"),
             control_dir: dir.path().join("control"),
             certificate_pem: server.cert,
@@ -70,12 +72,11 @@ impl Cluster {
         set(&mut options);
         std::fs::create_dir(&options.control_dir).unwrap();
         let node = ServerNode::start(&options).unwrap();
-        Self { ca, node, options, numbers: Cell::new(0), dir }
+        Self { ca, node, options, numbers: Cell::new(0), dir, _port: port }
     }
 
     /// Shut the server down, and start it again on the same data and port.
     pub(crate) fn restart(mut self) -> Self {
-        self.options.listen = self.address().to_string();
         self.node.shutdown(PATIENCE);
         self.node = ServerNode::start(&self.options).unwrap();
         self

@@ -6,6 +6,8 @@
 
 #[path = "../session/pki.rs"]
 mod pki;
+#[path = "../session/ports.rs"]
+mod ports;
 
 mod assignments;
 mod cluster;

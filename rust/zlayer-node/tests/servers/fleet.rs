@@ -22,6 +22,7 @@ use zlayer_node::{
 };
 
 use crate::pki::{CLUSTER, Ca, Leaf};
+use crate::ports::ReservedPort;
 
 /// Time limit of every wait. Chosen: far beyond what any of them takes, also on a busy machine.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
@@ -40,6 +41,7 @@ pub(crate) struct Fleet {
     heartbeat_ms: u64,
     grace_secs: u32,
     dir: TempDir,
+    ports: Vec<ReservedPort>,
 }
 
 /// Wait until the condition holds. It is polled, because there is no event for it.
@@ -101,16 +103,12 @@ impl Fleet {
             heartbeat_ms,
             grace_secs,
             dir,
+            ports: Vec::new(),
         };
         for id in 1..=count {
             let options = fleet.options_of(id);
-            let node = ServerNode::start(&options).unwrap();
-            fleet.options.push(ServerOptions {
-                listen: node.local_addr().to_string(),
-                raft: Some(fleet.raft(&node.raft_addr().unwrap().to_string())),
-                ..options
-            });
-            fleet.servers.push(Some(node));
+            fleet.servers.push(Some(ServerNode::start(&options).unwrap()));
+            fleet.options.push(options);
         }
         fleet
     }
@@ -145,7 +143,16 @@ impl Fleet {
         }
     }
 
-    fn options_of(&self, id: u64) -> ServerOptions {
+    /// Return the address of a port that stays this fleet's.
+    pub(crate) fn reserve_port(&mut self) -> String {
+        let port = ReservedPort::new();
+        let address = port.address().to_string();
+        self.ports.push(port);
+        address
+    }
+
+    fn options_of(&mut self, id: u64) -> ServerOptions {
+        let (listen, raft) = (self.reserve_port(), self.reserve_port());
         let leaf = self.ca.member(id);
         let dir = self.dir.path().join(id.to_string());
         std::fs::create_dir(&dir).unwrap();
@@ -153,7 +160,7 @@ impl Fleet {
             feature_level_max: zlayer_core::feature_level::MAX,
             cluster_id: CLUSTER.into(),
             node_id: id,
-            listen: "127.0.0.1:0".into(),
+            listen,
             join_socket: dir.join("join.sock"),
             control_dir: dir.join("control"),
             certificate_pem: leaf.cert,
@@ -167,7 +174,7 @@ impl Fleet {
                 failover_ttl_secs: 300,
             },
             limits: ServerLimits::default(),
-            raft: Some(self.raft("127.0.0.1:0")),
+            raft: Some(self.raft(&raft)),
             static_cluster: None,
         }
     }

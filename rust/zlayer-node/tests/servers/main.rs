@@ -4,6 +4,8 @@
 
 #[path = "../session/pki.rs"]
 mod pki;
+#[path = "../session/ports.rs"]
+mod ports;
 
 mod failover;
 mod fleet;

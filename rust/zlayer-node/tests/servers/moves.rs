@@ -1,24 +1,18 @@
 //! Servers that change their addresses while others run.
 
-use std::net::TcpListener;
-
 use zlayer_core::command::Outcome;
-use zlayer_node::{AdminRequest, ServerNode};
+use zlayer_node::AdminRequest;
 
 use crate::fleet::{Fleet, json, until};
 
 /// Stop a server, and start it on another port for servers. Its options go on naming the others where they were.
 fn restart_elsewhere(fleet: &mut Fleet, at: usize) {
     fleet.kill(at);
-    until("a free port", || {
-        let free = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
-        let raft = fleet.options[at].raft.as_mut().unwrap();
-        raft.listen.clone_from(&free);
-        raft.advertise = free;
-        // Somebody else may have taken it meanwhile.
-        fleet.servers[at] = ServerNode::start(&fleet.options[at]).ok();
-        fleet.servers[at].is_some()
-    });
+    let free = fleet.reserve_port();
+    let raft = fleet.options[at].raft.as_mut().unwrap();
+    raft.listen.clone_from(&free);
+    raft.advertise = free;
+    fleet.start(at);
 }
 
 /// Whether the server at this position knows all others where they are.
