@@ -4,9 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use rustix::time::{ClockId, clock_gettime};
 use tokio::sync::Notify;
 use tokio::time::sleep;
+
+use crate::clock::since_boot;
 
 /// Time between two checks whether the machine was suspended, while a lock is held. Chosen: a share of the margin of the
 /// shortest TTL, after the machine wakes.
@@ -38,12 +39,7 @@ impl Drop for Holder<'_> {
 impl HoldClock {
     /// Make a clock that reads the machine's time since it was booted, suspended or not.
     pub(crate) fn new() -> Arc<Self> {
-        Self::reading(|| {
-            let time = clock_gettime(ClockId::Boottime);
-            let seconds = u64::try_from(time.tv_sec).unwrap_or_default();
-            Duration::from_secs(seconds)
-                + Duration::from_nanos(u64::try_from(time.tv_nsec).unwrap_or_default())
-        })
+        Self::reading(since_boot)
     }
 
     /// Make a clock that reads `read`.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
-use tokio::time::sleep_until;
+use tokio::time::sleep;
 use zlayer_core::assignment::UpdateError;
 use zlayer_core::time::MonoMs;
 use zlayer_wire::v1::watch_assignments_response::Kind;
@@ -128,7 +128,7 @@ pub async fn run(
 
 async fn sleep_to(clock: Clock, at: Option<MonoMs>) {
     match at {
-        Some(at) => sleep_until(clock.instant(at).into()).await,
+        Some(at) => sleep(clock.until(at)).await,
         None => pending().await,
     }
 }

@@ -96,6 +96,14 @@ impl WorkerSession {
     /// # Errors
     /// [`NodeError`] when an option or a certificate can't be used. Nothing runs then.
     pub fn start(options: SessionOptions) -> Result<Self, NodeError> {
+        Self::with_clock(options, Clock::counting_suspends())
+    }
+
+    /// As [`WorkerSession::start`], with the clock that the lease is counted by.
+    ///
+    /// # Errors
+    /// As [`WorkerSession::start`].
+    pub fn with_clock(options: SessionOptions, clock: Clock) -> Result<Self, NodeError> {
         let prepared = Prepared::new(&options)?;
         let start = |error| NodeError::io("start the session's thread", error);
         let runtime = Builder::new_current_thread()
@@ -107,7 +115,7 @@ impl WorkerSession {
         let handle = runtime.handle().clone();
         let control = Control::default();
         let shared = Arc::new(ThreadState {
-            clock: Clock::new(),
+            clock,
             wake: WakeFd::new()?,
             inner: Mutex::default(),
             ended: Condvar::new(),

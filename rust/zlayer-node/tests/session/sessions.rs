@@ -1,6 +1,7 @@
 //! Sessions that are opened, interrupted and resumed.
 
-use std::sync::atomic::Ordering;
+use std::sync::LazyLock;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use tokio::sync::mpsc;
@@ -42,6 +43,29 @@ fn connects_beats_and_tells() {
     assert_eq!(state["last_error"], serde_json::Value::Null);
     assert_eq!(worker.rest(), []);
     assert!(!worker.readable(Duration::ZERO), "nothing waits any more");
+}
+
+#[test]
+fn a_lease_is_over_after_a_suspend_that_timers_have_not_seen_and_beats_go_on_in_time() {
+    static SUSPENDED_SECS: AtomicU64 = AtomicU64::new(0);
+    static BEGAN: LazyLock<Instant> = LazyLock::new(Instant::now);
+    let read = || BEGAN.elapsed() + Duration::from_secs(SUSPENDED_SECS.load(Ordering::SeqCst));
+    let ca = Ca::new();
+    let server = Server::start(&Tls::good(&ca));
+    server.state.next_beat_in_ms.store(9_000, Ordering::SeqCst);
+    let options = options(&[server.address()], &ca, &ca.worker(NODE));
+    let mut worker = Worker::of(WorkerSession::with_clock(options, Clock::reading(read)).unwrap());
+    worker.wait_connected();
+    worker.wait_state("a lease", |state| state["lease_remaining_ms"].as_u64() > Some(0));
+    let acks = worker.state()["acks"].as_u64().unwrap();
+    SUSPENDED_SECS.store(3_600, Ordering::SeqCst);
+    let state = worker.state();
+    let has_lease = state["lease_remaining_ms"].as_u64() > Some(0);
+    assert!(!has_lease || state["acks"].as_u64() > Some(acks), "a lease without an ack: {state}");
+    // Timers are an hour behind the clock from now on.
+    server.state.next_beat_in_ms.store(20, Ordering::SeqCst);
+    server.state.cut_all();
+    worker.wait_state("beats", |state| state["acks"].as_u64() > Some(acks + 3));
 }
 
 #[test]

@@ -50,7 +50,11 @@ impl Worker {
     }
 
     pub(crate) fn with(options: SessionOptions) -> Self {
-        Self { session: WorkerSession::start(options).unwrap(), seen: Vec::new() }
+        Self::of(WorkerSession::start(options).unwrap())
+    }
+
+    pub(crate) fn of(session: WorkerSession) -> Self {
+        Self { session, seen: Vec::new() }
     }
 
     /// Wait for the first event that fits, after the last one that was waited for.
