@@ -45,33 +45,32 @@ impl ValueStore {
 
     /// Insert a record in place of the one with its key.
     pub(super) fn insert(&mut self, record: ValueRecord) {
-        let (key, revision) = (record.key.clone(), record.revision);
-        self.take(&key);
+        let record = Arc::new(record);
+        if let Some(before) = self.records.insert(record.key.clone(), Arc::clone(&record)) {
+            self.forget(&before);
+        }
         self.bytes += size(&record);
         if let Some(binding) = &record.binding {
-            self.bound.insert((binding.clone(), key.clone()), ());
+            self.bound.insert((binding.clone(), record.key.clone()), ());
         }
-        let record = Arc::new(record);
-        let change =
-            ValueChange { revision, key: key.as_str().into(), record: Some(Arc::clone(&record)) };
-        self.changes.push(change);
-        self.records.insert(key, record);
+        let (key, revision) = (record.key.as_str().into(), record.revision);
+        self.changes.push(ValueChange { revision, key, record: Some(record) });
     }
 
     /// Remove a key, by the entry with this index.
     pub(super) fn remove(&mut self, key: &str, revision: u64) {
-        if self.take(key) {
+        if let Some(before) = self.records.remove(key) {
+            self.forget(&before);
             self.changes.push(ValueChange { revision, key: key.into(), record: None });
         }
     }
 
-    fn take(&mut self, key: &str) -> bool {
-        let Some(before) = self.records.remove(key) else { return false };
-        self.bytes -= size(&before);
-        if let Some(binding) = &before.binding {
-            self.bound.remove(&(binding.clone(), key.to_owned()));
+    /// Take a record that was replaced or removed out of the sum of bytes and the index of bindings.
+    fn forget(&mut self, record: &ValueRecord) {
+        self.bytes -= size(record);
+        if let Some(binding) = &record.binding {
+            self.bound.remove(&(binding.clone(), record.key.clone()));
         }
-        true
     }
 
     /// Return the keys that are bound to this, in order.
@@ -114,6 +113,9 @@ pub(super) fn check_value(key: &str, value: &Value) -> Result<(), Refusal> {
 pub(super) fn check_key(field: &str, key: &str) -> Result<(), Refusal> {
     let is_one =
         (1..=KEY_BYTES_MAX).contains(&key.len()) && key.bytes().all(|byte| byte.is_ascii_graphic());
+    if is_one {
+        return Ok(());
+    }
     let why = format!("1 to {KEY_BYTES_MAX} bytes of printable ASCII without spaces");
-    if is_one { Ok(()) } else { Err(rules::invalid(field, why)) }
+    Err(rules::invalid(field, why))
 }

@@ -26,7 +26,9 @@ impl State {
     pub(super) fn put(&mut self, key: &str, value: &Value, if_revision: Option<u64>) -> Applied {
         let write = WriteRef { key, value: Some(value), binding: None };
         check_value(key, value)?;
-        self.check_revision(key, if_revision)?;
+        if if_revision.is_some() {
+            self.check_revision(key, if_revision)?;
+        }
         self.write(&[write])
     }
 
