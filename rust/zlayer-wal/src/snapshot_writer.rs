@@ -2,6 +2,7 @@
 //! piece at most, and no more than a piece is in memory.
 
 use std::io::{self, Write};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::{Duration, Instant};
 
 use crate::file_head::HEAD_LEN;
@@ -40,12 +41,13 @@ impl<'a> SnapshotWriter<'a> {
         }
     }
 
-    /// Writes the body with `write`.
+    /// Writes the body with `write`. Its panic is an error like any other, so that the thread that saves snapshots goes on.
     pub(crate) fn write_body(
         &mut self,
         write: impl FnOnce(&mut dyn Write) -> io::Result<()>,
     ) -> io::Result<()> {
-        let written = write(self);
+        let written = catch_unwind(AssertUnwindSafe(|| write(self)))
+            .unwrap_or_else(|_| Err(io::Error::other("encoding it panicked")));
         match self.failed.take() {
             Some(error) => Err(error),
             None => written,

@@ -58,6 +58,8 @@ fn a_snapshot_that_is_given_up_leaves_the_older_one_and_no_rest() {
     let failing = |_: &mut dyn io::Write| Err(io::Error::other("no such state"));
     let error = snapshots.save_with(9, &|_| Ok(()), failing).unwrap_err();
     assert!(error.to_string().ends_with("no such state"), "{error}");
+    let error = snapshots.save_with(9, &|_| Ok(()), |_| panic!("a bug")).unwrap_err();
+    assert!(error.to_string().ends_with("encoding it panicked"), "{error}");
     let names = crate::Fs::list(&fs, Path::new("/log")).unwrap();
     assert!(!names.iter().any(|name| name.contains("tmp")), "{names:?}");
     assert_eq!(snapshots.newest().unwrap().unwrap().index, 7);
