@@ -1,10 +1,12 @@
 //! The engine's supervising task: publishes the leadership, purges the log, finishes membership changes that were left
 //! half done, gives up proposals that get no answer.
 
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::Fatal;
 use openraft::{ChangeMembers, Instant, Precondition, RaftMetrics, ServerState};
@@ -25,6 +27,9 @@ const TICK_MAX: Duration = Duration::from_millis(50);
 
 /// Ticks between two checks of what changes slowly: half a second at most.
 const TICKS_SLOW: u64 = 10;
+
+/// Time between two checks of a leader that is the only member, for which all changes slowly.
+const TICK_ALONE: Duration = Duration::from_millis(500);
 
 /// Timeout of one try to finish a membership change.
 const FINISH_LIMIT: Duration = Duration::from_secs(10);
@@ -65,7 +70,11 @@ impl Supervisor {
     }
 
     /// Runs until the engine stops.
-    pub(crate) async fn run(mut self) {
+    pub(crate) async fn run(self) {
+        stop_on_panic(&Arc::clone(&self.engine), self.supervise()).await;
+    }
+
+    async fn supervise(mut self) {
         let mut server = self.engine.raft.server_metrics();
         let mut progress = self.engine.raft.metrics();
         let mut ticks = interval(TICK_MAX.min(self.engine.timers.heartbeat / 2));
@@ -85,12 +94,16 @@ impl Supervisor {
                 }
                 _ = ticks.tick() => {
                     count += 1;
-                    if self.engine.peer_client.lost().is_some() {
-                        return self.stop_for_good().await;
+                    // A server that has lost entries which it acknowledged must not vote.
+                    if let Some(why) = self.engine.peer_client.lost() {
+                        return stop_for_good(&self.engine, why.clone()).await;
                     }
                     self.engine.pending.sweep(self.engine.timers.propose);
                     self.disk.look(&self.engine);
-                    if count.is_multiple_of(TICKS_SLOW) {
+                    if !self.is_ticking {
+                        ticks.reset_after(TICK_ALONE);
+                    }
+                    if count.is_multiple_of(TICKS_SLOW) || !self.is_ticking {
                         self.purge().await;
                         self.finish_change();
                     }
@@ -105,7 +118,9 @@ impl Supervisor {
                 let committed = &metrics.committed_membership_config;
                 self.follow_members(&metrics.membership_config, committed);
             }
-            self.tick_if_needed(&progress.borrow_watched());
+            if self.tick_if_needed(&progress.borrow_watched()) {
+                ticks.reset();
+            }
             self.note_committed();
             self.note_leadership();
         }
@@ -127,13 +142,15 @@ impl Supervisor {
     }
 
     /// Stops openraft's timer while this server leads and is the only member. It has nobody to send heartbeats to or to lose an
-    /// election against, and the timer takes a fifth of an idle server's processor time.
-    fn tick_if_needed(&mut self, metrics: &RaftMetrics<Types>) {
+    /// election against, and the timer takes a fifth of an idle server's processor time. Returns whether that changed.
+    fn tick_if_needed(&mut self, metrics: &RaftMetrics<Types>) -> bool {
         let has_others = metrics.membership_config.nodes().any(|(id, _)| *id != metrics.id);
         let is_needed = has_others || !leads(metrics);
-        if std::mem::replace(&mut self.is_ticking, is_needed) != is_needed {
+        let has_changed = std::mem::replace(&mut self.is_ticking, is_needed) != is_needed;
+        if has_changed {
             self.engine.raft.runtime_config().tick(is_needed);
         }
+        has_changed
     }
 
     /// Notes what is committed of what the other servers have acknowledged to this one, while it leads.
@@ -145,17 +162,6 @@ impl Supervisor {
         {
             self.engine.peer_client.acknowledged.note_committed(&metrics.vote, committed.index);
         }
-    }
-
-    /// Ends the engine of a server that has lost entries which it acknowledged: it must not vote.
-    async fn stop_for_good(&self) {
-        let why = self.engine.peer_client.lost().cloned().unwrap_or_default();
-        tracing::error!(why, "the control log has stopped");
-        if self.engine.raft.shutdown().await.is_err() {
-            tracing::debug!("the engine had ended by a panic");
-        }
-        self.engine.ended.get_or_init(|| why);
-        self.engine.leadership.send_replace(Leadership::default());
     }
 
     /// Notes that openraft ended by itself.
@@ -241,6 +247,24 @@ impl Supervisor {
             }
         });
     }
+}
+
+/// Runs the supervising task. If it panics the engine ends: nothing else would tell of a lost leadership.
+pub(super) async fn stop_on_panic(engine: &Engine, task: impl Future<Output = ()>) {
+    if AssertUnwindSafe(task).catch_unwind().await.is_err() {
+        stop_for_good(engine, "the supervisor of the consensus engine panicked".into()).await;
+    }
+}
+
+/// Ends the engine, so that it neither leads nor votes any more.
+async fn stop_for_good(engine: &Engine, why: String) {
+    tracing::error!(why, "the control log has stopped");
+    engine.confirmed.note(|| None);
+    if engine.raft.shutdown().await.is_err() {
+        tracing::debug!("the engine had ended by a panic");
+    }
+    engine.ended.get_or_init(|| why);
+    engine.leadership.send_replace(Leadership::default());
 }
 
 /// Returns whether this server leads, by openraft's metrics.

@@ -6,6 +6,7 @@ use tokio::time::{Instant, timeout};
 use zlayer_core::command::{Command, Outcome, Refusal};
 
 use super::rig::{Cluster, PATIENCE, create_token, is_refused, jti, redeem};
+use crate::replicated::supervisor::stop_on_panic;
 use crate::{ControlLog, LeaderId, ProposeError, Role};
 
 #[test]
@@ -170,4 +171,14 @@ async fn a_panic_while_applying_ends_one_server_by_name() {
     let rest: Vec<_> = cluster.ids().into_iter().filter(|other| *other != id).collect();
     let (_, new) = cluster.leader_among(&rest).await;
     new.propose(create_token(8)).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_panic_of_the_supervisor_ends_the_log_by_name() {
+    let cluster = Cluster::of(1).await;
+    let (_, leader) = cluster.leader().await;
+    stop_on_panic(leader.engine_for_test(), async { panic!("a bug") }).await;
+    assert!(leader.health().stopped.is_some());
+    let proposed = leader.propose(create_token(1)).await;
+    assert!(proposed.is_err(), "{proposed:?}");
 }
