@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::stream;
 use tokio::sync::mpsc;
-use tokio::time::{Instant, interval, sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tonic::Status;
 use zlayer_core::liveness::{Ack, SessionId};
 use zlayer_raft::{ControlLog, Replicated, Target};
@@ -29,8 +29,11 @@ const ACCEPT_LIMIT: Duration = Duration::from_secs(3);
 /// Time without a leader after which the workers are asked to try other servers. Chosen: several elections.
 const OUTAGE_MAX: Duration = Duration::from_secs(4);
 
-/// Time between two checks for an outage.
+/// Time between two checks while there is no leader.
 const OUTAGE_CHECK: Duration = Duration::from_millis(100);
+
+/// Time between two checks while there is one. Chosen: small beside [`OUTAGE_MAX`].
+const SERVED_CHECK: Duration = Duration::from_millis(500);
 
 /// The task that relays this server's sessions to the leader.
 pub(crate) struct LeaderRelay {
@@ -55,6 +58,9 @@ impl LeaderRelay {
         let mut leadership = self.replicated.leadership();
         loop {
             let leader = leadership.borrow_and_update().leader;
+            if leader == Some(self.shared.node_id) && leadership.changed().await.is_ok() {
+                continue;
+            }
             let other = leader.filter(|leader| *leader != self.shared.node_id);
             let Some(target) = other.and_then(|id| self.target(id)) else {
                 // The leader's address may be missing: a change of membership comes without a change of leader.
@@ -164,16 +170,17 @@ impl LeaderRelay {
 
 /// Ask the workers to try other servers when there has been no leader for long: another server may know one.
 async fn watch_outage(shared: &Shared) {
-    let mut checks = interval(OUTAGE_CHECK);
-    let mut since = Instant::now();
+    let is_served = || shared.engine.is_leader() || shared.local_sessions.is_relaying();
     loop {
-        checks.tick().await;
-        if shared.engine.is_leader() || shared.local_sessions.is_relaying() {
-            since = Instant::now();
-            shared.note_outage(false);
-        } else if since.elapsed() > OUTAGE_MAX && shared.note_outage(true) {
-            tracing::warn!("no leader for long; the workers are asked to try other servers");
-            shared.registry.end_all(SessionRefusal::NoLeader);
+        let since = Instant::now();
+        while !is_served() {
+            if since.elapsed() > OUTAGE_MAX && shared.note_outage(true) {
+                tracing::warn!("no leader for long; the workers are asked to try other servers");
+                shared.registry.end_all(SessionRefusal::NoLeader);
+            }
+            sleep(OUTAGE_CHECK).await;
         }
+        shared.note_outage(false);
+        sleep(SERVED_CHECK).await;
     }
 }
