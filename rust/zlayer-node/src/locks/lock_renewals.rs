@@ -53,3 +53,52 @@ async fn run(service: Arc<dyn LockService>, mut receiver: mpsc::UnboundedReceive
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)] // A test fails by panicking.
+
+    use std::sync::Mutex;
+
+    use futures_util::future::join_all;
+
+    use super::*;
+    use crate::locks::LockRequest;
+    use crate::locks::lock_service::Answer;
+
+    /// Notes the number of locks of each renewal, and answers that the first one is gone.
+    #[derive(Default)]
+    struct Counting(Mutex<Vec<usize>>);
+
+    #[tonic::async_trait]
+    impl LockService for Counting {
+        async fn acquire(&self, _: &LockRequest, _: bool) -> Answer {
+            unreachable!()
+        }
+
+        async fn release(&self, _: HeldLock) -> Answer {
+            unreachable!()
+        }
+
+        async fn renew(&self, locks: Vec<HeldLock>) -> Result<Vec<HeldLock>, String> {
+            self.0.lock().unwrap().push(locks.len());
+            Ok(locks[..1].to_vec())
+        }
+
+        async fn is_granted(&self, _: &HeldLock) -> bool {
+            unreachable!()
+        }
+    }
+
+    #[tokio::test]
+    async fn locks_that_are_due_together_are_renewed_by_one_request() {
+        let service = Arc::new(Counting::default());
+        let (renewals, task) = LockRenewals::new(service.clone());
+        tokio::spawn(task);
+        let locks = (0..100).map(|fence| HeldLock { name: format!("{fence}"), fence });
+        let renewed = join_all(locks.map(|lock| renewals.renew(lock))).await;
+        assert_eq!(*service.0.lock().unwrap(), [100]);
+        assert_eq!(renewed[0], Ok(false));
+        assert!(renewed[1..].iter().all(|one| *one == Ok(true)), "{renewed:?}");
+    }
+}
