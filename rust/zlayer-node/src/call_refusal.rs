@@ -8,6 +8,8 @@ use tonic::{Code, Status};
 use tonic_types::StatusExt;
 use zlayer_core::command::{Outcome, Refusal};
 use zlayer_raft::ProposeError;
+use zlayer_wire::Message;
+use zlayer_wire::v1::{TransactResult, transact_result};
 
 use crate::refusal::{self, RETRY_SOON_MS};
 use crate::server::admin::requests::{AdminError, AdminResponse};
@@ -105,6 +107,37 @@ pub(crate) fn read(status: &Status) -> Result<Result<AdminResponse, AdminError>,
     }
 }
 
+/// Convert the revision of a transaction, or the status with which it failed, for the response of a batch.
+pub(crate) fn to_result(written: Result<u64, Status>) -> TransactResult {
+    let result = match written {
+        Ok(revision) => transact_result::Result::Revision(revision),
+        Err(status) => transact_result::Result::Status(status.details().to_vec()),
+    };
+    TransactResult { result: Some(result) }
+}
+
+/// Return what a transaction of a batch answered, as [`read`] does.
+///
+/// # Errors
+/// Why the transaction may be repeated.
+pub(crate) fn read_result(
+    result: TransactResult,
+) -> Result<Result<AdminResponse, AdminError>, String> {
+    let details = match result.result {
+        Some(transact_result::Result::Revision(revision)) => {
+            return Ok(Ok(Outcome::Written { revision }.into()));
+        }
+        Some(transact_result::Result::Status(details)) => details,
+        None => Vec::new(),
+    };
+    let found = tonic_types::pb::Status::decode(&*details).unwrap_or_default();
+    let status = Status::with_details(found.code.into(), found.message, details.into());
+    if status.get_details_error_info().is_none() {
+        return Ok(Err(ProposeError::Unknown { why: "the server gave no reason".into() }.into()));
+    }
+    read(&status)
+}
+
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)] // A test fails by panicking.
@@ -130,6 +163,7 @@ mod tests {
             let status = of_refusal(&refusal);
             let reason = status.metadata().get(KEY).unwrap().to_str().unwrap().to_uppercase();
             assert!(Reason::from_str_name(&format!("REASON_{reason}")).is_some(), "{reason}");
+            assert_eq!(read_result(to_result(Err(status.clone()))), read(&status));
             assert_eq!(read(&status), Ok(Ok(Outcome::Refused { refusal }.into())));
         }
     }
@@ -141,5 +175,15 @@ mod tests {
         let stopped = ProposeError::stopped(&"x").into();
         assert!(matches!(read(&of_error(&stopped)), Ok(Err(_))));
         assert!(read(&of_error(&ProposeError::NoLeader.into())).is_err());
+    }
+
+    #[test]
+    fn a_transaction_of_a_batch_is_repeated_only_if_it_was_certainly_not_done() {
+        let no_leader = to_result(Err(of_error(&ProposeError::NoLeader.into())));
+        assert!(read_result(no_leader).is_err());
+        for unclear in [to_result(Err(Status::internal("x"))), TransactResult::default()] {
+            let answer = read_result(unclear);
+            assert!(matches!(answer, Ok(Err(AdminError::Log(ProposeError::Unknown { .. })))));
+        }
     }
 }

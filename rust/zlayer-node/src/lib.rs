@@ -23,6 +23,7 @@ pub mod wake_fd;
 
 mod accept;
 mod admission;
+mod batcher;
 mod call_refusal;
 mod client;
 mod completions;

@@ -1,14 +1,16 @@
 //! One call with everything around it: waits for a connection, repeats what was certainly not done, and gives up in time.
 
 use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tonic::{Response, Status};
 use zlayer_raft::ProposeError;
-use zlayer_wire::v1::ListServersRequest;
+use zlayer_wire::v1::{ListServersRequest, TransactRequest};
 
 use super::channel::{Channel, Client, ConnectionNumber};
+use crate::batcher::Batcher;
 use crate::call_refusal;
 use crate::server::admin::requests::{AdminError, AdminResponse};
 
@@ -16,7 +18,7 @@ use crate::server::admin::requests::{AdminError, AdminResponse};
 const CALL_LIMIT: Duration = Duration::from_secs(10);
 
 /// Time between two tries.
-const RETRY_INTERVAL: Duration = Duration::from_millis(50);
+pub(super) const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Time without an answer after which the server is asked whether it answers at all. Doubles from then on.
 const PROBE_AFTER: Duration = Duration::from_secs(1);
@@ -38,9 +40,22 @@ pub(super) enum Repeat {
 
 /// Makes calls.
 #[derive(Clone)]
-pub(super) struct Calls(pub(super) Channel);
+pub(super) struct Calls {
+    pub(super) channel: Channel,
+    /// Transactions that wait to go together.
+    pub(super) transactions: Arc<Batcher<TransactRequest, Failed>>,
+}
+
+/// Return the time at which a call that begins now is given up.
+pub(super) fn deadline() -> Instant {
+    Instant::now() + CALL_LIMIT
+}
 
 impl Calls {
+    pub(super) fn new(channel: Channel) -> Self {
+        Self { channel, transactions: Arc::default() }
+    }
+
     /// Make a call, again where it was certainly not done.
     ///
     /// # Errors
@@ -53,10 +68,22 @@ impl Calls {
     where
         F: Future<Output = Result<Response<T>, Status>>,
     {
-        let give_up = Instant::now() + CALL_LIMIT;
+        self.call_until(deadline(), repeat, make).await
+    }
+
+    /// As [`Calls::call`], for a call that began earlier.
+    pub(super) async fn call_until<T, F>(
+        &self,
+        give_up: Instant,
+        repeat: Repeat,
+        make: impl Fn(Client) -> F,
+    ) -> Result<T, Failed>
+    where
+        F: Future<Output = Result<Response<T>, Status>>,
+    {
         let unknown = |why: String| Err(ProposeError::Unknown { why }.into());
         loop {
-            let (number, client) = match timeout_at(give_up, self.0.connection()).await {
+            let (number, client) = match timeout_at(give_up, self.channel.connection()).await {
                 Ok(Some(connection)) => connection,
                 Ok(None) => {
                     return Err(Err(ProposeError::stopped(&"the client was stopped").into()));
@@ -68,7 +95,7 @@ impl Calls {
                 Ok(Some(Ok(response))) => return Ok(response.into_inner()),
                 Ok(Some(Err(status))) => status,
                 Ok(None) => {
-                    drop(timeout(PROBE_LIMIT, self.0.replaced(number)).await);
+                    drop(timeout(PROBE_LIMIT, self.channel.replaced(number)).await);
                     continue;
                 }
                 Err(_) if repeat == Repeat::Never => {
@@ -87,7 +114,7 @@ impl Calls {
                     Err(why) => why,
                 };
                 tracing::debug!(why, "a call is made again");
-                self.0.report_useless(number);
+                self.channel.report_useless(number);
             } else if repeat == Repeat::Never {
                 // The connection ended before the answer.
                 return Err(unknown(status.message().to_owned()));
@@ -121,7 +148,7 @@ impl Calls {
                 answer = probe => answer.is_err(),
             };
             if is_silent {
-                self.0.report_useless(number);
+                self.channel.report_useless(number);
                 return match repeat {
                     Repeat::Idempotent => None,
                     // Its answer may still come: the old connection stays for a while.

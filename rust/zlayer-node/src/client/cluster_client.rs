@@ -1,9 +1,11 @@
 //! Locks, values and watches for a program that is no server. Answers come through a queue, as a server's do.
 
 use std::os::fd::RawFd;
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 
+use futures_util::FutureExt;
 use serde::Deserialize;
 use serde_json::json;
 use tokio::runtime::{Builder, Handle};
@@ -139,14 +141,14 @@ impl ClusterClient {
     /// # Errors
     /// [`NodeError::Io`] when the process has no descriptor left.
     pub(crate) fn over(channel: Channel, runtime: Handle) -> Result<Self, NodeError> {
-        let calls = Calls(channel);
+        let calls = Calls::new(channel);
         let wake = Arc::new(WakeFd::new()?);
         let completions = Completions::new(REQUESTS_MAX, Arc::clone(&wake));
         let (locks, waiting) = RemoteLocks::new(calls.clone());
         let (lock_client, keeping) = LockClient::new(Arc::new(locks), HoldClock::new());
         let stopping = CancellationToken::new();
-        runtime.spawn(stopping.clone().run_until_cancelled_owned(waiting));
-        runtime.spawn(stopping.clone().run_until_cancelled_owned(keeping));
+        runtime.spawn(stop_on_panic(stopping.clone(), waiting));
+        runtime.spawn(stop_on_panic(stopping.clone(), keeping));
         let watches = Arc::default();
         Ok(Self { runtime, calls, lock_client, watches, completions, wake, stopping, own: None })
     }
@@ -258,6 +260,14 @@ impl ClusterClient {
     }
 }
 
+/// Run a task that locks depend on until the client stops. If it panics the client stops, which tells every holder and waiter.
+async fn stop_on_panic(stopping: CancellationToken, task: impl Future<Output = ()>) {
+    if AssertUnwindSafe(stopping.run_until_cancelled(task)).catch_unwind().await.is_err() {
+        tracing::error!("the client stops: a task of its locks panicked");
+        stopping.cancel();
+    }
+}
+
 impl Drop for ClusterClient {
     fn drop(&mut self) {
         self.stop();
@@ -268,5 +278,17 @@ impl Drop for ClusterClient {
         {
             let _ = thread.join();
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_panic_of_a_task_of_locks_stops_the_client() {
+        let stopping = CancellationToken::new();
+        stop_on_panic(stopping.clone(), async { panic!("a bug") }).await;
+        assert!(stopping.is_cancelled());
     }
 }

@@ -13,6 +13,7 @@ mod connector;
 mod documents;
 mod remote_locks;
 mod requests;
+mod transactions;
 mod watches;
 
 pub(crate) use channel::{Channel, ChannelSlot, channel_slot};

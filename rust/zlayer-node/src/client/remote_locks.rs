@@ -77,7 +77,7 @@ impl Waiters {
 
     /// Ask once, for at most `wait_ms`; return whether there was news. `None`: no server answered.
     async fn ask(&self, calls: &Calls, locks: &[v1::HeldLock], wait_ms: u64) -> Option<bool> {
-        let (number, client) = calls.0.connection().await?;
+        let (number, client) = calls.channel.connection().await?;
         let parts = locks.chunks(LOCKS_PER_CALL).map(|part| {
             let (mut client, locks) = (client.clone(), part.to_vec());
             Box::pin(
@@ -90,7 +90,7 @@ impl Waiters {
         let answers = tokio::select! {
             answers = answers => answers,
             // A renewal found that the server is silent.
-            () = calls.0.replaced(number) => return None,
+            () = calls.channel.replaced(number) => return None,
         };
         let mut is_news = false;
         for answer in answers {

@@ -2,12 +2,13 @@
 
 use serde::Deserialize;
 use serde_json::json;
-use zlayer_core::command::{Condition, Outcome, Write};
+use zlayer_core::command::{Condition, Write};
 use zlayer_core::record::Binding;
 use zlayer_wire::v1::{self, binding::To};
 
 use super::calls::{Calls, Failed, Repeat};
 use super::documents;
+use super::transactions::transact;
 use crate::server::admin::requests::{AdminError, AdminResponse};
 
 /// A request to the cluster. As JSON: `{"get_value": {"key": …}}`.
@@ -85,12 +86,7 @@ impl Calls {
                 document(json!({"items": items, "revision": revision}))
             }
             ClientRequest::Transact { conditions, writes } => {
-                let request = transaction(conditions, writes);
-                let written = self.call(Repeat::Never, |mut client| {
-                    let request = request.clone();
-                    async move { client.transact(request).await }
-                });
-                Outcome::Written { revision: written.await?.revision }.into()
+                transact(self, transaction(conditions, writes)).await.map_err(Err)?
             }
             ClientRequest::ListNodes { selector, after_id, stale } => {
                 let read = self.call(Repeat::Idempotent, |mut client| {

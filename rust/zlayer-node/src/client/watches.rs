@@ -137,13 +137,13 @@ fn refusal(calls: &Calls, status: &Status) -> Option<Failed> {
     }
     let answer = call_refusal::read(status).ok();
     if answer.is_none() {
-        calls.0.report_useless(calls.0.number());
+        calls.channel.report_useless(calls.channel.number());
     }
     answer.filter(|answer| !matches!(answer, Err(AdminError::Log(ProposeError::Overloaded))))
 }
 
 async fn begin(calls: &Calls, watched: &Watched) -> Result<Open, Status> {
-    let Some((_, mut client)) = calls.0.connection().await else {
+    let Some((_, mut client)) = calls.channel.connection().await else {
         return Err(call_refusal::of_error(&ProposeError::stopped(&"the client").into()));
     };
     match watched.clone() {

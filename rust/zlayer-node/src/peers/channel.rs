@@ -6,6 +6,7 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::Shared;
 use hyper::client::conn::http2;
@@ -21,6 +22,7 @@ use zlayer_wire::raft::peer_service_client::PeerServiceClient;
 use super::address_book::AddressBook;
 use super::credentials::{Credential, Credentials};
 use crate::accept;
+use crate::batcher::Batcher;
 use crate::dial::dial_any;
 use crate::peer_identity;
 use crate::session::H2Client;
@@ -72,6 +74,8 @@ pub(super) struct PeerChannel {
     /// Whether an idle connection is pinged, so that a path that was cut is noticed.
     is_pinged: bool,
     state: Mutex<State>,
+    /// Commands that wait to be forwarded together.
+    pub(super) commands: Batcher<Bytes, Result<Bytes, TransportError>>,
 }
 
 #[derive(Default)]
@@ -91,8 +95,8 @@ impl PeerChannel {
         addresses: Arc<AddressBook>,
         is_pinged: bool,
     ) -> Self {
-        let state = Mutex::default();
-        Self { target, dialling, serving, credentials, addresses, is_pinged, state }
+        let (state, commands) = Default::default();
+        Self { target, dialling, serving, credentials, addresses, is_pinged, state, commands }
     }
 
     /// Return a client on the connection, once there is one. A caller that waits may be dropped: the dial goes on for the

@@ -33,8 +33,8 @@ use tokio::runtime::Runtime;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-pub(crate) use service::{RequestHandler, ResponseStream};
-pub(crate) use transport::PeerTransport;
+pub(crate) use service::{BatchAnswers, RequestHandler, ResponseStream};
+pub(crate) use transport::{COMMAND_LIMIT, PeerTransport};
 
 use crate::accept;
 use crate::error::NodeError;

@@ -17,8 +17,9 @@ use tonic::{Request, Response, Status, Streaming};
 use zlayer_raft::AppendRequests;
 use zlayer_wire::raft::peer_service_server::{PeerService, PeerServiceServer};
 use zlayer_wire::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, CallRequest, CallResponse, ForwardRequest,
-    ForwardResponse, RelaySessionsRequest, RelaySessionsResponse,
+    AppendEntriesRequest, AppendEntriesResponse, CallRequest, CallResponse, ForwardBatchRequest,
+    ForwardBatchResponse, ForwardRequest, ForwardResponse, RelaySessionsRequest,
+    RelaySessionsResponse,
 };
 
 use super::channel::MESSAGE_BYTES_MAX;
@@ -28,6 +29,9 @@ pub(super) const HEALTH_PATH: &str = "/health";
 
 /// A stream of responses.
 pub(crate) type ResponseStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
+
+/// The answers to a batch of commands, once all are there.
+pub(crate) type BatchAnswers = Pin<Box<dyn Future<Output = Result<Vec<Bytes>, Status>> + Send>>;
 
 /// Handles the requests of other servers. `from` is the id in the caller's certificate.
 pub(crate) trait RequestHandler: Send + Sync + 'static {
@@ -50,6 +54,14 @@ pub(crate) trait RequestHandler: Send + Sync + 'static {
         from: u64,
         request: Bytes,
     ) -> Pin<Box<dyn Future<Output = Result<Bytes, Status>> + Send + 'static>>;
+
+    /// Answer commands that another server passes on together, in their order.
+    ///
+    /// # Errors
+    /// As [`RequestHandler::forward`]; by default `UNIMPLEMENTED`, after which the caller passes them on one by one.
+    fn forward_batch(&self, _from: u64, _commands: Vec<Bytes>) -> Result<BatchAnswers, Status> {
+        Err(Status::unimplemented("commands are taken one by one"))
+    }
 
     /// Serve the sessions of a follower.
     ///
@@ -106,6 +118,19 @@ impl PeerService for CallerService {
         let answered = self.others.spawn(answer).await;
         let body = answered.map_err(|error| Status::internal(error.to_string()))??;
         Ok(Response::new(ForwardResponse { body }))
+    }
+
+    async fn forward_batch(
+        &self,
+        request: Request<ForwardBatchRequest>,
+    ) -> Result<Response<ForwardBatchResponse>, Status> {
+        let (handler, from) = (Arc::clone(self.handler()?), self.from);
+        let commands = request.into_inner().bodies;
+        // On a task of its own: what was begun is finished also if its caller goes away.
+        let answers =
+            self.others.spawn(async move { handler.forward_batch(from, commands)?.await });
+        let bodies = answers.await.map_err(|error| Status::internal(error.to_string()))??;
+        Ok(Response::new(ForwardBatchResponse { bodies }))
     }
 
     type AppendEntriesStream = ResponseStream<AppendEntriesResponse>;

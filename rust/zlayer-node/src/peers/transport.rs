@@ -24,14 +24,18 @@ use zlayer_raft::{
     TransportFuture,
 };
 use zlayer_wire::raft::peer_service_client::PeerServiceClient;
-use zlayer_wire::raft::{AppendEntriesRequest, CallRequest, ForwardRequest};
+use zlayer_wire::raft::{AppendEntriesRequest, CallRequest, ForwardBatchRequest, ForwardRequest};
 
 use super::address_book::AddressBook;
 use super::channel::PeerChannel;
 use super::credentials::Credentials;
 use super::service::HEALTH_PATH;
 use super::threads::Threads;
+use crate::batcher::Batched;
 use crate::session::H2Client;
+
+/// Time limit for the leader's answer to a command. The control log gives up earlier by itself.
+pub(crate) const COMMAND_LIMIT: Duration = Duration::from_secs(12);
 
 /// Largest health document, bytes. Chosen: the ids of a thousand nodes, and more.
 const HEALTH_BYTES_MAX: usize = 64 << 10;
@@ -112,13 +116,26 @@ impl PeerTransport {
     ) -> Result<Bytes, TransportError> {
         let mut client = self.sessions(target).await?;
         let answer = client.forward(ForwardRequest { body: request }).await;
-        answer.map(|answer| answer.into_inner().body).map_err(|status| match status.code() {
-            // The server refused it, and did nothing.
-            Code::PermissionDenied | Code::InvalidArgument | Code::Unimplemented => {
-                TransportError::Unreachable(status.message().to_owned())
-            }
-            _ => broken(&status),
-        })
+        answer.map(|answer| answer.into_inner().body).map_err(|status| not_forwarded(&status))
+    }
+
+    /// Forward a command to a server, together with others while several are in flight.
+    ///
+    /// # Errors
+    /// As [`PeerTransport::forward`].
+    pub(crate) async fn forward_command(
+        &self,
+        target: &Target,
+        command: Bytes,
+    ) -> Result<Bytes, TransportError> {
+        let channel = self.channel(target, ChannelKind::Sessions);
+        let own = Arc::clone(&channel);
+        let send = move |commands| forward_batch(own, commands);
+        match channel.commands.submit(&command, command.len(), send).await {
+            Batched::Answered(answer) => answer,
+            Batched::Alone(_permit) => Box::pin(self.forward(target, command)).await,
+            Batched::Lost => Err(TransportError::Broken("its batch got no answer".into())),
+        }
     }
 
     /// Ask a node for its health; return the JSON document.
@@ -203,6 +220,35 @@ impl Stream for EntryMessages {
 
 fn broken(status: &Status) -> TransportError {
     TransportError::Broken(status.message().to_owned())
+}
+
+/// Return the error for the status of a call that forwards.
+fn not_forwarded(status: &Status) -> TransportError {
+    match status.code() {
+        // The server refused it, and did nothing.
+        Code::PermissionDenied | Code::InvalidArgument | Code::Unimplemented => {
+            TransportError::Unreachable(status.message().to_owned())
+        }
+        _ => broken(status),
+    }
+}
+
+/// Forward commands in one call. Returns the answer of each; `None` for all where none was carried out, as by a server of a
+/// version without batches.
+async fn forward_batch(
+    channel: Arc<PeerChannel>,
+    bodies: Vec<Bytes>,
+) -> Vec<Option<Result<Bytes, TransportError>>> {
+    let count = bodies.len();
+    let call = async {
+        let answer = channel.client().await?.forward_batch(ForwardBatchRequest { bodies }).await;
+        answer.map(|answer| answer.into_inner().bodies).map_err(|status| not_forwarded(&status))
+    };
+    match timeout(COMMAND_LIMIT, call).await.unwrap_or(Err(TransportError::TimedOut)) {
+        Ok(answers) => answers.into_iter().map(|answer| Some(Ok(answer))).collect(),
+        Err(TransportError::Unreachable(_)) => vec![None; count],
+        Err(error) => vec![Some(Err(error)); count],
+    }
 }
 
 impl Transport for PeerTransport {

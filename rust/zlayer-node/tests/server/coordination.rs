@@ -194,6 +194,38 @@ fn a_transaction_that_a_condition_forbids_names_the_revision() {
 }
 
 #[test]
+fn of_many_transactions_at_once_each_is_done_once_or_refused_by_itself() {
+    let cluster = Cluster::with_clients();
+    let mut client = cluster.client(&["kv:rw:app/"]);
+    // Each writes only if its key is new: one that was done twice would be refused.
+    let asked: Vec<_> = (0..900)
+        .map(|number| {
+            let key = format!("{}/{number}", if number % 3 == 1 { "other" } else { "app" });
+            let revision = u64::from(number % 3 == 2);
+            let request = json!({"transact": {"conditions": [{"key": key, "revision": revision}],
+                                              "writes": [{"key": key, "value": "YQ=="}]}});
+            let ticket = client.next_ticket();
+            client.client.request(ticket, serde_json::from_value(request).unwrap());
+            (number % 3, key, ticket)
+        })
+        .collect();
+    for (kind, key, ticket) in asked {
+        match (kind, client.answer(ticket).unwrap()) {
+            (0, AdminResponse::Outcome(Outcome::Written { revision })) => {
+                assert_eq!(client.read(json!({"get_value": {"key": key}}))["revision"], revision);
+            }
+            (1, answer) => {
+                let grant = Grant::ReadValues(key);
+                assert_eq!(refusal(Ok(answer)), Refusal::NotGranted { node_id: client.id, grant });
+            }
+            (_, answer) => {
+                assert_eq!(refusal(Ok(answer)), Refusal::RevisionMismatch { key, revision: 0 });
+            }
+        }
+    }
+}
+
+#[test]
 fn locks_pass_from_client_to_client_in_the_order_of_asking() {
     let cluster = Cluster::with_clients();
     let mut clients: Vec<_> = (0..3).map(|_| cluster.client(&["lock:jobs/"])).collect();

@@ -111,6 +111,24 @@ fn commands_on_their_way_when_the_leader_dies_are_done_once() {
 }
 
 #[test]
+fn of_many_commands_at_a_follower_each_gets_its_own_answer() {
+    let mut fleet = Fleet::formed(3);
+    let follower = fleet.follower();
+    let ids = 5_000..5_500;
+    let remove = |node_id| Command::RemoveNode { node_id };
+    let tickets: Vec<_> = ids.clone().map(|id| fleet.submit(follower, remove(id))).collect();
+    for (id, answer) in ids.zip(fleet.answers(follower, &tickets)) {
+        match answer {
+            Ok(Outcome::Refused { refusal }) => {
+                assert!(refusal.to_string().contains(&id.to_string()), "{id}: {refusal}");
+            }
+            // A busy machine may have an election meanwhile.
+            other => assert!(matches!(other, Err(AdminError::Log(ProposeError::Unknown { .. })))),
+        }
+    }
+}
+
+#[test]
 fn a_server_that_was_removed_is_refused() {
     let mut fleet = Fleet::formed(3);
     let jti = fleet.token();

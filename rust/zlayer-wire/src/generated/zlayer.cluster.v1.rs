@@ -1111,6 +1111,40 @@ pub struct TransactResponse {
     #[prost(uint64, tag = "1")]
     pub revision: u64,
 }
+/// Transactions that have nothing to do with each other.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TransactBatchRequest {
+    /// At most 128.
+    #[prost(message, repeated, tag = "1")]
+    pub transactions: ::prost::alloc::vec::Vec<TransactRequest>,
+}
+/// What became of each transaction of a batch.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TransactBatchResponse {
+    /// One for each transaction, in their order.
+    #[prost(message, repeated, tag = "1")]
+    pub results: ::prost::alloc::vec::Vec<TransactResult>,
+}
+/// What became of one transaction of a batch.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TransactResult {
+    /// One is set.
+    #[prost(oneof = "transact_result::Result", tags = "1, 2")]
+    pub result: ::core::option::Option<transact_result::Result>,
+}
+/// Nested message and enum types in `TransactResult`.
+pub mod transact_result {
+    /// One is set.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Result {
+        /// It was done: revision of all keys that it wrote.
+        #[prost(uint64, tag = "1")]
+        Revision(u64),
+        /// It failed: the encoded `google.rpc.Status` that Transact would have had in `grpc-status-details-bin`.
+        #[prost(bytes, tag = "2")]
+        Status(::prost::alloc::vec::Vec<u8>),
+    }
+}
 /// Which values to watch.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct WatchValuesRequest {
@@ -1657,6 +1691,40 @@ pub mod coordination_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Carries out several transactions for the cost of one call. Each is done or refused by itself, as by Transact, and they are in
+        /// no order among each other.
+        ///
+        /// Errors: those of every call, and UNIMPLEMENTED from a server that has Transact alone. None was done after that one, or after
+        /// one with a `zlayer-reason`. After any other, such as DEADLINE_EXCEEDED, each may have been done.
+        pub async fn transact_batch(
+            &mut self,
+            request: impl tonic::IntoRequest<super::TransactBatchRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::TransactBatchResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::SmallCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/zlayer.cluster.v1.CoordinationService/TransactBatch",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "zlayer.cluster.v1.CoordinationService",
+                        "TransactBatch",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
         /// Tells of changes of values from a revision on, in order. Begins with all values that there are where `after_revision` is 0
         /// or changes since then are not kept any more.
         pub async fn watch_values(
@@ -1883,6 +1951,18 @@ pub mod coordination_service_server {
             request: tonic::Request<super::TransactRequest>,
         ) -> std::result::Result<
             tonic::Response<super::TransactResponse>,
+            tonic::Status,
+        >;
+        /// Carries out several transactions for the cost of one call. Each is done or refused by itself, as by Transact, and they are in
+        /// no order among each other.
+        ///
+        /// Errors: those of every call, and UNIMPLEMENTED from a server that has Transact alone. None was done after that one, or after
+        /// one with a `zlayer-reason`. After any other, such as DEADLINE_EXCEEDED, each may have been done.
+        async fn transact_batch(
+            &self,
+            request: tonic::Request<super::TransactBatchRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::TransactBatchResponse>,
             tonic::Status,
         >;
         /// Server streaming response type for the WatchValues method.
@@ -2328,6 +2408,52 @@ pub mod coordination_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = TransactSvc(inner);
+                        let codec = crate::codec::SmallCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/zlayer.cluster.v1.CoordinationService/TransactBatch" => {
+                    #[allow(non_camel_case_types)]
+                    struct TransactBatchSvc<T: CoordinationService>(pub Arc<T>);
+                    impl<
+                        T: CoordinationService,
+                    > tonic::server::UnaryService<super::TransactBatchRequest>
+                    for TransactBatchSvc<T> {
+                        type Response = super::TransactBatchResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::TransactBatchRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as CoordinationService>::transact_batch(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = TransactBatchSvc(inner);
                         let codec = crate::codec::SmallCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

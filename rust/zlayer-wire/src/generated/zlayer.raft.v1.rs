@@ -41,6 +41,20 @@ pub struct ForwardResponse {
     #[prost(bytes = "bytes", tag = "1")]
     pub body: ::prost::bytes::Bytes,
 }
+/// Set by the server that passes commands on.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ForwardBatchRequest {
+    /// Each as the body of a ForwardRequest.
+    #[prost(bytes = "bytes", repeated, tag = "1")]
+    pub bodies: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+}
+/// Set by the leader.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ForwardBatchResponse {
+    /// Each as the body of a ForwardResponse, in the order of the commands.
+    #[prost(bytes = "bytes", repeated, tag = "1")]
+    pub bodies: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+}
 /// What happened to a follower's sessions since its last message. Read in the order of the fields. Set by the follower.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RelaySessionsRequest {
@@ -312,6 +326,34 @@ pub mod peer_service_client {
                 .insert(GrpcMethod::new("zlayer.raft.v1.PeerService", "Forward"));
             self.inner.unary(req, path, codec).await
         }
+        /// Several commands, each carried out by itself as by Forward.
+        ///
+        /// Errors, after which none was carried out: PERMISSION_DENIED (the caller is no member), INVALID_ARGUMENT (more than 128, or one
+        /// is not readable or no command), UNIMPLEMENTED (a server that has Forward alone).
+        pub async fn forward_batch(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ForwardBatchRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ForwardBatchResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::SmallCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/zlayer.raft.v1.PeerService/ForwardBatch",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("zlayer.raft.v1.PeerService", "ForwardBatch"));
+            self.inner.unary(req, path, codec).await
+        }
         /// The sessions of workers that a follower serves on behalf of the leader. The leader's first message is empty: it
         /// leads, and listens. The stream ends with FAILED_PRECONDITION where the server does not lead, or not any more; the
         /// follower then sends all its sessions to the next leader.
@@ -383,6 +425,17 @@ pub mod peer_service_server {
             &self,
             request: tonic::Request<super::ForwardRequest>,
         ) -> std::result::Result<tonic::Response<super::ForwardResponse>, tonic::Status>;
+        /// Several commands, each carried out by itself as by Forward.
+        ///
+        /// Errors, after which none was carried out: PERMISSION_DENIED (the caller is no member), INVALID_ARGUMENT (more than 128, or one
+        /// is not readable or no command), UNIMPLEMENTED (a server that has Forward alone).
+        async fn forward_batch(
+            &self,
+            request: tonic::Request<super::ForwardBatchRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ForwardBatchResponse>,
+            tonic::Status,
+        >;
         /// Server streaming response type for the RelaySessions method.
         type RelaySessionsStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::RelaySessionsResponse, tonic::Status>,
@@ -598,6 +651,51 @@ pub mod peer_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ForwardSvc(inner);
+                        let codec = crate::codec::SmallCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/zlayer.raft.v1.PeerService/ForwardBatch" => {
+                    #[allow(non_camel_case_types)]
+                    struct ForwardBatchSvc<T: PeerService>(pub Arc<T>);
+                    impl<
+                        T: PeerService,
+                    > tonic::server::UnaryService<super::ForwardBatchRequest>
+                    for ForwardBatchSvc<T> {
+                        type Response = super::ForwardBatchResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ForwardBatchRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as PeerService>::forward_batch(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ForwardBatchSvc(inner);
                         let codec = crate::codec::SmallCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

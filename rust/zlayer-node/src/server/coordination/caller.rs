@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering;
 use std::task::Poll;
 use std::time::Duration;
 
+use tokio::sync::SemaphorePermit;
 use tokio::time::timeout;
 use tonic::{Request, Status};
 use zlayer_core::grant::Grant;
@@ -118,6 +119,12 @@ impl Caller {
     pub(super) async fn fresh(&self) -> Result<(), Status> {
         let confirmed = timeout(FRESH_LIMIT, self.shared.freshness.confirm()).await;
         confirmed.map_err(|_| call_refusal::of_error(&ProposeError::NoLeader.into()))
+    }
+
+    /// Wait until the connection has room for so many transactions of a batch; it is theirs until the result is dropped.
+    pub(super) async fn make_room(&self, transactions: usize) -> Option<SemaphorePermit<'_>> {
+        // The semaphore is never closed.
+        self.connection.batched.acquire_many(transactions as u32).await.ok()
     }
 
     /// Return why the connection ends, if it does.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use tokio::time::timeout;
 use tonic::{Request, Response, Status};
 use zlayer_core::command::{Command, Outcome, Refusal};
@@ -23,7 +24,6 @@ use super::value_watch::ValueCursor;
 use super::values::{lock_message, lock_of, transaction};
 use super::watching::{Responses, watch};
 use super::{nodes, values};
-use crate::call_refusal;
 use crate::locks::LOCKS_PER_CALL;
 use crate::server::admin::lock_calls::{self, Claim};
 use crate::server::admin::requests::AdminResponse;
@@ -31,6 +31,7 @@ use crate::server::relay::control_request::ControlRequest;
 use crate::server::relay::forward::Forwarder;
 use crate::server::session::call;
 use crate::server::shared::Shared;
+use crate::{batcher, call_refusal};
 
 /// Most locks with the prefix of one session. Chosen.
 const SESSION_LOCKS_MAX: usize = 256;
@@ -117,6 +118,24 @@ impl Coordination {
             Ok(AdminResponse::Outcome(outcome)) => Ok(outcome),
             Ok(AdminResponse::Document(_)) => Err(Status::internal("a document for a command")),
             Err(error) => Err(call_refusal::of_error(&error)),
+        }
+    }
+
+    /// Carry out a transaction that the caller's grants allow; return its revision.
+    async fn write(&self, caller: &Caller, request: v1::TransactRequest) -> Result<u64, Status> {
+        let (needed, command) =
+            transaction(caller, request).map_err(|refusal| call_refusal::of_refusal(&refusal))?;
+        if needed.is_empty() {
+            // It names no key, and so needs no grant: nobody without one may write to the log.
+            caller.fresh().await?;
+            return Ok(self.shared.state.with_state(State::applied_index));
+        }
+        for needed in needed {
+            caller.check(needed).await?;
+        }
+        match self.propose(command).await? {
+            Outcome::Written { revision } => Ok(revision),
+            other => Err(Status::internal(format!("{other:?}"))),
         }
     }
 
@@ -245,15 +264,23 @@ impl CoordinationService for Coordination {
         request: Request<v1::TransactRequest>,
     ) -> Result<Response<v1::TransactResponse>, Status> {
         let (caller, request) = self.begin(request)?;
-        let (needed, command) =
-            transaction(&caller, request).map_err(|refusal| call_refusal::of_refusal(&refusal))?;
-        for needed in needed {
-            caller.check(needed).await?;
+        let revision = self.write(&caller, request).await?;
+        Ok(Response::new(v1::TransactResponse { revision }))
+    }
+
+    async fn transact_batch(
+        &self,
+        request: Request<v1::TransactBatchRequest>,
+    ) -> Result<Response<v1::TransactBatchResponse>, Status> {
+        let (caller, v1::TransactBatchRequest { transactions }) = self.begin(request)?;
+        if transactions.len() > batcher::ITEMS_MAX {
+            let why = format!("at most {}, got {}", batcher::ITEMS_MAX, transactions.len());
+            return Err(invalid("transactions", &why));
         }
-        match self.propose(command).await? {
-            Outcome::Written { revision } => Ok(Response::new(v1::TransactResponse { revision })),
-            other => Err(Status::internal(format!("{other:?}"))),
-        }
+        let _room = caller.make_room(transactions.len()).await;
+        let written = join_all(transactions.into_iter().map(|one| self.write(&caller, one))).await;
+        let results = written.into_iter().map(call_refusal::to_result).collect();
+        Ok(Response::new(v1::TransactBatchResponse { results }))
     }
 
     type WatchValuesStream = Responses<v1::WatchValuesResponse>;

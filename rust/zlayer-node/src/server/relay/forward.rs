@@ -204,7 +204,14 @@ impl Forwarder {
             Err(error) => return Forwarded::Undelivered(error.to_string()),
         };
         let target = Target { id: leader, addr };
-        let answer = match timeout(request.limit(), transport.forward(&target, body)).await {
+        let sent = async {
+            match request {
+                // A query may wait for long, and would hold up the answers to those that it went with.
+                ControlRequest::Command(_) => transport.forward_command(&target, body).await,
+                _ => Box::pin(transport.forward(&target, body)).await,
+            }
+        };
+        let answer = match timeout(request.limit(), sent).await {
             Ok(Ok(answer)) => answer,
             Ok(Err(TransportError::Unreachable(why))) => return Forwarded::Undelivered(why),
             Ok(Err(error)) => return Forwarded::Lost(error.to_string()),

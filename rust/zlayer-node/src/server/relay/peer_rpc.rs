@@ -1,9 +1,10 @@
 //! Answers the RPCs of the other servers.
 
 use std::pin::Pin;
-use std::sync::Weak;
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
+use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
 use tonic::{Status, Streaming};
 use zlayer_raft::{AppendRequests, Replicated};
@@ -12,7 +13,9 @@ use zlayer_wire::raft::{RelaySessionsRequest, RelaySessionsResponse};
 use super::control_request::ControlRequest;
 use super::follower_stream::serve_follower;
 use super::handle::handle_request;
-use crate::peers::{PeerTransport, RequestHandler, ResponseStream};
+use crate::batcher::ITEMS_MAX;
+use crate::peers::{BatchAnswers, PeerTransport, RequestHandler, ResponseStream};
+use crate::server::admin::requests::{AdminError, AdminResponse};
 use crate::server::shared::Shared;
 
 /// Handler of the other servers' RPCs. Its references are weak, so that an RPC in flight keeps neither the log nor the
@@ -21,6 +24,34 @@ pub(crate) struct PeerRpc {
     pub(crate) replicated: Weak<Replicated>,
     pub(crate) shared: Weak<Shared>,
     pub(crate) transport: Weak<PeerTransport>,
+}
+
+impl PeerRpc {
+    /// Return the server's parts for a request of the server `from`.
+    ///
+    /// # Errors
+    /// This server stops, or that one is no member.
+    fn admit(&self, from: u64) -> Result<(Arc<Shared>, Arc<Replicated>), Status> {
+        let parts = self.shared.upgrade().zip(self.replicated.upgrade());
+        let (shared, replicated) = parts.ok_or_else(stops)?;
+        if !replicated.members().peers.contains_key(&from) {
+            return Err(Status::permission_denied("not a member"));
+        }
+        Ok((shared, replicated))
+    }
+}
+
+fn stops() -> Status {
+    Status::unavailable("the server stops")
+}
+
+fn decode(request: &[u8]) -> Result<ControlRequest, Status> {
+    serde_json::from_slice(request).map_err(|error| Status::invalid_argument(error.to_string()))
+}
+
+fn encode(answer: &Result<AdminResponse, AdminError>) -> Result<Bytes, Status> {
+    let body = serde_json::to_vec(answer);
+    body.map(Bytes::from).map_err(|error| Status::internal(error.to_string()))
 }
 
 impl RequestHandler for PeerRpc {
@@ -39,7 +70,7 @@ impl RequestHandler for PeerRpc {
     fn appends(&self, from: u64, requests: AppendRequests) -> ResponseStream<Bytes> {
         match self.replicated.upgrade() {
             Some(replicated) => Box::pin(replicated.handle_appends(from, requests).map(Ok)),
-            None => Box::pin(stream::once(async { Err(Status::unavailable("the server stops")) })),
+            None => Box::pin(stream::once(async { Err(stops()) })),
         }
     }
 
@@ -48,16 +79,10 @@ impl RequestHandler for PeerRpc {
         from: u64,
         request: Bytes,
     ) -> Pin<Box<dyn Future<Output = Result<Bytes, Status>> + Send + 'static>> {
-        let (shared, replicated) = (self.shared.upgrade(), self.replicated.upgrade());
-        let transport = Weak::clone(&self.transport);
+        let (admitted, transport) = (self.admit(from), Weak::clone(&self.transport));
         Box::pin(async move {
-            let stops = || Status::unavailable("the server stops");
-            let (shared, replicated) = (shared.ok_or_else(stops)?, replicated.ok_or_else(stops)?);
-            if !replicated.members().peers.contains_key(&from) {
-                return Err(Status::permission_denied("not a member"));
-            }
-            let request: ControlRequest = serde_json::from_slice(&request)
-                .map_err(|error| Status::invalid_argument(error.to_string()))?;
+            let (shared, replicated) = admitted?;
+            let request = decode(&request)?;
             if let ControlRequest::Announce(own) = &request {
                 if own.id != from {
                     return Err(Status::permission_denied("a server says only where it is itself"));
@@ -79,10 +104,24 @@ impl RequestHandler for PeerRpc {
             }
             // On a task of its own: a request that was begun is finished also if its caller goes away.
             let answered = tokio::spawn(handle_request(shared, Some(replicated), request)).await;
-            let answered = answered.map_err(|error| Status::internal(error.to_string()))?;
-            let body = serde_json::to_vec(&answered);
-            body.map(Bytes::from).map_err(|error| Status::internal(error.to_string()))
+            encode(&answered.map_err(|error| Status::internal(error.to_string()))?)
         })
+    }
+
+    fn forward_batch(&self, from: u64, commands: Vec<Bytes>) -> Result<BatchAnswers, Status> {
+        let (shared, replicated) = self.admit(from)?;
+        if commands.len() > ITEMS_MAX {
+            return Err(Status::invalid_argument(format!("more than {ITEMS_MAX} commands")));
+        }
+        let answer = |command: &Bytes| match decode(command)? {
+            request @ ControlRequest::Command(_) => {
+                Ok(handle_request(Arc::clone(&shared), Some(Arc::clone(&replicated)), request))
+            }
+            _ => Err(Status::invalid_argument("a batch has commands alone")),
+        };
+        // All are read before the first one is begun.
+        let answers = commands.iter().map(answer).collect::<Result<Vec<_>, _>>()?;
+        Ok(Box::pin(async move { join_all(answers).await.iter().map(encode).collect() }))
     }
 
     fn sessions(
@@ -90,16 +129,9 @@ impl RequestHandler for PeerRpc {
         from: u64,
         news: Streaming<RelaySessionsRequest>,
     ) -> Result<ResponseStream<RelaySessionsResponse>, Status> {
-        let stops = || Status::unavailable("the server stops");
-        let (shared, replicated) = (
-            self.shared.upgrade().ok_or_else(stops)?,
-            self.replicated.upgrade().ok_or_else(stops)?,
-        );
+        let (shared, _) = self.admit(from)?;
         if shared.stopping.is_cancelled() {
             return Err(stops());
-        }
-        if !replicated.members().peers.contains_key(&from) {
-            return Err(Status::permission_denied("not a member"));
         }
         serve_follower(shared, from, news)
     }

@@ -42,6 +42,7 @@ const SERVICES: [(&str, CalledService, &[&str]); 2] = [
             "GetValue",
             "ListValues",
             "Transact",
+            "TransactBatch",
             "WatchValues",
             "ListServers",
             "ListNodes",

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::task::Waker;
 
 use futures_util::task::AtomicWaker;
+use tokio::sync::Semaphore;
 use zlayer_core::liveness::{ConnectionEnd, SessionId};
 use zlayer_core::record::NodeId;
 use zlayer_core::time::{MonoMs, UnixMs};
@@ -16,6 +17,10 @@ use crate::limits::SharedRate;
 use crate::peer_identity::WorkerIdentity;
 use crate::refusal::SessionRefusal;
 use crate::server::port::meter::SocketState;
+
+/// Transactions of one connection's batches that are carried out at once; further batches wait. Chosen: a small share of the
+/// proposals that a leader lets wait, so that one caller does not take the room of all.
+const BATCHED_MAX: usize = 512;
 
 /// A worker connection. It carries at most one session at a time.
 #[derive(Debug)]
@@ -56,6 +61,8 @@ pub(crate) struct Connection {
     makes_calls: AtomicBool,
     /// Whether one was made since the timer was set.
     called: AtomicBool,
+    /// Room for the transactions of its batches that are being carried out.
+    pub(crate) batched: Semaphore,
     /// Waker of the task that drives the connection.
     waker: AtomicWaker,
 }
@@ -86,6 +93,7 @@ impl Connection {
             held_open: AtomicU32::new(0),
             makes_calls: AtomicBool::new(false),
             called: AtomicBool::new(false),
+            batched: Semaphore::new(BATCHED_MAX),
             waker: AtomicWaker::new(),
         }
     }

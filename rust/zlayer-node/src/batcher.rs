@@ -1,0 +1,227 @@
+//! Puts calls of one kind into one message while several are in flight.
+//!
+//! A call costs both ends more than the small write that it carries. With few in flight each goes at once and alone, so
+//! that nobody waits for company.
+
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
+use tokio::time::timeout;
+
+/// Items of one batch at most, on both ends of the wire.
+pub(crate) const ITEMS_MAX: usize = 128;
+
+/// Bytes of the items of one batch at most. Chosen: a quarter of the smallest limit of a message.
+const BYTES_MAX: usize = 64 * 1024;
+
+/// Calls in flight before further ones wait, and go together. Chosen: one is written while one is committed and one is read.
+const CALLS_MAX: usize = 3;
+
+/// Longest wait of a batch for an earlier call: one that hangs holds up no others. Chosen: several commits.
+const WAIT_MAX: Duration = Duration::from_millis(5);
+
+/// An item, and where its answer goes; `None` says that it was not carried out.
+type Waiting<T, A> = (T, oneshot::Sender<Option<A>>);
+
+/// A batch that may still take items: its task closes the queue when it sends them.
+struct OpenBatch<T, A> {
+    queue: mpsc::UnboundedSender<Waiting<T, A>>,
+    items: usize,
+    bytes: usize,
+}
+
+/// Gathers items of type `T`, whose answers are of type `A`.
+pub(crate) struct Batcher<T, A> {
+    calls: Arc<Semaphore>,
+    open: Mutex<Option<OpenBatch<T, A>>>,
+}
+
+/// What became of an item.
+#[derive(Debug)]
+pub(crate) enum Batched<A> {
+    /// Nothing was done: the caller makes a call of its own, and keeps the permit for as long.
+    Alone(Option<OwnedSemaphorePermit>),
+    /// It went with others.
+    Answered(A),
+    /// The task of its batch ended without an answer; it may have been sent.
+    Lost,
+}
+
+impl<T, A> Default for Batcher<T, A> {
+    fn default() -> Self {
+        Self { calls: Arc::new(Semaphore::new(CALLS_MAX)), open: Mutex::default() }
+    }
+}
+
+impl<T: Clone + Send + 'static, A: Send + 'static> Batcher<T, A> {
+    /// Send an item of so many bytes with others, if enough calls are in flight.
+    ///
+    /// `send` is used if the item begins a batch. It returns an answer for each item, in their order: `None` for one that was
+    /// certainly not carried out. It runs on a task of its own, so that a caller who gives up takes no others with it.
+    pub(crate) async fn submit<F>(
+        &self,
+        item: &T,
+        bytes: usize,
+        send: impl FnOnce(Vec<T>) -> F + Send + 'static,
+    ) -> Batched<A>
+    where
+        F: Future<Output = Vec<Option<A>>> + Send + 'static,
+    {
+        let permit = Arc::clone(&self.calls).try_acquire_owned().ok();
+        if permit.is_some() || bytes > BYTES_MAX {
+            return Batched::Alone(permit);
+        }
+        let (answer, answered) = oneshot::channel();
+        if let Some(queue) = self.join((item.clone(), answer), bytes) {
+            tokio::spawn(send_batch(Arc::clone(&self.calls), queue, send));
+        }
+        match answered.await {
+            Ok(Some(answer)) => Batched::Answered(answer),
+            Ok(None) => Batched::Alone(None),
+            Err(_) => Batched::Lost,
+        }
+    }
+
+    /// Put an item into the open batch, or into a new one, whose queue is returned.
+    fn join(
+        &self,
+        mut waiting: Waiting<T, A>,
+        bytes: usize,
+    ) -> Option<mpsc::UnboundedReceiver<Waiting<T, A>>> {
+        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(batch) = open.as_mut()
+            && batch.items < ITEMS_MAX
+            && batch.bytes + bytes <= BYTES_MAX
+        {
+            (batch.items, batch.bytes) = (batch.items + 1, batch.bytes + bytes);
+            waiting = batch.queue.send(waiting).err()?.0;
+        }
+        let (queue, receiver) = mpsc::unbounded_channel();
+        // The receiver is right here.
+        let _ = queue.send(waiting);
+        *open = Some(OpenBatch { queue, items: 1, bytes });
+        Some(receiver)
+    }
+}
+
+/// Wait until an earlier call ends, send what has gathered by then, and hand out the answers.
+async fn send_batch<T, A, F: Future<Output = Vec<Option<A>>>>(
+    calls: Arc<Semaphore>,
+    mut queue: mpsc::UnboundedReceiver<Waiting<T, A>>,
+    send: impl FnOnce(Vec<T>) -> F,
+) {
+    let _permit = timeout(WAIT_MAX, calls.acquire()).await;
+    queue.close();
+    let mut waiting = Vec::new();
+    while queue.recv_many(&mut waiting, ITEMS_MAX).await > 0 {}
+    waiting.retain(|(_, answer)| !answer.is_closed());
+    let (items, mut senders): (Vec<_>, Vec<_>) = waiting.into_iter().unzip();
+    let all_gone = async {
+        for sender in &mut senders {
+            sender.closed().await;
+        }
+    };
+    let answers = tokio::select! {
+        biased;
+        // What waits for a connection is not sent once its callers have given up.
+        () = all_gone => return,
+        answers = send(items) => answers,
+    };
+    // An item that the other end has left without an answer is lost.
+    for (sender, answer) in senders.into_iter().zip(answers) {
+        let _ = sender.send(answer);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)] // A test fails by panicking.
+
+    use futures_util::FutureExt;
+    use futures_util::future::join_all;
+    use tokio::time::Instant;
+
+    use super::*;
+
+    type Sizes = Batcher<u32, usize>;
+
+    /// Submit a number; its answer is the size of its batch. 0 is not carried out.
+    async fn submit(batcher: &Sizes, item: u32, bytes: usize) -> Batched<usize> {
+        let send = |items: Vec<u32>| async move {
+            items.iter().map(|item| (*item != 0).then_some(items.len())).collect()
+        };
+        batcher.submit(&item, bytes, send).await
+    }
+
+    /// Return a batcher with as many calls in flight as go alone, and those calls.
+    async fn busy() -> (Sizes, Vec<Batched<usize>>) {
+        let batcher = Sizes::default();
+        let calls = join_all((0..CALLS_MAX).map(|_| submit(&batcher, 1, 1))).await;
+        assert!(calls.iter().all(|call| matches!(call, Batched::Alone(Some(_)))), "{calls:?}");
+        (batcher, calls)
+    }
+
+    fn sizes(all: Vec<Batched<usize>>) -> Vec<Option<usize>> {
+        let size = |one| match one {
+            Batched::Answered(size) => Some(size),
+            Batched::Alone(_) => None,
+            Batched::Lost => panic!("lost"),
+        };
+        all.into_iter().map(size).collect()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn items_go_together_as_soon_as_an_earlier_call_ends() {
+        let (batcher, mut calls) = busy().await;
+        let began = Instant::now();
+        let all = join_all([1, 0, 2].map(|item| submit(&batcher, item, 1)));
+        let (all, ()) = tokio::join!(all, async { drop(calls.pop()) });
+        assert_eq!(sizes(all), [Some(3), None, Some(3)]);
+        assert_eq!(began.elapsed(), Duration::ZERO);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn calls_that_hang_hold_up_a_batch_for_a_moment_only() {
+        let (batcher, _calls) = busy().await;
+        let began = Instant::now();
+        assert_eq!(sizes(vec![submit(&batcher, 1, 1).await]), [Some(1)]);
+        assert_eq!(began.elapsed(), WAIT_MAX);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_batch_has_limits_of_items_and_of_bytes() {
+        let (batcher, _calls) = busy().await;
+        let many = sizes(join_all((0..=ITEMS_MAX).map(|_| submit(&batcher, 1, 1))).await);
+        assert_eq!(many[ITEMS_MAX - 1..], [Some(ITEMS_MAX), Some(1)]);
+        let bytes = [BYTES_MAX - 1, 1, 1, BYTES_MAX + 1];
+        let large = join_all(bytes.map(|bytes| submit(&batcher, 1, bytes))).await;
+        assert_eq!(sizes(large), [Some(2), Some(2), Some(1), None]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_caller_that_gives_up_sends_nothing_and_takes_nobody_with_it() {
+        let (batcher, _calls) = busy().await;
+        assert!(submit(&batcher, 1, 1).now_or_never().is_none(), "it begins the batch");
+        assert_eq!(sizes(vec![submit(&batcher, 2, 1).await]), [Some(1)]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_batch_ends_with_its_last_caller() {
+        let (batcher, _calls) = busy().await;
+        let (held, released) = oneshot::channel::<()>();
+        let hang = |_| async move {
+            let _held = held;
+            std::future::pending().await
+        };
+        assert!(timeout(2 * WAIT_MAX, batcher.submit(&1, 1, hang)).await.is_err());
+        assert!(timeout(WAIT_MAX, released).await.is_ok(), "it goes on");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_item_without_an_answer_is_lost_and_not_sent_again() {
+        let (batcher, _calls) = busy().await;
+        let unanswered = batcher.submit(&1, 1, |_| async { Vec::new() }).await;
+        assert!(matches!(unanswered, Batched::Lost), "{unanswered:?}");
+    }
+}
