@@ -40,7 +40,12 @@ BARS = (
         "leases",
         path("renew_ns_a_million_leases", "random"),
     ),
-    Bar("renewals in batches from Python, by a dict", "at least 100 x", "leases", per_python),
+    Bar(
+        "renewals in batches from Python, by a dict and a heap",
+        "at least 100 x",
+        "leases",
+        per_python,
+    ),
     Bar(
         "durable commit, one at a time, by etcd 3.7: p50",
         "at most 0.45 x",

@@ -163,7 +163,7 @@ def beside_snapshot(phase: str) -> Values:
 
 
 def per_python(result: Result) -> Iterator[float]:
-    """Read how much longer Python takes for the renewals of many leases."""
+    """Read how much longer a dict and a heap take for the renewals of many leases."""
     for report in reports(result):
         took = report["python_renew_many_of_a_million_leases_median_ms"]
-        yield took["dict_alone"] / took["lease_table"]
+        yield took["dict_and_heap"] / took["lease_table"]

@@ -79,7 +79,7 @@ def measure(args: argparse.Namespace, at: Mapping[str, int]) -> dict[str, Any]:
         tempfile.TemporaryDirectory(dir=args.dir) as folder,
         servers(Path(folder), at["servers"], **CLUSTER) as running,
     ):
-        store = Ours(running, Path(folder), at_leader=True)
+        store = Ours(running, Path(folder), at="leader")
         with store.client("fill", at["values"], VALUE_BYTES) as client:
             client.hear()
         token = running.token(uses=workers).read_text().strip()

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 from types import TracebackType
-from typing import Any, Protocol, Self
+from typing import Any, Literal, Protocol, Self, TypeVar
 
 import httpx
 import psutil
@@ -32,6 +32,16 @@ GRANTS = ("--allow", "kv:rw:bench/", "--allow", "lock:bench")
 CLIENTS_LEVEL = 3
 #: Identities of client programs at most: those of a storm have one each.
 IDENTITIES = 64
+
+
+#: The servers that a client is told of.
+At = Literal["leader", "follower", "all"]
+_Server = TypeVar("_Server")
+
+
+def _driven(all_servers: Sequence[_Server], leader: _Server, at: At) -> Sequence[_Server]:
+    follower = [server for server in all_servers if server is not leader][:1]
+    return {"leader": [leader], "follower": follower, "all": all_servers}[at]
 
 
 class Program:
@@ -80,7 +90,7 @@ class Program:
 
 
 class Store(Protocol):
-    """Three servers, driven at their leader, or at all of them."""
+    """Three servers, driven at their leader, at a follower, or at all of them."""
 
     def client(self, what: str, *words: object) -> Program:
         """Start a client program; what it can do is in `zlayer_client.py`."""
@@ -100,11 +110,11 @@ class Store(Protocol):
 
 
 class Ours:
-    def __init__(self, running: Servers, folder: Path, *, at_leader: bool) -> None:
+    def __init__(self, running: Servers, folder: Path, *, at: At) -> None:
         self._folder = folder
         self._running = running
         self._leader = running.leader()
-        driven = [self._leader] if at_leader else running.all
+        driven = _driven(running.all, self._leader, at)
         self._addresses = ",".join(server.workers for server in driven)
         wait(self._takes_clients, "the cluster does not take clients")
         token = running.token("--role", "client", *GRANTS, uses=IDENTITIES)
@@ -134,9 +144,7 @@ class Ours:
 
 
 class Etcd:
-    def __init__(
-        self, trio: EtcdTrio, folder: Path, requests: httpx.Client, *, at_leader: bool
-    ) -> None:
+    def __init__(self, trio: EtcdTrio, folder: Path, requests: httpx.Client, *, at: At) -> None:
         self._requests = requests
         self._folder = folder
         self._trio = trio
@@ -146,7 +154,7 @@ class Etcd:
         if trio.secured:
             secured = zip(trio.servers, trio.secured, strict=True)
             addresses = {server: f"https://{address}" for server, address in secured}
-        driven = [leader] if at_leader else trio.servers
+        driven = _driven(trio.servers, leader, at)
         self._addresses = ",".join(addresses[server] for server in driven)
 
     def client(self, what: str, *words: object) -> Program:
@@ -173,15 +181,15 @@ def cpu_seconds(pid: int) -> float:
 
 
 @contextlib.contextmanager
-def our_store(folder: Path, *, at_leader: bool = True) -> Iterator[Store]:
-    """Three of our servers, whose clients know the leader, or all of them."""
+def our_store(folder: Path, *, at: At = "leader") -> Iterator[Store]:
+    """Three of our servers, whose clients know those that `at` says."""
     with servers(folder) as running:
-        yield Ours(running, folder, at_leader=at_leader)
+        yield Ours(running, folder, at=at)
 
 
 @contextlib.contextmanager
 def etcd_store(
-    program: Path, folder: Path, *, tls: bool = False, at_leader: bool = True
+    program: Path, folder: Path, *, tls: bool = False, at: At = "leader"
 ) -> Iterator[Store]:
     """The same with etcd at its defaults, driven by its own client.
 
@@ -196,7 +204,7 @@ def etcd_store(
         # The loopback needs no proxy.
         httpx.Client(trust_env=False) as requests,
     ):
-        yield Etcd(trio, folder, requests, at_leader=at_leader)
+        yield Etcd(trio, folder, requests, at=at)
 
 
 def etcd_stores(found: Mapping[str, Path]) -> dict[str, Callable[..., Any]]:

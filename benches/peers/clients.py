@@ -120,9 +120,10 @@ def medians(rows: Sequence[Mapping[str, Any]]) -> dict[str, Any]:
 def arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--in-flight", type=int, nargs="*", default=[1, 64, 512])
+    parser.add_argument("--at", choices=["leader", "follower"], default="leader")
     parser.add_argument("--value-bytes", type=int, default=100)
     parser.add_argument("--seconds", type=int, default=6)
-    parser.add_argument("--waiters", type=int, nargs="+", default=[100])
+    parser.add_argument("--waiters", type=int, nargs="*", default=[100])
     parser.add_argument("--ttl", type=int, default=3, help="of the lock that is lost, seconds")
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--patience", type=float, default=60, help="seconds to wait for quiet")
@@ -141,7 +142,7 @@ def main() -> None:
         stores = {}
         for name, start in {"zlayer": our_store, **etcd_stores(etcds)}.items():
             (folder / name).mkdir()
-            stores[name] = running.enter_context(start(folder=folder / name))
+            stores[name] = running.enter_context(start(folder=folder / name, at=args.at))
 
         def puts(in_flight: int, store: Store, _: int) -> dict[str, Any]:
             return commits(store, in_flight, args.value_bytes, args.seconds)
@@ -166,7 +167,8 @@ def main() -> None:
         "left_out": left_out,
         "failed": failed,
     }
-    out = args.out or ROOT / "benches" / "results" / f"clients-compare-{report['date']}.json"
+    name = "clients-compare" if args.at == "leader" else "clients-at-follower"
+    out = args.out or ROOT / "benches" / "results" / f"{name}-{report['date']}.json"
     out.write_text(json.dumps(report, indent=1) + "\n")
     for depth, rounds in by_in_flight.items():
         for name, figures in rounds["zlayer_by"].items():

@@ -121,7 +121,7 @@ def main() -> None:
         busy = wait_quiet(args.patience)
         with (
             tempfile.TemporaryDirectory(dir=args.dir) as folder,
-            stores[store](folder=Path(folder), at_leader=False) as running,
+            stores[store](folder=Path(folder), at="all") as running,
         ):
             return {"busy_before": busy, **storm(running, args)}
 
