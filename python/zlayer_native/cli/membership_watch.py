@@ -4,11 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import ipaddress
-import json
 import socket
-from collections.abc import Mapping, Sequence
-from typing import Any
 
+from zlayer_native._bridge.admin import MembersView
 from zlayer_native._bridge.server import Server
 from zlayer_native.cli import notify
 from zlayer_native.config.addresses import is_loopback, split
@@ -22,11 +20,12 @@ _PATIENCE_SECS = 5.0
 _log = get_logger("zlayer.server")
 
 
-async def watch_membership(core: Server, raft_addr: str) -> None:
+async def watch_membership(core: Server, node_id: int, raft_addr: str) -> None:
     """Say in the log and to systemd when this server has no leader, and when it has one again.
 
     Args:
         core: a running core with other servers.
+        node_id: id of this server.
         raft_addr: `host:port` at which the others dial this one.
     """
     if why := await asyncio.to_thread(unreachable_name, raft_addr):
@@ -34,7 +33,7 @@ async def watch_membership(core: Server, raft_addr: str) -> None:
     loop = asyncio.get_running_loop()
     since, told = loop.time(), ""
     while not core.is_stopped and not core.failed.done():
-        why = missing(json.loads(core.status()), core.members()["items"], raft_addr)
+        why = missing(core.members(), node_id, raft_addr)
         if not why:
             since = loop.time()
             if told:
@@ -48,17 +47,17 @@ async def watch_membership(core: Server, raft_addr: str) -> None:
         await asyncio.sleep(_LOOK_SECS)
 
 
-def missing(status: Mapping[str, Any], members: Sequence[Mapping[str, Any]], raft_addr: str) -> str:
+def missing(members: MembersView, node_id: int, raft_addr: str) -> str:
     """Return why this server is no working part of a cluster, as one line; empty if it is.
 
     Args:
-        status: of the core.
         members: as the core knows them.
+        node_id: id of this server.
         raft_addr: `host:port` at which the others dial this server.
     """
-    if status["leader"] is not None:
+    if members["leader"] is not None:
         return ""
-    if not members:
+    if not members["items"]:
         return (
             f"this server is no member yet: no server has reached it at {raft_addr}; can the others"
             " connect there?"
@@ -66,8 +65,8 @@ def missing(status: Mapping[str, Any], members: Sequence[Mapping[str, Any]], raf
     others = [
         f"{item['id']} at {item['raft_addr']}"
         + (f" ({item['refused']})" if item["refused"] else "")
-        for item in members
-        if item["id"] != status["node_id"]
+        for item in members["items"]
+        if item["id"] != node_id
     ]
     return f"no server leads: this one needs a majority with {', '.join(others) or 'itself'}"
 

@@ -173,7 +173,7 @@ class ServerProcess:
     async def _watch_membership(self) -> None:
         """Say what is wrong with this server's membership; an error there ends nothing else."""
         if self._raft_addr:
-            await watch_membership(self._core, self._raft_addr)
+            await watch_membership(self._core, self._server.node_id, self._raft_addr)
 
     @restarted("the record of the admin secret")
     async def _share_secret(self) -> None:

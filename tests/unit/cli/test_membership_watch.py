@@ -25,7 +25,7 @@ OTHER = {"id": 2, "raft_addr": "10.0.0.2:3671", "refused": None}
 def test_what_is_missing_is_said_in_one_line(
     leader: int | None, members: list[dict[str, Any]], says: str
 ) -> None:
-    told = missing({"leader": leader, "node_id": 1}, members, ADDR)
+    told = missing({"leader": leader, "items": members}, 1, ADDR)
     assert says in told
     assert bool(told) is bool(says)
     assert "\n" not in told
