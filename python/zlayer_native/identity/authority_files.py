@@ -11,6 +11,7 @@ from pathlib import Path
 
 from zlayer_native.errors import IdentityError
 from zlayer_native.identity import files
+from zlayer_native.identity.folder_format import check_format
 from zlayer_native.identity.names import check_cluster_id
 
 CA_KEY, CA_PEM, TOKEN_KEY, CLUSTER = "ca.key", "ca.pem", "token.key", "cluster.json"
@@ -34,6 +35,7 @@ def read_whole(folder: Path) -> dict[str, bytes]:
             short; the message names it.
     """
     files.check_private_dir(folder)
+    check_format(folder)
     if files.exists(folder / _CREATING):
         raise IdentityError(f"{folder}: its set-up was cut short; run it again")
     return {
@@ -58,6 +60,7 @@ def write_whole(folder: Path, contents: Mapping[str, bytes]) -> None:
         IdentityError: there is one already, or the folder can't be used.
     """
     files.make_private_dir(folder)
+    check_format(folder)
     with _locked(folder):
         _clear_unfinished(folder)
         files.clear_temporaries(folder)

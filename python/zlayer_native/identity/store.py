@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING, Any
 
 from zlayer_native.errors import IdentityError
 from zlayer_native.identity import files
+from zlayer_native.identity.folder_format import check_format
 
 if TYPE_CHECKING:
     from cryptography.hazmat.primitives.asymmetric import ec
@@ -109,6 +110,7 @@ class IdentityStore:
             IdentityError: as `load`, or the folder can't be made or written to.
         """
         files.check_usable_dir(self.folder)
+        check_format(self.folder)
         if files.exists(self.folder / _NEXT_CERT):
             return True
         return self._read_whole() is not None
@@ -119,6 +121,7 @@ class IdentityStore:
         Raises:
             IdentityError: as `load`.
         """
+        check_format(self.folder)
         return None if files.exists(self.folder / _NEXT_CERT) else self._read_whole()
 
     def holds(self, identity: Identity) -> bool:
@@ -135,7 +138,12 @@ class IdentityStore:
         )
 
     def is_empty(self) -> bool:
-        """Whether there is nothing that `load` would read."""
+        """Whether there is nothing that `load` would read.
+
+        Raises:
+            IdentityError: the folder is of another version's format.
+        """
+        check_format(self.folder)
         return not any(files.exists(self.folder / name) for name in (_CERT, _KEY, _CA, _NEXT_CERT))
 
     def load(self, cluster_id: str | None = None) -> Identity | None:
@@ -146,11 +154,12 @@ class IdentityStore:
 
         Raises:
             IdentityError: the files are open to others, do not belong together, or are of another
-                cluster.
+                cluster or of another version's format.
         """
         if not files.exists(self.folder):
             return None
         files.check_private_dir(self.folder)
+        check_format(self.folder)
         self._finish_replacing()
         identity = self._read_whole()
         if identity is None:
