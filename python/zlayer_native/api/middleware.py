@@ -115,7 +115,7 @@ class SecurityMiddleware:
                 421,
                 "host_not_allowed",
                 "this server does not answer to that Host",
-                "set http.advertise to the name that clients use",
+                "add the name that clients use to http.allowed_hosts",
             )
 
     def _check_token(self, headers: Headers) -> ApiToken:
@@ -204,7 +204,13 @@ def _length(headers: Headers) -> int:
 def _host_of(value: str) -> str:
     """Host of a Host header, lower case, without port and brackets; empty if it is none."""
     match = _HOST.fullmatch(value.strip().lower())
-    return (match["v6"] or match["name"]) if match is not None else ""
+    if match is None:
+        return ""
+    if match["v6"]:
+        return match["v6"]
+    # A final dot only says that a name is complete; after an address it makes a name of it.
+    name = match["name"].removesuffix(".")
+    return match["name"] if name.rpartition(".")[2].isdigit() else name
 
 
 def _authority_of(origin: str) -> str:

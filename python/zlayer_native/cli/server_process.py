@@ -258,6 +258,7 @@ def _join_address(cluster: ClusterMode, listening: str) -> str:
 def _hosts(config: Config) -> frozenset[str]:
     """Collect the host names that requests may use for this server."""
     names = {platform.node(), config.name, split(config.http.bind)[0]}
+    names.update(host.strip("[]") for host in config.http.allowed_hosts)
     if config.http.advertise:
         names.add(split(config.http.advertise)[0])
     return frozenset(name.lower() for name in names if name and not is_wildcard(name))

@@ -15,6 +15,7 @@ _TEXT_CHARACTERS_MAX = 300  # A host, a port, brackets and a scheme fit. Chosen.
 EXPECTED_DIAL = "host:port, such as 10.0.0.1:3670 or [fd00::1]:3670"
 EXPECTED_BIND = "host:port to listen on, such as 127.0.0.1:3669 or [::]:3669"
 EXPECTED_SERVER = "host:port or https://host:port"
+EXPECTED_HOST = "a host without a port, such as zlayer.example.org or 10.0.0.1"
 
 
 def parse_bind(text: str) -> str:
@@ -53,6 +54,17 @@ def parse_server(text: str) -> str:
     if "://" in bare:
         raise ValueError("a scheme other than https")
     return parse_dial(bare)
+
+
+def parse_host(text: str) -> str:
+    """Parse a name or an IP address without a port; IPv6 is in brackets.
+
+    Raises:
+        ValueError: not such a host; the message says why.
+    """
+    if ":" in text and _PORT.fullmatch(text.rpartition(":")[2]) and _ip(text) is None:
+        raise ValueError("it has a port")
+    return _joined(_normal_host(text), 0).removesuffix(":0")
 
 
 def split(address: str) -> tuple[str, int]:

@@ -29,12 +29,15 @@ from zlayer_native.config.fields import (
     DialAddressOrNull,
     FilePath,
     FilePathOrNull,
+    Host,
+    Items,
     LogLevelText,
     Name,
     PortsText,
     SecondsOrZero,
     Switch,
     choice,
+    whole,
 )
 from zlayer_native.config.labels import is_name
 from zlayer_native.config.model import Model
@@ -42,6 +45,10 @@ from zlayer_native.config.origins import Path
 from zlayer_native.config.problems import is_null
 from zlayer_native.config.single_node import SingleNode
 
+#: Version of the document that this version of zlayer-native reads.
+CONFIG_VERSION = 1
+
+_HOSTS = Items(0, 64)  # Chosen.
 _NAME_CHARACTERS_MAX = 63
 _NAMELESS = "node"  # For a host whose own name has no character that a name may have.
 
@@ -60,14 +67,23 @@ class HttpConfig(Model):
     Attributes:
         bind: `host:port` to listen on.
         advertise: `host:port` at which others reach it, when that is another address.
+        allowed_hosts: further names that requests may have in `Host`, such as a load balancer's.
         cert_file: PEM, the certificate and its chain; set with `key_file`, or neither.
         key_file: PEM, the certificate's key.
     """
 
     bind: BindAddress = "127.0.0.1:3669"
     advertise: DialAddressOrNull = None
+    allowed_hosts: Annotated[tuple[Host, ...], _HOSTS] = ()
     cert_file: FilePathOrNull = None
     key_file: FilePathOrNull = None
+
+    @field_validator("allowed_hosts", mode="before")
+    @classmethod
+    def _check_hosts(cls, value: Any) -> Any:
+        if isinstance(value, list | tuple) and len(value) > _HOSTS.high:
+            raise field_error(f"{len(value)} hosts", f"at most {_HOSTS.high}")
+        return () if is_null(value) else value
 
     @model_validator(mode="wrap")
     @classmethod
@@ -151,6 +167,7 @@ class Config(Model):
         services: settings of the services that run on this node.
         ca: how the keys of the cluster's CA are kept on this server's disk.
         cluster: what kind of cluster this process is part of.
+        config_version: version of the document; one of a later version is refused as a whole.
     """
 
     name: Name = Field(default_factory=host_name, json_schema_extra={"default": "<host name>"})
@@ -163,6 +180,7 @@ class Config(Model):
     services: ServicesConfig = ServicesConfig()
     ca: CaConfig = CaConfig()
     cluster: SerializeAsAny[ClusterMode] = SingleNode()
+    config_version: Annotated[int, whole(1, CONFIG_VERSION)] = CONFIG_VERSION
 
     @field_validator("cluster")
     @classmethod

@@ -289,4 +289,5 @@ DialAddressOrNull = Annotated[
     str | None, _addresses_or_null(addresses.parse_dial, addresses.EXPECTED_DIAL)
 ]
 ServerAddress = Annotated[str, _addresses(addresses.parse_server, addresses.EXPECTED_SERVER)]
+Host = Annotated[str, _addresses(addresses.parse_host, addresses.EXPECTED_HOST)]
 LabelMap = Annotated[Labels, PlainValidator(_labels), PlainSerializer(dict, return_type=dict)]

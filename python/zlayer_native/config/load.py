@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import pathlib
+import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
@@ -24,7 +25,7 @@ from zlayer_native.config import (
 )
 from zlayer_native.config.advice import advise, advise_ignored
 from zlayer_native.config.cluster_mode import ClusterMode
-from zlayer_native.config.document import Config
+from zlayer_native.config.document import CONFIG_VERSION, Config
 from zlayer_native.config.environment import read_environment
 from zlayer_native.config.error_messages import problems_of
 from zlayer_native.config.flags import dotted_layer
@@ -147,6 +148,7 @@ def resolve(
     """
     what = "configuration" if path is None else shown_path(os.fspath(path))
     file = Source() if path is None else read_file(path)
+    _check_version(file.layer, what)
     problems = [*file.problems, *_open_blocks(file.layer)]
     environment, wrong_variables = read_environment(os.environ if env is None else env)
     given, wrong_flags = dotted_layer(flags or {}, "flag")
@@ -170,6 +172,19 @@ def resolve(
     if problems:
         raise report(problems, layer, what=what)
     return Resolved(config, what, layer)
+
+
+def _check_version(layer: Layer, what: str) -> None:
+    """Refuse a document of a later version by that alone: its keys may mean other things.
+
+    Raises:
+        ConfigError: it is one.
+    """
+    path = ("config_version",)
+    version = str(look_up(layer.data, path))
+    if re.fullmatch(r"[0-9]{1,9}", version) and int(version) > CONFIG_VERSION:
+        told = f"version {version} needs a newer zlayer-native"
+        raise report([ConfigProblem(path, told, f"up to {CONFIG_VERSION}")], layer, what=what)
 
 
 def _is_ignored(problem: ConfigProblem, ignored: frozenset[str]) -> bool:

@@ -6,8 +6,8 @@ from __future__ import annotations
 #: the version that it will be released in.
 _NEW_KEYS = {
     "0.1.0": """
-        name data_dir
-        http.bind http.advertise http.cert_file http.key_file
+        config_version name data_dir
+        http.bind http.advertise http.allowed_hosts http.cert_file http.key_file
         log.level log.format
         services.enabled services.ports services.stop_timeout
         ca.passphrase_file ca.passphrase_command

@@ -32,10 +32,12 @@ DRAIN = f"{NODES}/1000/drain"
         "[::1]:3669",
         "zl-1.example",
         "ZL-1.Example:8080",
+        "zl-1.example.:8080",
+        "zl-1.",
     ],
 )
 async def test_its_own_names_are_answered(host: str) -> None:
-    async with running_api(hosts=frozenset({"ZL-1.example"})) as api:
+    async with running_api(hosts=frozenset({"ZL-1.example", "zl-1"})) as api:
         assert (await api.call("GET", "/health", headers={"host": host})).status_code == 200
         assert (await api.call("GET", NODES, headers={"host": host})).status_code == 200
 

@@ -27,6 +27,7 @@ def test_every_key_has_a_default(monkeypatch: pytest.MonkeyPatch, tmp_path: Path
     monkeypatch.setattr("socket.gethostname", lambda: "Srv-1.Example.COM")
     config = load_document(tmp_path, {})
     assert dict(config) == {
+        "config_version": 1,
         "name": "srv-1.example.com",
         "data_dir": data_dir.default_data_dir(),
         "http": HttpConfig(),
@@ -38,6 +39,7 @@ def test_every_key_has_a_default(monkeypatch: pytest.MonkeyPatch, tmp_path: Path
     assert dict(config.http) == {
         "bind": "127.0.0.1:3669",
         "advertise": None,
+        "allowed_hosts": (),
         "cert_file": None,
         "key_file": None,
     }
@@ -155,6 +157,14 @@ DOCUMENTS: list[tuple[dict[str, Any], list[str]]] = [
         ["3: http.bind: 'x' is not an address: the port is missing (expected "],
     ),
     ({"http": {"advertise": "0.0.0.0:1"}}, ["3: http.advertise: '0.0.0.0:1' is not an address: 0"]),
+    (
+        {"http": {"allowed_hosts": ["lb.example:443"]}},
+        ["4: http.allowed_hosts[0]: 'lb.example:443' is not an address: it has a port (expected a"],
+    ),
+    (
+        {"http": {"allowed_hosts": ["a"] * 65}},
+        ["3: http.allowed_hosts: 65 hosts (expected at"],
+    ),
     (
         {"http": {"cert_file": "c"}},
         ["3: http.key_file: missing, and cert_file is set (expected both"],
