@@ -353,7 +353,11 @@ def test_people_see_clients_and_change_their_grants(
         running.cli("node", "ungrant", "reporter", "kv:rw:a/")
         with pytest.raises(zl.NotGranted):
             reporter.values.put("a/b", "2")
-        running.cli("client", "remove", "reporter")
+        assert running.cli_result("client", "remove", "reporter", "nobody").returncode == 4
+        assert "reporter" in running.cli("client", "ls")
+        with blocking.Client(**client("kv:r:a/"), name="second"):
+            removed = running.cli("client", "remove", "reporter", "second")
+        assert removed.count("removed") == 2
         with pytest.raises(zl.ZLayerError):
             reporter.values.get("a/b")
 

@@ -7,9 +7,10 @@ from typing import Annotated, Any
 
 import typer
 
-from zlayer_native.cli import options, output, suggestions, text, watching
+from zlayer_native.cli import options, suggestions, text, watching
 from zlayer_native.cli.client import connect
 from zlayer_native.cli.listing import Listing
+from zlayer_native.cli.node_choice import Node, NodeChoice, change_each, id_and_name
 from zlayer_native.cli.node_lookup import NODES, Directory, list_clients
 from zlayer_native.cli.output import Cell, Format
 
@@ -62,12 +63,12 @@ _CLIENTS = Listing(
 
 @app.command()
 def remove(
-    client: Annotated[
-        str,
+    clients: Annotated[
+        list[str],
         typer.Argument(
             metavar="CLIENT",
             autocompletion=suggestions.clients,
-            help="Its id, or a name that no other client has.",
+            help="Ids, or names that only one client has.",
         ),
     ],
     form: options.Output = Format.TABLE,
@@ -76,12 +77,18 @@ def remove(
     ca: options.Ca = None,
     timeout: options.Timeout = 10.0,
 ) -> None:
-    """Remove a client for good: its certificate is of no use from then on.
+    """Remove clients for good: their certificates are of no use from then on.
+
+    If one of them is not there, none is removed.
 
     Example:
         zlayerd client remove reporter
     """
     with connect(addr, token_file, ca, timeout) as api:
-        found = Directory(api).client(client)
-        answer = api.delete(f"{NODES}/{int(found['id'])}")
-    output.outcome(form, answer, found["id"], f"removed {found['id']} ({found['name']})")
+        found = NodeChoice(clients, None, None).find(api, Directory.client)
+        found.check()
+
+        def change(client: Node) -> tuple[Any, str]:
+            return api.delete(f"{NODES}/{int(client['id'])}"), f"removed {id_and_name(client)}"
+
+        change_each(found, form, change, verb="remove").check()

@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import Any
 
 from zlayer_native.cli.client import Api, connect
-from zlayer_native.cli.events import newest
+from zlayer_native.cli.events import EventFilter, newest
 from zlayer_native.cli.node_lookup import list_clients, list_nodes
 from zlayer_native.cli.service_lookup import list_services, path_of
 from zlayer_native.cli.token_lookup import list_tokens
@@ -81,7 +81,7 @@ class Bundle:
             self._add("cluster/clients.json", lambda: list_clients(api))
             self._add("cluster/tokens.json", lambda: list_tokens(api))
             self._add("cluster/locks.json", lambda: api.get("/api/v1/locks"))
-            self._add("cluster/events.json", lambda: newest(api, (), _EVENTS_MAX))
+            self._add("cluster/events.json", lambda: newest(api, EventFilter(), _EVENTS_MAX))
             self._add("cluster/metrics.txt", lambda: _metrics(api))
             self._add("cluster/services.json", lambda: _services(api))
 

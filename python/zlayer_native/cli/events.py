@@ -4,14 +4,16 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Collection, Sequence
+from dataclasses import dataclass
 from typing import Annotated, Any
 
 import typer
 
-from zlayer_native.cli import options, output, text
+from zlayer_native.cli import options, output, suggestions, text
 from zlayer_native.cli.client import Api, connect
 from zlayer_native.cli.event_stream import EVENTS, LOST, follow
 from zlayer_native.cli.listing import Listing
+from zlayer_native.cli.node_choice import listed
 from zlayer_native.cli.output import Cell, Format
 from zlayer_native.errors import ApiError
 
@@ -75,6 +77,32 @@ class Class(enum.StrEnum):
     SERVICES = "services"
 
 
+@dataclass(frozen=True)
+class EventFilter:
+    """Which events are wanted; what is empty allows all.
+
+    Attributes:
+        classes: the server leaves out the others.
+        kinds: types of events.
+        nodes: ids in digits, and names as the events have them.
+    """
+
+    classes: Sequence[str] = ()
+    kinds: Collection[str] = ()
+    nodes: Collection[str] = ()
+
+    def takes(self, event: dict[str, Any]) -> bool:
+        """Whether an event of these classes is wanted."""
+        if self.kinds and event["kind"] not in self.kinds:
+            return False
+        if not self.nodes:
+            return True
+        return bool(event["node_id"]) and any(
+            node == (str(event["node_id"]) if node.isdigit() else event["node_name"])
+            for node in self.nodes
+        )
+
+
 _KINDS = ", ".join(Kind)
 _CLASSES = (
     "what operators did, copied identities; machines that enrolled; liveness; replicas and rollouts"
@@ -115,6 +143,16 @@ def events(
         list[Kind] | None,
         typer.Option("--type", "-t", metavar="TYPE", help=f"{_KINDS}; repeatable."),
     ] = None,
+    node: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--node",
+            "-n",
+            metavar="NODE",
+            autocompletion=suggestions.nodes,
+            help="Only those of this id or name, also of a node that was removed; repeatable.",
+        ),
+    ] = None,
     limit: Annotated[
         int | None,
         typer.Option(
@@ -137,73 +175,67 @@ def events(
 
     Examples:
         zlayerd events --follow --class liveness
+        zlayerd events --node worker-1
         zlayerd events --after 1200 --type joined --type left -o json
     """
-    kinds = frozenset(item.value for item in kind or ())
-    classes = [item.value for item in event_class or ()]
+    wanted = EventFilter(
+        classes=[item.value for item in event_class or ()],
+        kinds={item.value for item in kind or ()},
+        nodes=set(listed(node)),
+    )
     with connect(addr, token_file, ca, timeout) as api:
         if do_follow:
-            _follow(api, form, after, kinds, classes, limit)
+            _follow(api, form, after, wanted, limit)
             return
         most = _LIMIT if limit is None else limit
-        if after is None:
-            page = newest(api, kinds, most, classes)
-        else:
-            page = oldest(api, after, kinds, most, classes)
+        page = newest(api, wanted, most) if after is None else oldest(api, after, wanted, most)
     _print_gap(page["lost"])
     _EVENTS.show(form, page)
 
 
-def newest(
-    api: Api, kinds: Collection[str], most: int, classes: Sequence[str] = ()
-) -> dict[str, Any]:
-    """Read the last events of some kinds and classes, as a page of the API, from the log's end."""
+def newest(api: Api, wanted: EventFilter, most: int) -> dict[str, Any]:
+    """Read the last events that are wanted, as a page of the API, from the log's end."""
     before = _REVISION_MAX
     page: dict[str, Any] | None = None
     items: list[dict[str, Any]] = []
     while True:
-        size = _PAGE_MAX if kinds else min(max(most - len(items), 1), _PAGE_MAX)
-        read = api.get(EVENTS, {"before": before, "limit": size, "class": [*classes]})
+        size = (
+            _PAGE_MAX if wanted.kinds or wanted.nodes else min(max(most - len(items), 1), _PAGE_MAX)
+        )
+        read = api.get(EVENTS, {"before": before, "limit": size, "class": [*wanted.classes]})
         page = page or read
-        items = [item for item in read["items"] if not kinds or item["kind"] in kinds] + items
+        items = [item for item in read["items"] if wanted.takes(item)] + items
         if len(items) >= most or len(read["items"]) < size:
             # Begun inside the log: nothing that was asked for is lost.
             return {**page, "items": items[len(items) - min(most, len(items)) :], "lost": None}
         before = int(read["items"][0]["revision"])
 
 
-def oldest(
-    api: Api, after: int, kinds: Collection[str], most: int, classes: Sequence[str] = ()
-) -> dict[str, Any]:
-    """Read the first events of some kinds and classes above a revision, as a page of the API.
+def oldest(api: Api, after: int, wanted: EventFilter, most: int) -> dict[str, Any]:
+    """Read the first events that are wanted above a revision, as a page of the API.
 
     `lost` is that of the first page: what a reader at `after` can't be given any more.
     """
-    first = page = api.get(EVENTS, {"after": after, "limit": _PAGE_MAX, "class": [*classes]})
+    first = page = api.get(EVENTS, {"after": after, "limit": _PAGE_MAX, "class": [*wanted.classes]})
     if first["lost"] is not None and int(first["lost"]["resumes_after"]) < after:
         after = int(first["lost"]["resumes_after"])
-        page = api.get(EVENTS, {"after": after, "limit": _PAGE_MAX, "class": [*classes]})
+        page = api.get(EVENTS, {"after": after, "limit": _PAGE_MAX, "class": [*wanted.classes]})
     items: list[dict[str, Any]] = []
     while True:
-        items += [item for item in page["items"] if not kinds or item["kind"] in kinds]
+        items += [item for item in page["items"] if wanted.takes(item)]
         if not page["items"] or len(items) >= most:
             return {**page, "items": items[:most], "lost": first["lost"]}
         after = int(page["items"][-1]["revision"])
-        page = api.get(EVENTS, {"after": after, "limit": _PAGE_MAX, "class": [*classes]})
+        page = api.get(EVENTS, {"after": after, "limit": _PAGE_MAX, "class": [*wanted.classes]})
 
 
 def _follow(
-    api: Api,
-    form: Format,
-    after: int | None,
-    kinds: Collection[str],
-    classes: Sequence[str],
-    limit: int | None,
+    api: Api, form: Format, after: int | None, wanted: EventFilter, limit: int | None
 ) -> None:
     if limit is not None or after is None:
         most = _LIMIT_FOLLOW if limit is None else limit
         # Of the past, the last ones; then everything above what the log held at that time.
-        past = newest(api, kinds, most, classes)
+        past = newest(api, wanted, most)
         shown = [item for item in past["items"] if after is None or item["revision"] > after]
         after = max(int(past["revision"]), after or 0)
     else:
@@ -212,10 +244,10 @@ def _follow(
         output.fixed([Cell(header) for header in _EVENTS.headers], (*_WIDTHS, 0))
     for item in shown:
         _print(form, item)
-    for frame in follow(api, after, classes=classes, on_break=_print_reconnect):
+    for frame in follow(api, after, classes=wanted.classes, on_break=_print_reconnect):
         if frame.kind == LOST:
             _print_gap(frame.document)
-        elif not kinds or frame.kind in kinds:
+        elif wanted.takes(frame.document):
             _print(form, frame.document)
 
 

@@ -300,16 +300,20 @@ def inspect(
     """
     line = read_line(what)
     if line is not None:
-        _print_offline(form, read_offline(line))
+        read = read_offline(line)
+        output.show(form, read, [read["jti"]], lambda _: _print_offline(read))
         return
     with connect(addr, token_file, ca, timeout) as api:
         item = api.get(f"{TOKENS}/{find_token(api, what)}")
         shown = None if output.is_document(form) else _NODES_SHOWN
         nodes = token_lookup.list_admitted(api, item["jti"], shown)
-    if output.is_document(form):
-        output.document(form, {**item, "nodes": nodes})
-        return
     more = item["use_count"] - len(nodes) if len(nodes) == shown else 0
+    output.show(
+        form, {**item, "nodes": nodes}, [item["jti"]], lambda _: _print_record(item, nodes, more)
+    )
+
+
+def _print_record(item: dict[str, Any], nodes: list[int], more: int) -> None:
     output.facts(
         [
             ("id", Cell(item["jti"])),
@@ -326,10 +330,7 @@ def inspect(
     )
 
 
-def _print_offline(form: Format, read: dict[str, Any]) -> None:
-    if output.is_document(form):
-        output.document(form, read)
-        return
+def _print_offline(read: dict[str, Any]) -> None:
     output.facts(
         [
             ("cluster", Cell(read["cluster_id"])),

@@ -71,6 +71,19 @@ def test_types_are_looked_for_over_pages(
     assert revisions(zlayerd, "--type", "removed") == []
 
 
+def test_nodes_are_looked_for_by_id_or_name_over_pages(
+    zlayerd: Zlayerd, cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(events, "_PAGE_MAX", 3)
+    for number in range(1, 13):
+        cluster.state.add_event("left" if number > 8 else "joined")
+        cluster.state.events[-1].update(node_id=1000 + number % 4, node_name=f"w{number % 4}")
+    assert revisions(zlayerd, "--node", "1001") == [1, 5, 9]
+    assert revisions(zlayerd, "--node", "w1,1002", "--after", 1, "--limit", 3) == [2, 5, 6]
+    assert revisions(zlayerd, "-n", "w1", "-n", "w2", "--type", "left") == [9, 10]
+    assert revisions(zlayerd, "--node", "w") == []
+
+
 def test_a_class_is_asked_for(zlayerd: Zlayerd, cluster: FakeCluster) -> None:
     for number in range(1, 21):
         cluster.state.add_event("drain_started" if number % 5 == 0 else "joined")

@@ -76,6 +76,17 @@ def test_quiet_prints_the_token_alone(line: str) -> None:
     assert claims.expires_s - claims.created_s == 3600
 
 
+def test_out_writes_the_token_into_a_new_private_file(zlayerd: Zlayerd, tmp_path: Path) -> None:
+    path = tmp_path / "join.token"
+    done = zlayerd("token", "create", "--out", path)
+    written = path.read_text()
+    assert decode(written.strip()).claims.uses_max == 1
+    assert path.stat().st_mode & 0o777 == 0o600
+    assert written.strip() not in done.out + done.err
+    assert str(path) in zlayerd("token", "create", "--out", path, code=1).err
+    assert path.read_text() == written
+
+
 @pytest.mark.parametrize("form", ["json", "yaml"])
 def test_created_as_the_apis_document(zlayerd: Zlayerd, form: str) -> None:
     out = zlayerd("token", "create", "-o", form, "--name", "n1").out
@@ -190,6 +201,7 @@ def test_inspecting_an_id_asks_the_server(zlayerd: Zlayerd, cluster: FakeCluster
     assert (facts["uses"], facts["nodes"], facts["state"]) == ("2 of 3", "1003,1007", "live")
     document = json.loads(zlayerd("token", "inspect", ONE, "-o", "json").out)
     assert document == {**cluster.state.tokens[ONE], "nodes": [1003, 1007]}
+    assert zlayerd("token", "inspect", ONE[:5], "-o", "name").out == f"{ONE}\n"
 
 
 def test_a_token_with_very_many_uses_is_named_in_short_and_listed_by_pages(
@@ -239,6 +251,7 @@ def test_inspecting_a_token_needs_no_server_and_never_repeats_it(
     document = json.loads(alone("token", "inspect", what, "-o", "json", stdin=line).out)
     assert document["ca_fingerprints"] == list(authority.fingerprints())
     assert document["signature_checked"] is False
+    assert alone("token", "inspect", what, "-o", "name", stdin=line).out == f"{document['jti']}\n"
 
 
 def test_what_is_no_token_is_not_repeated_either(alone: Zlayerd, line: str, tmp_path: Path) -> None:
