@@ -149,3 +149,10 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: two machines use one identity: a copy, or a theft"
           runbook: docs/guides/monitoring.md#zlayeridentitycopied
+
+      - alert: ZlayerSessionTakenOver
+        expr: increase(zlayer_duplicate_sessions_total[1h]) > 0
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.job }}: a second process with a worker's identity took its session"
+          runbook: docs/guides/monitoring.md#zlayersessiontakenover
