@@ -10,6 +10,7 @@ import argparse
 import json
 import tempfile
 import time
+from collections import Counter
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -97,6 +98,8 @@ def run(root: Path, count: int, off: int, spread: int) -> dict[str, Any]:
             "all_secs": round(ended - began, 1),
             "enrolled_again": sum(event["kind"] == "enrolled" for event in events),
             "suspect_without_a_death": len(suspects),
+            "suspect_by_reason": Counter(e["reason"] for e in events if e["kind"] == "suspect"),
+            "unreachable": sum(event["kind"] == "unreachable" for event in events),
         }
 
 

@@ -99,6 +99,11 @@ class OneServer:
         """The newest event's."""
         return int(self.get("/api/v1/cluster/events", after=0, limit=1)["revision"])
 
+    def metric(self, name: str) -> float:
+        """One sample of /metrics without labels."""
+        lines = self.client.get("/metrics").text.splitlines()
+        return next(float(line.split()[1]) for line in lines if line.startswith(f"{name} "))
+
     def answers(self) -> bool:
         if not self.is_up:
             said = "" if self.process is None else self.process.text()

@@ -164,6 +164,20 @@ def nothing_is_left(skewed: SkewedServers) -> None:
     assert late.terminate() == 0
 
 
+def skew_is_told(right: OneServer, wrong: OneServer, secs: int) -> None:
+    """Checks that a server with the right time tells of the other: status, metric and log."""
+
+    def is_shown() -> bool:
+        skews = {each["id"]: each["skew_ms"] for each in right.status()["clock"]["servers"]}
+        return abs((skews.get(wrong.node_id) or 0) - secs * 1000) < NEAR_MS
+
+    eventually(is_shown, within=PATIENCE, what="the status shows the skew")
+    assert abs(right.metric("zlayer_clock_skew_seconds_max") - abs(secs)) < NEAR_MS / 1000
+    process = right.process
+    assert process is not None
+    eventually(lambda: "clock is wrong" in process.text(), within=PATIENCE, what="a warning")
+
+
 def has_the_right_time(server: OneServer) -> bool:
     with contextlib.suppress(httpx.HTTPError):
         clock = server.status()["clock"]
@@ -196,6 +210,8 @@ def test_a_wrong_clock_leaves_nothing_behind(
         if wrong.is_up:
             use(wrong)
         time.sleep(0.2)
+    if role in ("leader", "follower") and wrong.is_up:
+        skew_is_told(skewed.others(wrong)[0], wrong, JUMPS[jump])
     clock.move(0)
     ended = [restart(skewed, server) for server in skewed.all if not server.is_up]
     for server in skewed.all:

@@ -46,7 +46,7 @@ def test_a_secret_is_good_at_every_server_until_it_is_revoked(running: Servers) 
 
 def test_any_server_lists_the_certificates_of_all(running: Servers) -> None:
     running.leader()
-    failed = [metric(server, "zlayer_raft_handshakes_failed_total") for server in running.all]
+    failed = [server.metric("zlayer_raft_handshakes_failed_total") for server in running.all]
     for server in running.all:
         listed = server.cli("cert", "ls", "-o", "json")
         assert listed.returncode == 0, listed.stderr
@@ -56,10 +56,10 @@ def test_any_server_lists_the_certificates_of_all(running: Servers) -> None:
         assert ends.keys() == {
             ("ca", None), ("join", server.node_id), *(("server", each) for each in (1, 2, 3)),
         }  # fmt: skip
-        own_ms = metric(server, "zlayer_certificate_server_expires_seconds") * 1000
+        own_ms = server.metric("zlayer_certificate_server_expires_seconds") * 1000
         assert own_ms == ends["server", server.node_id]
     # Nobody counts a look as a failed handshake.
-    now = [metric(server, "zlayer_raft_handshakes_failed_total") for server in running.all]
+    now = [server.metric("zlayer_raft_handshakes_failed_total") for server in running.all]
     assert now == failed
 
 
@@ -99,11 +99,6 @@ def test_the_ca_is_replaced_while_a_leader_dies_and_a_worker_is_off(running: Ser
     eventually(lambda: "c" in ready(), within=PATIENCE, what="a new worker")
 
 
-def metric(server: OneServer, name: str) -> float:
-    lines = server.client.get("/metrics").text.splitlines()
-    return next(float(line.split()[1]) for line in lines if line.startswith(f"{name} "))
-
-
 def ca(server: OneServer) -> dict[str, Any]:
     done = server.cli("ca", "status", "-o", "json")
     assert done.returncode == 0, done.stderr
@@ -121,3 +116,12 @@ def missing(server: OneServer) -> list[int]:
         return []
     nodes: list[int] = rotation["missing"]["nodes"]
     return nodes
+
+
+def test_the_command_for_a_new_machine_names_every_server(running: Servers) -> None:
+    def names_all() -> bool:
+        printed = running[1].cli("token", "create").stdout
+        return all(f"--server {server.workers}" in printed for server in running.all)
+
+    running.leader()
+    eventually(names_all, within=PATIENCE, what="all servers are named")

@@ -83,6 +83,16 @@ def test_it_stops_by_itself_when_told_to_and_a_death_is_shown(tmp_path: Path):
 
 
 @pytest.mark.timeout(120)
+def test_the_death_of_its_server_ends_it_with_that_reason(dev: Process):
+    children, data = family(dev), folder(dev)
+    next(child for child in children if "server" in command_of(child)).kill()
+    assert dev.wait(60) != 0
+    assert "error: the server " in dev.text()
+    assert "unexpected" not in dev.text()
+    assert not data.exists()
+
+
+@pytest.mark.timeout(120)
 def test_the_death_of_a_worker_is_shown(dev: Process):
     workers = [child for child in family(dev) if "worker" in command_of(child)]
     workers[0].kill()

@@ -41,8 +41,15 @@ def test_a_removal_that_would_lose_the_quorum_is_refused_and_a_removed_server_en
             assert f"server {gone.node_id} was removed" in gone.process.text()
             three.start(gone)
         eventually(lambda: nodes(leader) == {"one": "Ready"}, within=PATIENCE, what="moved on")
-        kinds = {event["kind"] for event in leader.events(0) if event.get("name") == "one"}
+        kinds = {event["kind"] for event in leader.events(0) if event["node_name"] == "one"}
+        assert "joined" in kinds
         assert "unreachable" not in kinds
+
+        # What the core did is in the daemon's one log.
+        assert leader.process is not None
+        assert leader.process.terminate() == 0
+        for line in ("election won", "the members have changed", "the server stops"):
+            assert line in leader.process.text()
 
 
 def test_of_two_servers_the_one_that_is_left_goes_on_alone(tmp_path: Path) -> None:

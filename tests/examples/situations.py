@@ -96,6 +96,13 @@ SITUATIONS = {
         ),
     ],
     "docs/guides/lost-majority.md": [Situation([*_join(2), _LOSE_ALL], [_START, *_GOES_ON])],
+    "docs/guides/move-a-server.md": [
+        Situation(
+            [*_join(2), "kill $!; wait $!"],
+            [_voters(2), "zlayerd raft peers | grep 127.0.0.1:3691", "zlayerd kv put new yes"],
+            {"--raft 10.0.0.7:3671": f"{_place(2).replace(':3681', ':3691')} &"},
+        ),
+    ],
     "docs/guides/replace-a-server.md": [
         Situation([_SERVER_TOKEN], [_voters(2)], {"--raft 10.0.0.4:3671": f"{_place(2)} &"}),
         Situation([*_join(2), *_join(3), "kill -9 $!"], [_voters(2)], {"remove": "remove --yes"}),
