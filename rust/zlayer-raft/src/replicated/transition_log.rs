@@ -16,6 +16,8 @@ const LOST_AFTER: Duration = Duration::from_secs(2);
 pub(crate) struct TransitionLog {
     leadership: Leadership,
     campaign: Option<u64>,
+    /// The last term that this server has led in.
+    won: Option<u64>,
     lost: BTreeSet<u64>,
     /// Voters and learners.
     members: Option<(BTreeSet<u64>, BTreeSet<u64>)>,
@@ -24,7 +26,7 @@ pub(crate) struct TransitionLog {
 impl TransitionLog {
     /// Logs what differs from the last call.
     pub(crate) fn note(&mut self, metrics: &RaftMetrics<Types>, now: &Leadership) {
-        self.note_campaign(metrics, now);
+        self.note_campaign(metrics);
         self.note_leader(now);
         self.note_followers(metrics);
         self.note_members(metrics);
@@ -44,16 +46,21 @@ impl TransitionLog {
         self.members = Some(now);
     }
 
-    fn note_campaign(&mut self, metrics: &RaftMetrics<Types>, now: &Leadership) {
+    fn note_campaign(&mut self, metrics: &RaftMetrics<Types>) {
         let term = metrics.current_term;
         if metrics.state == ServerState::Candidate {
             if self.campaign != Some(term) {
                 tracing::info!(term, "no leader is heard: this server asks for votes");
                 self.campaign = Some(term);
             }
+        } else if metrics.state == ServerState::Leader {
+            // Not by the published leadership, which waits for a quorum's first answer.
+            self.campaign = None;
+            if self.won.replace(term) != Some(term) {
+                tracing::info!(term, "election won");
+            }
         } else if let Some(asked) = self.campaign.take() {
-            match now.leader {
-                Some(leader) if leader == metrics.id => tracing::info!(term, "election won"),
+            match metrics.current_leader {
                 Some(leader) => tracing::info!(term, leader, "election lost: another server leads"),
                 None => {
                     tracing::info!(
