@@ -3,6 +3,7 @@
 //! A call costs both ends more than the small write that it carries. With few in flight each goes at once and alone, so
 //! that nobody waits for company.
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -35,6 +36,8 @@ struct OpenBatch<T, A> {
 pub(crate) struct Batcher<T, A> {
     calls: Arc<Semaphore>,
     open: Mutex<Option<OpenBatch<T, A>>>,
+    /// Number of the last connection whose server knows no batches.
+    unsupported: AtomicU64,
 }
 
 /// What became of an item.
@@ -50,12 +53,16 @@ pub(crate) enum Batched<A> {
 
 impl<T, A> Default for Batcher<T, A> {
     fn default() -> Self {
-        Self { calls: Arc::new(Semaphore::new(CALLS_MAX)), open: Mutex::default() }
+        Self {
+            calls: Arc::new(Semaphore::new(CALLS_MAX)),
+            open: Mutex::default(),
+            unsupported: AtomicU64::new(u64::MAX),
+        }
     }
 }
 
 impl<T: Clone + Send + 'static, A: Send + 'static> Batcher<T, A> {
-    /// Send an item of so many bytes with others, if enough calls are in flight.
+    /// Send an item of so many bytes with others, if enough calls are in flight. `connection` is the number of the present one.
     ///
     /// `send` is used if the item begins a batch. It returns an answer for each item, in their order: `None` for one that was
     /// certainly not carried out. It runs on a task of its own, so that a caller who gives up takes no others with it.
@@ -63,13 +70,15 @@ impl<T: Clone + Send + 'static, A: Send + 'static> Batcher<T, A> {
         &self,
         item: &T,
         bytes: usize,
+        connection: u64,
         send: impl FnOnce(Vec<T>) -> F + Send + 'static,
     ) -> Batched<A>
     where
         F: Future<Output = Vec<Option<A>>> + Send + 'static,
     {
         let permit = Arc::clone(&self.calls).try_acquire_owned().ok();
-        if permit.is_some() || bytes > BYTES_MAX {
+        let is_unsupported = self.unsupported.load(Ordering::Relaxed) == connection;
+        if permit.is_some() || bytes > BYTES_MAX || is_unsupported {
             return Batched::Alone(permit);
         }
         let (answer, answered) = oneshot::channel();
@@ -81,6 +90,12 @@ impl<T: Clone + Send + 'static, A: Send + 'static> Batcher<T, A> {
             Ok(None) => Batched::Alone(None),
             Err(_) => Batched::Lost,
         }
+    }
+
+    /// Make no more batches for this connection, whose server is of a version without them. It refuses one before it has read
+    /// it, and HTTP/2 ends a connection on which that happens often.
+    pub(crate) fn note_unsupported(&self, connection: u64) {
+        self.unsupported.store(connection, Ordering::Relaxed);
     }
 
     /// Put an item into the open batch, or into a new one, whose queue is returned.
@@ -151,7 +166,7 @@ mod tests {
         let send = |items: Vec<u32>| async move {
             items.iter().map(|item| (*item != 0).then_some(items.len())).collect()
         };
-        batcher.submit(&item, bytes, send).await
+        batcher.submit(&item, bytes, 1, send).await
     }
 
     /// Return a batcher with as many calls in flight as go alone, and those calls.
@@ -214,14 +229,23 @@ mod tests {
             let _held = held;
             std::future::pending().await
         };
-        assert!(timeout(2 * WAIT_MAX, batcher.submit(&1, 1, hang)).await.is_err());
+        assert!(timeout(2 * WAIT_MAX, batcher.submit(&1, 1, 1, hang)).await.is_err());
         assert!(timeout(WAIT_MAX, released).await.is_ok(), "it goes on");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_connection_without_batches_gets_none_and_the_next_one_does() {
+        let (batcher, _calls) = busy().await;
+        batcher.note_unsupported(1);
+        assert_eq!(sizes(vec![submit(&batcher, 1, 1).await]), [None]);
+        let next = batcher.submit(&1, 1, 2, |_| async { vec![Some(1)] }).await;
+        assert_eq!(sizes(vec![next]), [Some(1)]);
     }
 
     #[tokio::test(start_paused = true)]
     async fn an_item_without_an_answer_is_lost_and_not_sent_again() {
         let (batcher, _calls) = busy().await;
-        let unanswered = batcher.submit(&1, 1, |_| async { Vec::new() }).await;
+        let unanswered = batcher.submit(&1, 1, 1, |_| async { Vec::new() }).await;
         assert!(matches!(unanswered, Batched::Lost), "{unanswered:?}");
     }
 }

@@ -1,6 +1,5 @@
 //! Transactions of a client: each in a call of its own, or several in one while many are in flight.
 
-use futures_util::FutureExt;
 use tokio::time::{Instant, timeout};
 use tonic::{Code, Response};
 use zlayer_core::command::Outcome;
@@ -21,7 +20,11 @@ pub(super) async fn transact(calls: &Calls, request: TransactRequest) -> Answer 
     let give_up = deadline();
     let own = calls.clone();
     let send = move |transactions| send_batch(own, give_up, transactions);
-    match calls.transactions.submit(&request, request.encoded_len(), send).await {
+    match calls
+        .transactions
+        .submit(&request, request.encoded_len(), calls.channel.number(), send)
+        .await
+    {
         Batched::Answered(answer) => answer,
         // Boxed: most of the size of a request's task, and not needed when there are many.
         Batched::Alone(_permit) => Box::pin(send_alone(calls, give_up, request)).await,
@@ -52,12 +55,17 @@ async fn send_batch(
     let batch = TransactBatchRequest { transactions };
     let sent = calls.call_until(give_up, Repeat::Never, |mut client| {
         let (batch, connection) = (batch.clone(), calls.channel.number());
-        async move { client.transact_batch(batch).await }.map(move |answer| match answer {
-            Ok(response) => Ok(response.map(|response| Some((connection, response.results)))),
-            // A server of a version without batches.
-            Err(status) if status.code() == Code::Unimplemented => Ok(Response::new(None)),
-            Err(status) => Err(status),
-        })
+        let batcher = &calls.transactions;
+        async move {
+            match client.transact_batch(batch).await {
+                Ok(response) => Ok(response.map(|response| Some((connection, response.results)))),
+                Err(status) if status.code() == Code::Unimplemented => {
+                    batcher.note_unsupported(connection);
+                    Ok(Response::new(None))
+                }
+                Err(status) => Err(status),
+            }
+        }
     });
     match sent.await {
         Ok(Some((connection, results))) => {

@@ -81,6 +81,8 @@ pub(super) struct PeerChannel {
 #[derive(Default)]
 struct State {
     dial: Option<Dial>,
+    /// Number of that dial, counted from 1.
+    number: u64,
     /// Generation of the credential that it was dialled with.
     generation: u64,
     /// Number of dials in a row that failed.
@@ -120,6 +122,11 @@ impl PeerChannel {
         dial.await.map_err(|failure| TransportError::Unreachable(failure.why))
     }
 
+    /// Return the number of the connection that is open or being dialled; the next one has another.
+    pub(super) fn number(&self) -> u64 {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner).number
+    }
+
     /// Return the origin of requests on the connection.
     pub(super) fn origin(&self) -> http::Uri {
         self.credentials.load().trust.origin()
@@ -148,6 +155,7 @@ impl PeerChannel {
             }
         }
         state.generation = credential.generation;
+        state.number += 1;
         let (target, cluster_id) = (self.target.clone(), self.credentials.cluster_id.clone());
         let (addresses, is_pinged) = (Arc::clone(&self.addresses), self.is_pinged);
         let serving = self.serving.clone();

@@ -131,7 +131,7 @@ impl PeerTransport {
         let channel = self.channel(target, ChannelKind::Sessions);
         let own = Arc::clone(&channel);
         let send = move |commands| forward_batch(own, commands);
-        match channel.commands.submit(&command, command.len(), send).await {
+        match channel.commands.submit(&command, command.len(), channel.number(), send).await {
             Batched::Answered(answer) => answer,
             Batched::Alone(_permit) => Box::pin(self.forward(target, command)).await,
             Batched::Lost => Err(TransportError::Broken("its batch got no answer".into())),
@@ -241,7 +241,11 @@ async fn forward_batch(
 ) -> Vec<Option<Result<Bytes, TransportError>>> {
     let count = bodies.len();
     let call = async {
-        let answer = channel.client().await?.forward_batch(ForwardBatchRequest { bodies }).await;
+        let (mut client, connection) = (channel.client().await?, channel.number());
+        let answer = client.forward_batch(ForwardBatchRequest { bodies }).await;
+        if answer.as_ref().is_err_and(|status| status.code() == Code::Unimplemented) {
+            channel.commands.note_unsupported(connection);
+        }
         answer.map(|answer| answer.into_inner().bodies).map_err(|status| not_forwarded(&status))
     };
     match timeout(COMMAND_LIMIT, call).await.unwrap_or(Err(TransportError::TimedOut)) {

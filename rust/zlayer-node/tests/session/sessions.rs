@@ -69,6 +69,33 @@ fn a_lease_is_over_after_a_suspend_that_timers_have_not_seen_and_beats_go_on_in_
 }
 
 #[test]
+fn a_server_without_batches_gets_each_transaction_once_and_no_further_batches() {
+    const AT_ONCE: u64 = 100;
+    let (_, server, mut worker) = start();
+    worker.wait_connected();
+    let client = worker.session.client().unwrap();
+    let put = serde_json::json!({"transact": {"writes": [{"key": "k", "value": ""}]}});
+    let mut rounds = 0;
+    let mut round = || {
+        for ticket in 0..AT_ONCE {
+            client.request(ticket, serde_json::from_value(put.clone()).unwrap());
+        }
+        let (until, mut answers) = (Instant::now() + PATIENCE, Vec::new());
+        while answers.len() < AT_ONCE as usize {
+            assert!(Instant::now() < until, "{answers:?}");
+            std::thread::yield_now();
+            answers.extend(client.drain(usize::MAX));
+        }
+        assert!(answers.iter().all(|answer| answer.result.is_ok()), "{answers:?}");
+        rounds += 1;
+        assert_eq!(server.state.seen().transactions as u64, rounds * AT_ONCE);
+        server.state.seen().batches
+    };
+    let refused = (0..100).map(|_| round()).find(|batches| *batches > 0).expect("no batch came");
+    assert_eq!(round(), refused);
+}
+
+#[test]
 fn resources_arrive() {
     let (_, server, mut worker) = start();
     worker.wait_connected();
