@@ -164,6 +164,7 @@ bench-raft-compare: build etcd $(VENV)/.bench-installed ## The same commits and 
 .PHONY: bench-clients-compare
 bench-clients-compare: build etcd ## Durable puts and one lock by clients in other processes, ours and etcd's, in turns
 	$(BIN)/python benches/peers/clients.py
+	$(BIN)/python benches/peers/clients.py --at follower --waiters
 
 .PHONY: bench-watches-compare
 bench-watches-compare: build etcd ## 10,000 connections that watch changes, ours and etcd's, in one run

@@ -163,8 +163,17 @@ def lost_leaders(_: Charts) -> str:
 
 
 def clients(_: Charts) -> str:
-    """Return what clients in other processes see of three servers."""
-    if (result := newest("clients-compare")) is None:
+    """Return what clients in other processes see of three servers, at their leader."""
+    return _clients_table("clients-compare")
+
+
+def clients_at_follower(_: Charts) -> str:
+    """Return what they see at a follower."""
+    return _clients_table("clients-at-follower")
+
+
+def _clients_table(source: str) -> str:
+    if (result := newest(source)) is None:
         return _missing("make bench-clients-compare")
     lines = [
         "| in flight | store | commits/s | p50 ms | p99 ms | ours by it: commits/s |",
@@ -338,6 +347,7 @@ PAGES: dict[Path, Sequence[Callable[[Charts], str]]] = {
         heartbeats,
         commits,
         clients,
+        clients_at_follower,
         failover,
         lost_leaders,
         growth,
