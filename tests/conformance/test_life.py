@@ -113,7 +113,10 @@ async def test_an_older_session_of_one_process_is_told_at_its_next_report(runnin
         await newer.hello()
         with pytest.raises(Refused) as refused:
             await older.report()
-        assert refused.value.reason == "superseded"
+        assert (refused.value.code, refused.value.reason) == (
+            grpc.StatusCode.UNAVAILABLE,
+            "replaced",
+        )
         await newer.report()
 
 

@@ -48,6 +48,7 @@ class Reason(StrEnum):
     FEATURE = "feature"
     FULL = "full"
     PROTOCOL = "protocol"
+    REPLACED = "replaced"
     SUPERSEDED = "superseded"
     TOO_MANY_CONNECTIONS = "too_many_connections"
     UNKNOWN_NODE = "unknown_node"
@@ -76,6 +77,7 @@ PASSING = frozenset(
         Reason.OUTCOME_UNKNOWN,
         Reason.OVERLOADED,
         Reason.PROTOCOL,
+        Reason.REPLACED,
         Reason.RATE_LIMITED,
         Reason.STOPPING,
         Reason.TOO_MANY_CONNECTIONS,

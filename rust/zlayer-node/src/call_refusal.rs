@@ -85,9 +85,12 @@ pub(crate) fn read(status: &Status) -> Result<Result<AdminResponse, AdminError>,
     let text = status.message().to_owned();
     let failed = |error: ProposeError| Ok(Err(AdminError::Log(error)));
     match reason.as_str() {
-        "no_leader" | "stopping" | "age" | "certificate_expired" | "too_many_connections" => {
-            Err(text)
-        }
+        "no_leader"
+        | "stopping"
+        | "age"
+        | "replaced"
+        | "certificate_expired"
+        | "too_many_connections" => Err(text),
         "overloaded" => failed(ProposeError::Overloaded),
         "outcome_unknown" => failed(ProposeError::Unknown { why: text }),
         _ => {

@@ -41,7 +41,7 @@ pub enum SessionRefusal {
     Feature = 6,
     /// More reports than the limit.
     TooFast = 7,
-    /// A newer session of the same node took over.
+    /// Another process of the same node took over. Terminal.
     Superseded = 8,
     /// The lease table is full.
     Full = 9,
@@ -57,10 +57,12 @@ pub enum SessionRefusal {
     TooLarge = 14,
     /// A message or a header can't be decoded. Terminal.
     Malformed = 15,
+    /// The leader counts another session of the same process. Go on with that one, or open a new one.
+    Replaced = 16,
 }
 
 /// All reasons, by their number minus one.
-const ALL: [SessionRefusal; 15] = [
+const ALL: [SessionRefusal; 16] = [
     SessionRefusal::Removed,
     SessionRefusal::Unknown,
     SessionRefusal::CertificateExpired,
@@ -76,6 +78,7 @@ const ALL: [SessionRefusal; 15] = [
     SessionRefusal::NoLeader,
     SessionRefusal::TooLarge,
     SessionRefusal::Malformed,
+    SessionRefusal::Replaced,
 ];
 
 impl SessionRefusal {
@@ -97,6 +100,7 @@ impl SessionRefusal {
             Self::NoLeader => "no_leader",
             Self::TooLarge => "too_large",
             Self::Malformed => "malformed",
+            Self::Replaced => "replaced",
         }
     }
 
@@ -108,7 +112,7 @@ impl SessionRefusal {
             Self::Feature => Code::FailedPrecondition,
             Self::TooFast | Self::Full | Self::TooManyConnections => Code::ResourceExhausted,
             Self::Superseded => Code::Aborted,
-            Self::Stopping | Self::Aged | Self::NoLeader => Code::Unavailable,
+            Self::Stopping | Self::Aged | Self::NoLeader | Self::Replaced => Code::Unavailable,
         }
     }
 
@@ -131,6 +135,7 @@ impl SessionRefusal {
             Self::NoLeader => "no server leads now",
             Self::TooLarge => "the message is larger than the limit",
             Self::Malformed => "the message can't be decoded",
+            Self::Replaced => "another session of this process is counted in place of this one",
         }
     }
 
@@ -138,7 +143,7 @@ impl SessionRefusal {
     pub const fn retry_after_ms(self) -> Option<u64> {
         match self {
             // There is something to do first, and no reason to wait.
-            Self::CertificateExpired | Self::Aged => Some(0),
+            Self::CertificateExpired | Self::Aged | Self::Replaced => Some(0),
             Self::Protocol
             | Self::TooFast
             | Self::Full

@@ -13,7 +13,7 @@ pub enum LivenessError {
         /// The node's id.
         node: NodeId,
     },
-    /// A newer session of this node is open, or another process of it has opened one.
+    /// Another process of this node has opened a newer session.
     #[error("node {node} has opened a newer session ({} > {})", newest.0, session.0)]
     Superseded {
         /// The node's id.
@@ -23,7 +23,7 @@ pub enum LivenessError {
         /// The newest session.
         newest: SessionId,
     },
-    /// This session has reported `leaving`, or its connection is gone.
+    /// This session has reported `leaving`, its connection is gone, or its process has a newer one.
     #[error("session {} of node {node} has ended", session.0)]
     SessionEnded {
         /// The node's id.

@@ -35,6 +35,10 @@ impl LivenessEngine {
         self.observe(now);
         let node_state = self.nodes.get(&node).ok_or(LivenessError::UnknownNode { node })?;
         if session < node_state.session && !node_state.may_return_to(incarnation) {
+            // Sessions reach a leader in any order over followers: the newer one may be one that the process has given up.
+            if node_state.incarnation == incarnation {
+                return Err(LivenessError::SessionEnded { node, session });
+            }
             return Err(LivenessError::Superseded { node, session, newest: node_state.session });
         }
         let ended = node_state.session_ended || node_state.phase == NodePhase::Left;

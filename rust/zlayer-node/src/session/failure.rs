@@ -12,11 +12,11 @@ use crate::refusal::SessionRefusal;
 pub enum FailureKind {
     /// Dial again, with the waits of a lost connection or a failed dial.
     Lost,
-    /// The server asked for a new connection: dial at once.
+    /// The server asked for a new connection: dial at once, unless one is under way.
     Aged,
     /// The cluster does not know this node any more. Retried slowly.
     Removed,
-    /// Another session of this node took over: another process, or a hello of this one that was given up.
+    /// Another process took over; from a server without `replaced`, perhaps a hello of this one that was given up.
     Superseded,
     /// The cluster refuses this worker for another reason that does not pass by itself. Retried slowly.
     Refused,
@@ -42,7 +42,7 @@ impl Failure {
     /// Read the failure out of the status that ended a stream.
     pub(crate) fn of_status(status: &Status) -> Self {
         let kind = match SessionRefusal::of(status) {
-            Some(SessionRefusal::Aged) => FailureKind::Aged,
+            Some(SessionRefusal::Aged | SessionRefusal::Replaced) => FailureKind::Aged,
             Some(SessionRefusal::Removed | SessionRefusal::Unknown) => FailureKind::Removed,
             Some(SessionRefusal::Superseded) => FailureKind::Superseded,
             Some(
@@ -162,6 +162,7 @@ mod tests {
             (SessionRefusal::Full, FailureKind::Lost),
             (SessionRefusal::Stopping, FailureKind::Lost),
             (SessionRefusal::Aged, FailureKind::Aged),
+            (SessionRefusal::Replaced, FailureKind::Aged),
             (SessionRefusal::TooManyConnections, FailureKind::Lost),
             (SessionRefusal::NoLeader, FailureKind::Lost),
             (SessionRefusal::TooLarge, FailureKind::Refused),

@@ -146,7 +146,7 @@ async fn a_new_identity_is_for_new_connections_only() {
     assert!(retired.is_err() || retired.unwrap().open().await.is_err());
     cluster.wait_metric("handshakes_failed_total_tls", failed + 1);
     let ended = session.beat().await.unwrap_err();
-    assert_eq!(refusal(&ended), SessionRefusal::Superseded, "by the second session, not by the CA");
+    assert_eq!(refusal(&ended), SessionRefusal::Replaced, "by the second session, not by the CA");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]

@@ -169,7 +169,7 @@ async fn a_process_that_connects_anew_replaces_its_session_unnoticed() {
     let (_second, mut new) = Worker::join(&cluster, &leaf).await;
     new.beat().await.unwrap();
     // The old one may not renew any more, and says so when it tries.
-    assert_eq!(refusal(&old.beat().await.unwrap_err()), SessionRefusal::Superseded);
+    assert_eq!(refusal(&old.beat().await.unwrap_err()), SessionRefusal::Replaced);
     new.beat().await.unwrap();
     cluster.wait_story(id, &["joined"]);
     assert_eq!(cluster.metric("sessions_replaced_total"), 1);
@@ -184,7 +184,7 @@ async fn an_older_stream_that_speaks_late_is_refused() {
     let late = Worker::dial(&cluster, &leaf).await.unwrap();
     let mut slow = late.open().await.unwrap();
     let (_worker, mut session) = Worker::join(&cluster, &leaf).await;
-    assert_eq!(refusal(&slow.ask(hello(7)).await.unwrap_err()), SessionRefusal::Superseded);
+    assert_eq!(refusal(&slow.ask(hello(7)).await.unwrap_err()), SessionRefusal::Replaced);
     session.beat().await.unwrap();
     cluster.wait_story(id, &["joined"]);
 }

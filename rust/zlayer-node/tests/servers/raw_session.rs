@@ -20,6 +20,8 @@ pub(crate) struct RawSession {
     reports: UnboundedSender<ReportStatusRequest>,
     acks: Streaming<ReportStatusResponse>,
     seq: u64,
+    /// Of its hello.
+    pub(crate) incarnation: u64,
 }
 
 impl RawSession {
@@ -45,13 +47,14 @@ impl RawSession {
             let queue = unfold(queue, async |mut queue| Some((queue.recv().await?, queue)));
             client.report_status(queue).await.map(|acks| (reports, acks.into_inner()))
         });
-        opened.map(|(reports, acks)| Self { runtime, reports, acks, seq: 0 })
+        opened.map(|(reports, acks)| Self { runtime, reports, acks, seq: 0, incarnation: 7 })
     }
 
     /// Send a report; the first one has a hello.
     pub(crate) fn send(&mut self, leaving: bool) {
         self.seq += 1;
-        let hello = (self.seq == 1).then(|| Hello { incarnation: 7, ..Hello::default() });
+        let hello =
+            (self.seq == 1).then(|| Hello { incarnation: self.incarnation, ..Hello::default() });
         let report =
             ReportStatusRequest { seq: self.seq, hello, leaving, ..ReportStatusRequest::default() };
         // The stream may have ended; the next answer says so.

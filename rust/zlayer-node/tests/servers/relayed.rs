@@ -35,6 +35,25 @@ fn three_servers_form_and_each_serves_a_worker_that_the_leader_knows() {
 }
 
 #[test]
+fn a_session_that_a_worker_has_given_up_and_that_comes_late_does_not_end_it() {
+    let mut fleet = Fleet::formed_beating(3, 1_000);
+    let jti = fleet.token();
+    let (node, leaf) = fleet.enrol(&jti);
+    let worker = fleet.worker(node, &leaf, vec![fleet.options[fleet.leader()].listen.clone()]);
+    until("connected", || session(&worker)["state"] == "connected");
+    // As a follower that stood still announces it: of the same process, and newer to the leader.
+    let mut late = RawSession::open(&fleet, fleet.follower(), &leaf);
+    late.incarnation = node;
+    late.send(false);
+    late.next().unwrap();
+    until("a new session", || {
+        let state = session(&worker);
+        assert_ne!(state["state"], "refused", "{state}");
+        state["state"] == "connected" && state["reconnects"].as_u64() > Some(0)
+    });
+}
+
+#[test]
 fn a_follower_says_that_it_is_one_and_proposes_nothing() {
     let mut fleet = Fleet::formed(3);
     let (leader, follower) = (fleet.leader(), fleet.follower());

@@ -480,7 +480,7 @@ pub mod control_plane_service_client {
         /// a `seq` out of order, an incarnation of 0, a second session beside an open one, or a request that is too large or
         /// can't be decoded), FAILED_PRECONDITION (a required feature is missing), RESOURCE_EXHAUSTED (too many requests or
         /// connections, or no place for another session), ABORTED (superseded), UNAVAILABLE (the server stops, no server leads,
-        /// or the connection has reached its age), DEADLINE_EXCEEDED (the caller's own deadline).
+        /// the session was replaced, or the connection has reached its age), DEADLINE_EXCEEDED (the caller's own deadline).
         pub async fn report_status(
             &mut self,
             request: impl tonic::IntoStreamingRequest<
@@ -604,7 +604,7 @@ pub mod control_plane_service_server {
         /// a `seq` out of order, an incarnation of 0, a second session beside an open one, or a request that is too large or
         /// can't be decoded), FAILED_PRECONDITION (a required feature is missing), RESOURCE_EXHAUSTED (too many requests or
         /// connections, or no place for another session), ABORTED (superseded), UNAVAILABLE (the server stops, no server leads,
-        /// or the connection has reached its age), DEADLINE_EXCEEDED (the caller's own deadline).
+        /// the session was replaced, or the connection has reached its age), DEADLINE_EXCEEDED (the caller's own deadline).
         async fn report_status(
             &self,
             request: tonic::Request<tonic::Streaming<super::ReportStatusRequest>>,
@@ -3558,7 +3558,7 @@ pub enum Reason {
     Full = 63,
     /// A report breaks the rules of the stream.
     Protocol = 64,
-    /// Another session of the node took over.
+    /// Another process of the node took over.
     Superseded = 65,
     /// The node has more connections than one node may have.
     TooManyConnections = 66,
@@ -3566,6 +3566,8 @@ pub enum Reason {
     UnknownNode = 67,
     /// A report names another node than the certificate.
     WrongNodeId = 68,
+    /// Another session of the same process is counted in place of this one.
+    Replaced = 69,
     /// The identity lacks a grant.
     NotGranted = 80,
     /// Another holder has the lock.
@@ -3621,6 +3623,7 @@ impl Reason {
             Self::TooManyConnections => "REASON_TOO_MANY_CONNECTIONS",
             Self::UnknownNode => "REASON_UNKNOWN_NODE",
             Self::WrongNodeId => "REASON_WRONG_NODE_ID",
+            Self::Replaced => "REASON_REPLACED",
             Self::NotGranted => "REASON_NOT_GRANTED",
             Self::LockHeld => "REASON_LOCK_HELD",
             Self::RevisionMismatch => "REASON_REVISION_MISMATCH",
@@ -3668,6 +3671,7 @@ impl Reason {
             "REASON_TOO_MANY_CONNECTIONS" => Some(Self::TooManyConnections),
             "REASON_UNKNOWN_NODE" => Some(Self::UnknownNode),
             "REASON_WRONG_NODE_ID" => Some(Self::WrongNodeId),
+            "REASON_REPLACED" => Some(Self::Replaced),
             "REASON_NOT_GRANTED" => Some(Self::NotGranted),
             "REASON_LOCK_HELD" => Some(Self::LockHeld),
             "REASON_REVISION_MISMATCH" => Some(Self::RevisionMismatch),

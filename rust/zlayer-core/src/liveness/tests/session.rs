@@ -41,14 +41,7 @@ fn an_old_session_renews_nothing_and_cannot_reopen() {
     let stale = server.beats.beat(&leases[0], server.now);
     assert_eq!(stale.unwrap_err(), LeaseError::Stale(leases[0].handle()));
     let refused = server.open_session(1_000, leases[0].session(), 1).unwrap_err();
-    assert_eq!(
-        refused,
-        LivenessError::Superseded {
-            node: 1_000,
-            session: leases[0].session(),
-            newest: newer.session()
-        }
-    );
+    assert_eq!(refused, LivenessError::SessionEnded { node: 1_000, session: leases[0].session() });
     server.beat(&newer);
 }
 
@@ -81,10 +74,10 @@ fn no_older_session_goes_on_after_another_process_or_a_goodbye() {
     let (newer, _) = server.open(1_001);
     server.handle(Event::Leaving { node: 1_001, session: newer.session() });
     server.disconnect(&newer);
-    for (node, lease) in (1_000..).zip(&leases) {
-        let refused = server.open_session(node, lease.session(), 1).unwrap_err();
-        assert!(matches!(refused, LivenessError::Superseded { .. }), "{refused}");
-    }
+    let refused = server.open_session(1_000, leases[0].session(), 1).unwrap_err();
+    assert!(matches!(refused, LivenessError::Superseded { .. }), "{refused}");
+    let refused = server.open_session(1_001, leases[1].session(), 1).unwrap_err();
+    assert!(matches!(refused, LivenessError::SessionEnded { .. }), "{refused}");
 }
 
 #[test]

@@ -28,9 +28,8 @@ impl From<EngineError> for SessionOpenError {
             EngineError::NotLeading => Self::NotLeading,
             EngineError::Refused(error) => Self::Refused(match error {
                 LivenessError::UnknownNode { .. } => SessionRefusal::Removed,
-                LivenessError::Superseded { .. } | LivenessError::SessionEnded { .. } => {
-                    SessionRefusal::Superseded
-                }
+                LivenessError::Superseded { .. } => SessionRefusal::Superseded,
+                LivenessError::SessionEnded { .. } => SessionRefusal::Replaced,
                 LivenessError::Lease(_) => SessionRefusal::Full,
             }),
         }

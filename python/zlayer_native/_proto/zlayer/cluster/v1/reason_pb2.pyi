@@ -89,13 +89,15 @@ class _ReasonEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_Reason.ValueTy
     REASON_PROTOCOL: _Reason.ValueType  # 64
     """A report breaks the rules of the stream."""
     REASON_SUPERSEDED: _Reason.ValueType  # 65
-    """Another session of the node took over."""
+    """Another process of the node took over."""
     REASON_TOO_MANY_CONNECTIONS: _Reason.ValueType  # 66
     """The node has more connections than one node may have."""
     REASON_UNKNOWN_NODE: _Reason.ValueType  # 67
     """The cluster knows no node with the certificate's id."""
     REASON_WRONG_NODE_ID: _Reason.ValueType  # 68
     """A report names another node than the certificate."""
+    REASON_REPLACED: _Reason.ValueType  # 69
+    """Another session of the same process is counted in place of this one."""
     REASON_NOT_GRANTED: _Reason.ValueType  # 80
     """The identity lacks a grant."""
     REASON_LOCK_HELD: _Reason.ValueType  # 81
@@ -177,13 +179,15 @@ REASON_FULL: Reason.ValueType  # 63
 REASON_PROTOCOL: Reason.ValueType  # 64
 """A report breaks the rules of the stream."""
 REASON_SUPERSEDED: Reason.ValueType  # 65
-"""Another session of the node took over."""
+"""Another process of the node took over."""
 REASON_TOO_MANY_CONNECTIONS: Reason.ValueType  # 66
 """The node has more connections than one node may have."""
 REASON_UNKNOWN_NODE: Reason.ValueType  # 67
 """The cluster knows no node with the certificate's id."""
 REASON_WRONG_NODE_ID: Reason.ValueType  # 68
 """A report names another node than the certificate."""
+REASON_REPLACED: Reason.ValueType  # 69
+"""Another session of the same process is counted in place of this one."""
 REASON_NOT_GRANTED: Reason.ValueType  # 80
 """The identity lacks a grant."""
 REASON_LOCK_HELD: Reason.ValueType  # 81
