@@ -37,7 +37,7 @@ fn puts(count: usize) -> TransactBatchRequest {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn full_batches_on_all_streams_wait_for_each_other_and_overload_nobody() {
+async fn full_batches_on_all_streams_are_all_done_and_a_longer_one_is_refused() {
     let cluster = Cluster::with_clients();
     let (mut client, _connection) = connect(&cluster, cluster.client(&["kv:rw:"]).id).await;
     let too_many = client.transact_batch(puts(MOST + 1)).await.unwrap_err();
