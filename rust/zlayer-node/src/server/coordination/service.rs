@@ -126,7 +126,7 @@ impl Coordination {
         let (needed, command) =
             transaction(caller, request).map_err(|refusal| call_refusal::of_refusal(&refusal))?;
         if needed.is_empty() {
-            // It names no key, and so needs no grant: nobody without one may write to the log.
+            // It names no key, so it needs no grant and changes nothing: it gets no entry in the log.
             caller.fresh().await?;
             return Ok(self.shared.state.with_state(State::applied_index));
         }
