@@ -30,15 +30,22 @@ $(VENV)/.installed: requirements/dev.lock | system-packages
 	$(BIN)/python -m pip install --quiet --disable-pip-version-check --require-hashes -r requirements/dev.lock
 	touch $@
 
-# The package, editable, with a release build of the core.
-$(VENV)/.built: $(VENV)/.installed pyproject.toml $(RUST_SOURCES)
-	PATH="$(abspath $(BIN)):$$PATH" $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-deps --no-build-isolation --editable .
+# The package, editable, with the core built in the cargo profile that the file's name ends with.
+$(VENV)/.built-dev: MATURIN_FEATURES := --features as-in-tests
+$(VENV)/.built-dev $(VENV)/.built-release: $(VENV)/.built-%: $(VENV)/.installed pyproject.toml $(RUST_SOURCES)
+	rm -f $(VENV)/.built-*
+	PATH="$(abspath $(BIN)):$$PATH" MATURIN_PEP517_ARGS="--profile $* $(MATURIN_FEATURES)" \
+	  $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-deps --no-build-isolation --editable .
 	touch $@
 
 # With bytecode, as a wheel is installed: where PYTHONDONTWRITEBYTECODE is set, as in many images, each process of a
 # test or benchmark would compile the package again.
 .PHONY: build
-build: $(VENV)/.built ## Set up the virtual environment and build the core into it
+build: $(VENV)/.built-dev ## Set up the virtual environment and build the core into it, quickly
+	@$(BIN)/python -m compileall -q python
+
+.PHONY: build-release
+build-release: $(VENV)/.built-release ## The same with an optimised core, as benchmarks and long runs need it
 	@$(BIN)/python -m compileall -q python
 
 # --- The two README commands --------------------------------------------------------------------
@@ -124,19 +131,19 @@ lock: $(VENV)/.installed ## Lock the Python dependencies again (needs uv)
 # --- Long runs and benchmarks -------------------------------------------------------------------
 
 .PHONY: test-slow
-test-slow: build ## The tests that take minutes: long pauses, 10,000 workers, made-up requests, simulations
+test-slow: build-release ## The tests that take minutes: long pauses, 10,000 workers, made-up requests, simulations
 	$(BIN)/pytest -q -m slow --override-ini timeout=1200
 	$(CARGO) run --quiet --release --locked -p zlayer-sim -- --seed 1 --workers 10000 --hours 24
 	$(CARGO) run --quiet --release --locked -p zlayer-sim -- --services --seeds 1..5000
 	$(CARGO) run --quiet --release --locked -p zlayer-sim -- --static --seeds 1..1000
 
 .PHONY: bench
-bench: build ## pytest-benchmark and criterion suites
+bench: build-release ## pytest-benchmark and criterion suites
 	$(BIN)/pytest -q benches --benchmark-only
 	$(CARGO) bench --locked -p zlayer-core
 
 .PHONY: bench-snapshot
-bench-snapshot: build ## Commits while snapshots of 512 MiB are saved, sent and installed; takes 15 minutes and 8 GiB
+bench-snapshot: build-release ## Commits while snapshots of 512 MiB are saved, sent and installed; takes 15 minutes and 8 GiB
 	$(BIN)/python benches/repeated.py --only snapshot
 
 # Those that can't be had are left out, and named: the newest needs Go, Debian's apt-get.
@@ -145,11 +152,11 @@ etcd: ## Put the newest etcd and Debian's into target/etcd, for the comparisons 
 	benches/peers/etcd/get.sh target/etcd
 
 .PHONY: bench-compare
-bench-compare: build etcd ## The same heartbeats against etcd and a plain grpcio server, in turns
+bench-compare: build-release etcd ## The same heartbeats against etcd and a plain grpcio server, in turns
 	$(BIN)/python benches/peers/compare.py
 
 .PHONY: bench-idle
-bench-idle: build ## Memory, processor time and threads of servers and a worker that do nothing; needs root
+bench-idle: build-release ## Memory, processor time and threads of servers and a worker that do nothing; needs root
 	$(BIN)/python benches/repeated.py --only idle
 
 # PySyncObj and supervisor are here alone, and of no use to anybody else.
@@ -158,33 +165,33 @@ $(VENV)/.bench-installed: $(VENV)/.installed requirements/bench.lock
 	touch $@
 
 .PHONY: bench-raft-compare
-bench-raft-compare: build etcd $(VENV)/.bench-installed ## The same commits and leader kills on etcd and PySyncObj, in turns
+bench-raft-compare: build-release etcd $(VENV)/.bench-installed ## The same commits and leader kills on etcd and PySyncObj, in turns
 	$(BIN)/python benches/peers/raft.py
 
 .PHONY: bench-clients-compare
-bench-clients-compare: build etcd ## Durable puts and one lock by clients in other processes, ours and etcd's, in turns
+bench-clients-compare: build-release etcd ## Durable puts and one lock by clients in other processes, ours and etcd's, in turns
 	$(BIN)/python benches/peers/clients.py
 	$(BIN)/python benches/peers/clients.py --at follower --waiters
 
 .PHONY: bench-watches-compare
-bench-watches-compare: build etcd ## 10,000 connections that watch changes, ours and etcd's, in one run
+bench-watches-compare: build-release etcd ## 10,000 connections that watch changes, ours and etcd's, in one run
 	$(BIN)/python benches/peers/watches.py
 
 .PHONY: bench-lock-storm
-bench-lock-storm: build etcd ## 1,000 clients on one lock while holders and leaders die, ours and etcd's; takes 20 minutes
+bench-lock-storm: build-release etcd ## 1,000 clients on one lock while holders and leaders die, ours and etcd's; takes 20 minutes
 	$(BIN)/python benches/peers/lock_storm.py
 
 .PHONY: bench-bars
-bench-bars: build ## What needs no other store, five times each; takes 90 minutes, and needs root, strace and liburing-dev
+bench-bars: build-release ## What needs no other store, five times each; takes 90 minutes, and needs root, strace and liburing-dev
 	$(BIN)/python benches/repeated.py
 	BENCH_RESULTS=benches/results $(BIN)/pytest -q -m slow -k 'whole and not busy' tests/cluster/test_failover.py tests/cluster/test_swarm_failover.py
 
 .PHONY: bench-growth
-bench-growth: build ## Commits, beats, memory, failover and snapshots by workers, values and servers; takes 15 minutes
+bench-growth: build-release ## Commits, beats, memory, failover and snapshots by workers, values and servers; takes 15 minutes
 	$(BIN)/python benches/growth.py
 
 .PHONY: bench-processes-compare
-bench-processes-compare: build $(VENV)/.bench-installed ## Many small processes under the guard and under supervisord, in one run
+bench-processes-compare: build-release $(VENV)/.bench-installed ## Many small processes under the guard and under supervisord, in one run
 	$(BIN)/python benches/peers/processes.py
 
 .PHONY: performance
