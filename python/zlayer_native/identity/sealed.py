@@ -11,13 +11,13 @@ from __future__ import annotations
 
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.asymmetric import ec
-from cryptography.hazmat.primitives.hpke import AEAD, KDF, KEM, Suite
 
 from zlayer_native.errors import IdentityError
+from zlayer_native.identity import hpke
 
 _VERSION = b"\x01"
 _PURPOSE = b"zlayer-sealed-authority-v1"
-_SUITE = Suite(KEM.P256, KDF.HKDF_SHA256, AEAD.AES_256_GCM)
+_AEAD = hpke.Aead.AES_256_GCM
 
 
 def seal(recipient: ec.EllipticCurvePublicKey, secret: bytes, context: str) -> bytes:
@@ -28,7 +28,7 @@ def seal(recipient: ec.EllipticCurvePublicKey, secret: bytes, context: str) -> b
         secret: content of the box.
         context: text that names the use of the box; opening needs the same.
     """
-    return _VERSION + _SUITE.encrypt(secret, recipient, info=_info(context))
+    return _VERSION + hpke.encrypt(recipient, secret, aead=_AEAD, info=_info(context))
 
 
 def open_sealed(key: ec.EllipticCurvePrivateKey, box: bytes, context: str) -> bytes:
@@ -39,7 +39,7 @@ def open_sealed(key: ec.EllipticCurvePrivateKey, box: bytes, context: str) -> by
     """
     if box.startswith(_VERSION):
         try:
-            return _SUITE.decrypt(box[len(_VERSION) :], key, info=_info(context))
+            return hpke.decrypt(key, box[len(_VERSION) :], aead=_AEAD, info=_info(context))
         except (ValueError, InvalidTag):
             pass
     raise IdentityError(

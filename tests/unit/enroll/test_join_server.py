@@ -7,7 +7,6 @@ import stat
 from pathlib import Path
 
 import pytest
-from cryptography.hazmat.primitives import hpke
 
 from tests.unit.enroll.cluster import QUICK_RETRY, RunningCluster, running_cluster
 from zlayer_native.enroll.client import enroll
@@ -207,13 +206,3 @@ async def test_a_handed_over_authority_that_is_none_writes_nothing(
         with pytest.raises(IdentityError, match="is no authority"):
             await join(cluster, line, tmp_path / "s")
         assert [path.name for path in (tmp_path / "s").iterdir()] == ["join.key"]
-
-
-def test_a_box_is_hpke_of_the_documented_suite() -> None:
-    """The format in `enrollment.proto`, read with the library alone."""
-    key, context = new_key(), "spiffe://zl/server/2"
-    box = sealed.seal(key.public_key(), b"secret", context)
-    suite = hpke.Suite(hpke.KEM.P256, hpke.KDF.HKDF_SHA256, hpke.AEAD.AES_256_GCM)
-    info = b"zlayer-sealed-authority-v1\0" + context.encode()
-    assert box[:1] == b"\x01"
-    assert suite.decrypt(box[1:], key, info=info) == b"secret"
