@@ -119,7 +119,7 @@ protos-baseline: $(VENV)/.installed ## Take proto/ as the released state of the 
 
 .PHONY: lock
 lock: $(VENV)/.installed ## Lock the Python dependencies again (needs uv)
-	uv pip compile --quiet pyproject.toml --extra server --group dev --generate-hashes --python-version 3.11 \
+	uv pip compile --quiet pyproject.toml --group dev --generate-hashes --python-version 3.11 \
 	  --no-header --no-annotate --no-emit-index-url --no-emit-find-links -o requirements/dev.lock
 	uv pip compile --quiet --group bench --generate-hashes --python-version 3.11 \
 	  --no-header --no-annotate --no-emit-index-url --no-emit-find-links -o requirements/bench.lock

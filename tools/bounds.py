@@ -33,10 +33,13 @@ def main(resolution: str, *arguments: str) -> int:
     # As an editable installation does: some tests start daemons with an empty environment.
     (packages,) = folder.glob("lib/python*/site-packages")
     (packages / "zlayer_native.pth").write_text(f"{_ROOT / 'python'}\n")
+    pins = folder / "pins.txt"
+    resolve = ["uv", "pip", "compile", "--quiet", "--python", folder, "--resolution", resolution]
     return (
-        run(*install, "--resolution", resolution, "-r", "pyproject.toml", "--extra", "server")
-        # After them: what is there and fits stays.
-        or run(*install, "--group", "test", "--group", "build", "--group", "protos")
+        run(*install, "--group", "test", "--group", "build", "--group", "protos")
+        # Resolved alone and installed last: the tools' own requirements must not move a bound.
+        or run(*resolve, "pyproject.toml", "--output-file", pins)
+        or run(*install, "--no-deps", "-r", pins)
         or run("uv", "pip", "list", "--python", folder)
         or run(folder / "bin" / "pytest", "-q", *(arguments or _TESTS))
     )

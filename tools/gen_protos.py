@@ -11,6 +11,8 @@ import re
 import subprocess
 import sys
 import tempfile
+import tomllib
+from importlib.metadata import version
 from importlib.resources import files
 from pathlib import Path
 
@@ -47,6 +49,15 @@ def generate_python(out: Path) -> None:
         path.write_text(_IMPORT.sub(r"\1 zlayer_native._proto.zlayer.", text))
     for folder in (out, out / "zlayer", out / "zlayer/cluster", out / "zlayer/cluster/v1"):
         (folder / "__init__.py").write_text(_INIT)
+
+
+def check_generators() -> None:
+    """Exit unless the pinned generators are installed: another one needs another protobuf."""
+    groups = tomllib.loads((ROOT / "pyproject.toml").read_text())["dependency-groups"]
+    for pin in groups["protos"]:
+        name, _, wanted = pin.partition("==")
+        if version(name) != wanted:
+            sys.exit(f"{name} is {version(name)}, not {wanted}: `make protos` installs that one")
 
 
 def _plugins() -> list[str]:
@@ -105,6 +116,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--check", action="store_true", help="write nothing, fail on a difference")
     check = parser.parse_args().check
+    check_generators()
     with tempfile.TemporaryDirectory() as folder:
         fresh_python, fresh_rust = Path(folder) / "python", Path(folder) / "rust"
         generate_python(fresh_python)

@@ -54,7 +54,7 @@ jobs:
       - run: >
           docker run --rm --volume "$PWD/dist:/dist:ro" "$IMAGE" sh -ec '
           pip download --quiet --no-index --no-deps --find-links /dist --dest /tmp zlayer-native;
-          pip install --quiet --only-binary :all: "$(ls /tmp/*.whl)[server]";
+          pip install --quiet --only-binary :all: /tmp/*.whl;
           zlayerd dev --seconds 10'
         env:
           IMAGE: ${{ matrix.image }}

@@ -77,7 +77,7 @@ class ConfigError(ZLayerError, ValueError):
 
 
 class NotSupported(ZLayerError):
-    """This version does not have the mode or the verb, or the extra that it needs is missing."""
+    """This version does not have the mode or the verb, or a package that it needs is missing."""
 
 
 class IdentityError(ZLayerError):

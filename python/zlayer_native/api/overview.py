@@ -7,7 +7,6 @@ from typing import Literal, TypedDict
 
 from prometheus_client import ProcessCollector, generate_latest
 from prometheus_client.core import Metric
-from prometheus_client.exposition import CONTENT_TYPE_PLAIN_0_0_4
 from prometheus_client.registry import Collector
 from starlette.requests import Request
 from starlette.responses import Response
@@ -55,7 +54,7 @@ class Readiness(TypedDict):
 class Metrics(Response):
     """Prometheus text."""
 
-    media_type = CONTENT_TYPE_PLAIN_0_0_4
+    media_type = "text/plain; version=0.0.4; charset=utf-8"
 
 
 class Overview:

@@ -1,6 +1,6 @@
 """Entry of `zlayerd`, and handling of errors that end a command.
 
-The base installation has no typer: it runs `zlayerd worker`, and says what other verbs need.
+`zlayerd worker` loads no typer, so it also runs where only `requirements/worker.txt` is installed.
 `docs/decisions/0021-a-worker-installs-what-a-worker-needs.md` has the reasons.
 """
 
@@ -15,11 +15,8 @@ from zlayer_native.cli.child_process import die_with_parent
 from zlayer_native.cli.lean_imports import without
 from zlayer_native.errors import NotSupported, ZLayerError
 
-#: Modules of the extras `cli` and `server`.
-_CLI_MODULES = frozenset({"httpx", "rich", "typer"})
-_SERVER_MODULES = frozenset({"prometheus_client", "starlette", "uvicorn"})
-#: Verbs that run servers.
-_SERVER_VERBS = frozenset({"bench", "dev", "server"})
+#: Modules that other verbs need, and that an installation for workers alone lacks.
+_NOT_OF_WORKERS = frozenset({"httpx", "prometheus_client", "rich", "starlette", "typer", "uvicorn"})
 
 #: Set by a developer who wants the traceback of an unexpected error.
 _TRACEBACK_VARIABLE = "ZLAYERD_TRACEBACK"
@@ -63,7 +60,7 @@ def _run_verb() -> Any:
     """Run the verb of `sys.argv`; return its exit code.
 
     Raises:
-        NotSupported: the verb needs an extra that is not installed.
+        NotSupported: the verb needs a package that is not installed.
     """
     verb = sys.argv[1] if len(sys.argv) > 1 else ""
     if verb == "worker":
@@ -77,13 +74,11 @@ def _run_verb() -> Any:
 
         return run_verb()
     except ModuleNotFoundError as error:
-        if error.name not in _CLI_MODULES | _SERVER_MODULES:
+        if error.name not in _NOT_OF_WORKERS:
             raise
-        runs_servers = verb in _SERVER_VERBS or error.name in _SERVER_MODULES
-        extra = "server" if runs_servers else "cli"
         raise NotSupported(
             f"`{f'zlayerd {verb}'.strip()}` needs {error.name}, which is not installed:"
-            f" pip install 'zlayer-native[{extra}]'"
+            " `pip install zlayer-native` adds it"
         ) from error
 
 

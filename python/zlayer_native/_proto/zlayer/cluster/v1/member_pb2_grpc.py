@@ -5,7 +5,7 @@ import warnings
 
 from zlayer_native._proto.zlayer.cluster.v1 import member_pb2 as zlayer_dot_cluster_dot_v1_dot_member__pb2
 
-GRPC_GENERATED_VERSION = '1.85.1'
+GRPC_GENERATED_VERSION = '1.75.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -18,14 +18,14 @@ except ImportError:
 if _version_not_supported:
     raise RuntimeError(
         f'The grpc package installed is at version {GRPC_VERSION},'
-        + ' but the generated code in zlayer/cluster/v1/member_pb2_grpc.py depends on'
+        + f' but the generated code in zlayer/cluster/v1/member_pb2_grpc.py depends on'
         + f' grpcio>={GRPC_GENERATED_VERSION}.'
         + f' Please upgrade your grpc module to grpcio>={GRPC_GENERATED_VERSION}'
         + f' or downgrade your generated code using grpcio-tools<={GRPC_VERSION}.'
     )
 
 
-class MemberServiceStub:
+class MemberServiceStub(object):
     """Takes changes that a worker makes to its own node.
     """
 
@@ -47,7 +47,7 @@ class MemberServiceStub:
                 _registered_method=True)
 
 
-class MemberServiceServicer:
+class MemberServiceServicer(object):
     """Takes changes that a worker makes to its own node.
     """
 
@@ -94,7 +94,7 @@ def add_MemberServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class MemberService:
+class MemberService(object):
     """Takes changes that a worker makes to its own node.
     """
 

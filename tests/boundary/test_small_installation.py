@@ -1,4 +1,4 @@
-"""What `pip install zlayer-native` gives without an extra: the whole Python API, and workers."""
+"""What `requirements/worker.txt` is enough for: the whole Python API, and workers."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ import sys
 from pathlib import Path
 
 from tests.boundary.live_server import live_server
-from tests.without_extras import without_extras
+from tests.installations import path_without
 
 PROGRAM = """
 import sys
@@ -26,9 +26,8 @@ except zl.TokenInvalid as error:
 """
 
 
-def test_programs_and_workers_need_no_extra(tmp_path: Path):
-    blocked = without_extras(tmp_path / "blocked", "cli", "server")["PYTHONPATH"]
-    path = os.pathsep.join(filter(None, [blocked, os.environ.get("PYTHONPATH")]))
+def test_programs_and_workers_need_no_more(tmp_path: Path):
+    path = path_without(tmp_path / "blocked")
     with live_server(tmp_path / "server") as server:
         token_file = tmp_path / "token"
         token_file.write_text(server.token() + "\n")

@@ -1,0 +1,44 @@
+"""What pip installs: everything without an extra, and versions that the generated code accepts."""
+
+from __future__ import annotations
+
+import re
+
+from tests.installations import LEFT_OUT, OF_WORKERS, PYPROJECT, REQUIRED, ROOT
+from zlayer_native.cli import run
+
+GENERATED = ROOT / "python" / "zlayer_native" / "_proto"
+
+
+def floor(name: str) -> tuple[int, ...]:
+    (bound,) = (each.version for each in REQUIRED[name].specifier if each.operator == ">=")
+    return numbers(bound)
+
+
+def numbers(version: str) -> tuple[int, ...]:
+    return (*map(int, version.split(".")), 0, 0)[:3]
+
+
+def test_the_extras_cli_and_server_are_valid_and_add_nothing():
+    extras = PYPROJECT["project"]["optional-dependencies"]
+    assert extras["cli"] == extras["server"] == []
+
+
+def test_the_file_for_workers_has_the_bounds_of_the_package():
+    assert {name: REQUIRED.get(name) for name in OF_WORKERS} == OF_WORKERS
+
+
+def test_the_file_for_workers_leaves_out_what_they_must_not_import():
+    contracts = PYPROJECT["tool"]["importlinter"]["contracts"]
+    (contract,) = (each for each in contracts if "typer" in each.get("forbidden_modules", ()))
+    needed_by_other_verbs = LEFT_OUT - {"uvloop"}  # A server does without it.
+    assert needed_by_other_verbs == set(contract["forbidden_modules"]) == run._NOT_OF_WORKERS
+
+
+def test_generated_code_loads_with_the_oldest_protobuf_and_grpcio():
+    for name, files, pattern in (
+        ("protobuf", "*_pb2.py", r"# Protobuf Python Version: ([\d.]+)"),
+        ("grpcio", "*_pb2_grpc.py", r"GRPC_GENERATED_VERSION = '([\d.]+)'"),
+    ):
+        needed = [re.findall(pattern, path.read_text())[0] for path in GENERATED.rglob(files)]
+        assert max(map(numbers, needed)) <= floor(name), name
