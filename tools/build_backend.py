@@ -15,6 +15,7 @@ import shutil
 import subprocess
 import sys
 import sysconfig
+import tempfile
 import tomllib
 from argparse import ArgumentParser
 from collections.abc import Sequence
@@ -24,11 +25,11 @@ from typing import Any
 import maturin
 from crate_licenses import crate_licenses
 from maturin import (
-    build_sdist,
     get_requires_for_build_sdist,
     prepare_metadata_for_build_editable,
     prepare_metadata_for_build_wheel,
 )
+from sdist import write_sdist
 
 __all__ = [
     "build_editable",
@@ -83,6 +84,14 @@ def obstacle() -> str:
 def _workspace() -> dict[str, Any]:
     workspace: dict[str, Any] = tomllib.loads((_ROOT / "Cargo.toml").read_text())["workspace"]
     return workspace
+
+
+def build_sdist(sdist_directory: str, config_settings: dict[str, Any] | None = None) -> str:
+    """Build the source distribution; git is not needed."""
+    with tempfile.TemporaryDirectory() as folder:
+        name = prepare_metadata_for_build_wheel(folder, config_settings)
+        metadata = Path(folder, name, "METADATA").read_bytes()
+    return write_sdist(_ROOT, Path(sdist_directory), name.removesuffix(".dist-info"), metadata).name
 
 
 def build_wheel(

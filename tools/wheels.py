@@ -9,6 +9,7 @@ and they run on an older glibc than its own. Everything stays below target/ unti
 
 from __future__ import annotations
 
+import contextlib
 import os
 import shutil
 import subprocess
@@ -18,6 +19,7 @@ from argparse import ArgumentParser
 from dataclasses import dataclass
 from pathlib import Path
 
+from build_backend import build_sdist
 from wheel_contents import problems_of
 
 _ROOT = Path(__file__).resolve().parent.parent
@@ -78,8 +80,8 @@ def _unpacked_sdist() -> Path:
     work = _ROOT / "target" / "wheels"
     shutil.rmtree(work / "source", ignore_errors=True)
     shutil.rmtree(work / "sdist", ignore_errors=True)
-    subprocess.run(["maturin", "sdist", "--out", work / "sdist"], cwd=_ROOT, check=True)
-    (sdist,) = (work / "sdist").iterdir()
+    with contextlib.chdir(_ROOT):  # Where a backend is called.
+        sdist = work / "sdist" / build_sdist(str(work / "sdist"))
     with tarfile.open(sdist) as archive:
         archive.extractall(work / "source", filter="data")
     # An sdist has one old time for all files: cargo would keep what it built from earlier ones.

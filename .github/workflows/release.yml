@@ -7,7 +7,7 @@ on:
   push:
     tags: ["v*"]
   pull_request:
-    paths: [.github/workflows/release.yml, tools/build_backend.py, tools/wheel*.py, pyproject.toml, Cargo.*]
+    paths: [.github/workflows/release.yml, tools/build_backend.py, tools/sdist.py, tools/wheel*.py, pyproject.toml, Cargo.*]
   workflow_dispatch:
 
 permissions: {}
