@@ -17,6 +17,8 @@ from pathlib import Path
 _ROOT = Path(__file__).resolve().parent.parent
 #: Without the clusters of many processes: what depends on a library's version shows in them.
 _TESTS = ["-n", "2", "--benchmark-disable", "--ignore", "tests/cluster"]
+#: An old typer imports names that a new click deprecates; Python shows that to no user.
+_WARNINGS = ["-W", "ignore::DeprecationWarning:typer"]
 
 
 def main(resolution: str, *arguments: str) -> int:
@@ -41,7 +43,7 @@ def main(resolution: str, *arguments: str) -> int:
         or run(*resolve, "pyproject.toml", "--output-file", pins)
         or run(*install, "--no-deps", "-r", pins)
         or run("uv", "pip", "list", "--python", folder)
-        or run(folder / "bin" / "pytest", "-q", *(arguments or _TESTS))
+        or run(folder / "bin" / "pytest", "-q", *_WARNINGS, *(arguments or _TESTS))
     )
 
 
