@@ -184,6 +184,7 @@ class _Daemon:
             guard: whether it is the unit of the replicas' guard, not the daemon's.
         """
         from zlayer_native.cli.systemd_unit import Unit
+        from zlayer_native.cli.systemd_version import credentials_warning
         from zlayer_native.replicas.guard_program import find_guard
 
         option, file = token
@@ -198,6 +199,8 @@ class _Daemon:
         )
         if not guard:
             print(unit.text(), end="")
+            if file is not None and (warning := credentials_warning(user)):
+                print(warning, file=sys.stderr)
             return
         if unit.stop_secs is None:
             raise typer.BadParameter("this daemon runs no replicas", param_hint="--guard")

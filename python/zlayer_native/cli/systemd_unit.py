@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from zlayer_native.cli import exits
+from zlayer_native.cli.systemd_version import CREDENTIALS_SINCE
 from zlayer_native.errors import ConfigError
 
 #: Folder that `StateDirectory=` is relative to.
@@ -215,6 +216,7 @@ class Unit:
     def _token(self) -> Iterator[str]:
         if self.token is not None:
             yield "# Read by systemd as root, for the first start. The file can go after that."
+            yield f"# This needs systemd {CREDENTIALS_SINCE} or newer."
             yield f"LoadCredential=token:{_plain(self.token[1])}"
             yield r"SetCredential=token:\n"
 

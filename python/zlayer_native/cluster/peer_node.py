@@ -16,7 +16,7 @@ from zlayer_native.cluster.port_identity import PortIdentity
 from zlayer_native.cluster.self_session import run_self_session
 from zlayer_native.config import Config
 from zlayer_native.identity.server_certificates import ServerCertificates
-from zlayer_native.replicas.settings import ServiceSettings
+from zlayer_native.replicas.settings import ServiceSettings, runnable
 
 _STOP_SECS = 5.0
 
@@ -76,7 +76,7 @@ async def start_peer_node(
             if not raft["members"]:
                 await bootstrap_single(core, own)
             works.append(announce_address(core, own))
-        services = ServiceSettings.of(config.services)
+        services = runnable(ServiceSettings.of(config.services))
         if services is not None and not others:
             # There is no other node that could take over what runs here.
             services = dataclasses.replace(services, stop_secs=0.0)

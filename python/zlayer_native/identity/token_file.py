@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import codecs
+import os
 import sys
 from pathlib import Path
 from typing import BinaryIO
@@ -26,7 +27,23 @@ def read_token_file(path: Path) -> str:
         with path.open("rb") as file:
             return read_token(file, str(path))
     except OSError as error:
-        raise IdentityError(f"{path}: {error.strerror}") from error
+        raise IdentityError(f"{path}: {error.strerror}{_advice(path)}") from error
+    except IdentityError as error:
+        raise IdentityError(f"{error}{_advice(path)}") from None
+
+
+def _advice(path: Path) -> str:
+    """Return what to do if `path` is the credential of a systemd unit; else nothing."""
+    folder = os.environ.get("CREDENTIALS_DIRECTORY")
+    if folder and path.parent == Path(folder):
+        return "; check the file that LoadCredential= names in the unit, and start the unit again"
+    # What is left of `${CREDENTIALS_DIRECTORY}/token` where systemd does not set the variable.
+    if not folder and path == Path("/token") and "INVOCATION_ID" in os.environ:
+        return (
+            "; systemd passed no credential: LoadCredential= needs systemd 247 or newer. With an"
+            " older one, name a token file in ExecStart= that the unit's user can read"
+        )
+    return ""
 
 
 def read_token(stream: BinaryIO, what: str) -> str:

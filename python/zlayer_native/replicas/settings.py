@@ -6,10 +6,14 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
+from zlayer_native.log import get_logger
+from zlayer_native.machine.kernel import why_no_pidfd
 from zlayer_native.replicas.assignment import Handler
 
 if TYPE_CHECKING:
     from zlayer_native.config import ServicesConfig
+
+_log = get_logger(__name__)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -34,3 +38,14 @@ class ServiceSettings:
             return None
         first, _, last = config.ports.partition("-")
         return cls(ports=(int(first), int(last)), stop_secs=config.stop_timeout)
+
+
+def runnable(services: ServiceSettings | None) -> ServiceSettings | None:
+    """Return `services`; None, with a warning, if they need a guard and this system can't run one.
+
+    The node is then a member like any other, but gets no replicas.
+    """
+    if services is None or services.handlers or not (why := why_no_pidfd()):
+        return services
+    _log.warning("this node can't run replicas, and gets none", why=why)
+    return None

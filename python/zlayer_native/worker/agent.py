@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from random import SystemRandom
 from typing import TYPE_CHECKING, Protocol
@@ -37,7 +37,7 @@ from zlayer_native.machine import profile as machine
 from zlayer_native.replicas.attached_driver import AttachedDriver
 from zlayer_native.replicas.guard_driver import GuardDriver
 from zlayer_native.replicas.runner import ServiceRunner
-from zlayer_native.replicas.settings import ServiceSettings
+from zlayer_native.replicas.settings import ServiceSettings, runnable
 from zlayer_native.supervision import start
 from zlayer_native.worker.enroll_subprocess import FailureCallback
 from zlayer_native.worker.enrollment import Enroller, LoadIdentity, Membership
@@ -136,7 +136,7 @@ class Agent:
         on_change: Callable[[], None] = lambda: None,
         load_identity: LoadIdentity | None = None,
     ) -> None:
-        self._settings = settings
+        self._settings = replace(settings, services=runnable(settings.services))
         self._timing = timing or Timing()
         self._start_session = start_session
         self._store = IdentityStore(settings.identity_dir)

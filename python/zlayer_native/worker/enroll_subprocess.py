@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import ctypes
 import json
 import os
 import subprocess
@@ -36,8 +35,8 @@ _EXIT_SECS = 1.0
 #: Time for the kernel to end a killed child, seconds. Chosen.
 _KILL_SECS = 1.0
 _REAPER_NAME = "zlayer-reaper"
-#: Number of the system call, the same on all processors.
-_SYS_PIDFD_OPEN = 434
+#: Pause between two looks at a child that is to exit, seconds.
+_POLL_SECS = 0.005
 
 #: Called with the error of each round that failed and will be repeated.
 FailureCallback = Callable[[ZLayerError], None]
@@ -127,31 +126,14 @@ async def _end(child: subprocess.Popen[bytes], exit_secs: float) -> str:
 
 async def _exits(child: subprocess.Popen[bytes], seconds: float) -> bool:
     """Wait for the exit of the child, `seconds` at most, without blocking the event loop."""
-    if child.poll() is not None or not seconds:
-        return child.returncode is not None
-    loop, exited = asyncio.get_running_loop(), asyncio.Event()
-    descriptor = _open_pidfd(child.pid)
-    loop.add_reader(descriptor, exited.set)
-    try:
-        async with asyncio.timeout(seconds):
-            await exited.wait()
-    except TimeoutError:
-        return False
-    finally:
-        loop.remove_reader(descriptor)
-        os.close(descriptor)
+    # By polling: a pidfd needs Linux 5.3, and the child is gone after a poll or two.
+    loop = asyncio.get_running_loop()
+    deadline = loop.time() + seconds
+    while child.poll() is None:
+        if loop.time() >= deadline:
+            return False
+        await asyncio.sleep(_POLL_SECS)
     return True
-
-
-def _open_pidfd(pid: int) -> int:
-    """As `os.pidfd_open`, which a Python built for an old libc lacks, such as conda-forge's."""
-    if hasattr(os, "pidfd_open"):
-        return os.pidfd_open(pid)
-    descriptor = int(ctypes.CDLL(None, use_errno=True).syscall(_SYS_PIDFD_OPEN, pid, 0))
-    if descriptor < 0:
-        number = ctypes.get_errno()
-        raise OSError(number, os.strerror(number))
-    return descriptor
 
 
 class _Pipe:

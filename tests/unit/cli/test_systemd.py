@@ -126,3 +126,27 @@ def test_the_sandbox_hides_neither_the_program_nor_its_data(
 ):
     unit = Unit(role="server", command=[program], user="zlayer", folders=[Path(folder)])
     assert ("PrivateTmp" in service_settings(unit.text())) == is_private
+
+
+@pytest.mark.parametrize(
+    ("said", "has_token", "warns"),
+    [
+        ("systemd 245 (245.4-4ubuntu3)", True, True),
+        ("systemd 245 (245.4-4ubuntu3)", False, False),
+        ("systemd 247 (247.3-7)", True, False),
+        ("something else", True, False),
+        (None, True, False),
+    ],
+)
+def test_a_systemd_too_old_for_a_token_is_named(
+    alone: Zlayerd, tmp_path: Path, said: str | None, has_token: bool, warns: bool
+):
+    if said is not None:
+        (tmp_path / "systemctl").write_text(f"#!/bin/sh\necho '{said}'\n")
+        (tmp_path / "systemctl").chmod(0o755)
+    alone.monkeypatch.setenv("PATH", str(tmp_path))
+    token = ["--token-file", "/etc/zlayer/token"] if has_token else []
+    done = alone("systemd", "print", "worker", *SERVER, *token)
+    assert ("needs systemd 247" in done.out) == has_token
+    assert ("has systemd 245, and a unit with a token needs 247" in done.err) == warns
+    assert bool(done.err) == warns

@@ -49,3 +49,20 @@ def test_utf_16_is_named(tmp_path: Path) -> None:
     path.write_text("zlt1abc\r\n", "utf-16")
     with pytest.raises(IdentityError, match="is UTF-16: save it as UTF-8"):
         read_token_file(path)
+
+
+def test_a_systemd_that_passes_no_credentials_is_named(monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.delenv("CREDENTIALS_DIRECTORY", raising=False)
+    monkeypatch.delenv("INVOCATION_ID", raising=False)
+    with pytest.raises(IdentityError, match=r"^/token: No such file or directory$"):
+        read_token_file(Path("/token"))
+    monkeypatch.setenv("INVOCATION_ID", "0" * 32)
+    with pytest.raises(IdentityError, match=r"^/token: .*needs systemd 247"):
+        read_token_file(Path("/token"))
+
+
+def test_an_empty_credential_points_to_the_unit(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.setenv("CREDENTIALS_DIRECTORY", str(tmp_path))
+    (tmp_path / "token").write_text("\n")  # What a printed unit passes when the file is gone.
+    with pytest.raises(IdentityError, match="the file that LoadCredential= names"):
+        read_token_file(tmp_path / "token")

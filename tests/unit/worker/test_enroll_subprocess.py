@@ -192,14 +192,12 @@ def test_it_runs_on_uvloop_too(child: Callable[[str], None]):
         assert runner.run(run_enroll_subprocess({}, no_failure)) == {"on": "uvloop"}
 
 
-async def test_a_python_without_pidfd_open_waits_too(
+async def test_a_system_without_pidfd_open_waits_too(
     child: Callable[[str], None], monkeypatch: pytest.MonkeyPatch
 ):
-    monkeypatch.delattr(os, "pidfd_open", raising=False)
+    monkeypatch.setattr(os, "pidfd_open", None, raising=False)
     child(_READ + "print(json.dumps({'done': {}}))")
     assert await run_enroll_subprocess({}, no_failure) == {}
-    with pytest.raises(OSError, match="No such process"):
-        enroll_subprocess._open_pidfd(2**22 + 1)
 
 
 async def test_the_real_child_ends_with_the_process_that_it_works_for(tmp_path: Path):

@@ -1,0 +1,38 @@
+"""Whether this machine's systemd can hand a token to a unit."""
+
+from __future__ import annotations
+
+import re
+import subprocess
+
+#: First version with `LoadCredential=`.
+CREDENTIALS_SINCE = 247
+#: Wait for `systemctl --version`, seconds. Chosen: it asks no daemon.
+_ANSWER_SECS = 10.0
+
+
+def installed_version() -> int | None:
+    """Return the version of this machine's systemd; None if it has none, or it does not say."""
+    try:
+        said = subprocess.run(
+            ["systemctl", "--version"],  # noqa: S607 - the one that the operator would run
+            capture_output=True,
+            timeout=_ANSWER_SECS,
+            check=False,
+        )
+    except (OSError, subprocess.TimeoutExpired):
+        return None
+    found = re.match(rb"systemd (\d{1,6})", said.stdout)
+    return int(found[1]) if found else None
+
+
+def credentials_warning(user: str) -> str:
+    """Return the warning for a unit with a token that runs as `user`; empty if none is due."""
+    version = installed_version()
+    if version is None or version >= CREDENTIALS_SINCE:
+        return ""
+    return (
+        f"warning: this machine has systemd {version}, and a unit with a token needs"
+        f" {CREDENTIALS_SINCE} (LoadCredential=): in ExecStart=, replace"
+        f" ${{CREDENTIALS_DIRECTORY}}/token with the path of a token file that {user} can read"
+    )
