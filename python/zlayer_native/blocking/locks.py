@@ -32,8 +32,9 @@ class Grantor(Protocol):
 
 @public_blocking
 class Lock(ProcessBound):
-    """A lock of the cluster: `with cluster.lock("migrate", ttl=30) as lock`. For one use.
+    """A lock of the cluster: `with cluster.lock("migrate", ttl=30) as lock`.
 
+    The object can be used again once it is released; each holding has a fence of its own.
     In a forked child its attributes raise `ForkedProcess`: the parent holds it, and the child would
     not learn of its loss.
     """
@@ -88,6 +89,9 @@ class Lock(ProcessBound):
 
     async def _acquire(self, acquire: Acquire) -> None:
         await acquire(self._lock)
+        # A new event: what ran under the lost holding may still look at the old one.
+        if self._lost.is_set():
+            self._lost = threading.Event()
         self._watch = spawn(self._watch_end(), f"lock {self.name}")
 
     async def _watch_end(self) -> None:

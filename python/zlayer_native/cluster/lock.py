@@ -50,7 +50,9 @@ def owner() -> str:
 
 @public
 class Lock(ProcessBound):
-    """A lock of the cluster: `async with cluster.lock("migrate", ttl=30) as lock`. For one use.
+    """A lock of the cluster: `async with cluster.lock("migrate", ttl=30) as lock`.
+
+    The object can be used again once it is released; each holding has a fence of its own.
 
     Attributes:
         name: name of the lock.
@@ -67,7 +69,7 @@ class Lock(ProcessBound):
         self._wait_ms = None if is_endless else round(seconds(wait or 0, "wait") * 1000)
         self._process = os.getpid()
         self._held: LockLease | None = None
-        self._is_used = False
+        self._is_in_use = False
         self._body: asyncio.Task[Any] | None = None
         self._watch: asyncio.Task[None] | None = None
         self._lost: str | None = None
@@ -117,9 +119,12 @@ class Lock(ProcessBound):
 
     async def acquire(self) -> None:
         """Acquire the lock; its loss cancels nobody before `guard`. Raises as `__aenter__`."""
-        if self._is_used:
-            raise ZLayerError(f"lock {self.name}: this object was used already; make another one")
-        self._is_used = True
+        if self._is_in_use:
+            raise ZLayerError(
+                f"lock {self.name}: this object is being used already; make another one, or"
+                " release it first"
+            )
+        self._is_in_use = True
         try:
             self._held = await self._core.acquire_lock(
                 {
@@ -133,7 +138,8 @@ class Lock(ProcessBound):
         except LockHeld as error:
             raise LockTimeout(str(error), owner=error.owner, fence=error.fence) from None
         finally:
-            self._is_used = self._held is not None
+            self._is_in_use = self._held is not None
+        self._lost, self._has_cancelled = None, False
         self._watch = spawn(self._watch_end(self._held), f"lock {self.name}")
 
     async def _watch_end(self, held: LockLease) -> None:
@@ -163,13 +169,16 @@ class Lock(ProcessBound):
         held, self._body = self._held, None
         if held is None:
             return
-        if self._lost is None:
-            # If nobody hears this, Rust stops renewing it, and it ends with its TTL.
-            with contextlib.suppress(ZLayerError):
-                await asyncio.shield(self._core.release(self.name, held.fence))
-        if self._watch is not None:
-            self._watch.cancel()
-        self._held = None
+        try:
+            if self._lost is None:
+                # If nobody hears this, Rust stops renewing it, and it ends with its TTL.
+                with contextlib.suppress(ZLayerError):
+                    await asyncio.shield(self._core.release(self.name, held.fence))
+        finally:
+            if self._held is held:  # Else another release was quicker.
+                if self._watch is not None:
+                    self._watch.cancel()
+                self._held, self._is_in_use = None, False
         if self._lost is not None:
             raise LockLost(f"lock {self.name}: {self._lost}")
 

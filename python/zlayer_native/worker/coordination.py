@@ -21,7 +21,7 @@ from zlayer_native.errors import ZLayerError
 
 
 class WorkerLock(ProcessBound):
-    """A lock of a worker, for `with`, or for `async with` in a coroutine. For one use."""
+    """A lock of a worker, for `with`, or for `async with` in a coroutine."""
 
     def __init__(
         self, worker: WorkerCoordination, name: str, ttl: Duration, wait: Duration | None
@@ -37,7 +37,7 @@ class WorkerLock(ProcessBound):
 
     def __enter__(self) -> blocking.Lock:
         """Acquire the lock, and hold up the caller meanwhile. Raises as `Lock.__aenter__`."""
-        if self._blocking is None:  # Else that one refuses to be used again.
+        if self._blocking is None:  # One object, so that it refuses a use within a use.
             self._blocking = self._worker.in_threads().lock(*self._wanted)
         return self._blocking.__enter__()
 

@@ -219,13 +219,29 @@ async def test_a_cancellation_by_somebody_else_is_not_swallowed_with_it(core: Fa
         await asyncio.wait_for(asyncio.ensure_future(body()), 10)
 
 
-async def test_an_object_is_for_one_use(core: FakeCore) -> None:
+async def test_an_object_is_for_one_use_at_a_time(core: FakeCore) -> None:
     held = lock(core)
+    for _ in range(2):
+        async with held:
+            with pytest.raises(ZLayerError, match="is being used already"):
+                await held.acquire()
+
+
+async def test_an_object_that_lost_its_lock_begins_anew(core: FakeCore) -> None:
+    held = lock(core)
+
+    async def lose() -> None:
+        async with held:
+            assert not held.is_lost
+            core.lose()
+            await asyncio.Event().wait()
+
+    for _ in range(2):
+        with pytest.raises(LockLost):
+            await lose()
     async with held:
-        with pytest.raises(ZLayerError, match="was used already"):
-            await held.acquire()
-    with pytest.raises(ZLayerError, match="was used already"):
-        await held.acquire()
+        assert held.fence == 3
+    assert core.released == [("a", 3)]
 
 
 async def test_one_that_was_not_granted_may_be_tried_again(core: FakeCore) -> None:
