@@ -7,7 +7,6 @@ grpc, nor pydantic, nor rich.
 from __future__ import annotations
 
 import importlib
-import warnings
 
 # Not from `typing`, which takes longer to import than all the rest. Type checkers know the name.
 TYPE_CHECKING = False
@@ -135,7 +134,11 @@ if TYPE_CHECKING:
     from zlayer_native.worker.state import WorkerState
     from zlayer_native.worker.worker import Worker
 
-    ClusterConfig = ClusterMode  # Until the next release.
+    # See `compat`.
+    ClusterConfig = ClusterMode
+    Entry = KeyValue
+    EventsLost = EventsCompacted
+    Term = Leadership
 
 #: Public name, and the module that gives it.
 _HOMES = {
@@ -251,9 +254,8 @@ _HOMES = {
     "load_config": "zlayer_native.config",
     "read_services": "zlayer_native.services",
 }
-#: Old names, which stay for one release, and the new ones.
-_ALIASES = {"ClusterConfig": "ClusterMode"}
 
+# The names of `compat` are among them, for `import *`.
 __all__ = [
     "KV",
     "AdaptiveTtlConfig",
@@ -265,6 +267,7 @@ __all__ = [
     "Closed",
     "Cluster",
     "ClusterAccess",
+    "ClusterConfig",
     "ClusterMode",
     "ClusterServices",
     "Config",
@@ -273,7 +276,9 @@ __all__ = [
     "CoreStopped",
     "DrainTimeout",
     "EnrollmentError",
+    "Entry",
     "EventsCompacted",
+    "EventsLost",
     "ExpiredLease",
     "FeatureLevelHeld",
     "FeatureLevelNotSpoken",
@@ -346,6 +351,7 @@ __all__ = [
     "StaleLease",
     "Static",
     "StaticPeer",
+    "Term",
     "TokenExists",
     "TokenInvalid",
     "TokenNotFound",
@@ -377,12 +383,10 @@ def __getattr__(name: str) -> object:
         value = importlib.import_module("zlayer_native._bridge.version").VERSION
     elif name == "blocking":
         value = importlib.import_module("zlayer_native.blocking")
-    elif name in _ALIASES:
-        new = _ALIASES[name]
-        warnings.warn(f"{name} is called {new} now", DeprecationWarning, stacklevel=2)
-        return __getattr__(new)
     elif name in _HOMES:
         value = getattr(importlib.import_module(_HOMES[name]), name)
+    elif name in __all__:
+        value = __getattr__(importlib.import_module("zlayer_native.compat").RENAMED[name])
     else:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     globals()[name] = value
@@ -390,4 +394,4 @@ def __getattr__(name: str) -> object:
 
 
 def __dir__() -> list[str]:
-    return sorted(__all__)
+    return sorted([*_HOMES, "__version__", "blocking"])

@@ -380,6 +380,9 @@ for _class in (*globals().values(),):
     if isinstance(_class, type) and issubclass(_class, ZLayerError):
         public(_class)
 
+# The name of an earlier release. It is not in `compat`: this module imports nothing that uses it.
+ServersUnchanged = MembershipChangeRefused
+
 #: What an election, or a server that starts again, answers: later the same may succeed.
 PASSING = (NoLeader, OutcomeUnknown, Overloaded)
 

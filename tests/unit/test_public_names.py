@@ -10,7 +10,7 @@ import sys
 import pytest
 
 import zlayer_native
-from zlayer_native import errors
+from zlayer_native import compat, errors
 
 HEAVY = ("grpc", "pydantic", "rich", "typer", "cryptography", "starlette", "uvicorn", "yaml")
 
@@ -21,7 +21,7 @@ IN_PROGRAMS = ("blocking", "cluster", "worker")
 def test_every_public_name_is_there():
     for name in zlayer_native.__all__:
         assert getattr(zlayer_native, name) is not None, name
-    assert set(zlayer_native.__all__) <= set(dir(zlayer_native))
+    assert set(zlayer_native.__all__) == {*dir(zlayer_native), *compat.RENAMED}
 
 
 CONTRACT = (
@@ -74,13 +74,6 @@ def test_every_public_class_names_the_package():
         "        assert pickle.loads(pickle.dumps(value)) is value, name\n"
     )
     subprocess.run([sys.executable, "-c", code], check=True)
-
-
-def test_the_old_name_of_the_modes_stays_for_a_release():
-    with pytest.warns(DeprecationWarning, match="ClusterConfig is called ClusterMode now"):
-        old = zlayer_native.ClusterConfig
-    assert old is zlayer_native.ClusterMode
-    assert "ClusterConfig" not in zlayer_native.__all__
 
 
 def test_an_unknown_name_is_an_attribute_error():

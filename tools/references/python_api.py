@@ -40,7 +40,7 @@ def page() -> str:
             if zlayer_native._HOMES[name].split(".")[1] in packages:
                 parts += _of(name, getattr(zlayer_native, name))
     parts.append(f"## Without asyncio\n\n{docstring(inspect.getdoc(zlayer_native.blocking) or '')}")
-    for name in zlayer_native.blocking.__all__:
+    for name in dir(zlayer_native.blocking):
         parts += _of(f"blocking.{name}", getattr(zlayer_native.blocking, name))
     return "".join(parts)
 
@@ -68,7 +68,9 @@ def _members(cls: type) -> dict[str, Any]:
     return {
         name: value
         for name, value in found.items()
-        if isinstance(value, FunctionType | property) and not name.startswith("_")
+        if isinstance(value, FunctionType | property)
+        and not name.startswith("_")
+        and not hasattr(value, "is_undocumented")
     }
 
 

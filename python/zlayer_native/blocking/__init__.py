@@ -11,11 +11,13 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from zlayer_native.blocking.access import Client, ClusterAccess
     from zlayer_native.blocking.cluster import Cluster
+    from zlayer_native.blocking.compat import Values
     from zlayer_native.blocking.kv import KV
     from zlayer_native.blocking.locks import Lock
     from zlayer_native.blocking.services import ClusterServices
 
-__all__ = ["KV", "Client", "Cluster", "ClusterAccess", "ClusterServices", "Lock"]
+# Those that have no home below are names of `compat`.
+__all__ = ["KV", "Client", "Cluster", "ClusterAccess", "ClusterServices", "Lock", "Values"]
 
 #: Module of each name, imported when the name is first used: a worker needs no `Cluster`.
 _HOMES = {
@@ -29,12 +31,13 @@ _HOMES = {
 
 
 def __getattr__(name: str) -> object:
-    if name not in _HOMES:
+    if name not in __all__:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    value: object = getattr(importlib.import_module(f"{__name__}.{_HOMES[name]}"), name)
+    home = _HOMES.get(name, "compat")
+    value: object = getattr(importlib.import_module(f"{__name__}.{home}"), name)
     globals()[name] = value
     return value
 
 
 def __dir__() -> list[str]:
-    return sorted(__all__)
+    return sorted(_HOMES)

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from zlayer_native.cluster.access import ClusterAccess
     from zlayer_native.cluster.base import Cluster
+    from zlayer_native.cluster.compat import Entry, EventsLost, Term, Values
     from zlayer_native.cluster.election import Leadership
     from zlayer_native.cluster.events import (
         EventsCompacted,
@@ -72,12 +73,15 @@ _HOMES = {
     "ValueChange": "kv",
 }
 
+# Those that have no home above are names of `compat`.
 __all__ = [
     "KV",
     "Cluster",
     "ClusterAccess",
     "ClusterServices",
+    "Entry",
     "EventsCompacted",
+    "EventsLost",
     "KeyValue",
     "LeaderInfo",
     "Leadership",
@@ -99,18 +103,20 @@ __all__ = [
     "ServiceSummary",
     "ServiceVersion",
     "ServiceView",
+    "Term",
     "ValueChange",
+    "Values",
 ]
 
 
 def __getattr__(name: str) -> object:
-    home = _HOMES.get(name)
-    if home is None:
+    if name not in __all__:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+    home = _HOMES.get(name, "compat")
     value: object = getattr(importlib.import_module(f"{__name__}.{home}"), name)
     globals()[name] = value
     return value
 
 
 def __dir__() -> list[str]:
-    return sorted(__all__)
+    return sorted(_HOMES)

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Generator, Mapping
 from dataclasses import dataclass, field
 from types import MappingProxyType
-from typing import Any
+from typing import Any, Self
 
 from zlayer_native._public import public
 
@@ -24,6 +24,11 @@ class LeaderInfo:
     id: int
     api_addr: str
     term: int
+
+    def __await__(self) -> Generator[None, None, Self]:
+        """Return itself at once: programs of an earlier release say `await cluster.leader()`."""
+        yield from ()
+        return self
 
 
 @public

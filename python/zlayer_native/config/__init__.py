@@ -16,6 +16,16 @@ if TYPE_CHECKING:
     from zlayer_native.config.advice import advise
     from zlayer_native.config.ca import CaConfig
     from zlayer_native.config.cluster_mode import ClusterMode
+    from zlayer_native.config.compat import (
+        ClusterConfig,
+        RaftConfig,
+        ServerPeer,
+        SingleNodeConfig,
+        StaticConfig,
+        WorkerTierConfig,
+        WorkerTierServerConfig,
+        WorkerTierWorkerConfig,
+    )
     from zlayer_native.config.document import Config, HttpConfig, LogConfig, ServicesConfig
     from zlayer_native.config.flags import Flag
     from zlayer_native.config.load import Resolved, load_config, resolve
@@ -64,9 +74,11 @@ _HOMES = {
     "show_resolved": "show",
 }
 
+# Those that have no home above are names of `compat`.
 __all__ = [
     "Advice",
     "CaConfig",
+    "ClusterConfig",
     "ClusterMode",
     "Config",
     "Flag",
@@ -74,17 +86,24 @@ __all__ = [
     "LogConfig",
     "Origin",
     "Raft",
+    "RaftConfig",
     "RaftPeer",
     "Resolved",
+    "ServerPeer",
     "ServicesConfig",
     "SingleNode",
+    "SingleNodeConfig",
     "Static",
+    "StaticConfig",
     "StaticPeer",
     "WorkerLimits",
     "WorkerTier",
+    "WorkerTierConfig",
     "WorkerTierRole",
     "WorkerTierServer",
+    "WorkerTierServerConfig",
     "WorkerTierWorker",
+    "WorkerTierWorkerConfig",
     "advise",
     "load_config",
     "render",
@@ -94,9 +113,9 @@ __all__ = [
 
 
 def __getattr__(name: str) -> object:
-    home = _HOMES.get(name)
-    if home is None:
+    if name not in __all__:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+    home = _HOMES.get(name, "compat")
     importlib.import_module(f"{__name__}.load")  # All modes and blocks are registered by then.
     value: object = getattr(importlib.import_module(f"{__name__}.{home}"), name)
     globals()[name] = value
@@ -104,4 +123,4 @@ def __getattr__(name: str) -> object:
 
 
 def __dir__() -> list[str]:
-    return sorted(__all__)
+    return sorted(_HOMES)

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, Protocol, Self, cast
 
 from pydantic import ModelWrapValidatorHandler, ValidationError, model_validator
 
+from zlayer_native._public import undocumented
 from zlayer_native.config import registry
 from zlayer_native.config.error_messages import as_config_error
 from zlayer_native.config.model import Model
@@ -95,6 +96,11 @@ class ClusterMode(Model):
     def with_data_dir(self, data_dir: pathlib.Path) -> Self:
         """Return a copy whose directories that nobody set are below `data_dir`."""
         return self
+
+    @undocumented
+    def below(self, data_dir: pathlib.Path) -> Self:
+        """Do as `with_data_dir`, under its name in an earlier release."""
+        return self.with_data_dir(data_dir)
 
     if not TYPE_CHECKING:  # As in `Model`.
 

@@ -14,7 +14,9 @@ from zlayer_native.config import ClusterMode
 def test_every_public_name_is_there_and_documented() -> None:
     for name in config.__all__:
         assert getattr(config, name).__doc__, name
-    assert dir(config) == sorted(config.__all__)
+    assert dir(config) == sorted(
+        name for name in config.__all__ if getattr(config, name).__name__ == name
+    )
     assert not hasattr(config, "no_such_name")
 
 

@@ -1,0 +1,7 @@
+"""Names of earlier releases. They stay for good, and are not documented."""
+
+from __future__ import annotations
+
+from zlayer_native.blocking.kv import KV
+
+Values = KV

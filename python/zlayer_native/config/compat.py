@@ -1,0 +1,19 @@
+"""Names of earlier releases. They stay for good, and are not documented."""
+
+from __future__ import annotations
+
+from zlayer_native.config.cluster_mode import ClusterMode
+from zlayer_native.config.peers import RaftPeer
+from zlayer_native.config.raft import Raft
+from zlayer_native.config.single_node import SingleNode
+from zlayer_native.config.static import Static
+from zlayer_native.config.worker_tier import WorkerTier, WorkerTierServer, WorkerTierWorker
+
+ClusterConfig = ClusterMode
+RaftConfig = Raft
+ServerPeer = RaftPeer
+SingleNodeConfig = SingleNode
+StaticConfig = Static
+WorkerTierConfig = WorkerTier
+WorkerTierServerConfig = WorkerTierServer
+WorkerTierWorkerConfig = WorkerTierWorker
