@@ -110,13 +110,7 @@ async def test_admin_requests(node: ServerNode) -> None:
 
 async def test_lock_requests_and_queries(node: ServerNode) -> None:
     take = as_bytes(lambda payload: node.acquire_lock(1, 2, payload))
-    twin = coordination.LockRequest
-    # Optional in Rust as every `Option` is; a caller says whether it waits for ever.
-    assert (
-        field_differences(take, twin)
-        == ["LockRequest.wait_ms: the core does not need it (no error)"]
-        or field_differences(take, twin) == []
-    )
+    assert field_differences(take, coordination.LockRequest) == []
     assert field_differences(as_bytes(node.nodes), views.NodesQuery) == []
     assert field_differences(as_bytes(node.tokens), views.TokensQuery) == []
 

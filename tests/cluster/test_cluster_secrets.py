@@ -64,8 +64,7 @@ def test_any_server_lists_the_certificates_of_all(running: Servers) -> None:
 
 
 @pytest.mark.timeout(600)
-def test_the_ca_is_replaced_while_a_leader_dies_and_a_worker_is_off(running: Servers) -> None:
-    """Row S15 of the threat list."""
+def test_s15_the_ca_is_replaced_while_a_leader_dies_and_a_worker_is_off(running: Servers) -> None:
     token = running.token(uses=2)
     workers = {name: running.start_worker(name, token) for name in ("a", "b")}
 

@@ -27,7 +27,7 @@ LANES = 8
         pytest.param(10_000, 20, marks=[pytest.mark.slow, pytest.mark.timeout(1800)], id="whole"),
     ],
 )
-async def test_a_token_admits_as_many_machines_as_it_says_whatever_dies(
+async def test_s1_a_token_admits_as_many_machines_as_it_says_whatever_dies(
     tmp_path: Path, attempts: int, kills: int
 ):
     with servers(tmp_path) as running:

@@ -1,26 +1,52 @@
-"""docs/faults.md names tests that are there."""
+"""docs/faults.md names tests that exist."""
 
 from __future__ import annotations
 
 import re
 from pathlib import Path
 
+import pytest
+
+from tests.cluster.fencing import FAULTS
+from tests.declared_tests import declared_tests
+
 ROOT = Path(__file__).parents[2]
-ROWS = [
-    line for line in (ROOT / "docs/faults.md").read_text().splitlines() if line.startswith("| W")
-]
+#: The column of tests, by the number of the fault.
+ROWS = dict(re.findall(r"^\| (W\d+) \|.*\|(.*)\|$", (ROOT / "docs/faults.md").read_text(), re.M))
 #: A file, and the tests that are named right after it.
-FILE = re.compile(r"`([\w/-]+\.(?:py|rs))`(?:: `(\w+)`)?")
+FILE = re.compile(r"`([\w/-]+\.(?:py|rs))`(?:: (`\w+`(?:, `\w+`)*))?")
 
 
 def test_each_fault_of_a_worker_has_a_row() -> None:
-    assert [row.split(" | ")[0] for row in ROWS] == [f"| W{number}" for number in range(1, 23)]
+    assert list(ROWS) == [f"W{number}" for number in range(1, 23)]
 
 
-def test_each_named_test_is_there() -> None:
-    named = [found for row in ROWS for found in FILE.findall(row)]
-    assert len(named) > len(ROWS)
-    for path, test in named:
-        folder = "tests" if path.endswith(".py") else "rust"
-        text = (ROOT / folder / path).read_text()
-        assert re.search(rf"(?:def|fn) {test}\w*\(", text), f"{path} has no {test}"
+@pytest.mark.parametrize("row", ROWS)
+def test_a_row_names_tests_that_exist(row: str) -> None:
+    files = FILE.findall(ROWS[row])
+    assert files
+    for file, names in files:
+        tests = set(re.findall(r"\w+", names))
+        assert tests, f"no test of {file} is named"
+        assert tests <= set(declared_tests(ROOT / ("tests" if ".py" in file else "rust") / file))
+
+
+@pytest.mark.parametrize("row", ROWS)
+def test_its_other_names_are_faults_scenarios_or_invariants(row: str) -> None:
+    rest = FILE.sub("", ROWS[row])
+    assert set(re.findall(r'"([^"]+)"', rest)) <= set(FAULTS)
+    simulator = ROOT / "rust/zlayer-sim/src"
+    scenarios = re.findall(r'=> "(\w+)"', (simulator / "scenario.rs").read_text())
+    invariants = [path.stem for path in simulator.glob("**/invariants/*.rs")]
+    assert set(re.findall(r"`([^`]+)`", rest)) <= {*scenarios, *invariants}
+
+
+def test_comments_and_helpers_are_not_tests(tmp_path: Path) -> None:
+    python, rust = tmp_path / "test_a.py", tmp_path / "a.rs"
+    python.write_text('"""def test_a():"""\n# def test_b():\ndef c(): ...\nasync def test_d(): ...')
+    assert declared_tests(python) == ["test_d"]
+    rust.write_text(
+        "// #[test]\n// fn a() {}\n/*\n#[test]\nfn b() {}\n*/\n#[inline]\nfn c() {}\n"
+        "#[test]\n#[ignore]\nfn d() {}\n#[test]\nfn e() {}\n#[tokio::test(x)]\nasync fn f() {}\n"
+    )
+    assert declared_tests(rust) == ["e", "f"]

@@ -1,4 +1,4 @@
-"""The table of `README.md`: every row is there, and every file that it names does name the row."""
+"""The table of `README.md`: every row is there, and each of its files has a test of the row."""
 
 from __future__ import annotations
 
@@ -6,6 +6,8 @@ import re
 from pathlib import Path
 
 import pytest
+
+from tests.declared_tests import declared_tests
 
 FOLDER = Path(__file__).parent
 ROOT = FOLDER.parents[1]
@@ -21,11 +23,10 @@ def table() -> dict[str, tuple[list[str], str]]:
     return found
 
 
-def names_row(path: Path, row: str) -> bool:
-    """A test function `s8_…` or `test_s8_…`, or the row's name in a comment."""
-    text = path.read_text(encoding="utf-8")
-    as_function = rf"(def test_|fn ){row.lower()}_"
-    return bool(re.search(rf"\b{row}\b", text) or re.search(as_function, text))
+def rows_tested(path: Path) -> set[str]:
+    """The rows that the file's tests have in their names: `s8_…`, `test_s8_…`, `test_s4_s5_…`."""
+    prefixes = [re.match(r"(?:test_)?((?:s\d+_)*)", name) for name in declared_tests(path)]
+    return {row for found in prefixes if found for row in re.findall(r"S\d+", found[1].upper())}
 
 
 def test_every_row_is_in_the_table() -> None:
@@ -38,7 +39,7 @@ def test_a_row_has_a_test_that_names_it(row: str) -> None:
     assert files
     for file in files:
         assert (ROOT / file).is_file(), file
-        assert names_row(ROOT / file, row), file
+        assert row in rows_tested(ROOT / file), f"{file} has no test of {row}"
 
 
 def test_every_security_test_is_in_the_table() -> None:
@@ -52,7 +53,6 @@ def test_every_security_test_is_in_the_table() -> None:
 
 
 def test_every_row_that_a_rust_test_names_is_in_the_table() -> None:
-    for path in (ROOT / "rust").glob("*/tests/**/*.rs"):
-        text = path.read_text(encoding="utf-8")
-        for number in set(re.findall(r"fn s(\d+)_", text)):
-            assert str(path.relative_to(ROOT)) in table()[f"S{number}"][0], (number, path)
+    for path in (ROOT / "rust").glob("*/**/tests/**/*.rs"):
+        for row in rows_tested(path):
+            assert str(path.relative_to(ROOT)) in table()[row][0], (row, path)

@@ -146,9 +146,8 @@ fn labels_are_forced_allowed_or_refused() {
     }
 }
 
-/// S17 of the threat table: shapes of labels that nobody accepts.
 #[test]
-fn labels_of_a_bad_shape_are_refused() {
+fn s17_labels_of_a_bad_shape_are_refused() {
     let too_long = "x".repeat(64);
     let bad_keys = ["", "-a", "a-", ".a", "a.", "_A", "/a", "a/", "../a", "A.io/a"];
     let bad = [

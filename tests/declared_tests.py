@@ -1,0 +1,24 @@
+"""The tests that a source file declares, for checks of documents that name tests."""
+
+from __future__ import annotations
+
+import ast
+import re
+from pathlib import Path
+
+_RUST_COMMENT = re.compile(r"^\s*//.*\n|^\s*/\*(?s:.*?)\*/", re.MULTILINE)
+_RUST_FUNCTION = re.compile(r"^((?:[ \t]*#\[.*\n)+)[ \t]*(?:async )?fn (\w+)\(", re.MULTILINE)
+
+
+def declared_tests(path: Path) -> list[str]:
+    """Names of the functions that pytest or cargo runs as tests; not of helpers or in comments."""
+    text = path.read_text(encoding="utf-8")
+    if path.suffix == ".py":
+        functions = (ast.FunctionDef, ast.AsyncFunctionDef)
+        names = [node.name for node in ast.parse(text).body if isinstance(node, functions)]
+        return [name for name in names if name.startswith("test_") and path.match("test_*.py")]
+    return [
+        name
+        for attributes, name in _RUST_FUNCTION.findall(_RUST_COMMENT.sub("", text))
+        if re.search(r"#\[(tokio::)?test\b", attributes) and "#[ignore" not in attributes
+    ]
