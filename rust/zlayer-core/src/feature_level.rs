@@ -5,5 +5,6 @@
 
 pub mod command_levels;
 pub mod range;
+pub mod spec_levels;
 
 pub use range::{FeatureLevel, LevelRange, MAX, MIN};

@@ -1,8 +1,11 @@
 //! The feature level of each command: from which active level on it may enter the log.
 
 use super::range::FeatureLevel;
+use super::spec_levels::highest;
 use crate::command::Command;
+use crate::desired::DesiredState;
 use crate::record::TokenRole;
+use crate::service::ServiceVerb;
 
 impl Command {
     /// Return the lowest active level at which the command may enter the log. A new command gets the next version's
@@ -73,8 +76,10 @@ impl Command {
             Self::NoteServerCa { .. } => ("note_server_ca", 3),
             Self::ConfirmCertificates { .. } => ("confirm_certificates", 3),
             Self::NoteInventory { .. } => ("note_inventory", 2),
-            Self::ChangeService { .. } => ("change_service", 2),
-            Self::Adopt { .. } => ("adopt", 2),
+            Self::ChangeService { verb, .. } => {
+                ("change_service", highest(verb.iter().map(ServiceVerb::min_level)))
+            }
+            Self::Adopt { items } => ("adopt", highest(items.iter().map(DesiredState::min_level))),
             Self::NoteLeaders { .. } => ("note_leaders", 2),
             Self::ByLeader { command, .. } => ("by_leader", command.min_level().max(2)),
             // Of the level of the command that it applies.

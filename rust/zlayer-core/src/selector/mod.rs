@@ -51,6 +51,11 @@ impl Selector {
     pub fn keys(&self) -> impl Iterator<Item = &str> {
         self.requirements.iter().map(|requirement| requirement.key.as_str())
     }
+
+    /// Rules that the requirements use.
+    pub fn rules(&self) -> impl Iterator<Item = &ValueRule> {
+        self.requirements.iter().map(|requirement| &requirement.condition)
+    }
 }
 
 impl FromStr for Selector {

@@ -18,6 +18,8 @@ const WORDS_MAX: usize = 256;
 const BYTES_MAX: usize = 32 << 10;
 
 /// What a service is: one version of it.
+///
+/// A new key, here or in a nested type, needs a feature level: [`crate::feature_level::spec_levels`] has the steps.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Spec {

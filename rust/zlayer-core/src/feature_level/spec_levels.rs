@@ -1,0 +1,185 @@
+//! The feature level of a service's [`Spec`]: the highest level of the keys and values that it uses.
+//!
+//! An older server refuses a spec with a key that it does not know. So a spec that sets a new key waits for that key's
+//! level, and a spec that does not set it is written exactly as before.
+//!
+//! # Adding a key, or a value of an enum
+//!
+//! 1. Use a level that no release has: raise [`MAX`](super::MAX) if the latest release already speaks it.
+//! 2. Give the field `#[serde(default, skip_serializing_if = "...")]`, with a default that keeps today's behaviour.
+//!    Never add that to a released field: state digests and older workers rely on its presence.
+//! 3. This file stops compiling, because its patterns have no `..` and its matches no `_`. Bind the field, and add
+//!    `if volumes.is_empty() { FIRST } else { 4 }` to the levels of its type. The condition is that of step 2.
+//! 4. Add a line to `golden/specs-level-4.jsonl`: a spec that uses this key and no other new one. The tests of this
+//!    module name each key and value that no line has.
+//!
+//! A value that [`Spec::check`] starts to accept needs a level too, since every server checks when it applies an entry.
+//!
+//! # What the level does not cover
+//!
+//! * Workers announce no level, and an older worker ignores keys that it does not know. If a replica must not run
+//!   without the key, make the key a demand on the node's inventory, so that placement passes older workers over.
+//! * In mode `static` each node has its own level. An older node refuses the copy of a service that uses a new key, and
+//!   gets it after its upgrade.
+
+use super::range::FeatureLevel;
+use crate::desired::{DesiredItem, DesiredState};
+use crate::placement::{Affinity, Demand, DeviceDemand, PortDemand};
+use crate::rollout::{OnFailure, Order, UpdatePolicy};
+use crate::selector::ValueRule;
+use crate::service::{
+    Disconnect, Health, Kind, Limit, Logs, Probe, Restart, RestartOn, Run, ServiceVerb, Spec,
+};
+
+/// Level that brought services.
+pub(super) const FIRST: FeatureLevel = 2;
+
+/// Return the highest of these levels; [`FIRST`] if there are none.
+pub(super) fn highest(levels: impl IntoIterator<Item = FeatureLevel>) -> FeatureLevel {
+    levels.into_iter().fold(FIRST, FeatureLevel::max)
+}
+
+impl Spec {
+    /// Return the lowest active level at which the spec may enter the log.
+    pub fn min_level(&self) -> FeatureLevel {
+        let Self {
+            kind,
+            singleton: _,
+            run,
+            env: _,
+            workdir: _,
+            umask: _,
+            user: _,
+            limit,
+            health,
+            restart,
+            stop_signal: _,
+            logs: Logs { max_bytes: _, files: _, keep_stopped_ms: _ },
+            place,
+            update,
+            disconnect: Disconnect { lost_after_ms: _, stop_on_worker_after_ms: _, replace: _ },
+        } = self;
+        highest([
+            match kind {
+                Kind::Service | Kind::PerNode => FIRST,
+            },
+            match run {
+                Run::Exec(_) | Run::Python(_) | Run::Attached => FIRST,
+            },
+            match limit {
+                Limit::None | Limit::Hard => FIRST,
+            },
+            health.as_ref().map_or(FIRST, health_level),
+            restart_level(restart),
+            demand_level(place),
+            update_level(update),
+        ])
+    }
+}
+
+fn health_level(health: &Health) -> FeatureLevel {
+    let Health { probe, every_ms: _, timeout_ms: _, start_within_ms: _, failures: _ } = health;
+    match probe {
+        Probe::Http { port: _, path: _ } | Probe::Tcp { port: _ } | Probe::Exec(_) => FIRST,
+    }
+}
+
+fn restart_level(restart: &Restart) -> FeatureLevel {
+    let Restart {
+        on,
+        delay_ms: _,
+        factor_thousandths: _,
+        max_delay_ms: _,
+        jitter_thousandths: _,
+        reset_after_ms: _,
+        give_up_after: _,
+    } = restart;
+    match on {
+        RestartOn::Always | RestartOn::Failure | RestartOn::Never => FIRST,
+    }
+}
+
+fn demand_level(demand: &Demand) -> FeatureLevel {
+    let Demand {
+        attached: _,
+        os: _,
+        arch: _,
+        selector,
+        cpu_millicores: _,
+        memory_bytes: _,
+        devices,
+        ports,
+        affinity,
+        over: _,
+        max_per_node: _,
+        max_per_zone: _,
+    } = demand;
+    highest([
+        highest(selector.rules().map(|rule| match rule {
+            ValueRule::Exists | ValueRule::NotExists | ValueRule::In(_) | ValueRule::NotIn(_) => {
+                FIRST
+            }
+        })),
+        highest(devices.iter().map(|DeviceDemand { kind: _, thousandths: _ }| FIRST)),
+        highest(ports.iter().map(|PortDemand { name: _, port: _ }| FIRST)),
+        match affinity {
+            Affinity::Spread | Affinity::Pack | Affinity::Pin => FIRST,
+        },
+    ])
+}
+
+fn update_level(update: &UpdatePolicy) -> FeatureLevel {
+    let UpdatePolicy {
+        parallel: _,
+        order,
+        healthy_for_ms: _,
+        healthy_within_ms: _,
+        max_failures: _,
+        on_failure,
+        stop_within_ms: _,
+    } = update;
+    highest([
+        match order {
+            Order::StartFirst | Order::StopFirst => FIRST,
+        },
+        match on_failure {
+            OnFailure::Rollback | OnFailure::Hold => FIRST,
+        },
+    ])
+}
+
+impl ServiceVerb {
+    /// Return the lowest active level at which the verb may enter the log.
+    pub(super) fn min_level(&self) -> FeatureLevel {
+        match self {
+            Self::Apply { replicas: _, spec } => spec.min_level(),
+            Self::Scale { replicas: _ }
+            | Self::ScaleBy { by: _ }
+            | Self::Restart
+            | Self::Stop
+            | Self::Start
+            | Self::Pause
+            | Self::Resume
+            | Self::RollBack { to: _ }
+            | Self::Rebalance { max_moves: _ }
+            | Self::Remove => FIRST,
+        }
+    }
+}
+
+impl DesiredState {
+    /// Return the highest level of the specs that the item carries: all versions, and the superseded one.
+    pub(super) fn min_level(&self) -> FeatureLevel {
+        let Self { item, lineage: _, superseded } = self;
+        let record = match item {
+            DesiredItem::Service { name: _, record } => record.as_deref(),
+            DesiredItem::Node { id: _, cordoned: _, drain: _ } => None,
+        };
+        let versions = record.into_iter().flat_map(|record| record.versions.values());
+        let superseded = superseded.iter().filter_map(|superseded| superseded.spec.as_ref());
+        highest(versions.map(|version| &version.spec).chain(superseded).map(Spec::min_level))
+    }
+}
+
+#[cfg(test)]
+mod tests;
