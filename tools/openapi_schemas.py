@@ -19,6 +19,7 @@ from pydantic.json_schema import GenerateJsonSchema, JsonSchemaValue
 # that module, so the package's types are made with it here only.
 typing.TypedDict = typing_extensions.TypedDict
 
+from zlayer_native.api.compat import DEPRECATED  # noqa: E402
 from zlayer_native.api.fields import Expected  # noqa: E402
 from zlayer_native.config.docstrings import attributes  # noqa: E402
 
@@ -62,6 +63,9 @@ def _described(schema: JsonSchemaValue, cls: type) -> JsonSchemaValue:
         if shown in schema["properties"]:
             field = schema["properties"][shown]
             field["description"] = f"{text} {field.get('description', '')}".strip()
+    for each in (schema, *schema["properties"].values()):
+        if each.get("description", "").startswith(DEPRECATED):
+            each["deprecated"] = True
     return schema
 
 

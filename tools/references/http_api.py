@@ -28,7 +28,8 @@ def page() -> str:
     parts.append(table(("status", "meaning"), ((n, found["description"]) for n, found in errors)))
     parts.append("## Types\n\n")
     for name, schema in document["components"]["schemas"].items():
-        parts += _of_type(name, schema)
+        if not schema.get("deprecated"):
+            parts += _of_type(name, schema)
     return "".join(parts)
 
 
@@ -66,6 +67,7 @@ def _of_type(name: str, schema: dict[str, Any]) -> Iterator[str]:
         (
             (f"`{field}`", _kind(found), found.get("description", ""))
             for field, found in schema.get("properties", {}).items()
+            if not found.get("deprecated")
         ),
     )
 

@@ -10,6 +10,7 @@ import httpx
 from prometheus_client.parser import text_string_to_metric_families
 
 from references.markdown import table
+from zlayer_native.api.compat import DEPRECATED
 from zlayer_native.cli.server import single_server_defaults
 from zlayer_native.cli.server_process import ServerProcess
 from zlayer_native.cli.settings import resolved
@@ -21,6 +22,8 @@ def page() -> str:
         text = asyncio.run(_answer(Path(folder, "data")))
     rows = []
     for family in text_string_to_metric_families(text):
+        if family.documentation.startswith(DEPRECATED):
+            continue
         name = f"{family.name}_total" if family.type == "counter" else family.name
         labels = sorted({label for sample in family.samples for label in sample.labels})
         rows.append((f"`{name}`", family.type, ", ".join(labels), family.documentation))

@@ -185,6 +185,9 @@ class Token(TypedDict):
     revoked: bool
     #: Keys that it admitted so far; `TokenNodesPage` lists their machines.
     use_count: int
+    #: Deprecated: read `use_count`, or the token's nodes. Id of each admitted machine by the hash
+    #: of its key; left out where a page would have more than 150,000.
+    uses: NotRequired[dict[str, int]]
 
 
 class SecretHolder(TypedDict):

@@ -14,7 +14,7 @@ from starlette.responses import Response
 from zlayer_native._bridge.documents import parse
 from zlayer_native._bridge.services import ServicesQuery, ServiceSummary
 from zlayer_native._bridge.views import Status, WorkerCounts
-from zlayer_native.api import metric_families
+from zlayer_native.api import compat, metric_families
 from zlayer_native.api.answers import Json, Unavailable
 from zlayer_native.api.certificates import NodeCertificates
 from zlayer_native.api.consistency import Consistency, wait_until_fresh
@@ -109,6 +109,7 @@ class Overview:
             *metric_families.of_core(metrics),
             *metric_families.of_status(status),
             *metric_families.of_services(await self._services(status)),
+            *compat.old_metrics(metrics, status),
             *self._process.collect(),
         ]
         return Metrics(generate_latest(_Families(families)))

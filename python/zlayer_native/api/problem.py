@@ -3,17 +3,18 @@
 from __future__ import annotations
 
 from http import HTTPStatus
-from typing import Literal, TypedDict
+from typing import Literal
 
 from starlette.responses import JSONResponse
 
 from zlayer_native import errors
+from zlayer_native.api.compat import OldProblemFields
 
 #: Characters of a problem's `detail`. Chosen: it may quote the caller, who may send much.
 _DETAIL_CHARACTERS_MAX = 500
 
 
-class ProblemDocument(TypedDict):
+class ProblemDocument(OldProblemFields):
     """An error, as RFC 9457 has it."""
 
     #: `code` tells errors apart, so that no address has to stand for each.
@@ -55,6 +56,7 @@ class Problem(Exception):
             "detail": self.detail,
             "code": self.code,
             "hint": self.hint,
+            "error": {"code": self.code, "message": self.detail, "hint": self.hint},
         }
         return ProblemResponse(document, status_code=self.status, headers=headers)
 

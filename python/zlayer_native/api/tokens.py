@@ -16,6 +16,7 @@ from zlayer_native._bridge.views import Token, TokenNodesPage, TokensPage, Token
 from zlayer_native.api import fields, parsing
 from zlayer_native.api.actor import by_caller
 from zlayer_native.api.answers import Created, Json
+from zlayer_native.api.compat import OldTokenFields
 from zlayer_native.api.consistency import Consistency, wait_until_fresh
 from zlayer_native.api.links import next_page
 from zlayer_native.api.problem import Problem
@@ -77,7 +78,7 @@ class NewToken(parsing.Body):
     grants: fields.Grants = Field(default_factory=list)
 
 
-class TokenMade(TypedDict):
+class TokenMade(OldTokenFields):
     """A new token. No other answer has its line."""
 
     jti: str
@@ -132,10 +133,10 @@ class Tokens:
         """Answer with one token; no secret."""
         jti = _jti(request)
         headers = await wait_until_fresh(query, self._core)
-        token = self._core.token(jti)
-        if token is None:
+        found = parse(self._core.tokens({"prefix": jti}))["items"]  # A page alone has `uses`.
+        if not found:
             raise _no_token(jti)
-        return Json(token, headers)
+        return Json(found[0], headers)
 
     async def nodes(self, request: Request, query: TokenNodesParameters) -> Json[TokenNodesPage]:
         """Answer with a page of the ids of nodes or servers that a token admitted, in order."""
@@ -217,6 +218,7 @@ class Tokens:
             "labels_allowed": body.labels_allowed,
             "grants": body.grants,
             "join_addresses": self._join_addresses(),
+            "join_address": self._join_address,
         }
         return Created(answer)
 

@@ -113,7 +113,9 @@ def problem(response: httpx.Response, status: int) -> str:
     assert response.status_code == status, response.text
     assert response.headers["content-type"] == "application/problem+json"
     document = response.json()
-    assert document.keys() == {"type", "title", "status", "detail", "code", "hint"}
+    assert document.keys() == {"type", "title", "status", "detail", "code", "hint", "error"}
+    old = {"code": document["code"], "message": document["detail"], "hint": document["hint"]}
+    assert document["error"] == old
     assert (document["type"], document["status"]) == ("about:blank", status)
     assert document["title"]
     assert document["detail"]

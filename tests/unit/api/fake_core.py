@@ -117,7 +117,9 @@ class FakeCore(FakeValues):
 
     def tokens(self, query: dict[str, Any]) -> bytes:
         self.queries.append(query)
-        return _bytes({"items": list(self.token_views.values()), "revision": self.revision})
+        prefix = query.get("prefix", "")
+        items = [view for jti, view in self.token_views.items() if jti.startswith(prefix)]
+        return _bytes({"items": items, "revision": self.revision})
 
     def token(self, jti: str) -> bytes | None:
         view = self.token_views.get(jti)

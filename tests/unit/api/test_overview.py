@@ -76,6 +76,8 @@ async def test_metrics_are_prometheus_text(api: Api) -> None:
         ("zlayer_expiry_held", ()): 0,
         ("zlayer_tick_lag_seconds_max", ()): 1.5,
         ("zlayer_expiry_shift_seconds_total", ()): 0.25,
+        ("zlayer_tick_lag_ms_max", ()): 1500,
+        ("zlayer_expiry_shift_ms_total", ()): 250,
         ("zlayer_workers", ("Ready",)): 4,
         ("zlayer_workers", ("Suspect",)): 1,
         ("zlayer_workers", ("Unreachable",)): 0,
@@ -132,7 +134,7 @@ async def test_times_are_histograms_in_seconds(api: Api) -> None:
     up_to = {f"fsync_us_up_to_{bound}": n for bound, n in ((250, 2), (1_000_000, 7), (1_000, 3))}
     api.core.metric_values = {**up_to, "fsync_us_count": 8, "fsync_us_sum": 2_500_000}
     text = (await api.call("GET", "/metrics")).text
-    assert [line for line in text.splitlines() if line.startswith("zlayer_fsync")] == [
+    assert [line for line in text.splitlines() if line.startswith("zlayer_fsync_seconds")] == [
         'zlayer_fsync_seconds_bucket{le="0.00025"} 2.0',
         'zlayer_fsync_seconds_bucket{le="0.001"} 3.0',
         'zlayer_fsync_seconds_bucket{le="1.0"} 7.0',
@@ -173,4 +175,5 @@ async def test_a_follower_does_not_make_up_what_the_leader_knows(api: Api) -> No
     text = (await api.call("GET", "/metrics")).text
     assert "zlayer_log_bytes 7.0" in text
     assert "zlayer_ttl_seconds" not in text
+    assert "zlayer_ttl_ms" not in text
     assert "zlayer_beats_per_second " not in text

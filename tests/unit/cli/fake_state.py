@@ -55,9 +55,9 @@ class FakeState:
         found = [
             token
             for jti, token in sorted(self.tokens.items())
-            if jti > query["after"] and jti.startswith(query["prefix"])
+            if jti > query.get("after", "") and jti.startswith(query["prefix"])
         ]
-        return {"items": found[: query["limit"]], "revision": self.revision}
+        return {"items": found[: query.get("limit")], "revision": self.revision}
 
     def add_event(self, kind: str = "joined", **fields: Any) -> int:
         self.revision += 1
