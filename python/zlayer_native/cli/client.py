@@ -15,7 +15,7 @@ from pathlib import Path
 from types import TracebackType
 from typing import TYPE_CHECKING, Any
 
-from zlayer_native.cli import text
+from zlayer_native.cli import compat, text
 from zlayer_native.cli.connection import find_connection
 from zlayer_native.cli.exits import UNKNOWN_CODE
 from zlayer_native.cli.proxies import find_proxy
@@ -229,6 +229,7 @@ class Api:
             document = _document(content)
             if document is None:
                 raise self._unexpected_response("without a JSON object")
+            compat.complete(path, document)
             return document
 
     @contextmanager
@@ -252,7 +253,7 @@ class Api:
                     if response.status_code != HTTPStatus.SERVICE_UNAVAILABLE:
                         break
                     response = httpx.Response(response.status_code, content=_content(response))
-                    if (_document(response.content) or {}).get("code") not in _LEADERLESS:
+                    if _problem_document(response.content).get("code") not in _LEADERLESS:
                         break
                     refusal = response
                 if others:
@@ -305,9 +306,11 @@ class Api:
         return _WHERE
 
     def _problem(self, status: int, content: bytes) -> ApiError:
-        problem = _document(content) or {}
+        problem = _problem_document(content)
         if not problem.get("detail") or "code" not in problem:
             return self._unexpected_response(f"with {status} {_phrase(status)}", status)
+        if older := compat.older_server(problem):
+            return older
         hint = text.plain(problem.get("hint", ""))
         if status == HTTPStatus.UNAUTHORIZED:
             hint = f"the secret came from {self._secret.source}; {hint}"
@@ -363,6 +366,10 @@ def _document(content: bytes) -> dict[str, Any] | None:
     except (ValueError, RecursionError):
         return None
     return document if isinstance(document, dict) else None
+
+
+def _problem_document(content: bytes) -> dict[str, Any]:
+    return compat.as_problem(_document(content) or {})
 
 
 def _reason(error: Exception) -> str:

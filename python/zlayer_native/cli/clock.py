@@ -6,6 +6,7 @@ from typing import Any
 
 from zlayer_native.cli import options, output, text
 from zlayer_native.cli.client import connect
+from zlayer_native.cli.compat import OlderServer
 from zlayer_native.cli.output import Cell, Format
 
 app = options.new_app()
@@ -34,7 +35,9 @@ def clock(
         zlayerd clock
     """
     with connect(addr, token_file, ca, timeout) as api:
-        measured = api.get("/api/v1/status")["clock"]
+        measured = api.get("/api/v1/status").get("clock")
+        if measured is None:
+            raise OlderServer("the clocks of the servers")
         members = api.get("/api/v1/raft/peers")["items"]
     servers = _servers(measured, members)
     advice = _advice(measured["agreed"], servers)

@@ -11,6 +11,7 @@ import typer
 
 from zlayer_native.cli import options, output, suggestions, text
 from zlayer_native.cli.client import Api, connect
+from zlayer_native.cli.compat import OlderServer
 from zlayer_native.cli.event_stream import EVENTS, LOST, follow
 from zlayer_native.cli.listing import Listing
 from zlayer_native.cli.node_choice import listed
@@ -202,13 +203,21 @@ def newest(api: Api, wanted: EventFilter, most: int) -> dict[str, Any]:
         size = (
             _PAGE_MAX if wanted.kinds or wanted.nodes else min(max(most - len(items), 1), _PAGE_MAX)
         )
-        read = api.get(EVENTS, {"before": before, "limit": size, "class": [*wanted.classes]})
+        try:
+            read = api.get(EVENTS, {"before": before, "limit": size, "class": [*wanted.classes]})
+        except OlderServer:  # It reads forwards alone.
+            read = oldest(api, 0, wanted, _REVISION_MAX)
+            return {**read, "items": _last(read["items"], most), "lost": None}
         page = page or read
         items = [item for item in read["items"] if wanted.takes(item)] + items
         if len(items) >= most or len(read["items"]) < size:
             # Begun inside the log: nothing that was asked for is lost.
-            return {**page, "items": items[len(items) - min(most, len(items)) :], "lost": None}
+            return {**page, "items": _last(items, most), "lost": None}
         before = int(read["items"][0]["revision"])
+
+
+def _last(items: list[dict[str, Any]], most: int) -> list[dict[str, Any]]:
+    return items[len(items) - min(most, len(items)) :]
 
 
 def oldest(api: Api, after: int, wanted: EventFilter, most: int) -> dict[str, Any]:
@@ -293,7 +302,8 @@ def _print_gap(lost: dict[str, Any] | None) -> None:
             " another log, read from its start"
         )
     else:
-        first, last = lost["after"] + 1, lost["complete_from"] - 1
+        # A server of an earlier release keeps all events from where it resumes.
+        first, last = lost["after"] + 1, lost.get("complete_from", lost["resumes_after"] + 1) - 1
         output.note(f"some events from {first} to {last} are no longer kept")
 
 

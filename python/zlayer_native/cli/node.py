@@ -8,7 +8,7 @@ from typing import Annotated, Any
 
 import typer
 
-from zlayer_native.cli import options, output, text, watching
+from zlayer_native.cli import compat, options, output, text, watching
 from zlayer_native.cli.client import connect
 from zlayer_native.cli.listing import Listing
 from zlayer_native.cli.node_choice import (
@@ -33,6 +33,7 @@ app = options.new_app("List, inspect, drain and remove nodes.", group=True)
 def list_command(
     selector: Selector = None,
     state: States = None,
+    old_labels: compat.Label = None,
     limit: Annotated[
         int | None, typer.Option(metavar="N", min=1, help="At most so many; otherwise all.")
     ] = None,
@@ -50,9 +51,10 @@ def list_command(
         zlayerd node ls --selector 'gpu=a100,zone in (eu-1,eu-2)' --watch
     """
     selects, states = selector_of(selector), states_of(state)
+    labels = options.labels(old_labels, "--label")
 
     def fetch() -> dict[str, Any]:
-        return list_nodes(api, selector=selects, states=states, limit=limit)
+        return list_nodes(api, selector=selects, labels=labels, states=states, limit=limit)
 
     with connect(addr, token_file, ca, timeout) as api:
         watching.show(api, watch, form, fetch, partial(_NODES.show, form))

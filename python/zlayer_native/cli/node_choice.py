@@ -190,7 +190,7 @@ def change_each(
         form: the wanted format.
         change: changes a node; returns the API's answer and what people are told.
         verb: what is done, for the remark that there is no node.
-        as_list: print a list as the document also where a single node was named.
+        as_list: the document has the list `items` also where a single node was named.
 
     Returns:
         The nodes that were changed.
@@ -217,7 +217,8 @@ def change_each(
         if not output.is_document(form):
             output.outcome(form, answer, node["id"], told)
     if output.is_document(form):
-        output.document(form, answers[0] if found.is_one and not as_list else {"items": answers})
+        listing = {"items": answers} if as_list or not found.is_one else {}
+        output.document(form, {**answers[0], **listing} if found.is_one else listing)
     elif not found.nodes and not found.errors:
         output.note(f"no nodes to {verb}")
     if end is not None:

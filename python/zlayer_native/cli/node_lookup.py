@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import enum
 import functools
-from collections.abc import Sequence
+import time
+from collections.abc import Mapping, Sequence
 from http import HTTPStatus
 from typing import Any
 
@@ -35,6 +36,7 @@ def list_nodes(
     api: Api,
     *,
     selector: str = "",
+    labels: Mapping[str, str] | None = None,
     states: Sequence[str] = (),
     limit: int | None = None,
     fresh: bool = False,
@@ -44,6 +46,7 @@ def list_nodes(
     Args:
         api: the API.
         selector: only what it selects; empty selects all.
+        labels: only nodes that have all of them.
         states: only nodes in one of these; empty for all.
         limit: the most nodes; None for all pages.
         fresh: wait until the asked server knows all that was acknowledged before.
@@ -51,6 +54,8 @@ def list_nodes(
     query: dict[str, str | int | list[str]] = dict(FRESH) if fresh else {}
     if selector:
         query["selector"] = selector
+    if labels:
+        query["label"] = [f"{key}={value}" for key, value in labels.items()]
     if states:
         query["state"] = list(states)
     return read_list(api, NODES, query, first=0, id_of=lambda node: int(node["id"]), limit=limit)
@@ -58,7 +63,9 @@ def list_nodes(
 
 def cluster_time_ms(api: Api) -> float:
     """Return the cluster's time, which the times of nodes are of, in Unix milliseconds."""
-    return float(api.get("/api/v1/status")["clock"]["time_ms"])
+    clock = api.get("/api/v1/status").get("clock")
+    # A server of an earlier release does not tell it.
+    return time.time() * 1000 if clock is None else float(clock["time_ms"])
 
 
 def list_clients(api: Api) -> dict[str, Any]:

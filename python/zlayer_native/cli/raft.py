@@ -82,8 +82,13 @@ def _print(seen: dict[str, Any]) -> None:
 _HEADERS = ("ID", "ROLE", "NAME", "RAFT", "API", "HEARD", "LAG", "NOTE")
 
 
+def _old_role(item: dict[str, Any]) -> str:
+    """Return the role of a server where the answer is of an earlier release, and names none."""
+    return "voter" if item["voter"] else "learner"
+
+
 def _row(item: dict[str, Any], leader: int | None) -> list[Cell]:
-    role = "leader" if item["id"] == leader else item.get("role", "voter")
+    role = "leader" if item["id"] == leader else item.get("role", _old_role(item))
     return [
         Cell(item["id"]),
         Cell(role, "green" if role == "leader" else ""),

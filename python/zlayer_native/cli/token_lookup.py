@@ -7,6 +7,7 @@ import sys
 from pathlib import Path
 from typing import Any
 
+from zlayer_native.cli import compat
 from zlayer_native.cli.client import Api
 from zlayer_native.cli.paging import read_list
 from zlayer_native.errors import ApiError, TokenInvalid, TokenNotFound
@@ -24,13 +25,20 @@ _LISTED_MAX = 10
 def list_tokens(api: Api, prefix: str = "") -> dict[str, Any]:
     """List the tokens whose ids begin with `prefix`, as the API's list."""
     query = {"prefix": prefix} if prefix else {}
-    return read_list(api, TOKENS, query, first="", id_of=lambda token: str(token["jti"]))
+    try:
+        return read_list(api, TOKENS, query, first="", id_of=lambda token: str(token["jti"]))
+    except compat.OlderServer:  # It has no pages.
+        page = api.get(TOKENS)
+        return {**page, "items": [item for item in page["items"] if item["jti"].startswith(prefix)]}
 
 
 def list_admitted(api: Api, jti: str, limit: int | None = None) -> list[int]:
     """List the ids of the nodes or servers that a token admitted, or the first `limit` of them."""
     path = f"{TOKENS}/{jti}/nodes"
-    return list(read_list(api, path, {}, first=0, id_of=int, limit=limit)["items"])
+    try:
+        return list(read_list(api, path, {}, first=0, id_of=int, limit=limit)["items"])
+    except compat.OlderServer:
+        return sorted(set(api.get(f"{TOKENS}/{jti}")["uses"].values()))[:limit]
 
 
 def find_token(api: Api, prefix: str) -> str:
@@ -66,14 +74,11 @@ def read_line(what: str) -> str | None:
 
     Raises:
         IdentityError: the file can't be read or holds no line.
-        TokenInvalid: the argument is neither, or a token line itself. It is not repeated.
+        TokenInvalid: the argument is neither, nor a token line itself. It is not repeated.
     """
     if what.startswith(_LINE_PREFIX):
-        raise TokenInvalid(
-            "a token as an argument is seen by every user of this machine, and kept in the shell's"
-            " history: put it into a file, or pass - and give it on standard input",
-            code="token_invalid",
-        )
+        compat.warn_of_token_argument()
+        return what
     if _PREFIX.fullmatch(what):
         return None
     from zlayer_native.identity.token_file import read_token, read_token_file

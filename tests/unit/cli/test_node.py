@@ -206,7 +206,8 @@ def test_remove(zlayerd: Zlayerd, cluster: FakeCluster) -> None:
     assert zlayerd("node", "remove", 1000, "--yes").out == "removed 1000 (w00)\n"
     assert list(cluster.state.nodes) == [1001, 1002]
     done = zlayerd("node", "remove", "w01", "-y", "-o", "json")
-    assert json.loads(done.out) == {"items": [{"id": 1001, "removed": True}]}
+    removed = {"id": 1001, "removed": True}
+    assert json.loads(done.out) == {**removed, "items": [removed]}
     assert "hint: list the nodes" in zlayerd("node", "remove", 1000, "--yes", code=4).err
 
 

@@ -93,7 +93,7 @@ def test_created_as_the_apis_document(zlayerd: Zlayerd, form: str) -> None:
     made = {"json": json.loads, "yaml": yaml.safe_load}[form](out)
     assert made.keys() == {
         "jti", "name", "token", "cluster_id", "expires_ms", "role", "uses_max", "labels",
-        "labels_allowed", "grants", "join_addresses",
+        "labels_allowed", "grants", "join_addresses", "join_address",
     }  # fmt: skip
     assert decode(made["token"]).claims.jti == made["jti"]
 
@@ -226,9 +226,12 @@ def test_all_pages_of_tokens_are_listed(
     assert "5 tokens have an id that begins with ab" in zlayerd("token", "revoke", "ab", code=1).err
 
 
-def test_a_token_as_an_argument_is_refused_and_not_repeated(alone: Zlayerd, line: str) -> None:
+def test_a_token_as_an_argument_is_warned_of_and_not_repeated(alone: Zlayerd, line: str) -> None:
     alone.secrets = [line, line[40:80]]
-    for what in (line, line[:-9], line + "A" * TOKEN_CHARACTERS_MAX):
+    done = alone("token", "inspect", *NO_SERVER, line, "-o", "json")
+    assert "history" in done.err
+    assert done.out == alone("token", "inspect", *NO_SERVER, "-", "-o", "json", stdin=line).out
+    for what in (line[:-9], line + "A" * TOKEN_CHARACTERS_MAX):
         assert "history" in alone("token", "inspect", *NO_SERVER, what, code=5).err
 
 
