@@ -175,19 +175,19 @@ class Servers:
 
     # --- starting -----------------------------------------------------------------------------
 
-    def form(self) -> OneServer:
+    def form(self, program: Sequence[str] = ZLAYERD) -> OneServer:
         """Gives all of them one authority, starts them, and returns the one that leads."""
-        self._share_authority()
+        self._share_authority(program)
         for server in self.all:
-            self.start(server)
+            self.start(server, program)
         for server in self.all:
             eventually(server.answers, within=PATIENCE, what=f"server {server.node_id} answers")
         return self.leader()
 
-    def _share_authority(self) -> None:
+    def _share_authority(self, program: Sequence[str]) -> None:
         first, *others = self.all
         made = subprocess.run(
-            [*ZLAYERD, "init", "-c", str(self.config(first))],
+            [*program, "init", "-c", str(self.config(first))],
             capture_output=True,
             text=True,
             timeout=60,

@@ -1,0 +1,96 @@
+"""Today's build and the releases, which are built from git on first use."""
+
+from __future__ import annotations
+
+import contextlib
+import fcntl
+import json
+import os
+import subprocess
+import sys
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+ROOT = Path(__file__).parents[2]
+#: Has a folder for each release, named by its commit.
+RECORDED = Path(__file__).with_name("recorded")
+RELEASES = sorted(path.name for path in RECORDED.glob("[0-9a-f]*"))
+
+#: Names a folder of releases that are installed already, as virtual environments `COMMIT/`.
+INSTALLED_VARIABLE = "COMPAT_RELEASES"
+
+
+@dataclass(frozen=True)
+class Build:
+    """An installation of zlayer-native."""
+
+    #: The command that starts its interpreter.
+    python: tuple[str, ...]
+
+    @property
+    def zlayerd(self) -> list[str]:
+        return [*self.python, "-m", "zlayer_native.cli"]
+
+    def guard(self) -> Path:
+        """Returns where the build has `zlayer-guard`, if it has one."""
+        code = "import zlayer_native; print(zlayer_native.__path__[0])"
+        package = subprocess.check_output([*self.python, "-c", code], text=True).strip()
+        return Path(package, "_bin", "zlayer-guard")
+
+    @contextlib.contextmanager
+    def inside(self) -> Iterator[Callable[..., Any]]:
+        """Yields a function that calls those of `inside.py`, by name, in the build."""
+        command, pipe = [*self.python, "-m", "tests.compat.inside"], subprocess.PIPE
+        env = os.environ | {"PYTHONPATH": str(ROOT)}
+        with subprocess.Popen(command, env=env, stdin=pipe, stdout=pipe, text=True) as process:
+
+            def call(*request: Any) -> Any:
+                print(json.dumps(request), file=process.stdin, flush=True)
+                return json.loads(process.stdout.readline())
+
+            yield call
+
+
+TODAY = Build((sys.executable,))
+
+
+def export(commit: str, to: Path, *paths: str) -> None:
+    """Writes the files of a commit into a folder. A shallow clone needs `git fetch --unshallow`."""
+    to.mkdir(parents=True, exist_ok=True)
+    archive = subprocess.check_output(["git", "archive", commit, *paths], cwd=ROOT)
+    # With the time of extraction: cargo would take older files for built.
+    subprocess.run(["tar", "-xmC", str(to)], input=archive, check=True)
+
+
+def release(commit: str) -> Build:
+    """Returns the installation of a release; the first call for a commit takes minutes."""
+    if installed := os.environ.get(INSTALLED_VARIABLE):
+        return Build((str(Path(installed, commit, "bin", "python").absolute()),))
+    releases = ROOT / "target" / "releases"
+    releases.mkdir(parents=True, exist_ok=True)
+    with (releases / "lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not (releases / commit / "built").exists():
+            _build(commit, releases / commit, releases / "cargo")
+            (releases / commit / "built").touch()
+    return Build((str(releases / commit / "bin" / "python"),))
+
+
+def _build(commit: str, venv: Path, cargo_target: Path) -> None:
+    """Installs a release with the dependencies of its own lock, and an unoptimised core."""
+    subprocess.run([sys.executable, "-m", "venv", "--clear", str(venv)], check=True)
+    source = venv / "source"
+    export(commit, source)
+    env = os.environ | {
+        "PATH": f"{venv / 'bin'}{os.pathsep}{os.environ['PATH']}",
+        "CARGO_TARGET_DIR": str(cargo_target),
+        "MATURIN_PEP517_ARGS": "--profile dev",
+    }
+    pip = [str(venv / "bin" / "python"), "-m", "pip", "install", "--quiet"]
+    for args in (
+        ["--require-hashes", "-r", "requirements/dev.lock"],
+        ["--no-deps", "--no-build-isolation", "--editable", "."],
+    ):
+        subprocess.run([*pip, *args], cwd=source, env=env, check=True)

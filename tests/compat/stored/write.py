@@ -1,0 +1,154 @@
+"""Has a release store data of every format that it has, and packs it with what it means."""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+import tarfile
+from pathlib import Path
+from typing import Any
+
+from tests.cluster.harness import eventually
+from tests.compat.builds import Build
+from tests.compat.stored import guard, samples
+from tests.compat.stored.site import PATIENCE, WRITTEN_S, Site, address, flat, site
+
+#: In the archive: what the release said that it had stored.
+WRITTEN = "written.json"
+
+
+def write(build: Build, scratch: Path, archive: Path) -> None:
+    """Writes the archive. It keeps modes and empty folders, which git does not."""
+    root = scratch / "data"
+    root.mkdir(mode=0o700)
+    for name, text in samples.SERVERS.items():
+        (root / f"{name}.yaml").write_text(text)
+    with site(build, root, scratch, WRITTEN_S) as running:
+        running.start_server("first")
+        running.wait("first")
+        # The first release has none of services, clients, API tokens, contexts and sealed keys.
+        is_later = running.offers("services")
+        written = {"configurations": _configurations(running), "servers": {}}
+        _cluster(running, written, is_later)
+        for name in ("single", "static") if is_later else ("single",):
+            _lone_server(running, name, written, is_later)
+    if is_later:
+        guard.write(build.guard(), root / "guard", scratch)
+    (root / WRITTEN).write_text(json.dumps(written, indent=1))
+    # What belongs to processes that ran here: sockets, pids, and paths of this machine.
+    for folder in (*root.glob("*/run"), *root.glob("*/**/guard.lock")):
+        shutil.rmtree(folder if folder.is_dir() else folder.parent, ignore_errors=True)
+    with tarfile.open(archive, "x:xz") as packed:
+        for path in sorted(root.iterdir()):
+            packed.add(path, path.name, filter=_without_owner)
+
+
+def unpack(archive: Path, to: Path) -> Any:
+    """Unpacks an archive with its modes; returns what the release said that it had stored."""
+    to.mkdir(mode=0o700)
+    with tarfile.open(archive) as packed:
+        packed.extraction_filter = lambda member, _: member  # The default drops folders' modes.
+        packed.extractall(to)
+    return json.loads((to / WRITTEN).read_text())
+
+
+def _without_owner(member: tarfile.TarInfo) -> tarfile.TarInfo:
+    member.uid, member.gid, member.uname, member.gname = 0, 0, "", ""
+    return member
+
+
+def _secret(running: Site, name: str, text: str) -> str:
+    with open(running.root / name, "x", opener=lambda p, f: os.open(p, f, 0o600)) as file:
+        file.write(text)
+    return name
+
+
+def _token(running: Site, name: str, **wish: Any) -> str:
+    wish |= {"name": name, "ttl_secs": 86_400}
+    made = running.send("first", "POST", "cluster/tokens", wish)
+    return _secret(running, f"{name}.token", made["token"])
+
+
+def _configurations(running: Site) -> dict[str, Any]:
+    shown = {}
+    for name, text in samples.CONFIGURATIONS.items():
+        (running.root / name).write_text(text)
+        document = json.loads(running.zlayerd("config", "show", "-c", name, "-o", "json"))
+        shown[name] = flat("", document)
+    return shown
+
+
+def _fill(running: Site, *servers: str) -> Any:
+    lines = running.run("-c", samples.FILL, *servers).splitlines()  # 2d6d296 logs there too.
+    return json.loads(next(line for line in lines if line.startswith('{"values"')))
+
+
+def _declare(running: Site, server: str, name: str, service: dict[str, Any]) -> None:
+    running.send(server, "PUT", f"services/{name}", {"name": name, **service})
+
+
+def _cluster(running: Site, written: dict[str, Any], is_later: bool) -> None:
+    """Two servers and a worker. Each kind of record is in the snapshot and in a later entry."""
+    if is_later:
+        _secret(running, "joined.passphrase", "a passphrase for tests, and for nothing else")
+    token = _token(running, "servers", role="server")
+    running.start_server("joined", "--join", token, "--server", address("first", 1))
+    running.wait("joined")
+    eventually(
+        lambda: sum(peer["voter"] for peer in running.get("first", "raft/peers")["items"]) == 2,
+        within=PATIENCE,
+        what="two voters",
+    )
+    token = _token(running, "used", uses=3, labels={"site": "x"}, labels_allowed=["gpu"])
+    running.start_worker("worker", "--token-file", token, "--label", "gpu=a100")
+    _token(running, "unused")
+    _records(running, "before", is_later)
+    if is_later:
+        _declare(running, "first", "running", samples.RUNNING_SERVICE)
+        token = _token(running, "client", role="client", grants=["kv:rw:app/"])
+        running.run("-c", samples.CLIENT, token)
+        secret = (running.root / "before.api-token").read_text()
+        running.zlayerd("context", "add", "kept", address("first"), "--token-file=-", stdin=secret)
+        running.zlayerd("context", "use", "kept")
+
+    running.kill("first")
+    filled = _fill(running, "first", "joined")
+    running.start_server("first")
+    running.wait("first")
+    _records(running, "after", is_later)
+    for name in ("first", "joined"):
+        written["servers"][name] = {**filled, "state": running.state(name)}
+    (running.root / "backup").write_bytes(running.request("first", "GET", "raft/snapshot").content)
+    running.kill("joined", "first", "worker")
+
+
+def _records(running: Site, name: str, is_later: bool) -> None:
+    """Makes a drained node and a revoked token; where they exist, an API token and a service."""
+    node = running.start_worker(name, "--token-file", "used.token")
+    running.send("first", "PUT", f"cluster/nodes/{node['id']}/drain", {"draining": True})
+    running.processes[name].terminate()
+    shutil.rmtree(running.root / name)
+    revoked = running.send("first", "POST", "cluster/tokens", {"name": name})
+    running.send("first", "DELETE", f"cluster/tokens/{revoked['jti']}", None)
+    if is_later:
+        made = running.send("first", "POST", "cluster/api-tokens", {"name": name, "scope": "read"})
+        _secret(running, f"{name}.api-token", made["secret"])
+        _declare(running, "first", name, samples.FULL_SERVICE)
+
+
+def _lone_server(running: Site, name: str, written: dict[str, Any], is_later: bool) -> None:
+    """A server with a log of its own. Mode `static` has no values, and so gets no snapshot."""
+
+    def start_and_declare(service: str) -> None:
+        running.start_server(name)
+        running.wait(name)
+        if is_later:
+            _declare(running, name, service, samples.FULL_SERVICE)
+
+    start_and_declare("before")
+    running.kill(name)
+    filled = {} if name == "static" else _fill(running, name)
+    start_and_declare("after")
+    written["servers"][name] = {**filled, "state": running.state(name)}
+    running.kill(name)

@@ -1,0 +1,121 @@
+"""Commands and requests that a survey runs, in this order, to record the fields of their answers.
+
+The text of a step is its name in the recorded files: add steps, but never change one. `<name>`
+stands for a node's id, an address, a file, or that field of the latest answer that had it.
+"""
+
+from __future__ import annotations
+
+SERVICE = {
+    "name": "web",
+    "exec": ["sh", "-c", "echo hello; exec sleep 600"],
+    "select": "gpu=a100",
+    "ports": {"http": "auto"},
+    "update": {"healthy_for": "0s"},
+}
+
+#: A step in capitals is a request: method, path, body. The others get `-o json` from `zlayerd`.
+STEPS = """
+version
+config validate <config>
+config show -c <config>
+config show -c <config> --resolved
+config reference
+init --data-dir <folder>/new
+status
+clock
+log-level info
+GET /health
+GET /readyz
+GET /api/v1/status
+GET /api/v1/status?consistency=linearizable
+GET /api/v1/nothing
+POST /api/v1/cluster/tokens {"uses":"many"}
+POST /api/v1/cluster/tokens {"name":"n","role":"worker","ttl_secs":600,"uses":2}
+POST /api/v1/cluster/tokens {"labels":{"site":"x"},"labels_allowed":["gpu"]}
+GET /api/v1/cluster/tokens
+GET /api/v1/cluster/tokens/<used>
+GET /api/v1/cluster/tokens/<jti>
+DELETE /api/v1/cluster/tokens/<jti>
+token create --role server
+token create --name n --ttl 10m --uses 2 --label site=x --allow-label gpu
+token inspect <token>
+token inspect <token-file>
+token inspect <used>
+token revoke <jti>
+token ls
+api-token create reader --scope read --ttl 1h
+api-token rotate reader
+api-token ls
+api-token revoke reader
+context add test <url>
+context use test
+context show test
+context ls
+context rm test
+kv put a/b c
+kv get a/b
+kv ls
+kv del a/b
+service apply -f <service> --dry-run
+service apply -f <service> --wait
+service ls
+service inspect web
+service ps web
+service ps web --why
+service rebalance web --dry-run
+service pause web
+service resume web
+service restart web --wait
+service rollback web --wait
+service stop web --wait
+service scale web=0
+service start web
+service rm web --yes
+GET /api/v1/cluster/nodes
+GET /api/v1/cluster/nodes?limit=1
+GET /api/v1/cluster/nodes/<a>
+GET /api/v1/cluster/nodes/7777
+PUT /api/v1/cluster/nodes/<b>/drain {"draining":true}
+PUT /api/v1/cluster/nodes/<b>/drain {"draining":false}
+node ls
+node ls --status Ready
+node ls -l gpu=a100
+node ls --label gpu=a100
+node inspect a
+node drain b
+node undrain b
+node cordon b
+node uncordon b
+node label b zone=eu
+node unlabel b zone
+node grant b lock:a/
+node ungrant b lock:a/
+node rename c d
+node prune --older-than 1h --dry-run
+node remove b --dry-run
+node remove b -y
+DELETE /api/v1/cluster/nodes/<c>
+client ls
+cert ls
+GET /api/v1/cluster/events?after=0&limit=100
+events
+GET /api/v1/raft/peers
+POST /api/v1/raft/leader {"to":1}
+POST /api/v1/raft/peers {}
+DELETE /api/v1/raft/peers/7
+GET /api/v1/raft/snapshot
+raft snapshot inspect <folder>/download
+raft peers
+raft transfer-leadership --to 1
+raft feature-level hold
+raft feature-level show
+raft feature-level release
+raft snapshot save <folder>/backup
+raft snapshot inspect <folder>/backup
+raft snapshot restore <folder>/backup --data-dir <folder>/restored
+debug bundle <folder>/bundle.tar.gz
+ca status
+ca rotate
+ca cancel
+""".strip().splitlines()

@@ -1,0 +1,142 @@
+"""Real clusters of a release and today's build. The first run builds the releases from git."""
+
+from __future__ import annotations
+
+import contextlib
+import signal
+from pathlib import Path
+from typing import Any
+
+import psutil
+import pytest
+
+from tests.cluster import wall_clock
+from tests.cluster.harness import Cluster, Process, eventually
+from tests.cluster.ledger import Trail, check_tokens, check_trails, now
+from tests.cluster.servers import PATIENCE, OneServer, Servers
+from tests.cluster.write_load import WriteLoad
+from tests.compat.builds import RELEASES, TODAY, Build, release
+from tests.ports import free_ports_for_replicas
+
+pytestmark = [pytest.mark.slow, pytest.mark.cluster, pytest.mark.timeout(3600)]
+
+#: Its servers can't be mixed with later ones, and do not serve later workers.
+FIRST = "2d6d296"
+LATER = [commit for commit in RELEASES if commit != FIRST]
+
+NODES = "/api/v1/cluster/nodes"
+QUICK_BEATS = {"heartbeat_min_ttl": 2, "heartbeat_grace": 30}
+
+
+def form(running: Servers, build: Build) -> Path:
+    """Starts three servers of a build; returns a file with a token for workers."""
+    running.form(build.zlayerd)
+    made = running.leader().client.post("/api/v1/cluster/tokens", json={"uses": 2})
+    assert made.is_success, made.text
+    token = running.root / "join.token"
+    token.write_text(made.json()["token"])
+    return token
+
+
+def beating(server: OneServer | Cluster, name: str, worker: Process) -> dict[str, Any]:
+    """Waits until a node has a session and beats on it; returns the node."""
+    seen: list[dict[str, Any]] = []
+
+    def has_beaten() -> bool:
+        assert worker.popen.poll() is None, worker.text()
+        seen.extend(n for n in server.get(NODES)["items"] if n["name"] == name and n["connected"])
+        ages = [node["last_beat_ago_ms"] for node in seen[-2:]]
+        return len(ages) == 2 and None not in ages and ages[1] < ages[0]
+
+    eventually(has_beaten, within=PATIENCE, what=worker.text)
+    return seen[-1]
+
+
+@pytest.mark.parametrize("commit", LATER)
+def test_a_rolling_upgrade_loses_no_write_and_keeps_the_replica(commit: str, tmp_path: Path):
+    old = release(commit)
+    with contextlib.closing(Servers(tmp_path, **QUICK_BEATS)) as running:
+        token = form(running, old)
+        ports = ["--set", f"services.ports={free_ports_for_replicas()}"]
+        worker = running.start_worker("a", token, program=old.zlayerd, more=ports)
+        node = beating(running.leader(), "a", worker)
+
+        pids = tmp_path / "pids"
+        pids.touch()
+
+        def declare(name: str, replicas: int) -> None:
+            command = ["sh", "-c", f"echo $$ >>{pids}; exec sleep 3600"]
+            service = {"name": name, "replicas": replicas, "exec": command}
+            answer = running.leader().client.put(f"/api/v1/services/{name}", json=service)
+            assert answer.is_success, answer.text
+
+        def replicas() -> list[tuple[int, int]]:
+            web = running.leader().get("/api/v1/services/web")
+            return [(one["fence"], one["restarts"]) for one in web["replicas"] if web["ready"]]
+
+        declare("web", 1)
+        before = eventually(replicas, within=PATIENCE, what="the replica runs")
+        process = psutil.Process(int(eventually(pids.read_text, within=PATIENCE, what="its pid")))
+        trails = [Trail(server) for server in running.all]
+        with WriteLoad(running, writers=2, pause=0.2) as load:
+            for server in running.all:
+                assert server.process.terminate() == 0
+                running.restart(server)
+                # An upgraded server leads, so the others have to read what it writes.
+                load.ledger.first_sent_after(now(), within=PATIENCE)
+                check_trails(trails, load.ledger)
+                running.lead(server)
+                declare(f"by-{server.node_id}", 0)
+                load.ledger.first_sent_after(now(), within=PATIENCE)
+                check_trails(trails, load.ledger)
+                beating(server, "a", worker)
+        worker.signal(signal.SIGUSR2)  # It makes room for its successor.
+        assert worker.wait(PATIENCE) == 0
+        worker = running.start_worker("a", None, more=ports)
+        assert beating(running.leader(), "a", worker)["id"] == node["id"]
+        assert eventually(replicas, within=PATIENCE, what="the replica is reported") == before
+        assert process.is_running()
+        assert pids.read_text() == f"{process.pid}\n"
+        running.settle()
+        check_trails(trails, load.ledger)
+        check_tokens(running.all, load.ledger)
+
+
+def test_servers_of_the_first_release_are_upgraded_all_at_once(tmp_path: Path):
+    old = release(FIRST)
+    with contextlib.closing(Servers(tmp_path, **QUICK_BEATS)) as running:
+        token = form(running, old)
+        worker = running.start_worker("a", token, program=old.zlayerd)
+        node = beating(running.leader(), "a", worker)
+        with WriteLoad(running, writers=2, pause=0.1) as load:
+            load.ledger.wait_count(20, within=PATIENCE)
+        for server in running.all:
+            assert server.process.terminate() == 0
+        for server in running.all:
+            running.start(server)
+        for server in running.all:
+            eventually(server.answers, within=PATIENCE, what=f"server {server.node_id} answers")
+        # The old worker comes back by itself, and the old token admits a new one.
+        assert beating(running.leader(), "a", worker)["id"] == node["id"]
+        beating(running.leader(), "b", running.start_worker("b", token))
+        check_trails([Trail(server) for server in running.all], load.ledger)
+
+
+@pytest.mark.parametrize(
+    ("of_worker", "of_server"),
+    [*((commit, "today") for commit in RELEASES), *(("today", commit) for commit in LATER)],
+)
+def test_a_worker_enrols_beats_and_renews(of_worker: str, of_server: str, tmp_path: Path):
+    workers, servers = (TODAY if of == "today" else release(of) for of in (of_worker, of_server))
+    clock = wall_clock.WallClock(wall_clock.build(tmp_path), tmp_path / "clock")
+    with contextlib.closing(Cluster(tmp_path, config=QUICK_BEATS)) as cluster:
+        cluster.start_server(servers.zlayerd)
+        worker = cluster.start_worker("a", cluster.token(), program=workers.zlayerd)
+        enrolled = beating(cluster, "a", worker)
+        assert worker.terminate() == 0
+
+        clock.move(16 * 3600)  # More than half of the certificate's life.
+        worker = cluster.start_worker("a", None, program=clock.program(workers.zlayerd))
+        end = "certificate_not_after_ms"
+        eventually(lambda: cluster.nodes()["a"][end] > enrolled[end], within=120, what=worker.text)
+        assert beating(cluster, "a", worker)["id"] == enrolled["id"]

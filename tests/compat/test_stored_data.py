@@ -1,0 +1,142 @@
+"""Today's build opens a copy of what each release stored, and finds what was written."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from tests.cluster.harness import eventually
+from tests.compat.builds import RECORDED, RELEASES, TODAY
+from tests.compat.record import STORED
+from tests.compat.stored import guard, samples
+from tests.compat.stored.site import PATIENCE, READ_S, Site, address, differences, flat, site
+from tests.compat.stored.write import unpack
+from tests.requirements import require
+
+pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300)]
+
+
+@dataclass
+class Opened:
+    """A release's data under today's servers."""
+
+    site: Site
+    #: What the release said that it had stored.
+    written: dict[str, Any]
+    #: The state of each server, before any test has changed it.
+    found: dict[str, dict[str, Any]]
+    inside: Callable[..., Any]
+
+    def zlayerd(self, *args: str) -> Any:
+        code, out, err = self.inside("zlayerd", [*args, "-o", "json"], {})
+        assert code == 0, err
+        return json.loads(out)
+
+    def check_values(self, server: str, written: dict[str, Any]) -> None:
+        for key, (value, revision) in written["values"].items():
+            found = self.site.get(server, f"values/{key}")
+            assert (found["value"], found["revision"]) == (value, revision), (server, key)
+        assert self.site.request(server, "GET", "values/filler").status_code == 404
+
+
+@pytest.fixture(scope="module")
+def opened(release: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Opened]:
+    require(cc="gcc")
+    scratch = tmp_path_factory.mktemp(release)
+    written = unpack(RECORDED / release / STORED, scratch / "data")
+    with site(TODAY, scratch / "data", scratch, READ_S) as running, running.build.inside() as call:
+        for name in written["servers"]:
+            running.start_server(name)
+        yield Opened(running, written, {n: running.state(n) for n in written["servers"]}, call)
+
+
+@pytest.fixture(scope="module", params=RELEASES)
+def release(request: pytest.FixtureRequest) -> str:
+    return request.param
+
+
+def test_servers_have_their_state_from_a_snapshot_and_the_entries_after_it(opened: Opened) -> None:
+    for name, written in opened.written["servers"].items():
+        assert differences(written["state"], opened.found[name]) == [], name
+        if "values" in written:
+            opened.check_values(name, written)
+            lock = {"holder": "0123456789abcdef" * 2, "ttl_ms": 5_000}
+            assert opened.site.send(name, "POST", f"locks/{name}", lock)["fence"] > written["fence"]
+
+
+def test_a_worker_is_the_same_node_without_a_token(opened: Opened) -> None:
+    identity = opened.site.root / "worker/worker/identity"
+    # Nothing listens there: a worker that has stored the list of servers finds them by that.
+    told = {"server": address("restored", 9)} if (identity / "servers.json").exists() else {}
+    node = opened.site.start_worker("worker", "--label", "gpu=a100", **told)
+    state = opened.written["servers"]["first"]["state"]
+    assert state[f"cluster/nodes {node['id']} name"] == "worker"
+    assert node["labels"] == {"gpu": "a100", "site": "x"}
+    # The label `site` is the token's: only `labels.json` tells the worker of it.
+    lines = opened.site.processes["worker"].text().splitlines()
+    assert '"site": "x"' in next(line for line in lines if "this machine is a member" in line)
+    if "services running name" in state:
+        eventually(
+            lambda: opened.site.get("first", "services/running")["ready"] == 1,
+            within=PATIENCE,
+            what="the stored service runs",
+        )
+
+
+def test_an_unused_join_token_admits(opened: Opened) -> None:
+    node = opened.site.start_worker("newcomer", "--token-file", "unused.token")
+    state = opened.written["servers"]["first"]["state"]
+    assert state[f"cluster/tokens {node['token_jti']} name"] == "unused"
+
+
+def test_a_backup_is_restored(opened: Opened) -> None:
+    running, written = opened.site, opened.written["servers"]["first"]
+    folder = str(running.root / "restored")
+    opened.zlayerd("raft", "snapshot", "restore", "backup", "--data-dir", folder)
+    running.start_server("restored")
+    # A restored cluster has other servers, and none of the old one's join tokens.
+    kept = ("cluster/nodes 10", "cluster/api-tokens", "services")
+    state = {name: value for name, value in written["state"].items() if name.startswith(kept)}
+    assert differences(state, running.state("restored")) == []
+    opened.check_values("restored", written)
+
+
+def test_configurations_have_the_same_values(opened: Opened) -> None:
+    for name, written in opened.written["configurations"].items():
+        assert differences(written, flat("", opened.zlayerd("config", "show", "-c", name))) == []
+
+
+def test_credentials_work(opened: Opened) -> None:
+    """The administrator's, and where the release has them: API tokens, a context, a client."""
+    root = opened.site.root
+    for file in (root / "first/admin.token", *root.glob("*.api-token")):
+        answer = opened.site.request("first", "GET", "status", secret=file.read_text().strip())
+        assert answer.is_success, file.name
+    if (root / "home").exists():
+        assert (
+            opened.zlayerd("status")["cluster_id"]
+            == opened.site.get("first", "status")["cluster_id"]
+        )
+    if (root / "client").exists():
+        assert opened.site.run("-c", samples.CLIENT) == "kept\n"
+
+
+@pytest.mark.parametrize("commit", [each for each in RELEASES if each != "2d6d296"])  # No guard.
+def test_a_guard_goes_on_from_the_state_and_the_logs(commit: str, tmp_path: Path) -> None:
+    unpack(RECORDED / commit / STORED, tmp_path / "data")
+    stored, program = tmp_path / "data/guard", TODAY.guard()
+    version = json.loads((stored / guard.STATE).read_text())["version"]
+    subprocess.run([program, "accepts", str(version)], check=True)
+    files = sorted(path for path in (stored / "logs").rglob("*") if path.is_file())
+    assert guard.OUTPUT in subprocess.check_output([program, "cat", *files])
+    with guard.resumed(program, stored) as (folder, pid), guard.connect(folder) as ask:
+        (replica,) = ask("list")[0]
+        assert {**guard.REPLICA, "pid": pid}.items() <= replica.items()
+        assert guard.OUTPUT in ask("logs", **guard.REPLICA)[1]
+        ask("shutdown", timeout_ms=0)
