@@ -89,17 +89,23 @@ fn resident_kib(pid: i32) -> u64 {
 #[test]
 fn connections_beyond_the_limit_are_closed_and_the_others_stay() {
     let guarded = Guarded::start();
-    let mut daemon = guarded.connect();
-    let mut crowd: Vec<Client> = (0..63).map(|_| guarded.connect()).collect();
+    // The guard may accept a new connection before it notices that an earlier one was closed.
+    let admitted = || {
+        let mut client = None;
+        until("there is room", || {
+            client = Client::try_connect(guarded.dir.path());
+            client.is_some()
+        });
+        client.expect("it was admitted")
+    };
+    let mut crowd: Vec<Client> = (0..64).map(|_| admitted()).collect();
     let mut one_more = Client::raw(guarded.dir.path());
     assert!(one_more.frame().is_none());
     crowd.pop();
-    crate::harness::until("there is room again", || {
-        let mut client = Client::raw(guarded.dir.path());
-        client.send(json!({"do": "hello", "min_version": 1, "max_version": 1}));
-        client.frame().is_some()
-    });
-    daemon.ask(json!({"do": "list"}));
+    crowd.push(admitted());
+    for client in &mut crowd {
+        client.ask(json!({"do": "list"}));
+    }
 }
 
 #[test]
@@ -112,12 +118,13 @@ fn a_guard_outlives_the_process_that_started_it() {
 
 #[test]
 fn a_guard_without_replicas_and_daemon_ends_by_itself() {
-    let guarded = Guarded::with(&["--idle-ms", "300"]);
+    // The guard is idle from its start, so the test has this long to connect.
+    let guarded = Guarded::with(&["--idle-ms", "3000"]);
     let mut client = guarded.connect();
     client.start(script("idle.1", 1, "exec sleep 1000"));
     drop(client);
     // Longer than it would stay without the replica.
-    std::thread::sleep(std::time::Duration::from_millis(600));
+    std::thread::sleep(std::time::Duration::from_millis(4_000));
     assert!(is_alive(guarded.pid));
     let mut client = guarded.connect();
     client.stop("idle.1", 1);

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 use std::fs;
-use std::io::{Read, Write};
+use std::io::{ErrorKind, Read, Write};
 use std::net::TcpListener;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
@@ -109,6 +109,16 @@ impl Client {
         client
     }
 
+    /// As [`Client::connect`]; none if the guard closes the connection, before or after the greeting is written.
+    pub(crate) fn try_connect(dir: &Path) -> Option<Self> {
+        let mut client = Self::raw(dir);
+        let hello = client.frames(1, &json!({"do": "hello", "min_version": 1, "max_version": 1}));
+        client.stream.write_all(&hello).ok()?;
+        client.hello = client.frame()?.0["ok"].take();
+        assert!(client.hello.is_object(), "the greeting was refused");
+        Some(client)
+    }
+
     /// Without the greeting.
     pub(crate) fn raw(dir: &Path) -> Self {
         let stream = UnixStream::connect(dir.join("guard.sock")).expect("the guard listens");
@@ -125,6 +135,11 @@ impl Client {
     /// The same request many times, in one write: each write costs the socket's buffer far more than its bytes, so that
     /// many small ones block as soon as the guard stops reading.
     pub(crate) fn send_times(&mut self, times: usize, request: &Value) {
+        let frames = self.frames(times, request);
+        self.send_bytes(&frames);
+    }
+
+    fn frames(&mut self, times: usize, request: &Value) -> Vec<u8> {
         let mut frames = Vec::new();
         for _ in 0..times {
             self.next += 1;
@@ -135,7 +150,7 @@ impl Client {
             frames.extend((text.len() as u32).to_be_bytes());
             frames.extend(text);
         }
-        self.stream.write_all(&frames).expect("the guard reads");
+        frames
     }
 
     pub(crate) fn send_bytes(&mut self, bytes: &[u8]) {
@@ -145,7 +160,10 @@ impl Client {
     /// One frame; none when the guard closed the connection.
     pub(crate) fn frame(&mut self) -> Option<(Value, Vec<u8>)> {
         let mut head = [0; 8];
-        self.stream.read_exact(&mut head).ok()?;
+        if let Err(error) = self.stream.read_exact(&mut head) {
+            assert_ne!(error.kind(), ErrorKind::WouldBlock, "the guard neither answers nor closes");
+            return None;
+        }
         let length =
             |at: usize| u32::from_be_bytes(head[at..at + 4].try_into().expect("4 bytes")) as usize;
         let mut rest = vec![0; length(0) - 4];
@@ -263,7 +281,7 @@ pub(crate) fn with(mut spec: Value, more: Value) -> Value {
     spec
 }
 
-pub(crate) fn until(what: &str, done: impl Fn() -> bool) {
+pub(crate) fn until(what: &str, mut done: impl FnMut() -> bool) {
     let start = Instant::now();
     while !done() {
         assert!(start.elapsed() < HANG, "never happened: {what}");

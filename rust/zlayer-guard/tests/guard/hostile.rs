@@ -160,13 +160,16 @@ fn fill_the_disk() {
     let guarded = Guarded::without_cgroup();
     let mut client = guarded.connect();
     let zeros = file(&guarded, "zeros");
-    let text = "cat /dev/zero >FILE; while [ -e FILE ]; do head -c 5000 /dev/zero; sleep 0.01; done; \
+    let text = "cat /dev/zero >FILE; head -c 300000 /dev/zero; : >FILE.sent; \
+                while [ -e FILE ]; do head -c 5000 /dev/zero; sleep 0.01; done; \
                 while sleep 0.01; do echo kept; done";
     client.start(script("full.1", 1, &text.replace("FILE", &zeros.display().to_string())));
     let last = std::fs::File::create(file(&guarded, "last")).expect("there is room for a name");
     until("the disk is full", || (&last).write_all(&[0; 4096]).is_err());
     client.start(script("quiet.1", 2, "exec sleep 1000"));
     assert_eq!(client.state("quiet.1")["phase"], "running");
+    // More than a pipe holds, so the guard has read most of it.
+    until("it has written to the full disk", || file(&guarded, "zeros.sent").exists());
     until("nothing of what it writes fits into its log", || {
         let end = || guarded.connect().state("full.1")["log_end"].clone();
         let before = end();

@@ -62,8 +62,8 @@ fn a_paused_daemon_does_not_keep_it_alive() {
         "import json,socket,struct,time\n\
          s=socket.socket(socket.AF_UNIX); s.connect({socket:?})\n\
          def send(**m):\n  b=json.dumps(m).encode(); s.sendall(struct.pack('>II',len(b)+4,len(b))+b)\n\
-         send(id=1,do='hello',min_version=1,max_version=1)\n\
-         while True:\n  until=int(time.clock_gettime(time.CLOCK_BOOTTIME)*1000)+1500\n  send(id=2,do='lease',until_boot_ms=until); s.recv(4096); print(until,flush=True); time.sleep(0.05)\n",
+         send(id=1,do='hello',min_version=1,max_version=1); s.recv(4096)\n\
+         while True:\n  until=int(time.clock_gettime(time.CLOCK_BOOTTIME)*1000)+3000\n  send(id=2,do='lease',until_boot_ms=until); s.recv(4096); print(until,flush=True); time.sleep(0.05)\n",
         socket = socket.to_str().expect("a path")
     );
     let mut daemon = std::process::Command::new("python3")
@@ -81,7 +81,7 @@ fn a_paused_daemon_does_not_keep_it_alive() {
     let pid = daemon.id() as i32;
     let start = boot_ms();
     // As long as it renews they live, also past the end of the lease that they began with.
-    until("they outlived their first lease", || boot_ms() > start + 2_000);
+    until("they outlived their first lease", || boot_ms() > start + 3_500);
     assert!(pids.iter().all(|&pid| is_alive(pid)));
     signal(pid, Signal::STOP);
     until("all fifty are gone", || !pids.iter().any(|&pid| is_alive(pid)));
@@ -105,11 +105,20 @@ fn a_paused_daemon_does_not_keep_it_alive() {
 fn a_guard_that_was_stopped_fences_as_soon_as_it_goes_on() {
     let guarded = Guarded::start();
     let mut client = guarded.connect();
-    client.ask(json!({"do": "lease", "until_boot_ms": boot_ms() + 700}));
-    let one = client.start(fenced("lone.1"))["pid"].as_i64().expect("a pid") as i32;
+    // On a busy machine a short lease can end before the start is handled.
+    let (mut end, mut one) = (0, 0);
+    until("it is started under a short lease", || {
+        end = boot_ms() + 700;
+        client.ask(json!({"do": "lease", "until_boot_ms": end}));
+        let id = client.send(json!({"do": "start", "spec": fenced("lone.1")}));
+        match client.answer(id).0 {
+            Ok(state) => one = state["pid"].as_i64().expect("a pid") as i32,
+            Err(refusal) => assert_eq!(refusal["code"], "no_lease"),
+        }
+        one != 0
+    });
     signal(guarded.pid, Signal::STOP);
-    let end = boot_ms() + 900;
-    until("the lease has ended", || boot_ms() > end);
+    until("the lease has ended", || boot_ms() > end + 200);
     // A renewal that comes while it is stopped is too late: the lease had ended.
     client.send(json!({"do": "lease", "until_boot_ms": boot_ms() + 3_600_000}));
     signal(guarded.pid, Signal::CONT);

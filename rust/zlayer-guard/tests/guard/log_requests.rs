@@ -8,7 +8,14 @@ use crate::harness::{Guarded, PROGRAM, script, until, with};
 fn both_streams_come_in_order_with_their_times() {
     let guarded = Guarded::start();
     let mut client = guarded.connect();
-    client.start(script("two.1", 1, "echo out; sleep 0.2; echo err >&2; sleep 0.2; echo out"));
+    // Two pipes have no order between them: a line is written once the one before is in the log, a millisecond or more later.
+    let text = "step() { while [ ! -e $1 ]; do sleep 0.01; done; sleep 0.01; }; \
+                echo out; step first; echo err >&2; step second; echo out";
+    client.start(with(script("two.1", 1, text), json!({"workdir": guarded.dir.path()})));
+    for (logged, step) in [("out\n", "first"), ("out\nerr\n", "second")] {
+        until(step, || client.log_text("two.1") == logged);
+        std::fs::write(guarded.dir.path().join(step), "").expect("it can be written");
+    }
     client.until("two.1", |state| state["phase"] == "ended");
     let id = client.send(json!({"do": "logs", "replica": "two.1"}));
     let (head, data) = client.answer(id);
@@ -36,19 +43,19 @@ fn a_follower_waits_for_more_and_is_told_of_the_end() {
     let guarded = Guarded::start();
     let mut client = guarded.connect();
     let go = guarded.dir.path().join("go");
-    client.start(script(
-        "slow.1",
-        1,
-        &format!("while [ ! -e {} ]; do sleep 0.01; done; echo now", go.display()),
-    ));
+    // It stays until its line was read: the guard's own line about the end could be in the same answer.
+    let text =
+        "while [ ! -e GO ]; do sleep 0.01; done; echo now; while [ -e GO ]; do sleep 0.01; done";
+    client.start(script("slow.1", 1, &text.replace("GO", &go.display().to_string())));
     let mut cursor = client.until("slow.1", |state| state["phase"] == "running")["log_end"].clone();
     let id = client
         .send(json!({"do": "logs", "replica": "slow.1", "cursor": cursor, "wait_ms": 60_000}));
     let mut other = guarded.connect();
     other.ask(json!({"do": "list"}));
-    std::fs::write(go, "").expect("it can be written");
+    std::fs::write(&go, "").expect("it can be written");
     let (head, data) = client.answer(id);
     assert_eq!(data, b"now\n");
+    std::fs::remove_file(&go).expect("it is there");
     cursor = head.expect("it is there")["next"].clone();
     loop {
         let id = client

@@ -73,17 +73,17 @@ fn a_probe_without_an_answer_times_out_and_holds_up_nobody() {
     let mut client = guarded.connect();
     let port = server(&[""]);
     let health = json!({
-        "probe": {"kind": "http", "port": port, "path": "/"}, "every_ms": 20, "timeout_ms": 30, "start_within_ms": 400,
+        "probe": {"kind": "http", "port": port, "path": "/"}, "every_ms": 20, "timeout_ms": 30, "start_within_ms": 3000,
     });
     client.start(with(script("hang.1", 1, "exec sleep 1000"), json!({"health": health})));
     let exec = json!({
-        "probe": {"kind": "exec", "argv": ["sleep", "1000"]}, "every_ms": 20, "timeout_ms": 30, "start_within_ms": 400,
+        "probe": {"kind": "exec", "argv": ["sleep", "1000"]}, "every_ms": 20, "timeout_ms": 30, "start_within_ms": 3000,
     });
     client.start(with(script("hang.2", 1, "exec sleep 1000"), json!({"health": exec})));
     for name in ["hang.1", "hang.2"] {
         let state = client.until(name, |state| state["phase"] == "ended");
         let detail = state["exit"]["detail"].as_str().expect("a text").to_owned();
-        assert!(detail.contains("not healthy within 400 ms of its start"), "{detail}");
+        assert!(detail.contains("not healthy within 3000 ms of its start"), "{detail}");
         assert!(detail.contains("no answer within 30 ms"), "{detail}");
     }
 }

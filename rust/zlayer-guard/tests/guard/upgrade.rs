@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
+use std::process::Command;
 
 use serde_json::json;
 
@@ -26,7 +27,8 @@ fn an_upgrade_keeps_replicas_connections_and_the_lease() {
         client.start(script("done.1", 4, "exit 2"));
         client.until("done.1", |state| state["phase"] == "ended");
         let copy = file(&guarded, "newer");
-        fs::copy(PROGRAM, &copy).expect("it can be copied");
+        // By another process: a child that another test forks here would inherit the open file, and it could not be run.
+        assert!(Command::new("cp").arg(PROGRAM).arg(&copy).status().expect("cp runs").success());
         client.ask(json!({"do": "upgrade", "path": copy}));
         assert_eq!(fs::read_link(format!("/proc/{}/exe", guarded.pid)).expect("it runs"), copy);
 

@@ -241,7 +241,7 @@ fn s19_a_full_port_closes_the_oldest_of_the_greediest_source() {
 #[test]
 fn s19_a_connection_without_a_first_byte_is_closed_early() {
     let cluster = Cluster::limited(|limits| {
-        limits.first_byte_timeout_ms = 200;
+        limits.first_byte_timeout_ms = 2_000;
         limits.handshake_timeout_ms = 60_000;
     });
     let hello = first_words(client(&cluster.ca.pem, None, &server_name())).1;

@@ -129,6 +129,8 @@ fn join_connections_are_limited_by_source_and_in_all() {
         inner.write_all(b"x").unwrap();
         outer.read_exact(&mut [0; 1]).unwrap();
     }
+    // The end of a connection is counted by its own task.
+    cluster.wait_metric("joins_ended_total_limit", 2);
     assert_eq!(cluster.metric("joins_ended_total_limit"), 2);
 }
 

@@ -156,7 +156,8 @@ fn s20_resets_and_endless_headers_are_ended_by_name() {
         [head, frame(RST_STREAM, 0, 2 * n + 1, &cancel)].concat()
     };
     let mut wire = Wire::open(&cluster, &leaf);
-    wire.send(&(0..100).flat_map(reset).collect::<Vec<_>>()).unwrap();
+    // The server may close the connection before all is written.
+    let _ = wire.send(&(0..100).flat_map(reset).collect::<Vec<_>>());
     let goaway = wire.wait("GOAWAY", |frame| frame.kind == GOAWAY);
     assert_eq!(goaway.error(GOAWAY), Some(ENHANCE_YOUR_CALM));
     let mut wire = Wire::open(&cluster, &leaf);
@@ -207,10 +208,11 @@ fn s19_peers_that_say_nothing_after_the_handshake_are_closed() {
     // The preface only; half a head; a request without its message; pings in between.
     Wire::open(&cluster, &leaf).rest();
     let mut wire = Wire::open(&cluster, &leaf);
-    wire.send(&frame(HEADERS, 0, 1, &call("ReportStatus"))).unwrap();
+    // The server may have closed the connection before a write.
+    let _ = wire.send(&frame(HEADERS, 0, 1, &call("ReportStatus")));
     wire.rest();
     let mut wire = Wire::open(&cluster, &leaf);
-    wire.send(&frame(HEADERS, END_HEADERS, 1, &call("ReportStatus"))).unwrap();
+    let _ = wire.send(&frame(HEADERS, END_HEADERS, 1, &call("ReportStatus")));
     wire.rest();
     let mut wire = Wire::open(&cluster, &leaf);
     while wire.send(&frame(PING, 0, 0, &[0; 8])).is_ok() {

@@ -92,6 +92,8 @@ async fn s11_another_workers_id_in_a_report_ends_the_session_and_touches_no_leas
     for named in [theirs, 1, mine + 1_000, u64::MAX] {
         let (worker, mut session) = Worker::join(&cluster, &leaf).await;
         let mut watch = worker.watch(0).await.unwrap();
+        // Awaited first: a connection that was refused gets no snapshot any more.
+        soon("the snapshot", watch.message()).await.unwrap().unwrap();
         // Its own id may be said.
         session
             .ask(ReportStatusRequest { node_id: mine, ..ReportStatusRequest::default() })
@@ -102,7 +104,6 @@ async fn s11_another_workers_id_in_a_report_ends_the_session_and_touches_no_leas
             ReportStatusRequest { node_id: named, leaving: true, ..ReportStatusRequest::default() };
         assert_eq!(refusal(&session.ask(lie).await.unwrap_err()), SessionRefusal::WrongNode);
         // Everything on that connection ends.
-        soon("the snapshot", watch.message()).await.unwrap();
         let ended = soon("the watch", watch.message()).await.unwrap_err();
         assert_eq!(refusal(&ended), SessionRefusal::WrongNode);
         assert_eq!(cluster.metric("beats_total"), beats);

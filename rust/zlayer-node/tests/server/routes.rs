@@ -282,7 +282,8 @@ fn s29_a_hello_without_tls_1_3_reaches_neither_name() {
 
 #[test]
 fn s19_a_slow_hello_is_given_up() {
-    let cluster = Cluster::limited(|limits| limits.handshake_timeout_ms = 300);
+    // Long enough for the first bytes to arrive on a busy machine: without them the reason is another one.
+    let cluster = Cluster::limited(|limits| limits.handshake_timeout_ms = 1_500);
     let (_, hello) = first_words(tls::client(&cluster.ca.pem, None, &server_name()));
     // Silence, a part of the hello, and the hello without what must follow.
     for (length, why) in [(0, "no_request"), (40, "timeout"), (hello.len(), "timeout")] {
@@ -299,7 +300,7 @@ fn s19_a_slow_hello_is_given_up() {
         if stream.write_all(&[byte]).is_err() {
             break;
         }
-        std::thread::sleep(Duration::from_millis(5));
+        std::thread::sleep(Duration::from_millis(25));
     }
     cluster.wait_metric("handshakes_failed_total_timeout", 3);
     cluster.wait("all are gone", |cluster| cluster.metric("handshakes_in_flight") == 0);

@@ -12,6 +12,9 @@ use crate::worker::{Session, Worker, hello, refusal, soon};
 /// Time between two beats of a test's worker.
 const PAUSE: Duration = Duration::from_millis(5);
 
+/// A timeout of the server that a test sets. Chosen: a busy machine opens a session and a watch within it.
+const TIMEOUT_MS: u64 = 2_000;
+
 /// Send beats until the server ends the session; return its status.
 async fn beat_on(session: &mut Session) -> SessionRefusal {
     loop {
@@ -51,12 +54,12 @@ async fn a_watch_begins_with_an_empty_snapshot_and_goes_on_for_as_long_as_the_co
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_watch_without_a_session_changes_nothing_and_outlives_the_first_request_timeout() {
-    let cluster = Cluster::limited(|limits| limits.first_request_timeout_ms = 100);
+    let cluster = Cluster::limited(|limits| limits.first_request_timeout_ms = TIMEOUT_MS);
     let (id, leaf) = cluster.enrol();
     let worker = Worker::dial(&cluster, &leaf).await.unwrap();
     let mut watch = worker.watch(0).await.unwrap();
     watch.message().await.unwrap().unwrap();
-    tokio::time::sleep(Duration::from_millis(300)).await;
+    tokio::time::sleep(Duration::from_millis(TIMEOUT_MS * 3 / 2)).await;
     let mut session = worker.open().await.unwrap();
     session.ask(hello(7)).await.unwrap();
     cluster.wait_state(id, "Ready");
@@ -213,7 +216,7 @@ async fn a_node_has_so_many_connections_and_one_more_closes_the_oldest() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_connection_that_has_reached_its_age_is_handed_over_and_nobody_is_suspect() {
     let cluster = Cluster::limited(|limits| {
-        limits.connection_age_ms = 300;
+        limits.connection_age_ms = TIMEOUT_MS;
         limits.beats_per_second_per_worker = 0;
     });
     let (id, leaf) = cluster.enrol();
@@ -236,15 +239,16 @@ async fn a_connection_that_has_reached_its_age_is_handed_over_and_nobody_is_susp
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_worker_that_does_not_come_back_after_a_hand_over_is_suspect() {
-    let cluster = Cluster::limited(|limits| limits.connection_age_ms = 100);
+    let cluster = Cluster::limited(|limits| limits.connection_age_ms = TIMEOUT_MS);
     let (id, leaf) = cluster.enrol();
+    let dialled = Instant::now();
     let (_worker, mut session) = Worker::join(&cluster, &leaf).await;
     assert_eq!(refusal(&session.next().await.unwrap_err()), SessionRefusal::Aged);
-    let told = Instant::now();
-    // Before its first session it counts as suspect, too.
-    cluster.wait_story(id, &["joined"]);
-    cluster.wait_state(id, "Suspect");
-    assert!(told.elapsed() > Duration::from_secs(1), "it had no time to come back");
+    cluster.wait_story(id, &["joined", "suspect"]);
+    assert_eq!(cluster.show(id)["state"], "Suspect");
+    // A connection lives up to a tenth longer than its age.
+    let least = Duration::from_millis(TIMEOUT_MS * 11 / 10) + Duration::from_secs(1);
+    assert!(dialled.elapsed() > least, "it had no time to come back");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]

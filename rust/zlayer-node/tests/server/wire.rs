@@ -91,8 +91,9 @@ impl Wire {
     /// Open a connection; send the preface and the settings.
     pub(crate) fn open(cluster: &Cluster, leaf: &Leaf) -> Self {
         let mut wire = Self(tls::open(cluster, leaf));
-        wire.send(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").unwrap();
-        wire.send(&frame(SETTINGS, 0, 0, &[])).unwrap();
+        // In one write: a second one fails if the server has closed the connection already.
+        let preface = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+        wire.send(&[&preface[..], &frame(SETTINGS, 0, 0, &[])].concat()).unwrap();
         wire
     }
 

@@ -118,6 +118,11 @@ impl Fleet {
         Self::new(count).form()
     }
 
+    /// As [`Fleet::formed`], for a test that needs its leader to stay: a short stall of the machine starts no election.
+    pub(crate) fn steady(count: u64) -> Self {
+        Self::formed_beating(count, 1_000)
+    }
+
     /// As [`Fleet::formed`], with this time between heartbeats; an election begins after 2.5 to 4 times as long.
     pub(crate) fn formed_beating(count: u64, heartbeat_ms: u64) -> Self {
         Self::beating(count, heartbeat_ms).form()

@@ -9,7 +9,7 @@ use zlayer_core::time::UnixMs;
 use zlayer_node::clock::Clock;
 use zlayer_node::{AdminError, AdminRequest, MembershipError, ProposeError};
 
-use crate::fleet::{Fleet, json, until};
+use crate::fleet::{Fleet, PATIENCE, json, until};
 
 /// How long a request waits for a leader.
 const LEADER_WAIT: Duration = Duration::from_secs(5);
@@ -30,7 +30,7 @@ pub(crate) fn redeem(jti: &str, key: u64) -> Command {
 
 #[test]
 fn a_follower_passes_commands_and_questions_on() {
-    let mut fleet = Fleet::formed(3);
+    let mut fleet = Fleet::steady(3);
     let jti = fleet.token();
     let (leader, follower) = (fleet.leader(), fleet.follower());
     let outcome = fleet.propose_at(follower, redeem(&jti, 1)).unwrap();
@@ -161,16 +161,17 @@ fn a_server_that_was_removed_is_refused() {
 
 #[test]
 fn a_leader_that_stops_in_order_hands_over() {
-    let mut fleet = Fleet::formed(3);
+    let mut fleet = Fleet::steady(3);
     let jti = fleet.token();
     let (leader, follower) = (fleet.leader(), fleet.follower());
     let elections = fleet.metric(follower, "raft_elections_total");
-    assert!(!fleet.server(follower).hand_over(Duration::from_secs(2)), "it does not lead");
-    assert!(fleet.server(leader).hand_over(Duration::from_secs(2)));
+    assert!(!fleet.server(follower).hand_over(PATIENCE), "it does not lead");
+    assert!(fleet.server(leader).hand_over(PATIENCE));
     assert_eq!(fleet.metric(leader, "raft_leads"), 0);
     fleet.kill(leader);
     let outcome = fleet.propose_at(follower, redeem(&jti, 1)).unwrap();
     assert!(matches!(outcome, Outcome::Redeemed { first: true, .. }), "{outcome:?}");
+    until("it is counted", || fleet.metric(follower, "raft_elections_total") > elections);
     assert_eq!(fleet.metric(follower, "raft_elections_total"), elections + 1, "one, at once");
     // Alone among the voters there is nobody to hand over to.
     let last = fleet.leader();

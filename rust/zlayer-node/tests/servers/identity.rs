@@ -133,7 +133,7 @@ fn a_refused_certificate_is_told_by_an_alert_on_the_raft_port_too() {
 
 #[test]
 fn what_is_passed_on_is_taken_from_members_alone() {
-    let mut fleet = Fleet::formed(3);
+    let mut fleet = Fleet::steady(3);
     let leader = fleet.leader();
     let address = fleet.server(leader).raft_addr().unwrap().to_string();
     let member = fleet.ca.member(fleet.options[fleet.follower()].node_id);

@@ -54,7 +54,7 @@ fn release(
 
 #[test]
 fn one_holds_it_at_a_time_through_whichever_servers() {
-    let mut fleet = Fleet::formed(3);
+    let mut fleet = Fleet::steady(3);
     let (leader, follower) = (fleet.leader(), fleet.follower());
     let (first, first_ends) = acquire(&mut fleet, follower, lock_request("a", 1, Some(0)));
     let first = fence(&fleet, follower, first);

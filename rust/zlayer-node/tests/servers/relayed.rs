@@ -11,8 +11,7 @@ use crate::raw_session::RawSession;
 
 #[test]
 fn three_servers_form_and_each_serves_a_worker_that_the_leader_knows() {
-    // Slow heartbeats, so that the one that leads goes on, however slow this machine is.
-    let mut fleet = Fleet::formed_beating(3, 1_000);
+    let mut fleet = Fleet::steady(3);
     let jti = fleet.token();
     let leader = fleet.leader();
     for at in 0..3 {
@@ -36,7 +35,7 @@ fn three_servers_form_and_each_serves_a_worker_that_the_leader_knows() {
 
 #[test]
 fn a_session_that_a_worker_has_given_up_and_that_comes_late_does_not_end_it() {
-    let mut fleet = Fleet::formed_beating(3, 1_000);
+    let mut fleet = Fleet::steady(3);
     let jti = fleet.token();
     let (node, leaf) = fleet.enrol(&jti);
     let worker = fleet.worker(node, &leaf, vec![fleet.options[fleet.leader()].listen.clone()]);
@@ -55,7 +54,7 @@ fn a_session_that_a_worker_has_given_up_and_that_comes_late_does_not_end_it() {
 
 #[test]
 fn a_follower_says_that_it_is_one_and_proposes_nothing() {
-    let mut fleet = Fleet::formed(3);
+    let mut fleet = Fleet::steady(3);
     let (leader, follower) = (fleet.leader(), fleet.follower());
     // It hears of an election behind the one who won it.
     until("it knows who leads", || {
@@ -86,7 +85,7 @@ fn a_follower_says_that_it_is_one_and_proposes_nothing() {
 
 #[test]
 fn every_report_has_an_answer_of_its_own_on_any_server() {
-    let mut fleet = Fleet::formed_beating(3, 1_000);
+    let mut fleet = Fleet::steady(3);
     let jti = fleet.token();
     let (leader, follower) = (fleet.leader(), fleet.follower());
     for at in [leader, follower] {
@@ -105,7 +104,7 @@ fn every_report_has_an_answer_of_its_own_on_any_server() {
 
 #[test]
 fn a_goodbye_is_answered_with_the_lease_on_any_server() {
-    let mut fleet = Fleet::formed_beating(3, 1_000);
+    let mut fleet = Fleet::steady(3);
     let jti = fleet.token();
     let (leader, follower) = (fleet.leader(), fleet.follower());
     for at in [leader, follower] {

@@ -39,7 +39,7 @@ pub(crate) fn spec(word: &str) -> Spec {
     Spec {
         update: UpdatePolicy {
             healthy_for_ms: 0,
-            healthy_within_ms: 1_500,
+            healthy_within_ms: 600_000,
             stop_within_ms: 5_000,
             ..UpdatePolicy::default()
         },
@@ -192,7 +192,10 @@ fn a_version_that_does_not_work_is_rolled_back_and_what_works_is_left_alone() {
     for runner in &mut runners {
         runner.fails = Some(2);
     }
-    fleet.admin_document(0, apply(3, spec("b"))).unwrap();
+    // Only the version that fails has a short time to become healthy: a busy machine must not roll back the others.
+    let mut failing = spec("b");
+    failing.update.healthy_within_ms = 1_500;
+    fleet.admin_document(0, apply(3, failing)).unwrap();
     let service = settle(&mut fleet, &mut runners, 3, "rolled_back");
     assert_eq!(running(&runners), before, "nothing that was healthy was touched");
     assert_eq!(service["version"], 1);

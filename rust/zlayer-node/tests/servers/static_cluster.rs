@@ -402,7 +402,8 @@ fn strangers_learn_that_a_node_is_up_and_nothing_else() {
     let nodes = Nodes::start(1);
     let ask = |line: &str| {
         let mut socket = TcpStream::connect(nodes.node(1).raft_addr().unwrap()).unwrap();
-        write!(socket, "{line} HTTP/1.1\r\nHost: x\r\n\r\n").unwrap();
+        // In one write: the node may answer and close after the first piece.
+        socket.write_all(format!("{line} HTTP/1.1\r\nHost: x\r\n\r\n").as_bytes()).unwrap();
         let mut answer = String::new();
         socket.read_to_string(&mut answer).unwrap();
         answer

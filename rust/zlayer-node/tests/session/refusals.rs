@@ -8,6 +8,7 @@ use zlayer_node::refusal::SessionRefusal;
 use zlayer_node::session::SessionEvent;
 
 use crate::pki::{CLUSTER, Ca, Leaf};
+use crate::ports::ReservedPort;
 use crate::server::{Server, TLS_1_2, Tls};
 use crate::worker::{NODE, Worker};
 
@@ -107,8 +108,8 @@ fn plaintext() {
 #[test]
 fn nobody_there() {
     let ca = Ca::new();
-    // Bound and closed again: nothing listens there now.
-    let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
+    let port = ReservedPort::new();
+    let address = port.address().to_string();
     let worker = Worker::start(&[address], &ca, &ca.worker(NODE));
     worker.wait_state("named", |state| {
         state["last_error"].as_str().is_some_and(|text| text.contains("can't connect: "))

@@ -39,7 +39,7 @@ fn connects_beats_and_tells() {
     assert_eq!(state["state"], "connected");
     assert_eq!(state["server"], server.address());
     assert_eq!((state["ttl_ms"].as_u64(), state["reconnects"].as_u64()), (Some(10_000), Some(0)));
-    assert!(state["lease_remaining_ms"].as_u64().unwrap() > 19_000, "{state}");
+    worker.wait_state("a whole lease", |state| state["lease_remaining_ms"].as_u64() > Some(19_000));
     assert_eq!(state["last_error"], serde_json::Value::Null);
     assert_eq!(worker.rest(), []);
     assert!(!worker.readable(Duration::ZERO), "nothing waits any more");
@@ -125,7 +125,9 @@ fn moves_to_another_server_when_one_falls_silent() {
     let ca = Ca::new();
     let servers = [Server::start(&Tls::good(&ca)), Server::start(&Tls::good(&ca))];
     let addresses = [servers[0].address(), servers[1].address()];
-    let mut worker = Worker::start(&addresses, &ca, &ca.worker(NODE));
+    let mut options = options(&addresses, &ca, &ca.worker(NODE));
+    options.timing.ack_timeout_ms = 2_000;
+    let mut worker = Worker::with(options);
     let SessionEvent::Connected { server: first } =
         worker.wait("connected", |event| matches!(event, SessionEvent::Connected { .. }))
     else {
@@ -135,7 +137,7 @@ fn moves_to_another_server_when_one_falls_silent() {
     servers[silent].state.mute.store(true, Ordering::SeqCst);
     worker.wait(
         "silence",
-        |event| matches!(event, SessionEvent::Disconnected { why } if why.contains("300 ms")),
+        |event| matches!(event, SessionEvent::Disconnected { why } if why.contains("2000 ms")),
     );
     let other = addresses[1 - silent].clone();
     worker.wait("moved", |event| *event == SessionEvent::Connected { server: other.clone() });

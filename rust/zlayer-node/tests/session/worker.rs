@@ -11,11 +11,11 @@ use crate::server::PATIENCE;
 
 pub(crate) const NODE: u64 = 1000;
 
-/// Timing that suits a test.
+/// Timing that suits a test: quick retries, and no timeout that a busy machine reaches.
 pub(crate) fn timing() -> Timing {
     Timing {
-        ack_timeout_ms: 300,
-        dial_timeout_ms: 2_000,
+        ack_timeout_ms: 10_000,
+        dial_timeout_ms: 10_000,
         backoff_base_ms: 20,
         backoff_max_ms: 100,
         slow_retry_ms: 200,

@@ -38,10 +38,15 @@ async fn a_leader_that_is_silent_has_its_time() {
     let cluster = patient(timeout).await;
     let (silent, leader) = cluster.leader().await;
     let term = leader.health().term;
-    cluster.network.isolate(&[silent], &cluster.ids());
     let cut = Instant::now();
-    while cut.elapsed() < timeout / 2 {
-        for (id, health) in cluster.healths() {
+    cluster.network.isolate(&[silent], &cluster.ids());
+    loop {
+        // Read before the clock: after a stall of this task an election may be due.
+        let healths = cluster.healths();
+        if cut.elapsed() >= timeout / 2 {
+            break;
+        }
+        for (id, health) in healths {
             assert_eq!(health.term, term, "server {id} stood for election");
         }
         sleep(Duration::from_millis(50)).await;
