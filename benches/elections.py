@@ -22,6 +22,7 @@ ROOT = Path(__file__).resolve().parents[1]
 sys.path.insert(0, str(ROOT))
 
 from benches.peers.etcd_releases import releases  # noqa: E402 - after the path is set
+from benches.peers.peer_load import build_peer_load  # noqa: E402
 from benches.peers.raft_etcd import EtcdTrio  # noqa: E402
 from tests.cluster.harness import ZLAYERD  # noqa: E402
 from tests.cluster.servers import OneServer, Servers  # noqa: E402
@@ -92,6 +93,7 @@ def main() -> None:
     args = parser.parse_args()
     if shutil.which("strace") is None:
         raise SystemExit("strace is missing: apt-get install strace")
+    build_peer_load()
     with busy_machine(), ThreadPoolExecutor() as pool:
         runs = {"zlayer": pool.submit(ours, args.seconds)}
         for name, program in list(releases()[0].items())[:1]:

@@ -28,7 +28,7 @@ ROOT = Path(__file__).resolve().parents[1]
 sys.path.insert(0, str(ROOT))
 
 from benches.peers.client_stores import Ours, commits  # noqa: E402 - after the path is set
-from benches.peers.provenance import commit, machine  # noqa: E402
+from benches.peers.provenance import commit, machine, require_optimised_core  # noqa: E402
 from benches.peers.turns import attempt  # noqa: E402
 from benches.peers.waiting import wait, wait_quiet  # noqa: E402
 from tests.cluster.ledger import now  # noqa: E402
@@ -203,6 +203,7 @@ def main() -> None:
     parser.add_argument("--dir", type=Path, default=None, help="where the data is; not a tmpfs")
     parser.add_argument("--out", type=Path, default=None)
     args = parser.parse_args()
+    require_optimised_core()
 
     failed: list[str] = []
     # The base is a point of each of the three.

@@ -16,7 +16,7 @@ from typing import Any
 ROOT = Path(__file__).resolve().parents[1]
 sys.path.insert(0, str(ROOT))
 
-from benches.peers.provenance import commit, machine  # noqa: E402 - after the path is set
+from benches.peers.provenance import commit, machine, require_optimised_core  # noqa: E402
 from benches.peers.turns import in_turns  # noqa: E402
 from benches.peers.waiting import wait_quiet  # noqa: E402
 from zlayer_native.errors import LoadError  # noqa: E402
@@ -90,6 +90,7 @@ def main() -> None:
     parser.add_argument("--patience", type=float, default=60, help="seconds to wait for quiet")
     parser.add_argument("--folder", type=Path, default=ROOT / "benches" / "results")
     args = parser.parse_args()
+    require_optimised_core()
     for name in args.only:
         bench, failed = BENCHES[name], list[str]()
         repeats = bench.repeats or args.repeats

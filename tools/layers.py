@@ -20,6 +20,7 @@ ARROWS: dict[str, set[str]] = {
     "zlayer-node": {"zlayer-raft", "zlayer-wire", "zlayer-core"},
     "zlayer-sim": {"zlayer-raft", "zlayer-core", "zlayer-wal"},
     "zlayer-load": {"zlayer-node", "zlayer-wire", "zlayer-core"},
+    "zlayer-peer-load": {"zlayer-load", "zlayer-node", "zlayer-wire"},
     "zlayer-py": {"zlayer-node", "zlayer-load", "zlayer-core", "zlayer-raft"},
     "zlayer-guard": set(),
     "zlayer-protogen": set(),
@@ -28,16 +29,24 @@ ARROWS: dict[str, set[str]] = {
 #: Foreign crates that only the named crates may reach, directly or not.
 RESERVED: dict[str, set[str]] = {
     "pyo3": {"zlayer-py"},
-    "openraft": {"zlayer-raft", "zlayer-node", "zlayer-sim", "zlayer-load", "zlayer-py"},
+    "openraft": {
+        "zlayer-raft",
+        "zlayer-node",
+        "zlayer-sim",
+        "zlayer-load",
+        "zlayer-peer-load",
+        "zlayer-py",
+    },
     "tokio": {
         "zlayer-raft",
         "zlayer-wire",
         "zlayer-node",
         "zlayer-sim",
         "zlayer-load",
+        "zlayer-peer-load",
         "zlayer-py",
     },
-    "tonic": {"zlayer-wire", "zlayer-node", "zlayer-load", "zlayer-py"},
+    "tonic": {"zlayer-wire", "zlayer-node", "zlayer-load", "zlayer-peer-load", "zlayer-py"},
 }
 
 

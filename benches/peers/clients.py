@@ -34,7 +34,7 @@ from benches.peers.client_stores import (  # noqa: E402 - after the path is set
     our_store,
 )
 from benches.peers.etcd_releases import releases  # noqa: E402
-from benches.peers.provenance import commit, machine  # noqa: E402
+from benches.peers.provenance import commit, machine, require_optimised_core  # noqa: E402
 from benches.peers.turns import attempt, ratios, shown  # noqa: E402
 from benches.peers.waiting import wait, wait_quiet  # noqa: E402
 from zlayer_native.cli.bench_stats import fdatasync_us, quantile  # noqa: E402
@@ -135,6 +135,7 @@ def arguments() -> argparse.Namespace:
 def main() -> None:
     """Run the comparison and write the result file."""
     args = arguments()
+    require_optimised_core()
     etcds, left_out = releases()
     failed: list[str] = []
     with contextlib.ExitStack() as running:

@@ -24,15 +24,14 @@ from importlib.metadata import version
 from pathlib import Path
 from typing import Any
 
-from zlayer_native._bridge.load import run_load
-
 ROOT = Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT))
 
 from benches.peers.certs import PeerCerts, make_certs  # noqa: E402 - after the path is set
 from benches.peers.etcd_releases import releases  # noqa: E402
 from benches.peers.own_bench import zlayerd_bench  # noqa: E402
-from benches.peers.provenance import commit, machine  # noqa: E402
+from benches.peers.peer_load import build_peer_load, run_peer_load  # noqa: E402
+from benches.peers.provenance import commit, machine, require_optimised_core  # noqa: E402
 from benches.peers.turns import in_turns, ratios, shown  # noqa: E402
 from benches.peers.waiting import wait_quiet  # noqa: E402
 
@@ -56,7 +55,7 @@ def etcd(program: Path, args: argparse.Namespace, certs: PeerCerts, folder: Path
     command += ["--trusted-ca-file", str(certs.ca), "--client-cert-auth", "--log-level", "error"]
     with _process(command, folder / "etcd.log") as process:
         _wait_port(port, process)
-        return run_load({"kind": "etcd", **_peer(args, certs, port, process.pid)})
+        return run_peer_load({"kind": "etcd", **_peer(args, certs, port, process.pid)})
 
 
 def grpcio(args: argparse.Namespace, certs: PeerCerts, folder: Path) -> dict[str, Any]:
@@ -67,7 +66,7 @@ def grpcio(args: argparse.Namespace, certs: PeerCerts, folder: Path) -> dict[str
     with _process(command, folder / "grpcio.log", stdout=subprocess.PIPE) as process:
         assert process.stdout is not None
         port = int(process.stdout.readline())
-        return run_load({"kind": "grpcio", **_peer(args, certs, port, process.pid)})
+        return run_peer_load({"kind": "grpcio", **_peer(args, certs, port, process.pid)})
 
 
 def _peer(args: argparse.Namespace, certs: PeerCerts, port: int, pid: int) -> dict[str, Any]:
@@ -148,6 +147,8 @@ def main() -> None:
     )
     parser.add_argument("--out", type=Path, default=None)
     args = parser.parse_args()
+    require_optimised_core()
+    build_peer_load()
 
     etcds, left_out = releases() if "etcd" in args.peers else ({}, [])
     all_of: dict[str, Run] = {

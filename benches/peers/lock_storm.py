@@ -33,7 +33,7 @@ from benches.peers.client_stores import (  # noqa: E402 - after the path is set
 )
 from benches.peers.etcd_releases import releases  # noqa: E402
 from benches.peers.lock_holds import Hold, Killed, figures  # noqa: E402
-from benches.peers.provenance import commit, machine  # noqa: E402
+from benches.peers.provenance import commit, machine, require_optimised_core  # noqa: E402
 from benches.peers.turns import attempt  # noqa: E402
 from benches.peers.waiting import wait_quiet  # noqa: E402
 
@@ -110,6 +110,7 @@ def arguments() -> argparse.Namespace:
 def main() -> None:
     """Run the storms and write the result file."""
     args = arguments()
+    require_optimised_core()
     etcds, left_out = releases() if "etcd" in args.stores else ({}, [])
     stores: dict[str, Callable[..., AbstractContextManager[Store]]] = {
         "zlayer": our_store,

@@ -31,7 +31,8 @@ import psutil
 ROOT = Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT))
 
-from benches.peers.waiting import wait, wait_quiet  # noqa: E402 - after the path is set
+from benches.peers.provenance import require_optimised_core  # noqa: E402 - after the path is set
+from benches.peers.waiting import wait, wait_quiet  # noqa: E402
 from zlayer_native.cli.first_bytes import FirstBytes  # noqa: E402
 from zlayer_native.cli.free_ports import free_ports  # noqa: E402
 from zlayer_native.replicas.guard import GuardClient, end_guard  # noqa: E402
@@ -175,6 +176,7 @@ def main() -> None:
     parser.add_argument("--patience", type=float, default=20, help="seconds to wait for quiet")
     parser.add_argument("--out", type=Path, help="default: benches/results/processes-DATE.json")
     args = parser.parse_args()
+    require_optimised_core()
     commit = subprocess.run(
         ["git", "describe", "--always", "--dirty"],
         cwd=ROOT,

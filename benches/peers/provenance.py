@@ -8,6 +8,8 @@ import subprocess
 from pathlib import Path
 from typing import Any
 
+from zlayer_native._bridge import build
+
 ROOT = Path(__file__).resolve().parents[2]
 
 
@@ -20,6 +22,12 @@ def first_line(*command: str) -> str:
 def commit() -> str:
     """Return the commit that the checkout is at."""
     return first_line("git", "describe", "--always", "--dirty")
+
+
+def require_optimised_core() -> None:
+    """End the script if the core is a development build: its figures must not become a result."""
+    if not build.is_optimised():
+        raise SystemExit(f"nothing was measured: {build.UNOPTIMISED}")
 
 
 def machine() -> dict[str, Any]:

@@ -28,7 +28,8 @@ sys.path.insert(0, str(ROOT))
 from benches.peers.client_stores import commits, etcd_store  # noqa: E402 - after the path is set
 from benches.peers.etcd_releases import releases  # noqa: E402
 from benches.peers.own_bench import zlayerd_bench  # noqa: E402
-from benches.peers.provenance import commit, machine  # noqa: E402
+from benches.peers.peer_load import build_peer_load  # noqa: E402
+from benches.peers.provenance import commit, machine, require_optimised_core  # noqa: E402
 from benches.peers.raft_etcd import EtcdTrio  # noqa: E402
 from benches.peers.raft_pysyncobj import PySyncObjTrio  # noqa: E402
 from benches.peers.raft_table import (  # noqa: E402
@@ -185,6 +186,8 @@ def arguments() -> argparse.Namespace:
 def main() -> None:
     """Run the comparison, write the result file and print the tables."""
     args = arguments()
+    require_optimised_core()
+    build_peer_load()
     # Before anything is measured: this fails where it is not installed.
     pysyncobj = version("pysyncobj") if "pysyncobj" in args.stores else None
     etcds, left_out = releases() if "etcd" in args.stores else ({}, [])

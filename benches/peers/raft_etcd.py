@@ -1,7 +1,7 @@
 """Three etcd servers on loopback, at their defaults unless told otherwise: puts, and leader kills.
 
 Clients and servers talk without TLS, which is the cheaper way for etcd, unless certificates are
-given. Puts are sent by the load of `benches/load` (Rust, tonic) to the leader's client port, which
+given. Puts are sent by `benches/peer-load` (Rust, tonic) to the leader's client port, which
 is without TLS in any case.
 """
 
@@ -19,8 +19,8 @@ from typing import Any, Self
 import httpx
 
 from benches.peers.certs import PeerCerts
+from benches.peers.peer_load import run_peer_load
 from benches.peers.waiting import WAIT_SECS, wait
-from zlayer_native._bridge.load import run_load
 from zlayer_native.cli.free_ports import free_ports
 
 #: Number of commits that shows that writes succeed before a kill.
@@ -159,8 +159,8 @@ class EtcdTrio:
     def commits(self, in_flight: int, value_bytes: int, seconds: float) -> dict[str, Any]:
         """Put at the leader with `in_flight` puts at once and return the report."""
         leader = self.wait_leader()
-        before = _own_cpu_seconds()
-        report = run_load(
+        before = _ended_children_cpu_seconds()
+        report = run_peer_load(
             {
                 "kind": "etcd_commits",
                 "server": leader.address,
@@ -173,7 +173,7 @@ class EtcdTrio:
             }
         )
         # Includes the warm-up. It shows whether the client limits the servers.
-        return {**report, "client_cpu_seconds": _own_cpu_seconds() - before}
+        return {**report, "client_cpu_seconds": _ended_children_cpu_seconds() - before}
 
     def fail_over(self, every_ms: float, value_bytes: int) -> float:
         """Kill the leader; return the seconds until a survivor commits in a newer term."""
@@ -197,7 +197,7 @@ class EtcdTrio:
             return now is not None and now["index"] > view["index"] + FLOWING
 
         with ThreadPoolExecutor(1) as pool:
-            takeover = pool.submit(run_load, options)
+            takeover = pool.submit(run_peer_load, options)
             wait(flowing, "no writes reach etcd's leader")
             killed_ns = time.monotonic_ns()
             leader.process.kill()
@@ -207,6 +207,6 @@ class EtcdTrio:
         return (acked_ns - killed_ns) / 1e9
 
 
-def _own_cpu_seconds() -> float:
-    used = resource.getrusage(resource.RUSAGE_SELF)
+def _ended_children_cpu_seconds() -> float:
+    used = resource.getrusage(resource.RUSAGE_CHILDREN)
     return used.ru_utime + used.ru_stime

@@ -23,11 +23,11 @@ sys.path.insert(0, str(ROOT))
 from benches.peers.certs import make_certs  # noqa: E402 - after the path is set
 from benches.peers.etcd_releases import releases  # noqa: E402
 from benches.peers.own_bench import zlayerd_bench  # noqa: E402
-from benches.peers.provenance import commit, machine  # noqa: E402
+from benches.peers.peer_load import build_peer_load, run_peer_load  # noqa: E402
+from benches.peers.provenance import commit, machine, require_optimised_core  # noqa: E402
 from benches.peers.raft_etcd import EtcdTrio  # noqa: E402
 from benches.peers.turns import attempt  # noqa: E402
 from benches.peers.waiting import wait_quiet  # noqa: E402
-from zlayer_native._bridge.load import run_load  # noqa: E402
 from zlayer_native.cli.bench_watches import changes_of  # noqa: E402
 
 
@@ -54,7 +54,7 @@ def etcd(program: Path, args: argparse.Namespace) -> dict[str, Any]:
                 "timeout_seconds": max(120.0, args.watchers / 20),
             }
             changes = {**changes_of(args.rate, args.seconds), "server_pids": pids}
-            return run_load({"kind": "etcd_watches", "peer": peer, "changes": changes})
+            return run_peer_load({"kind": "etcd_watches", "peer": peer, "changes": changes})
 
 
 def main() -> None:
@@ -70,6 +70,8 @@ def main() -> None:
     parser.add_argument("--patience", type=float, default=60, help="seconds to wait for quiet")
     parser.add_argument("--out", type=Path, default=None)
     args = parser.parse_args()
+    require_optimised_core()
+    build_peer_load()
     etcds, left_out = releases() if "etcd" in args.stores else ({}, [])
     stores: dict[str, Callable[[argparse.Namespace], dict[str, Any]]] = {
         "zlayer": ours,

@@ -23,6 +23,7 @@ __all__ = [
     "grants_allow",
     "inherited_sockets",
     "inspect_backup",
+    "is_optimised",
     "log_test_event",
     "recover_alone",
     "restore_backup",
@@ -35,6 +36,9 @@ __all__ = [
 
 def version() -> str:
     """Return the version of the core, equal to the package's."""
+
+def is_optimised() -> bool:
+    """Return whether the core was built with optimisation; False for the development build."""
 
 def feature_levels() -> tuple[int, int]:
     """Return the lowest and the highest feature level that this version speaks."""

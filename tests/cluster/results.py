@@ -12,6 +12,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
+from zlayer_native._bridge import build
+
 #: Folder that results are written to; without it they are only printed. Not `ZLAYER_…`: those are
 #: keys of the configuration, and the daemons that the tests start would refuse it.
 FOLDER = "BENCH_RESULTS"
@@ -45,4 +47,5 @@ def keep(name: str, what: str, test: str, report: dict[str, Any]) -> None:
     text = json.dumps(document, indent=2) + "\n"
     print(text)
     if folder := os.environ.get(FOLDER):
+        assert build.is_optimised(), f"no result file is written: {build.UNOPTIMISED}"
         (Path(folder) / f"{name}-{date}.json").write_text(text)

@@ -1,7 +1,7 @@
 //! The monotonic clock that all processes of a machine share, so that their times can be compared.
 
 /// Return `CLOCK_MONOTONIC` in nanoseconds, as Python's `time.monotonic_ns()` does.
-pub(crate) fn monotonic_ns() -> u64 {
+pub fn monotonic_ns() -> u64 {
     let now = rustix::time::clock_gettime(rustix::time::ClockId::Monotonic);
     now.tv_sec as u64 * 1_000_000_000 + now.tv_nsec as u64
 }

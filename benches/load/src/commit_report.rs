@@ -7,7 +7,7 @@ use crate::turn_driver::TurnFigures;
 
 /// Report of commits in flight.
 #[derive(Debug, Serialize)]
-pub(crate) struct CommitReport {
+pub struct CommitReport {
     pub(crate) in_flight: usize,
     pub(crate) value_bytes: usize,
     pub(crate) commits: u64,
@@ -23,7 +23,8 @@ pub(crate) struct CommitReport {
 }
 
 impl CommitReport {
-    pub(crate) fn new(options: &InFlightOptions, figures: &TurnFigures) -> Self {
+    /// Make the report of a load from its figures.
+    pub fn new(options: &InFlightOptions, figures: &TurnFigures) -> Self {
         let commits = figures.latencies.total();
         Self {
             in_flight: options.in_flight,
@@ -43,9 +44,9 @@ impl CommitReport {
 
 /// Report of a takeover.
 #[derive(Debug, Serialize)]
-pub(crate) struct Acked {
+pub struct Acked {
     /// When the first commit was acknowledged, `CLOCK_MONOTONIC`.
-    pub(crate) acked_ns: u64,
+    pub acked_ns: u64,
 }
 
 /// Report of a load that ended with this server's leadership.

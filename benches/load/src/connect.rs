@@ -13,14 +13,20 @@ const RETRY_AFTER: Duration = Duration::from_millis(100);
 
 /// Number of connections, parallelism and time limit.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct OpenPlan {
-    pub(crate) count: usize,
-    pub(crate) in_flight: usize,
-    pub(crate) time: Duration,
+pub struct OpenPlan {
+    /// Number of connections.
+    pub count: usize,
+    /// Connections that are opened at once.
+    pub in_flight: usize,
+    /// Time for all of them.
+    pub time: Duration,
 }
 
 /// Opens `count` connections with `open(index)`; each may be tried again until the time is up.
-pub(crate) async fn open_all<T, F, A>(plan: OpenPlan, open: F) -> Result<Vec<T>, LoadError>
+///
+/// # Errors
+/// [`LoadError::Connect`]: the time is up and some are not open.
+pub async fn open_all<T, F, A>(plan: OpenPlan, open: F) -> Result<Vec<T>, LoadError>
 where
     T: Send + 'static,
     F: Fn(usize) -> A + Send + Sync + 'static,
@@ -28,7 +34,7 @@ where
 {
     let until = Instant::now() + plan.time;
     let open = Arc::new(open);
-    let last_error = Arc::new(Mutex::new(String::from("none")));
+    let last_error = Arc::new(Mutex::new(None));
     let mut opened = Vec::with_capacity(plan.count);
     let mut opening = stream::iter(0..plan.count)
         .map(|index| {
@@ -46,7 +52,8 @@ where
     if opened.len() == plan.count {
         return Ok(opened);
     }
-    let why = last_error.lock().unwrap_or_else(PoisonError::into_inner).clone();
+    let why = last_error.lock().unwrap_or_else(PoisonError::into_inner).take();
+    let why = why.unwrap_or_else(|| "no answer in time".into());
     Err(LoadError::Connect { connected: opened.len(), wanted: plan.count, why })
 }
 
@@ -54,21 +61,19 @@ async fn persist<T, F, A>(
     index: usize,
     until: Instant,
     open: &F,
-    last_error: &Mutex<String>,
+    last_error: &Mutex<Option<String>>,
 ) -> Option<T>
 where
     F: Fn(usize) -> A,
     A: Future<Output = Result<T, String>>,
 {
-    let note = |why: String| *last_error.lock().unwrap_or_else(PoisonError::into_inner) = why;
+    let note = |why: String| *last_error.lock().unwrap_or_else(PoisonError::into_inner) = Some(why);
     loop {
         match tokio::time::timeout_at(until.into(), open(index)).await {
             Ok(Ok(connection)) => return Some(connection),
             Ok(Err(why)) => note(why),
-            Err(_) => {
-                note("no answer in time".into());
-                return None;
-            }
+            // A try that the deadline cuts short says less than the errors before it.
+            Err(_) => return None,
         }
         if Instant::now() + RETRY_AFTER >= until {
             return None;
@@ -81,6 +86,7 @@ where
 mod tests {
     #![allow(clippy::unwrap_used)] // A test fails by panicking.
 
+    use std::future::pending;
     use std::sync::atomic::{AtomicUsize, Ordering};
 
     use super::*;
@@ -110,5 +116,19 @@ mod tests {
         let opened = open_all(short, |_| async { Err::<(), _>("it is down".into()) }).await;
         let error = opened.unwrap_err().to_string();
         assert_eq!(error, "0 of 2 connections opened; the last error: it is down");
+    }
+
+    #[tokio::test]
+    async fn a_try_that_is_cut_short_does_not_hide_the_error_before_it() {
+        let short = OpenPlan { time: Duration::from_millis(300), ..plan(1) };
+        for (failures, why) in [(0, "no answer in time"), (1, "it is down")] {
+            let tries = AtomicUsize::new(0);
+            let opened = open_all(short, move |_| {
+                let fails = tries.fetch_add(1, Ordering::SeqCst) < failures;
+                async move { if fails { Err::<(), _>("it is down".into()) } else { pending().await } }
+            });
+            let error = opened.await.unwrap_err().to_string();
+            assert!(error.ends_with(why), "{error}");
+        }
     }
 }

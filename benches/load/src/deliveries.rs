@@ -9,7 +9,7 @@ use crate::histogram::Histogram;
 
 /// Deliveries of one kind of change to all watches.
 #[derive(Debug)]
-pub(crate) struct Deliveries {
+pub struct Deliveries {
     /// Changes that were sent before are none of the run.
     since_ns: u64,
     repeated: AtomicU64,
@@ -18,18 +18,19 @@ pub(crate) struct Deliveries {
 
 /// A change as a watch tells of it.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Delivered {
-    pub(crate) revision: u64,
+pub struct Delivered {
+    /// Revision of the change.
+    pub revision: u64,
     /// When it was sent to a server, `CLOCK_MONOTONIC`.
-    pub(crate) sent_ns: u64,
+    pub sent_ns: u64,
 }
 
 /// Position of one watch.
 #[derive(Debug, Clone)]
-pub(crate) struct Position {
+pub struct Position {
     deliveries: Arc<Deliveries>,
     /// Revision up to which all changes are known.
-    pub(crate) revision: u64,
+    pub revision: u64,
 }
 
 impl Default for Deliveries {
@@ -60,12 +61,13 @@ impl Deliveries {
 }
 
 impl Position {
-    pub(crate) fn new(deliveries: &Arc<Deliveries>, revision: u64) -> Self {
+    /// Start after `revision`, and count into `deliveries`.
+    pub fn new(deliveries: &Arc<Deliveries>, revision: u64) -> Self {
         Self { deliveries: Arc::clone(deliveries), revision }
     }
 
     /// Take the changes of one response, in its order. `is_anew`: the server tells again of all that there is.
-    pub(crate) fn take(&mut self, changes: impl Iterator<Item = Delivered>, is_anew: bool) {
+    pub fn take(&mut self, changes: impl Iterator<Item = Delivered>, is_anew: bool) {
         let now_ns = monotonic_ns();
         let mut latencies = self.deliveries.latencies();
         for Delivered { revision, sent_ns } in changes {
@@ -84,12 +86,12 @@ impl Position {
 }
 
 /// Make a value that says when it was sent: now.
-pub(crate) fn value(bytes: usize) -> Vec<u8> {
+pub fn value(bytes: usize) -> Vec<u8> {
     format!("{:<bytes$}", monotonic_ns()).into_bytes()
 }
 
 /// Read when a value was sent; 0 if it does not say.
-pub(crate) fn sent_ns(value: &[u8]) -> u64 {
+pub fn sent_ns(value: &[u8]) -> u64 {
     let digits = value.iter().take_while(|byte| byte.is_ascii_digit());
     digits.fold(0, |number, digit| number * 10 + u64::from(digit - b'0'))
 }

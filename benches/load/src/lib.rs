@@ -1,17 +1,17 @@
-//! The load swarm: real mTLS workers against a real server process, and the same load on its peers.
+//! The load swarm: real mTLS workers against a real server process.
 //!
 //! ```text
 //!   swarm ── enroll (or keys) ── sessions of zlayer-node, paced ──┐
-//!     └──────────────────────── report_turn ─┐                     ├─ report
-//!   peer_load ── grpcio, etcd_keepalive ─────┴─ turn_driver ───────┤
-//!   commits ── a server in this process ─────────┤                 │
-//!   etcd_put ── etcd's servers ──────────────────┘ ── commit_report┘
-//!   swarm/watches ── etcd_watch ── watch_driver ── deliveries ── watch_report
+//!     └──────────────────────── report_turn ── turn_driver ───────┴─ report
+//!   commits ── a server in this process ── turn_driver ── commit_report
+//!   swarm/watches ── watch_driver ── deliveries ── watch_report
 //!   placement ── the core alone ── report
 //! ```
 //!
 //! A run takes one JSON document and returns one. No figure is a wall-clock bound: they are counts, CPU seconds of the
 //! server's process, and its memory.
+//!
+//! `zlayer-peer-load` puts the same loads on other kinds of servers, with the parts in [`driver`].
 
 mod assigned_replicas;
 mod clock;
@@ -19,17 +19,14 @@ mod commit_report;
 mod commits;
 mod connect;
 mod deliveries;
+pub mod driver;
 mod enroll;
 mod error;
-mod etcd_keepalive;
-mod etcd_put;
-mod etcd_watch;
 mod histogram;
 mod keys;
 mod machine_limits;
 mod meter;
 mod options;
-mod peer_load;
 mod placement;
 mod process;
 mod report;
@@ -45,8 +42,7 @@ mod watch_report;
 pub use commits::run_commits;
 pub use error::LoadError;
 pub use options::{
-    ChangeOptions, CommitLoad, EtcdCommitOptions, EtcdTakeoverOptions, EtcdWatchOptions,
-    Identities, InFlightOptions, OneOrMore, Options, PaceOptions, PeerOptions, Phase,
-    PlacementOptions, SwarmOptions, WatchOptions,
+    ChangeOptions, CommitLoad, Identities, InFlightOptions, OneOrMore, Options, PaceOptions, Phase,
+    PlacementOptions, SwarmOptions, WatchOptions, fields,
 };
 pub use run::run;

@@ -8,7 +8,10 @@ use crate::error::LoadError;
 const SPARE_FILES: u64 = 256;
 
 /// Raise the limits for `connections` at once.
-pub(crate) fn allow_connections(connections: usize) -> Result<(), LoadError> {
+///
+/// # Errors
+/// [`LoadError::Host`]: a limit is too low and can't be raised.
+pub fn allow_connections(connections: usize) -> Result<(), LoadError> {
     let needed = connections as u64 + SPARE_FILES;
     raise_files(needed)?;
     let ports = std::fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range");

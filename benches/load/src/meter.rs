@@ -14,14 +14,18 @@ const SETTLE_STEPS_MAX: u32 = 20;
 const SETTLE_SHARE: u64 = 1_000;
 
 /// A running stage.
-pub(crate) struct Meter {
+pub struct Meter {
     process: Process,
     started: Instant,
     cpu_before: f64,
 }
 
 impl Meter {
-    pub(crate) fn start(process: Process) -> Result<Self, LoadError> {
+    /// Start a stage of this server.
+    ///
+    /// # Errors
+    /// [`LoadError::Process`]: a process can't be read.
+    pub fn start(process: Process) -> Result<Self, LoadError> {
         Ok(Self { process, started: Instant::now(), cpu_before: process.cpu_seconds()? })
     }
 
@@ -31,14 +35,20 @@ impl Meter {
     }
 
     /// As a stage that was done for `count` workers.
-    pub(crate) fn stage(&self, count: usize) -> Result<Stage, LoadError> {
+    ///
+    /// # Errors
+    /// [`LoadError::Process`]: a process can't be read.
+    pub fn stage(&self, count: usize) -> Result<Stage, LoadError> {
         let (seconds, cpu_seconds) = self.read()?;
         Ok(Stage::new(count, seconds, cpu_seconds))
     }
 }
 
 /// Return the servers' memory, together, once it has settled.
-pub(crate) async fn settled_rss(processes: &[Process]) -> Result<u64, LoadError> {
+///
+/// # Errors
+/// [`LoadError::Process`]: a process can't be read.
+pub async fn settled_rss(processes: &[Process]) -> Result<u64, LoadError> {
     let mut before = process::rss_bytes(processes)?;
     for _ in 0..SETTLE_STEPS_MAX {
         tokio::time::sleep(SETTLE_STEP).await;

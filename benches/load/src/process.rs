@@ -6,20 +6,26 @@ use crate::error::LoadError;
 
 /// A process under observation.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Process {
+pub struct Process {
     pid: u32,
 }
 
 impl Process {
     /// Checks that it can be read.
-    pub(crate) fn new(pid: u32) -> Result<Self, LoadError> {
+    ///
+    /// # Errors
+    /// [`LoadError::Process`]: a process can't be read.
+    pub fn new(pid: u32) -> Result<Self, LoadError> {
         let process = Self { pid };
         process.cpu_seconds()?;
         Ok(process)
     }
 
     /// Checks that each can be read.
-    pub(crate) fn all(pids: &[u32]) -> Result<Vec<Self>, LoadError> {
+    ///
+    /// # Errors
+    /// [`LoadError::Process`]: a process can't be read.
+    pub fn all(pids: &[u32]) -> Result<Vec<Self>, LoadError> {
         pids.iter().map(|pid| Self::new(*pid)).collect()
     }
 

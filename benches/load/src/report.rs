@@ -8,7 +8,7 @@ use crate::turn_driver::TurnFigures;
 
 /// The result of every kind.
 #[derive(Debug, Serialize)]
-pub(crate) struct Report {
+pub struct Report {
     /// Connections.
     pub(crate) workers: usize,
     /// Of the in-turn phase if it ran, else of the paced one; so are the next two and the two latencies.
@@ -91,7 +91,7 @@ impl Received {
 
 /// Something that was done once for each worker.
 #[derive(Debug, Clone, Copy, Serialize)]
-pub(crate) struct Stage {
+pub struct Stage {
     pub(crate) count: usize,
     pub(crate) seconds: f64,
     pub(crate) per_second: f64,
@@ -142,6 +142,18 @@ impl From<&TurnFigures> for Beats {
 }
 
 impl Report {
+    /// Make the report of a run that has the in-turn phase alone.
+    pub fn of_turns(
+        workers: usize,
+        figures: &TurnFigures,
+        rss_growth_bytes: f64,
+        connect: Stage,
+    ) -> Self {
+        let beats = Beats::from(figures);
+        let report = Self::new(workers, &beats, rss_growth_bytes, connect);
+        Self { in_turn: Some(beats), ..report }
+    }
+
     /// A report whose headline is `beats`.
     pub(crate) fn new(
         workers: usize,

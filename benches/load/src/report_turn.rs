@@ -13,24 +13,31 @@ const USER_TIMEOUT: Duration = Duration::from_secs(12);
 
 /// Address and identity of a connection.
 #[derive(Clone)]
-pub(crate) struct Target {
-    pub(crate) address: String,
-    pub(crate) trust: Trust,
-    pub(crate) identity: Identity,
-    pub(crate) incarnation: u64,
+pub struct Target {
+    /// `host:port` of the server.
+    pub address: String,
+    /// CA and name of the server.
+    pub trust: Trust,
+    /// Client certificate and key.
+    pub identity: Identity,
+    /// Incarnation to send in the hello.
+    pub incarnation: u64,
     /// Opens the watch as well, as a worker does.
-    pub(crate) watch: bool,
+    pub watch: bool,
 }
 
 /// An open session without pacing.
-pub(crate) struct ReportTurn {
+pub struct ReportTurn {
     link: Link,
     seq: u64,
 }
 
 impl ReportTurn {
     /// Dial and send the hello.
-    pub(crate) async fn open(target: Target) -> Result<Self, String> {
+    ///
+    /// # Errors
+    /// Why the connection or the hello failed.
+    pub async fn open(target: Target) -> Result<Self, String> {
         let link = Link::open(&target.address, &target.trust, &target.identity, USER_TIMEOUT)
             .await
             .map_err(|failure| failure.to_string())?;

@@ -3,7 +3,7 @@
 use crate::error::LoadError;
 use crate::options::{Options, Phase};
 use crate::runtime::{runtime, to_json};
-use crate::{etcd_put, etcd_watch, machine_limits, peer_load, placement, swarm};
+use crate::{machine_limits, placement, swarm};
 
 /// Runs the load that the options' `kind` names until it is done. Blocks.
 ///
@@ -17,25 +17,16 @@ pub fn run(options_json: &[u8]) -> Result<Vec<u8>, LoadError> {
             (swarm.workers + swarm::HANDED_OVER_AT_ONCE, swarm.threads)
         }
         Options::EnrollAndRun(swarm) => (swarm.workers, swarm.threads),
-        Options::Etcd(peer) | Options::Grpcio(peer) => (peer.connections, peer.threads),
-        Options::EtcdCommits(commits) => (commits.connections, commits.load.threads),
-        Options::EtcdTakeover(takeover) => (takeover.servers.len(), 1),
         // One more for the writer.
         Options::Watches(watches) => (watches.swarm.workers + 1, watches.swarm.threads),
-        Options::EtcdWatches(watches) => (watches.peer.connections + 1, watches.peer.threads),
         Options::Placement(options) => return to_json(&placement::measure(options)),
     };
     machine_limits::allow_connections(connections)?;
     runtime(threads)?.block_on(async {
         match options {
             Options::EnrollAndRun(swarm) => to_json(&swarm::enroll_and_run(*swarm).await?),
-            Options::Etcd(peer) => to_json(&peer_load::etcd(peer).await?),
-            Options::Grpcio(peer) => to_json(&peer_load::grpcio(peer).await?),
-            Options::EtcdCommits(commits) => to_json(&etcd_put::put_in_flight(&commits).await?),
-            Options::EtcdTakeover(takeover) => to_json(&etcd_put::take_over(&takeover).await?),
             Options::Placement(options) => to_json(&placement::measure(&options)),
             Options::Watches(watches) => to_json(&swarm::watch(watches).await?),
-            Options::EtcdWatches(watches) => to_json(&etcd_watch::watch(watches).await?),
         }
     })
 }

@@ -9,7 +9,10 @@ use crate::error::LoadError;
 const THREADS_MAX: usize = 2;
 
 /// Make a runtime with this many threads; 0 takes one for each core, two at most.
-pub(crate) fn runtime(threads: usize) -> Result<Runtime, LoadError> {
+///
+/// # Errors
+/// [`LoadError::Threads`]: they can't be started.
+pub fn runtime(threads: usize) -> Result<Runtime, LoadError> {
     Builder::new_multi_thread()
         .worker_threads(threads_of(threads))
         .thread_name("zlayer-load")
@@ -19,7 +22,10 @@ pub(crate) fn runtime(threads: usize) -> Result<Runtime, LoadError> {
 }
 
 /// Write a report as JSON.
-pub(crate) fn to_json(report: &impl Serialize) -> Result<Vec<u8>, LoadError> {
+///
+/// # Errors
+/// [`LoadError::Options`]: the report has no JSON form.
+pub fn to_json(report: &impl Serialize) -> Result<Vec<u8>, LoadError> {
     serde_json::to_vec(report).map_err(|error| LoadError::Options(error.to_string()))
 }
 

@@ -13,29 +13,35 @@ use crate::process::{self, Process};
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A connection that can be asked for one beat.
-pub(crate) trait Turn: Send + 'static {
+pub trait Turn: Send + 'static {
     /// Sends a beat and waits for its answer.
     fn beat(&mut self) -> impl Future<Output = Result<(), String>> + Send;
 }
 
 /// Lengths of the parts, and number of beats at once.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct TurnPlan {
-    pub(crate) in_flight: usize,
-    pub(crate) warm_up: Duration,
-    pub(crate) measured: Duration,
+pub struct TurnPlan {
+    /// Beats without an answer, over all connections.
+    pub in_flight: usize,
+    /// Length of the part that is not measured.
+    pub warm_up: Duration,
+    /// Length of the measured part.
+    pub measured: Duration,
 }
 
 /// Figures of the measured part.
 #[derive(Debug)]
-pub(crate) struct TurnFigures {
+pub struct TurnFigures {
     pub(crate) seconds: f64,
     pub(crate) cpu_seconds: f64,
     pub(crate) latencies: Histogram,
 }
 
 /// Drive the connections and return them. The CPU time is the sum of all `processes`.
-pub(crate) async fn drive_in_turn<T: Turn>(
+///
+/// # Errors
+/// [`LoadError`]: a beat failed, or a process can't be read.
+pub async fn drive_in_turn<T: Turn>(
     connections: Vec<T>,
     plan: TurnPlan,
     processes: &[Process],

@@ -23,7 +23,7 @@ const RETRY_AFTER: Duration = Duration::from_millis(100);
 const LOOK_STEP: Duration = Duration::from_millis(10);
 
 /// A connection with a watch of values and one of nodes.
-pub(crate) trait Watcher: Send + 'static {
+pub trait Watcher: Send + 'static {
     /// Open both watches where they ended; at first, from now on.
     fn open(&mut self) -> impl Future<Output = Result<(), String>> + Send;
 
@@ -33,14 +33,19 @@ pub(crate) trait Watcher: Send + 'static {
 
 /// Deliveries of both kinds.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Watched {
-    pub(crate) values: Arc<Deliveries>,
-    pub(crate) nodes: Arc<Deliveries>,
+pub struct Watched {
+    /// Deliveries of changes of values.
+    pub values: Arc<Deliveries>,
+    /// Deliveries of changes of nodes.
+    pub nodes: Arc<Deliveries>,
 }
 
 /// Open the watches, make the changes, and wait until all are delivered. `watcher` makes one by its number. Returns what the
 /// changes of nodes led to as well.
-pub(crate) async fn drive<W, P, C, T>(
+///
+/// # Errors
+/// [`LoadError`]: a watch can't be opened, a change failed, or a process can't be read.
+pub async fn drive<W, P, C, T>(
     plan: OpenPlan,
     watcher: impl Fn(usize) -> W + Send + Sync + 'static,
     deliveries: &Watched,

@@ -7,7 +7,7 @@ use crate::process::Machine;
 
 /// What came of a run.
 #[derive(Debug, Serialize)]
-pub(crate) struct WatchReport {
+pub struct WatchReport {
     /// Connections, each with a watch of values and one of nodes.
     pub(crate) watchers: usize,
     /// From the first change until all were delivered.

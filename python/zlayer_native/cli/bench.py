@@ -37,6 +37,10 @@ class Phase(enum.StrEnum):
 @app.callback()
 def bench() -> None:
     """Measure this machine. Everything runs on loopback, in a temporary folder."""
+    from zlayer_native._bridge import build
+
+    if not build.is_optimised():
+        output.note(f"warning: {build.UNOPTIMISED}")
 
 
 @app.command()

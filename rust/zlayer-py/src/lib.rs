@@ -55,6 +55,12 @@ mod _native {
         (zlayer_core::feature_level::MIN, zlayer_core::feature_level::MAX)
     }
 
+    /// Return whether the core was built with optimisation; false for the development build.
+    #[pyo3::pyfunction]
+    fn is_optimised() -> bool {
+        !cfg!(debug_assertions)
+    }
+
     /// Return the version of the core, equal to the package's.
     #[pyo3::pyfunction]
     fn version() -> &'static str {

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 
+import pytest
 import yaml
 
 from tests.unit.cli.running import Zlayerd
@@ -33,3 +34,12 @@ def test_a_report_has_the_common_formats(zlayerd: Zlayerd) -> None:
     assert yaml.safe_load(zlayerd("bench", "placement").out) == report
     (line,) = zlayerd("bench", "placement", "--json").out.splitlines()
     assert json.loads(line) == report
+
+
+@pytest.mark.parametrize("is_optimised", [False, True])
+def test_an_unoptimised_core_gets_a_warning(zlayerd: Zlayerd, is_optimised: bool) -> None:
+    zlayerd.monkeypatch.setattr("zlayer_native._bridge.build.is_optimised", lambda: is_optimised)
+    zlayerd.monkeypatch.setattr("zlayer_native._bridge.load.run_load", lambda _: {"nodes": 40})
+    done = zlayerd("bench", "placement", "--json")
+    assert json.loads(done.out) == {"nodes": 40}
+    assert done.err.startswith("warning: the core is an unoptimised") is not is_optimised

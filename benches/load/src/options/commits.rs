@@ -61,41 +61,12 @@ pub struct PaceOptions {
     pub timeout_seconds: f64,
 }
 
-/// Puts in flight at one etcd, over plain HTTP/2.
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct EtcdCommitOptions {
-    /// `host:port` of the leader's client port.
-    pub server: String,
-    /// Connections that the puts are spread over. Default 4.
-    #[serde(default = "default_connections")]
-    pub connections: usize,
-    /// Options of the load, as for our own server.
-    pub load: InFlightOptions,
-}
-
-/// Puts at a pace at several etcds, until one of them acknowledges one in a newer term.
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct EtcdTakeoverOptions {
-    /// `host:port` of the client ports.
-    pub servers: Vec<String>,
-    /// Term of the leader that is to be replaced.
-    pub after_term: u64,
-    /// Pace of the puts at each server, as for our own server.
-    pub pace: PaceOptions,
-}
-
 fn default_every_ms() -> f64 {
     5.0
 }
 
 fn default_timeout_seconds() -> f64 {
     3_600.0
-}
-
-fn default_connections() -> usize {
-    4
 }
 
 impl CommitLoad {
@@ -115,7 +86,11 @@ impl CommitLoad {
 }
 
 impl InFlightOptions {
-    pub(crate) fn check(&self) -> Result<(), LoadError> {
+    /// Check the ranges of the fields.
+    ///
+    /// # Errors
+    /// [`LoadError::Options`] that names the field.
+    pub fn check(&self) -> Result<(), LoadError> {
         count("in_flight", self.in_flight)?;
         value_bytes(self.value_bytes)?;
         seconds("seconds", self.seconds)?;
@@ -126,7 +101,8 @@ impl InFlightOptions {
         Ok(())
     }
 
-    pub(crate) fn plan(&self) -> TurnPlan {
+    /// Return the plan for the in-turn driver.
+    pub fn plan(&self) -> TurnPlan {
         TurnPlan {
             in_flight: self.in_flight,
             warm_up: Duration::from_secs_f64(self.warm_up_seconds),
@@ -136,7 +112,11 @@ impl InFlightOptions {
 }
 
 impl PaceOptions {
-    pub(crate) fn check(&self) -> Result<(), LoadError> {
+    /// Check the ranges of the fields.
+    ///
+    /// # Errors
+    /// [`LoadError::Options`] that names the field.
+    pub fn check(&self) -> Result<(), LoadError> {
         value_bytes(self.value_bytes)?;
         seconds("timeout_seconds", self.timeout_seconds)?;
         if !(0.1..=60_000.0).contains(&self.every_ms) {
@@ -148,28 +128,14 @@ impl PaceOptions {
         Ok(())
     }
 
-    pub(crate) fn every(&self) -> Duration {
+    /// Return the time between two commits.
+    pub fn every(&self) -> Duration {
         Duration::from_secs_f64(self.every_ms / 1_000.0)
     }
 
-    pub(crate) fn timeout(&self) -> Duration {
+    /// Return the time limit of the load.
+    pub fn timeout(&self) -> Duration {
         Duration::from_secs_f64(self.timeout_seconds)
-    }
-}
-
-impl EtcdCommitOptions {
-    pub(crate) fn check(&self) -> Result<(), LoadError> {
-        count("connections", self.connections)?;
-        self.load.check()
-    }
-}
-
-impl EtcdTakeoverOptions {
-    pub(crate) fn check(&self) -> Result<(), LoadError> {
-        if self.servers.is_empty() {
-            return Err(LoadError::Options("servers: is an empty list".into()));
-        }
-        self.pace.check()
     }
 }
 

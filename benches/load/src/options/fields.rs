@@ -8,11 +8,13 @@ const CONNECTIONS_MAX: usize = 60_000;
 /// A value that every store in the comparison takes.
 pub(super) const VALUE_BYTES_MAX: usize = 4_096;
 
-pub(super) fn default_seconds() -> f64 {
+/// Default length of the measured part.
+pub fn default_seconds() -> f64 {
     10.0
 }
 
-pub(super) fn default_in_flight() -> usize {
+/// Default number of requests without an answer.
+pub fn default_in_flight() -> usize {
     64
 }
 
@@ -20,26 +22,37 @@ pub(super) fn default_value_bytes() -> usize {
     100
 }
 
-pub(super) fn default_warm_up_seconds() -> f64 {
+/// Default length of the warm-up.
+pub fn default_warm_up_seconds() -> f64 {
     1.0
 }
 
-pub(super) fn default_connect_in_flight() -> usize {
+/// Default number of connections that are opened at once.
+pub fn default_connect_in_flight() -> usize {
     32
 }
 
-pub(super) fn default_connect_timeout_seconds() -> f64 {
+/// Default time for all connections to open.
+pub fn default_connect_timeout_seconds() -> f64 {
     120.0
 }
 
-pub(super) fn count(field: &str, value: usize) -> Result<(), LoadError> {
+/// Check a number of connections or requests.
+///
+/// # Errors
+/// [`LoadError::Options`] that names the field.
+pub fn count(field: &str, value: usize) -> Result<(), LoadError> {
     if (1..=CONNECTIONS_MAX).contains(&value) {
         return Ok(());
     }
     Err(LoadError::Options(format!("{field}: {value} is not within 1..={CONNECTIONS_MAX}")))
 }
 
-pub(super) fn seconds(field: &str, value: f64) -> Result<(), LoadError> {
+/// Check a length of time.
+///
+/// # Errors
+/// [`LoadError::Options`] that names the field.
+pub fn seconds(field: &str, value: f64) -> Result<(), LoadError> {
     if (0.0..=86_400.0).contains(&value) {
         return Ok(());
     }

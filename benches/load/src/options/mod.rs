@@ -1,22 +1,18 @@
 //! Options of a run: one JSON document with a tag `kind`.
 
 mod commits;
-mod fields;
+pub mod fields;
 mod load;
 mod one_or_more;
-mod peer;
 mod placement;
 mod swarm;
 #[cfg(test)]
 mod tests;
 mod watches;
 
-pub use commits::{
-    CommitLoad, EtcdCommitOptions, EtcdTakeoverOptions, InFlightOptions, PaceOptions,
-};
+pub use commits::{CommitLoad, InFlightOptions, PaceOptions};
 pub use load::Options;
 pub use one_or_more::OneOrMore;
-pub use peer::PeerOptions;
 pub use placement::PlacementOptions;
 pub use swarm::{Identities, Phase, SwarmOptions};
-pub use watches::{ChangeOptions, EtcdWatchOptions, WatchOptions};
+pub use watches::{ChangeOptions, WatchOptions};

@@ -13,14 +13,16 @@ pub enum OneOrMore {
 }
 
 impl OneOrMore {
-    pub(crate) fn first(&self) -> Option<&str> {
+    /// Return the first text; none of an empty list.
+    pub fn first(&self) -> Option<&str> {
         match self {
             Self::One(text) => Some(text),
             Self::More(texts) => texts.first().map(String::as_str),
         }
     }
 
-    pub(crate) fn all(&self) -> &[String] {
+    /// Return all texts.
+    pub fn all(&self) -> &[String] {
         match self {
             Self::One(text) => std::slice::from_ref(text),
             Self::More(texts) => texts,

@@ -1,4 +1,4 @@
-//! Tests of the options of swarms and peers.
+//! Tests of the options of swarms.
 #![allow(clippy::unwrap_used)] // A test fails by panicking.
 
 use super::*;
@@ -59,23 +59,6 @@ fn mistakes_are_named() {
         assert!(error.contains(named), "{field}: {error}");
     }
     assert!(read(&serde_json::json!({"kind": "other"})).is_err());
-}
-
-#[test]
-fn a_peer_takes_a_server_or_a_list() {
-    let mut peer = serde_json::json!({
-        "kind": "etcd", "server": "a:1", "ca_pem": "", "cert_pem": "", "key_pem": "",
-        "connections": 1, "server_pid": 1
-    });
-    let first = |document: &serde_json::Value| match read(document) {
-        Ok(Options::Etcd(options)) => options.server.first().map(str::to_owned),
-        _ => None,
-    };
-    assert_eq!(first(&peer).as_deref(), Some("a:1"));
-    peer["server"] = serde_json::json!(["b:1", "c:1"]);
-    assert_eq!(first(&peer).as_deref(), Some("b:1"));
-    peer["server"] = serde_json::json!([]);
-    assert!(read(&peer).unwrap_err().to_string().contains("server"));
 }
 
 #[test]

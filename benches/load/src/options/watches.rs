@@ -5,7 +5,6 @@ use std::time::Duration;
 use serde::Deserialize;
 
 use super::fields::{default_seconds, default_value_bytes, seconds, value_bytes};
-use super::peer::PeerOptions;
 use super::swarm::SwarmOptions;
 use crate::error::LoadError;
 
@@ -20,16 +19,6 @@ pub struct WatchOptions {
     /// joins.
     pub swarm: Box<SwarmOptions>,
     /// The changes.
-    pub changes: ChangeOptions,
-}
-
-/// Connections to etcd that watch two prefixes.
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct EtcdWatchOptions {
-    /// The connections; all servers of `server` are used.
-    pub peer: PeerOptions,
-    /// The changes, as for our own servers.
     pub changes: ChangeOptions,
 }
 
@@ -81,15 +70,12 @@ impl WatchOptions {
     }
 }
 
-impl EtcdWatchOptions {
-    pub(super) fn check(&self) -> Result<(), LoadError> {
-        self.peer.check()?;
-        self.changes.check()
-    }
-}
-
 impl ChangeOptions {
-    fn check(&self) -> Result<(), LoadError> {
+    /// Check the ranges of the fields.
+    ///
+    /// # Errors
+    /// [`LoadError::Options`] that names the field.
+    pub fn check(&self) -> Result<(), LoadError> {
         seconds("seconds", self.seconds)?;
         seconds("delivery_seconds", self.delivery_seconds)?;
         value_bytes(self.value_bytes)?;

@@ -3,9 +3,5 @@
 #![allow(clippy::unwrap_used, clippy::expect_used)] // A test fails by panicking.
 
 mod cluster;
-mod etcd;
-mod peers;
 mod pki;
-mod puts;
 mod swarm;
-mod watches;

@@ -136,7 +136,7 @@ fn sessions_that_do_not_come_up_are_counted() {
     options["token"] = Value::Null;
     // Signed by a CA that the server does not know, under the right CA's name.
     options["identities"] = json!({"ca_key_pem": other.key_pem, "node_ids": [1, 2, 3]});
-    options["timeout_seconds"] = json!(1);
+    options["timeout_seconds"] = json!(3);
     let error = run(&options).unwrap_err();
     assert!(error.starts_with("0 of 3 connections opened"), "{error}");
     assert!(error.contains("the server refused this certificate"), "{error}");

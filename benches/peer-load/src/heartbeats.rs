@@ -2,17 +2,15 @@
 
 use std::time::Duration;
 
+use zlayer_load::LoadError;
+use zlayer_load::driver::{
+    Meter, OpenPlan, Process, Report, ReportTurn, Target, Turn, TurnPlan, drive_in_turn, open_all,
+    settled_rss,
+};
 use zlayer_node::session::{Trust, parse_server};
 
-use crate::connect::{OpenPlan, open_all};
-use crate::error::LoadError;
 use crate::etcd_keepalive::EtcdTurn;
-use crate::meter::{Meter, settled_rss};
-use crate::options::PeerOptions;
-use crate::process::Process;
-use crate::report::{Beats, Report};
-use crate::report_turn::{ReportTurn, Target};
-use crate::turn_driver::{Turn, TurnPlan, drive_in_turn};
+use crate::peer_options::PeerOptions;
 
 /// Run the in-turn phase against etcd.
 pub(crate) async fn etcd(options: PeerOptions) -> Result<Report, LoadError> {
@@ -59,7 +57,5 @@ where
     };
     let (figures, connections) = drive_in_turn(connections, plan, &[process]).await?;
     drop(connections);
-    let beats = Beats::from(&figures);
-    let report = Report::new(options.connections, &beats, rss_growth, connect);
-    Ok(Report { in_turn: Some(beats), ..report })
+    Ok(Report::of_turns(options.connections, &figures, rss_growth, connect))
 }

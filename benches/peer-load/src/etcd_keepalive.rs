@@ -9,10 +9,9 @@ use prost::Message;
 use tokio::sync::mpsc;
 use tonic::client::Grpc;
 use tonic::{Request, Streaming};
+use zlayer_load::driver::Turn;
 use zlayer_node::session::{H2Client, H2ConnectionTask, Identity, Trust, dial};
 use zlayer_wire::codec::SmallCodec;
-
-use crate::turn_driver::Turn;
 
 /// Time to live that is asked for. Chosen: longer than a run.
 const TTL_SECS: i64 = 3_600;

@@ -10,16 +10,15 @@ use prost::Message;
 use tokio::sync::mpsc;
 use tonic::client::Grpc;
 use tonic::{Request, Streaming};
+use zlayer_load::LoadError;
+use zlayer_load::driver::{
+    Delivered, OpenPlan, Position, WatchReport, Watched, Watcher, drive, open_all, sent_ns, value,
+};
 use zlayer_node::session::{H2Client, H2ConnectionTask, Identity, Trust, dial, parse_server};
 use zlayer_wire::codec::SmallCodec;
 
-use crate::connect::{OpenPlan, open_all};
-use crate::deliveries::{Delivered, Position, sent_ns, value};
-use crate::error::LoadError;
+use crate::etcd_options::EtcdWatchOptions;
 use crate::etcd_put::{PutRequest, PutResponse};
-use crate::options::EtcdWatchOptions;
-use crate::watch_driver::{Watched, Watcher, drive};
-use crate::watch_report::WatchReport;
 
 /// Prefixes of the keys that are watched: values, and what stands for nodes.
 const PREFIXES: [&str; 2] = ["bench/", "nodes/"];

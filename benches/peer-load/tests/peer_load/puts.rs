@@ -23,6 +23,7 @@ use tonic::server::{Grpc, UnaryService};
 use tonic_prost::ProstCodec;
 
 use crate::cluster::runtime;
+use crate::program::run;
 
 #[derive(Clone, PartialEq, Message)]
 struct Put {
@@ -109,16 +110,11 @@ fn serve(elects_after: u64, fails: bool) -> (Runtime, SocketAddr, Store) {
     (runtime, address, store)
 }
 
-fn run(options: &Value) -> Result<Value, String> {
-    let report = zlayer_load::run(options.to_string().as_bytes());
-    report.map(|report| serde_json::from_slice(&report).unwrap()).map_err(|error| error.to_string())
-}
-
 fn commits(address: SocketAddr) -> Value {
     json!({
         "kind": "etcd_commits", "server": address.to_string(), "connections": 2,
         "load": {
-            "in_flight": 8, "seconds": 0.2, "warm_up_seconds": 0.05, "threads": 1,
+            "in_flight": 8, "seconds": 1, "warm_up_seconds": 0.05, "threads": 1,
             "server_pids": [std::process::id()],
         },
     })

@@ -1,54 +1,52 @@
 //! Options of a load on another kind of server.
 
 use serde::Deserialize;
-use zlayer_node::session::{Trust, parse_server};
-
-use super::fields::{
+use zlayer_load::fields::{
     count, default_connect_in_flight, default_connect_timeout_seconds, default_in_flight,
     default_seconds, default_warm_up_seconds, seconds,
 };
-use super::one_or_more::OneOrMore;
-use crate::error::LoadError;
+use zlayer_load::{LoadError, OneOrMore};
+use zlayer_node::session::{Trust, parse_server};
 
 /// Options of another kind of server under the same load.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct PeerOptions {
+pub(crate) struct PeerOptions {
     /// `host:port`; a list of which the first is used is accepted as well.
     #[serde(alias = "endpoints")]
-    pub server: OneOrMore,
+    pub(crate) server: OneOrMore,
     /// Name in the server's certificate. Default: the host.
     #[serde(default)]
-    pub server_name: Option<String>,
+    pub(crate) server_name: Option<String>,
     /// CA of the server.
-    pub ca_pem: String,
+    pub(crate) ca_pem: String,
     /// Client certificate.
-    pub cert_pem: String,
+    pub(crate) cert_pem: String,
     /// Private key of the client certificate.
-    pub key_pem: String,
+    pub(crate) key_pem: String,
     /// Number of connections.
     #[serde(alias = "workers")]
-    pub connections: usize,
+    pub(crate) connections: usize,
     /// Beats without an answer, over all connections. Default 64.
     #[serde(default = "default_in_flight")]
-    pub in_flight: usize,
+    pub(crate) in_flight: usize,
     /// Length of the measured part. Default 10.
     #[serde(default = "default_seconds")]
-    pub seconds: f64,
+    pub(crate) seconds: f64,
     /// Beats before it. Default 1.
     #[serde(default = "default_warm_up_seconds")]
-    pub warm_up_seconds: f64,
+    pub(crate) warm_up_seconds: f64,
     /// Process whose CPU time and memory are read.
-    pub server_pid: u32,
+    pub(crate) server_pid: u32,
     /// Connections that are opened at once. Default 32.
     #[serde(default = "default_connect_in_flight")]
-    pub connect_in_flight: usize,
+    pub(crate) connect_in_flight: usize,
     /// Time for all to connect. Default 120.
     #[serde(default = "default_connect_timeout_seconds")]
-    pub timeout_seconds: f64,
+    pub(crate) timeout_seconds: f64,
     /// Threads of the driver; 0 (default) takes one for each core, two at most.
     #[serde(default)]
-    pub threads: usize,
+    pub(crate) threads: usize,
 }
 
 // Written by hand, so that the key does not get into a log.
@@ -69,7 +67,7 @@ impl PeerOptions {
         Ok(Trust::new(self.server_name.as_deref().unwrap_or(host), &self.ca_pem)?)
     }
 
-    pub(super) fn check(&self) -> Result<(), LoadError> {
+    pub(crate) fn check(&self) -> Result<(), LoadError> {
         count("connections", self.connections)?;
         count("in_flight", self.in_flight)?;
         count("connect_in_flight", self.connect_in_flight)?;

@@ -13,13 +13,10 @@ use tonic::Request;
 use tonic::client::Grpc;
 use tonic::transport::{Channel, Endpoint};
 use tonic_prost::ProstCodec;
+use zlayer_load::LoadError;
+use zlayer_load::driver::{Acked, CommitReport, Process, Turn, drive_in_turn, monotonic_ns};
 
-use crate::clock::monotonic_ns;
-use crate::commit_report::{Acked, CommitReport};
-use crate::error::LoadError;
-use crate::options::{EtcdCommitOptions, EtcdTakeoverOptions};
-use crate::process::Process;
-use crate::turn_driver::{Turn, drive_in_turn};
+use crate::etcd_options::{EtcdCommitOptions, EtcdTakeoverOptions};
 
 /// Keys that are written to, in turn.
 const KEYS: u64 = 100;

@@ -20,8 +20,9 @@ use tonic::server::{Grpc, StreamingService, UnaryService};
 use tonic::{Status, Streaming};
 use zlayer_wire::codec::SmallCodec;
 
-use crate::peers::{run, serve};
+use crate::peers::serve;
 use crate::pki::Ca;
+use crate::program::run;
 
 const WATCHERS: u64 = 5;
 

@@ -21,6 +21,7 @@ use tonic::codegen::{Service, http};
 use crate::cluster::{Cluster, runtime};
 use crate::etcd::Leases;
 use crate::pki::{CLUSTER, Ca};
+use crate::program::run;
 
 /// Serves one gRPC service over mutual TLS.
 pub(crate) fn serve<S>(ca: &Ca, service: S) -> (Runtime, SocketAddr)
@@ -54,14 +55,9 @@ fn options(kind: &str, address: SocketAddr, ca: &Ca) -> Value {
     json!({
         "kind": kind, "server": address.to_string(), "server_name": "localhost", "ca_pem": ca.pem,
         "cert_pem": client.cert_pem, "key_pem": client.key_pem, "connections": 20, "in_flight": 8,
-        "seconds": 0.3, "warm_up_seconds": 0.05, "server_pid": std::process::id(), "threads": 1,
+        "seconds": 1, "warm_up_seconds": 0.05, "server_pid": std::process::id(), "threads": 1,
         "timeout_seconds": 20,
     })
-}
-
-pub(crate) fn run(options: &Value) -> Result<Value, String> {
-    let report = zlayer_load::run(options.to_string().as_bytes());
-    report.map(|report| serde_json::from_slice(&report).unwrap()).map_err(|error| error.to_string())
 }
 
 #[test]
@@ -77,6 +73,19 @@ fn etcds_leases_are_granted_and_kept_in_turn() {
     assert_eq!(report["workers"], 20);
     assert_eq!(report["in_turn"]["heartbeats"], measured);
     assert!(report["heartbeats_per_cpu_second"].as_f64() > Some(0.0));
+}
+
+#[test]
+fn the_first_of_a_list_of_servers_is_used() {
+    let (ca, leases, unused) = (Ca::new(), Leases::default(), Leases::default());
+    let (runtime, address) = serve(&ca, leases.clone());
+    let (other_runtime, other) = serve(&ca, unused.clone());
+    let mut options = options("etcd", address, &ca);
+    options["server"] = json!([address.to_string(), other.to_string()]);
+    run(&options).unwrap();
+    runtime.shutdown_background();
+    other_runtime.shutdown_background();
+    assert_eq!((leases.granted(), unused.granted()), (20, 0));
 }
 
 #[test]
@@ -113,7 +122,7 @@ fn the_name_in_the_certificate_counts() {
     let (runtime, address) = serve(&ca, leases.clone());
     let mut options = options("etcd", address, &ca);
     options["server_name"] = json!(format!("server.{CLUSTER}.zlayer.internal"));
-    options["timeout_seconds"] = json!(0.3);
+    options["timeout_seconds"] = json!(3);
     let error = run(&options).unwrap_err();
     runtime.shutdown_background();
     assert!(error.contains("the server's certificate is not for"), "{error}");
