@@ -7,7 +7,8 @@ use zlayer_node::{AdminError, AdminResponse, LockRequest};
 
 use crate::fleet::{Fleet, until};
 
-const TTL_MS: u64 = 2_000;
+/// Chosen: a holder loses its lock when the machine stalls for most of this time.
+const TTL_MS: u64 = 5_000;
 
 fn lock_request(name: &str, holder: u64, wait_ms: Option<u64>) -> LockRequest {
     LockRequest {
