@@ -1,6 +1,8 @@
 //! Golden specs, one on each line of `golden/specs-level-N.jsonl`. Together they use every key and value that a
 //! [`Spec`] can have, so each of those has a level. The file of a released level is never changed.
 
+#![allow(clippy::unwrap_used)] // A failed unwrap is a failed test.
+
 use std::collections::BTreeSet;
 use std::path::Path;
 
