@@ -119,10 +119,9 @@ def test_credentials_work(opened: Opened) -> None:
         answer = opened.site.request("first", "GET", "status", secret=file.read_text().strip())
         assert answer.is_success, file.name
     if (root / "home").exists():
-        assert (
-            opened.zlayerd("status")["cluster_id"]
-            == opened.site.get("first", "status")["cluster_id"]
-        )
+        assert opened.zlayerd("context", "show")["name"] == "kept"
+        status = opened.zlayerd("status", "--context", "kept")
+        assert status["cluster_id"] == opened.site.get("first", "status")["cluster_id"]
     if (root / "client").exists():
         assert opened.site.run("-c", samples.CLIENT) == "kept\n"
 
