@@ -8,11 +8,17 @@ VENV ?= .venv
 BIN := $(VENV)/bin
 CARGO ?= cargo
 DEV_SECONDS ?=
-# Processes for the Python tests; those with clusters wait most of the time.
-TEST_PROCESSES ?= 2
+# Processes for the Python tests, and threads for the Rust tests: most tests wait more than they compute.
+TEST_PROCESSES ?= 3
 CLUSTER_TEST_PROCESSES ?= 3
+TEST_THREADS ?= 4
+PIP_INSTALL := $(BIN)/python -m pip install --quiet --disable-pip-version-check
+PYTEST := $(BIN)/pytest -q --benchmark-disable
+CARGO_TEST := RUST_TEST_THREADS=$(TEST_THREADS) $(CARGO) test --quiet --locked
+# The Python tests of `make test`: the end-to-end one first, as it takes longest.
+QUICK_TESTS := tests/cluster/test_enrol_and_live.py tests/boundary tests/contract tests/unit
 PROTOS_BASELINE := proto/baseline.binpb
-RUST_SOURCES := Cargo.toml Cargo.lock $(shell find rust benches/load -name '*.rs' -o -name 'Cargo.toml')
+RUST_SOURCES := Cargo.toml Cargo.lock $(shell find rust benches/load -name tests -prune -o \( -name '*.rs' -o -name Cargo.toml \) -print)
 
 .PHONY: help
 help: ## List the targets
@@ -21,21 +27,28 @@ help: ## List the targets
 # --- Set-up -------------------------------------------------------------------------------------
 
 .PHONY: system-packages
-system-packages: ## Install missing Debian packages, as root; else say which
-	tools/system_packages.sh $(PYTHON)
+system-packages: ## Install the Debian packages that tests need, as root; otherwise list them
+	@tools/system_packages.sh tests
+	@tools/unpack_program.sh promtool promtool prometheus
 
-# The virtual environment from the hashed lock.
-$(VENV)/.installed: requirements/dev.lock | system-packages
+# The virtual environment, with what building and running the package needs.
+$(VENV)/.run-installed: requirements/run.lock
+	@tools/system_packages.sh build $(PYTHON)
 	test -x $(BIN)/python || $(PYTHON) -m venv $(VENV)
-	$(BIN)/python -m pip install --quiet --disable-pip-version-check --require-hashes -r requirements/dev.lock
+	$(PIP_INSTALL) --no-deps --require-hashes -r $<
+	touch $@
+
+# More in it: `dev` has the tools of tests and checks; `docs`, `bench` and `wheels` have those of their targets.
+$(VENV)/.%-installed: requirements/%.lock | $(VENV)/.run-installed
+	$(PIP_INSTALL) --no-deps --require-hashes -r $<
 	touch $@
 
 # The package, editable, with the core built in the cargo profile that the file's name ends with.
 $(VENV)/.built-dev: MATURIN_FEATURES := --features as-in-tests
-$(VENV)/.built-dev $(VENV)/.built-release: $(VENV)/.built-%: $(VENV)/.installed pyproject.toml $(RUST_SOURCES)
+$(VENV)/.built-dev $(VENV)/.built-release: $(VENV)/.built-%: $(VENV)/.run-installed pyproject.toml $(RUST_SOURCES)
 	rm -f $(VENV)/.built-*
 	PATH="$(abspath $(BIN)):$$PATH" MATURIN_PEP517_ARGS="--profile $* $(MATURIN_FEATURES)" \
-	  $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-deps --no-build-isolation --editable .
+	  $(PIP_INSTALL) --no-deps --no-build-isolation --editable .
 	touch $@
 
 # With bytecode, as a wheel is installed: where PYTHONDONTWRITEBYTECODE is set, as in many images, each process of a
@@ -45,7 +58,7 @@ build: $(VENV)/.built-dev ## Set up the virtual environment and build the core i
 	@$(BIN)/python -m compileall -q python
 
 .PHONY: build-release
-build-release: $(VENV)/.built-release ## The same with an optimised core, as benchmarks and long runs need it
+build-release: $(VENV)/.built-release $(VENV)/.dev-installed ## The same with an optimised core, as benchmarks and long runs need it
 	@$(BIN)/python -m compileall -q python
 
 # --- The two README commands --------------------------------------------------------------------
@@ -55,18 +68,28 @@ dev: build ## Set all up and run the main job: a server, three workers, a live t
 	$(BIN)/zlayerd dev $(if $(DEV_SECONDS),--seconds $(DEV_SECONDS))
 
 .PHONY: test
-test: system-packages build ## Set all up and pass the tests
-	$(CARGO) test --quiet --locked
-	$(BIN)/pytest -q -n $(TEST_PROCESSES) --benchmark-disable --ignore tests/cluster
-	$(BIN)/pytest -q -n $(CLUSTER_TEST_PROCESSES) --dist loadfile tests/cluster
+test: test-setup ## Set all up and run the unit, contract and boundary tests, and one real cluster
+	$(CARGO_TEST) --lib --bins
+	$(PYTEST) -n $(TEST_PROCESSES) --dist worksteal $(QUICK_TESTS)
 
 # --- Gates --------------------------------------------------------------------------------------
 
+.PHONY: test-setup
+test-setup: system-packages build $(VENV)/.dev-installed
+
 .PHONY: check
-check: lint test ## Format, lint, types, architecture and tests; writes nothing
+check: lint test test-rest ## Format, lint, types, architecture and all tests but the slow ones; writes nothing
+
+.PHONY: test-rest
+test-rest: test-setup ## What `make test` leaves out: simulations, security, earlier releases, the docs' commands, clusters
+	$(CARGO_TEST) --test '*'
+	$(CARGO_TEST) --doc
+	$(CARGO) test --quiet --locked -p zlayer-sim --profile sim
+	$(PYTEST) -n $(TEST_PROCESSES) --ignore tests/cluster $(QUICK_TESTS:%=--ignore %)
+	$(PYTEST) -n $(CLUSTER_TEST_PROCESSES) --dist loadfile $(QUICK_TESTS:%=--ignore %) tests/cluster
 
 .PHONY: lint
-lint: build ## The part of check that runs no tests
+lint: build $(VENV)/.dev-installed ## The part of check that runs no tests
 	$(CARGO) fmt --all --check
 	$(BIN)/typos
 	$(BIN)/ruff format --check .
@@ -84,7 +107,7 @@ lint: build ## The part of check that runs no tests
 	$(CARGO) clippy --quiet --locked --workspace --all-targets -- -D warnings
 
 .PHONY: fix
-fix: $(VENV)/.installed ## Format and apply the safe fixes
+fix: $(VENV)/.dev-installed ## Format and apply the safe fixes
 	$(CARGO) fmt --all
 	$(BIN)/ruff check --fix-only --quiet .
 	$(BIN)/ruff format --quiet .
@@ -92,46 +115,42 @@ fix: $(VENV)/.installed ## Format and apply the safe fixes
 	$(BIN)/buf format --write
 
 .PHONY: protos
-protos: $(VENV)/.installed ## Regenerate the protobuf code of both languages
+protos: $(VENV)/.dev-installed ## Regenerate the protobuf code of both languages
 	$(BIN)/python tools/gen_protos.py
 
 .PHONY: openapi
-openapi: build ## Regenerate the OpenAPI document of the HTTP API
+openapi: build $(VENV)/.dev-installed ## Regenerate the OpenAPI document of the HTTP API
 	$(BIN)/python tools/gen_openapi.py
 
 .PHONY: guides
-guides: build ## Run the commands of the tutorial again, and write down what they print
+guides: test-setup ## Run the commands of the tutorial again, and write down what they print
 	$(BIN)/python -m tests.examples.record docs/tutorial.md
 
-$(VENV)/.docs-installed: $(VENV)/.installed requirements/docs.lock
-	$(BIN)/python -m pip install --quiet --disable-pip-version-check --no-deps --require-hashes -r requirements/docs.lock
-	touch $@
-
 .PHONY: docs
-docs: build $(VENV)/.docs-installed ## Build the documentation's site into target/site/html; a broken link fails
+docs: build $(VENV)/.dev-installed $(VENV)/.docs-installed ## Build the documentation's site into target/site/html; a broken link fails
 	$(BIN)/python tools/gen_docs.py
 
 # The state that `buf breaking` compares with: a buf image without comments. Renewed at a release, never to silence a
 # finding; before the first release, whenever a change is wanted.
 .PHONY: protos-baseline
-protos-baseline: $(VENV)/.installed ## Take proto/ as the released state of the wire contract
+protos-baseline: $(VENV)/.dev-installed ## Take proto/ as the released state of the wire contract
 	$(BIN)/buf build --exclude-source-info --output $(PROTOS_BASELINE)
 
+UV_LOCK := uv pip compile --quiet --generate-hashes --python-version 3.11 --no-header --no-annotate \
+  --no-emit-index-url --no-emit-find-links
+
 .PHONY: lock
-lock: $(VENV)/.installed ## Lock the Python dependencies again (needs uv)
-	uv pip compile --quiet pyproject.toml --group dev --generate-hashes --python-version 3.11 \
-	  --no-header --no-annotate --no-emit-index-url --no-emit-find-links -o requirements/dev.lock
-	uv pip compile --quiet --group bench --generate-hashes --python-version 3.11 \
-	  --no-header --no-annotate --no-emit-index-url --no-emit-find-links -o requirements/bench.lock
-	uv pip compile --quiet --group wheels --constraint requirements/dev.lock --generate-hashes --python-version 3.11 \
-	  --no-header --no-annotate --no-emit-index-url --no-emit-find-links -o requirements/wheels.lock
-	uv pip compile --quiet --group docs --constraint requirements/dev.lock --generate-hashes --python-version 3.11 \
-	  --no-header --no-annotate --no-emit-index-url --no-emit-find-links -o requirements/docs.lock
+lock: ## Lock the Python dependencies again (needs uv)
+	$(UV_LOCK) pyproject.toml --group dev -o requirements/dev.lock
+	$(UV_LOCK) pyproject.toml --group build --constraint requirements/dev.lock -o requirements/run.lock
+	$(UV_LOCK) --group bench -o requirements/bench.lock
+	$(UV_LOCK) --group wheels --constraint requirements/dev.lock -o requirements/wheels.lock
+	$(UV_LOCK) --group docs --constraint requirements/dev.lock -o requirements/docs.lock
 
 # --- Long runs and benchmarks -------------------------------------------------------------------
 
 .PHONY: test-slow
-test-slow: build-release ## The tests that take minutes: long pauses, 10,000 workers, made-up requests, simulations
+test-slow: system-packages build-release ## The tests that take minutes: long pauses, 10,000 workers, made-up requests, simulations
 	$(BIN)/pytest -q -m slow --override-ini timeout=1200
 	$(CARGO) run --quiet --release --locked -p zlayer-sim -- --seed 1 --workers 10000 --hours 24
 	$(CARGO) run --quiet --release --locked -p zlayer-sim -- --services --seeds 1..5000
@@ -158,11 +177,6 @@ bench-compare: build-release etcd ## The same heartbeats against etcd and a plai
 .PHONY: bench-idle
 bench-idle: build-release ## Memory, processor time and threads of servers and a worker that do nothing; needs root
 	$(BIN)/python benches/repeated.py --only idle
-
-# PySyncObj and supervisor are here alone, and of no use to anybody else.
-$(VENV)/.bench-installed: $(VENV)/.installed requirements/bench.lock
-	$(BIN)/python -m pip install --quiet --disable-pip-version-check --no-deps --require-hashes -r requirements/bench.lock
-	touch $@
 
 .PHONY: bench-raft-compare
 bench-raft-compare: build-release etcd $(VENV)/.bench-installed ## The same commits and leader kills on etcd and PySyncObj, in turns
@@ -200,16 +214,11 @@ performance: build ## Write the figures and charts of docs/performance.md from t
 
 # --- Releases -----------------------------------------------------------------------------------
 
-# zig, and what inspects wheels.
-$(VENV)/.wheels-installed: $(VENV)/.installed requirements/wheels.lock
-	$(BIN)/python -m pip install --quiet --disable-pip-version-check --no-deps --require-hashes -r requirements/wheels.lock
-	touch $@
-
 .PHONY: wheels
-wheels: $(VENV)/.wheels-installed ## Build the sdist and the wheels of all platforms into dist/, or of PLATFORMS (needs rustup)
+wheels: $(VENV)/.dev-installed $(VENV)/.wheels-installed ## Build the sdist and the wheels of all platforms into dist/, or of PLATFORMS (needs rustup)
 	PATH="$(abspath $(BIN)):$$PATH" $(BIN)/python tools/wheels.py $(PLATFORMS)
 
 .PHONY: test-bounds
-test-bounds: build ## The Python tests with the oldest, then the newest dependencies that pyproject.toml allows (needs uv)
+test-bounds: system-packages build ## The Python tests with the oldest, then the newest dependencies that pyproject.toml allows (needs uv)
 	$(BIN)/python tools/bounds.py lowest-direct
 	$(BIN)/python tools/bounds.py highest

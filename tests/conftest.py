@@ -8,6 +8,12 @@ from __future__ import annotations
 
 import os
 import signal
+from pathlib import Path
+
+import pytest
+
+#: Programs that `make system-packages` unpacks instead of installing them.
+_PROGRAMS = Path(__file__).parents[1] / "target" / "programs" / "bin"
 
 _UMASK = 0o022
 
@@ -63,3 +69,22 @@ def pytest_configure() -> None:
         if upper in _VARIABLES or upper.startswith(_PREFIXES) or upper.endswith(_SUFFIXES):
             del os.environ[name]
     os.environ["LANG"] = "C.UTF-8"
+    os.environ["PATH"] += f"{os.pathsep}{_PROGRAMS}"
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption(
+        "--fail-on-skip",
+        action="store_true",
+        help="count a skipped test as failed, on a machine that should be able to run them all",
+    )
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport(item: pytest.Item):
+    report = yield
+    is_skipped = report.skipped and not hasattr(report, "wasxfail")
+    if is_skipped and item.config.getoption("--fail-on-skip"):
+        report.outcome = "failed"
+        report.longrepr = f"--fail-on-skip: {report.longrepr[2]}"
+    return report

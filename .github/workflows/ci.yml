@@ -1,4 +1,4 @@
-# The gate, the documentation, the bounds of the dependencies, and what the Rust crates are licensed under.
+# The gate, the slow tests, the documentation, the bounds of the dependencies, and what the Rust crates are licensed under.
 name: CI
 
 on:
@@ -6,12 +6,13 @@ on:
     branches: [main]
   pull_request:
   schedule:
-    - cron: "17 4 * * 1" # New releases of dependencies break things without a commit.
+    - cron: "17 4 * * *" # The slow tests; and new releases of dependencies break things without a commit.
+  workflow_dispatch:
 
 permissions: {}
 
 concurrency:
-  group: ci-${{ github.ref }}
+  group: ci-${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: true
 
 jobs:
@@ -24,8 +25,25 @@ jobs:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
-      - run: sudo tools/system_packages.sh python3
-      - run: .ci/run
+      # As root, for the tests of partitions, power cuts and systemd.
+      - run: sudo --preserve-env env "PATH=$PATH" .ci/run
+        env:
+          PYTEST_ADDOPTS: --fail-on-skip
+
+  slow:
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 360
+    permissions:
+      contents: read
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+          fetch-depth: 0 # The earlier releases are built from the history.
+      - run: sudo --preserve-env env "PATH=$PATH" make test-slow
+        env:
+          PYTEST_ADDOPTS: --fail-on-skip
 
   docs:
     runs-on: ubuntu-24.04
@@ -36,17 +54,8 @@ jobs:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
-      - run: sudo tools/system_packages.sh python3
-      - name: Unpack promtool # Installed, the package prometheus would start a service.
-        working-directory: ${{ runner.temp }}
-        run: |
-          sudo apt-get update
-          apt-get download promtool || apt-get download prometheus
-          dpkg -x prom*.deb prometheus
-          echo "$PWD/prometheus/usr/bin" >> "$GITHUB_PATH"
-      - run: promtool --version # Without it its tests would be skipped.
+      - run: sudo tools/system_packages.sh tests
       - run: make docs
-      - run: .venv/bin/pytest -q tests/examples/test_monitoring.py
       - run: .venv/bin/pytest -q -m slow --override-ini timeout=1200 tests/examples/test_pages.py
 
   bounds:
@@ -67,8 +76,8 @@ jobs:
         with:
           persist-credentials: false
       - uses: astral-sh/setup-uv@20cfd1bf945f4377ade1205e4dbc17946fc9a30d # v10.0.1
-      - run: sudo tools/system_packages.sh python3
-      - run: make build
+      - run: sudo tools/system_packages.sh tests
+      - run: make system-packages build
       - run: .venv/bin/python tools/bounds.py "$RESOLUTION"
         env:
           RESOLUTION: ${{ matrix.resolution }}

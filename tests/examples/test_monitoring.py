@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import re
-import shutil
 import subprocess
 from pathlib import Path
 from typing import Any
@@ -13,6 +12,7 @@ import pytest
 import yaml
 
 from tests.cluster.harness import Cluster
+from tests.requirements import require
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(120)]
 
@@ -24,11 +24,6 @@ PANELS: list[dict[str, Any]] = json.loads((MONITORING / "dashboard.json").read_t
 
 #: Served where there is https, and where there are workers.
 NOT_HERE = {"zlayer_certificate_http_expires_seconds", "zlayer_certificate_node_expires_seconds"}
-
-promtool = shutil.which("promtool")
-needs_promtool = pytest.mark.skipif(
-    promtool is None, reason="promtool is not installed (Debian's package prometheus has it)"
-)
 
 
 def served(text: str) -> set[str]:
@@ -67,19 +62,19 @@ def test_the_panels_that_the_guide_names_are_there() -> None:
     assert set(names) <= titles
 
 
-@needs_promtool
 def test_the_rules_do_what_they_say() -> None:
+    require(promtool="prometheus")
     for verb, file in (("check", RULES), ("test", Path(__file__).with_name("alerts_test.yml"))):
         done = subprocess.run(
-            [str(promtool), verb, "rules", str(file)], capture_output=True, text=True, check=False
+            ["promtool", verb, "rules", str(file)], capture_output=True, text=True, check=False
         )
         assert done.returncode == 0, done.stdout + done.stderr
 
 
-@needs_promtool
 def test_prometheus_can_read_the_metrics(running: Cluster) -> None:
+    require(promtool="prometheus")
     text = running.client.get("/metrics").text
     done = subprocess.run(
-        [str(promtool), "check", "metrics"], input=text, capture_output=True, text=True, check=False
+        ["promtool", "check", "metrics"], input=text, capture_output=True, text=True, check=False
     )
     assert (done.returncode, done.stderr) == (0, "")
