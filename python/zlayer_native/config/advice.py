@@ -9,7 +9,7 @@ from zlayer_native.config.cluster_mode import ClusterMode
 from zlayer_native.config.document import Config
 from zlayer_native.config.origins import DEFAULT, Origin, Path, dotted, look_up
 from zlayer_native.config.problems import Advice, is_null
-from zlayer_native.config.raft import Raft
+from zlayer_native.config.raft import VOTERS_ADVISED_MAX, Raft
 from zlayer_native.config.static import Static
 from zlayer_native.config.worker_tier import WorkerTier, WorkerTierServer
 
@@ -77,6 +77,12 @@ def _cluster(cluster: ClusterMode) -> Iterator[tuple[Path, str]]:
 
 
 def _voters(count: int) -> Iterator[tuple[Path, str]]:
+    if count > VOTERS_ADVISED_MAX:
+        yield (
+            ("cluster", "peers"),
+            f"{count} voters make every write wait for {count // 2 + 1} disks, and no server can be"
+            f" added to them: use at most {VOTERS_ADVISED_MAX}",
+        )
     if count % 2 == 0:
         lost = count // 2 - 1
         yield (

@@ -11,8 +11,11 @@ from zlayer_native.config.cluster_mode import ClusterMode
 from zlayer_native.config.fields import BindAddressOrNull, Items, ServerId
 from zlayer_native.config.peers import RaftPeer, check_peers
 
-#: Every write waits for a majority of disks; the core refuses more.
-_VOTERS = Items(1, 7)
+#: Most voters that are advised: every write waits for a majority of their disks. The core adds no
+#: server to a cluster that has as many.
+VOTERS_ADVISED_MAX = 7
+
+_VOTERS = Items(1, 99)
 
 
 @registry.mode("raft")
@@ -21,7 +24,7 @@ class Raft(ClusterMode):
 
     Attributes:
         node_id: id of this node, 1..999; one of the peers has it.
-        peers: all voters, including this node.
+        peers: all voters, including this node. More than seven get a warning.
         raft_bind: `host:port` to listen on for the other voters, when that is another address than
             its `raft_addr`. Port 0 takes a free one, which is announced to the others.
     """

@@ -40,6 +40,12 @@ def test_an_even_number_of_voters(least: dict[str, Any], count: int) -> None:
         assert found["cluster.peers"] == told
 
 
+def test_nine_voters_are_taken_with_a_warning() -> None:
+    told = _advice(bent(RAFT, peers=_peers(9)))["cluster.peers"]
+    assert told.startswith("9 voters make every write wait for 5 disks")
+    assert told.endswith("use at most 7")
+
+
 #: Changes, and the smallest fleet where a worker may hold more than the failover TTL, and how much.
 FAILOVER: list[tuple[dict[str, Any], tuple[int, int] | None]] = [
     ({}, (14_501, 301)),

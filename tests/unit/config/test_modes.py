@@ -233,7 +233,7 @@ CHECKS: list[tuple[dict[str, Any], dict[str, Any], list[str]]] = [
     (WORKER, {"servers": ["a:1", "b:1", "A:1"]}, ["servers[2]: a:1 is listed twice (expected e"]),
     (WORKER, {"servers": [f"a{n}:1" for n in range(65)]}, ["servers: 65 servers (expected 1..64"]),
     # Peers.
-    (RAFT, {"peers": []}, ["peers: 0 peers (expected 1..7)"]),
+    (RAFT, {"peers": []}, ["peers: 0 peers (expected 1..99)"]),
     (RAFT, {"peers": {}}, ["peers: got a map (expected a list)"]),
     (RAFT, {"peers": [1]}, ["peers[0]: got 1 (expected a block of keys)"]),
     (RAFT, {"node_id": 9}, ["peers: no peer has this node's id 9 (expected 9 among 1, 2, 3)"]),

@@ -45,7 +45,7 @@ def test_a_range_is_the_one_that_is_held(keys: list[Key], name: str, kind: str) 
 
 def test_a_key_with_different_meanings_is_there_for_each(keys: list[Key]) -> None:
     peers = {key.modes: key.values for key in keys if key.key == "cluster.peers"}
-    assert peers == {("raft",): "1..7", ("static",): "1..999", ("worker-tier/server",): "1..7"}
+    assert peers == {("raft",): "1..99", ("static",): "1..999", ("worker-tier/server",): "1..7"}
 
 
 def test_the_command_lists_all_or_a_block() -> None:
