@@ -156,16 +156,23 @@ class Enroller:
         """Ask for what is configured differently since the last time; None if that is nothing.
 
         Labels that an operator has changed stay, unless the configuration has changed them, too.
-        A refusal is logged; the machine keeps the labels that it has.
+        A refusal is logged; the machine keeps the labels that it has. Labels from release 2d6d296
+        stay until some are configured: that release needed them at the first start only.
 
         Returns:
             All labels of the node.
         """
         asked: dict[str, str] = dict(self._machine["labels"])
-        before, _ = self._kept_labels(asked)
+        before, granted = self._kept_labels(asked)
+        is_inherited = self._are_labels_inherited()
+        if is_inherited and not asked:
+            return None
         new = {key: value for key, value in asked.items() if before.get(key) != value}
         unset = [key for key in before if key not in asked]
         if not (new or unset):
+            if is_inherited:
+                with contextlib.suppress(IdentityError):  # A full disk keeps no machine out.
+                    self._keep(self._kept_name(), asked, granted)
             return None
         on_failure = _log_failures("no server has changed this machine's labels yet")
         try:
@@ -223,11 +230,28 @@ class Enroller:
 
     def _keep_name(self, name: str) -> None:
         with contextlib.suppress(IdentityError):  # A full disk keeps no machine out.
-            self._keep(name, *self._kept_labels(dict(self._machine["labels"])))
+            asked, granted = self._kept_labels(dict(self._machine["labels"]))
+            self._keep(name, asked, granted, inherited=self._are_labels_inherited())
 
-    def _keep(self, name: str | None, asked: Mapping[str, str], granted: Mapping[str, str]) -> None:
-        kept = {"name": name, "asked": dict(asked), "granted": dict(granted)}
+    def _keep(
+        self,
+        name: str | None,
+        asked: Mapping[str, str],
+        granted: Mapping[str, str],
+        *,
+        inherited: bool = False,
+    ) -> None:
+        kept: dict[str, Any] = {"name": name, "asked": dict(asked), "granted": dict(granted)}
+        if inherited:
+            kept["inherited"] = True
         files.write_private(self._store.folder / _LABELS, json.dumps(kept).encode())
+
+    def _are_labels_inherited(self) -> bool:
+        """Whether the labels that were requested last are those that release 2d6d296 stored."""
+        with contextlib.suppress(IdentityError, ValueError, TypeError):
+            kept = json.loads(files.read_private(self._store.folder / _LABELS))
+            return "name" not in kept or "inherited" in kept  # That release stored no name.
+        return False
 
     def _kept_name(self) -> str | None:
         """Return the name that was requested last; None where the file is missing or damaged."""

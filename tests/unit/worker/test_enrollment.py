@@ -176,6 +176,26 @@ async def test_lost_or_odd_labels_are_no_reason_to_stay_out(
     assert (await again.ensure_member(now())).labels == {"zone": "a"}
 
 
+@pytest.mark.parametrize("own", [{"gpu": "b"}, {"zone": "a"}])
+async def test_labels_of_release_2d6d296_stay_until_the_worker_has_its_own(
+    issuer: Issuer, store: IdentityStore, own: dict[str, str]
+):
+    first, _ = make_enroller(store, issuer.identity())
+    identity = (await first.ensure_member(now())).identity
+    (store.folder / "labels.json").write_text('{"asked": {"gpu": "b"}, "granted": {"gpu": "b"}}')
+    for name in ("w1", "w2"):  # Each name rewrites the file.
+        without, registrar = make_enroller(store, name=name, labels={})
+        assert (await without.ensure_member(now())).labels == {"gpu": "b"}
+        assert await without.change_labels(identity) is None
+        without.note_name(identity)
+        assert registrar.asked == []
+    with_own, _ = make_enroller(store, labels=own)
+    await with_own.change_labels(identity)
+    assert (await with_own.ensure_member(now())).labels == own
+    without, _ = make_enroller(store, labels={})
+    assert await without.change_labels(identity) == {}
+
+
 async def test_no_identity_and_no_token_says_how_to_get_one(store: IdentityStore):
     enroller, registrar = make_enroller(store, token=TokenSource())
     with pytest.raises(ConfigError, match="zlayerd token create"):
