@@ -71,6 +71,8 @@ struct Inner {
     /// Another offset that a majority agrees on, and since when.
     candidate: Option<(i64, MonoMs)>,
     is_agreed: bool,
+    /// Whether `offset` was chosen while too few servers answered. It may be the log's newest stamp, so no clock is judged by it.
+    is_guessed: bool,
     wrong: BTreeSet<NodeId>,
 }
 
@@ -142,7 +144,7 @@ impl ClusterClock {
             .map(|(id, reading)| {
                 json!({
                     "id": id,
-                    "skew_ms": inner.offset.map(|offset| reading.offset - offset),
+                    "skew_ms": inner.reference().map(|offset| reading.offset - offset),
                     "rtt_ms": reading.rtt_ms,
                 })
             })
@@ -154,7 +156,7 @@ impl ClusterClock {
     pub(crate) fn skew(&self) -> (u64, u64) {
         let now = self.clock.now();
         let inner = self.inner();
-        let Some(offset) = inner.offset else { return (0, 0) };
+        let Some(offset) = inner.reference() else { return (0, 0) };
         let skews = inner.fresh(now).map(|(_, reading)| reading.offset.abs_diff(offset));
         (skews.max().unwrap_or(0), inner.wrong.len() as u64)
     }
@@ -184,6 +186,11 @@ impl Inner {
         UnixMs(if wall.0 < EARLIEST_MS { self.stamp.0 } else { wall.0.min(latest) })
     }
 
+    /// The offset that the servers' clocks are compared with.
+    fn reference(&self) -> Option<i64> {
+        self.offset.filter(|_| !self.is_guessed)
+    }
+
     fn fresh(&self, now: MonoMs) -> impl Iterator<Item = (NodeId, Reading)> {
         let fresh = move |reading: &Reading| now.since(reading.at) <= FRESH_MS;
         self.readings.iter().map(|(id, reading)| (*id, *reading)).filter(move |(_, r)| fresh(r))
@@ -205,11 +212,13 @@ impl Inner {
             agreeing > voters.len() / 2
         });
         self.is_agreed = agreed.is_some();
+        let has_majority = offsets.len() > voters.len() / 2;
         match (self.offset, agreed, median) {
             (None, Some(agreed), _) => self.offset = Some(agreed),
             (None, None, Some(median)) if now.0 >= UNDECIDED_MS => {
                 let stamped = self.stamp.0.min(LATEST_MS) as i64 - now.0.min(LATEST_MS) as i64;
                 self.offset = Some(if self.stamp.0 == 0 { median } else { median.min(stamped) });
+                self.is_guessed = true;
             }
             (Some(offset), Some(agreed), _) if offset.abs_diff(agreed) <= TOLERANCE_MS => {
                 self.offset = Some(agreed);
@@ -227,12 +236,15 @@ impl Inner {
             },
             _ => self.candidate = None,
         }
+        if has_majority && self.candidate.is_none() {
+            self.is_guessed = false;
+        }
         self.note_wrong(now, &mut changes);
         changes
     }
 
     fn note_wrong(&mut self, now: MonoMs, changes: &mut Vec<ClockChange>) {
-        let Some(offset) = self.offset else { return };
+        let Some(offset) = self.reference() else { return };
         let wrong: BTreeMap<NodeId, i64> = self
             .fresh(now)
             .map(|(id, reading)| (id, reading.offset - offset))
@@ -370,6 +382,19 @@ mod tests {
         servers.wrong.insert(1, 2 * DAY);
         servers.run(20_000, &[1, 2]);
         assert!((-10_000..=0).contains(&servers.error()), "{}", servers.error());
+    }
+
+    #[test]
+    fn a_server_that_hears_no_majority_blames_no_clock() {
+        let mut servers = Servers::new(3, START - HOUR as u64);
+        servers.run(60_000, &[1]);
+        assert_eq!(servers.changes, []);
+        servers.run(5_000, &[1, 2, 3]);
+        assert_eq!(servers.error(), 0);
+        assert!(matches!(servers.changes[..], [ClockChange::Stepped(_)]), "{:?}", servers.changes);
+        servers.wrong.insert(2, HOUR);
+        servers.run(1_000, &[1, 2, 3]);
+        assert_eq!(servers.changes.last(), Some(&ClockChange::Wrong(2, HOUR)));
     }
 
     #[test]
