@@ -9,12 +9,13 @@ import pytest
 
 from tests.contract import golden_files as golden
 from zlayer_native.api.auth import ApiTokens, Scope
+from zlayer_native.cli.token_lookup import read_offline
 from zlayer_native.config import load_config
 from zlayer_native.errors import ConfigError, IdentityError
 from zlayer_native.identity import files
 from zlayer_native.identity.authority import Authority
 from zlayer_native.identity.store import IdentityStore
-from zlayer_native.identity.token import decode
+from zlayer_native.identity.token import decode, has_first_format
 
 
 @pytest.mark.parametrize("kept", golden.sets(), ids=lambda path: path.name)
@@ -34,6 +35,18 @@ def test_files_of_a_released_version_are_read(kept: Path, tmp_path: Path) -> Non
     found = tokens.authenticate(golden.SECRET, golden.CREATED_S)
     assert found is not None
     assert (found.name, found.scope) == ("ops", Scope.OPERATE)
+
+
+def test_a_token_of_release_2d6d296_is_read(tmp_path: Path) -> None:
+    folder = golden.copy_private(golden.FOLDER / "0.1", tmp_path / "files")
+    signer = Authority.open(folder / "cluster").token_signer
+    first, later = (
+        (folder / name).read_text(encoding="utf-8").strip()
+        for name in ("join-2d6d296.token", "join.token")
+    )
+    assert signer.verify(first, golden.CREATED_S) == golden.CLAIMS
+    assert (has_first_format(first), has_first_format(later)) == (True, False)
+    assert (read_offline(first)["format"], read_offline(later)["format"]) == (1, 2)
 
 
 def contents(folder: Path) -> dict[Path, bytes]:

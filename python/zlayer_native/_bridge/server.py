@@ -278,6 +278,10 @@ class Server(Requests):
         """A page of the ids above `after` that a token gave; None if there is no such token."""
         return _document(self._node.token_nodes(jti, after, limit))
 
+    def token_origin(self, jti: str) -> tuple[bool, bool]:
+        """Whether release 2d6d296 wrote a token's record, and whether a CA rotation ever began."""
+        return self._node.token_origin(jti)
+
     def token_node(self, jti: str, key_hash: str) -> int | None:
         """The id that a token gave to the machine with this key; None if it admitted none."""
         return self._node.token_node(jti, key_hash)

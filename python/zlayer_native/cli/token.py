@@ -24,6 +24,7 @@ app = options.new_app("Make, list, inspect and revoke the tokens that let machin
 
 #: Nodes of a token that a table names.
 _NODES_SHOWN = 20
+_FIRST_FORMAT = "of release 2d6d296: it also ends when a rotation of the CA begins"
 
 _Jti = Annotated[
     str,
@@ -340,6 +341,7 @@ def _print_offline(read: dict[str, Any]) -> None:
             ("uses", Cell(f"at most {read['uses_max']}")),
             ("labels", Cell(text.labels(read["labels"]))),
             ("workers may set", Cell(",".join(read["labels_allowed"]))),
+            *([("format", Cell(_FIRST_FORMAT, "yellow"))] if read["format"] == 1 else []),
             ("signature", Cell("not checked: only the cluster's servers can", "yellow")),
         ]
     )

@@ -103,7 +103,7 @@ def read_offline(line: str) -> dict[str, Any]:
     Raises:
         TokenInvalid: it is not a whole token.
     """
-    from zlayer_native.identity.token import decode
+    from zlayer_native.identity.token import decode, has_first_format
 
     read = decode(line)
     claims = read.claims
@@ -116,5 +116,6 @@ def read_offline(line: str) -> dict[str, Any]:
         "uses_max": claims.uses_max,
         "labels": dict(claims.labels),
         "labels_allowed": list(claims.labels_allowed),
+        "format": 1 if has_first_format(line) else 2,
         "signature_checked": False,
     }

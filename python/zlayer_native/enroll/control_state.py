@@ -20,6 +20,9 @@ class ControlState(Proposes, Protocol):
     def token_node(self, jti: str, key_hash: str) -> int | None:
         """Return the id that a token gave to the machine with this key, as far as is known here."""
 
+    def token_origin(self, jti: str) -> tuple[bool, bool]:
+        """Return whether release 2d6d296 wrote a token's record, and if a CA rotation began."""
+
     def node(self, node_id: int) -> dict[str, Any] | None:
         """Return a node's record, which may be stale; None if there is none or it was removed."""
 
@@ -38,6 +41,9 @@ class Core(Proposes, Protocol):
 
     def token_node(self, jti: str, key_hash: str) -> int | None:
         """Return the id that a token gave to the machine with this key."""
+
+    def token_origin(self, jti: str) -> tuple[bool, bool]:
+        """Return whether release 2d6d296 wrote a token's record, and if a CA rotation began."""
 
     def node(self, node_id: int) -> bytes | None:
         """Return a node's record."""
@@ -67,6 +73,10 @@ class CoreControlState:
     def token_node(self, jti: str, key_hash: str) -> int | None:
         """Implement `ControlState`."""
         return self._core.token_node(jti, key_hash)
+
+    def token_origin(self, jti: str) -> tuple[bool, bool]:
+        """Implement `ControlState`."""
+        return self._core.token_origin(jti)
 
     def node(self, node_id: int) -> dict[str, Any] | None:
         """Implement `ControlState`."""

@@ -19,6 +19,7 @@ from google.protobuf.message import DecodeError, Message
 
 from zlayer_native._proto.zlayer.cluster.v1 import enrollment_pb2 as pb
 from zlayer_native._proto.zlayer.cluster.v1 import member_pb2
+from zlayer_native.enroll import compat
 from zlayer_native.enroll.admission import Admission, WorkerJoinRequest
 from zlayer_native.enroll.control_state import ControlState
 from zlayer_native.enroll.member_changes import MemberChanges, SignedBy
@@ -135,9 +136,17 @@ class EnrollmentService:
             "ChangeLabels": self._handler(member_pb2.ChangeLabelsRequest, self._change_labels),
             "ChangeName": self._handler(member_pb2.ChangeNameRequest, self._change_name),
         }
+        old_status = compat.old_status_for
+        of_first_release = {
+            "Register": self._handler(pb.RegisterRequest, self._register, old_status),
+            "JoinServer": self._handler(pb.JoinServerRequest, compat.refuse_server, old_status),
+            "Challenge": self._handler(pb.ChallengeRequest, self._challenge, old_status),
+            "Renew": self._handler(pb.RenewRequest, self._renew, old_status),
+        }
         return [
             grpc.method_handlers_generic_handler(SERVICE_NAME, methods),
             grpc.method_handlers_generic_handler(MEMBER_SERVICE_NAME, of_members),
+            grpc.method_handlers_generic_handler(compat.SERVICE_NAME, of_first_release),
         ]
 
     def metrics(self) -> dict[str, float]:
@@ -154,7 +163,10 @@ class EnrollmentService:
         }
 
     def _handler(
-        self, kind: type[_Request], work: Callable[[_Request], Awaitable[_Response]]
+        self,
+        kind: type[_Request],
+        work: Callable[[_Request], Awaitable[_Response]],
+        status_of: Callable[[BaseException], RpcStatus] = status_for,
     ) -> grpc.RpcMethodHandler[bytes, bytes]:
         async def handle(content: bytes, context: Context) -> bytes:
             try:
@@ -162,7 +174,7 @@ class EnrollmentService:
             except asyncio.CancelledError:
                 raise
             except Exception as error:
-                answer = status_for(error)
+                answer = status_of(error)
                 self._record_refusal(answer, error)
                 await context.abort(answer.code, answer.text, answer.metadata())
                 raise  # Not reached: abort raises.

@@ -6,11 +6,12 @@ from collections.abc import Callable
 from datetime import UTC, datetime
 from typing import Any
 
+from zlayer_native.enroll import compat
 from zlayer_native.enroll.control_state import ControlState
 from zlayer_native.errors import KeyInUse, TokenUsedUp
 from zlayer_native.identity.authority import Authority
 from zlayer_native.identity.claims import SignedClaims
-from zlayer_native.identity.token import expired, not_admitted
+from zlayer_native.identity.token import expired, has_first_format, not_admitted
 
 
 class TokenValidator:
@@ -38,6 +39,8 @@ class TokenValidator:
             IdentityError: this server's clock is behind.
         """
         token = self._authority.token_signer.verify(line, self._now())
+        if has_first_format(line):
+            await compat.check_token(self._state, token.jti)
         record = await self._record(token)
         if record["revoked"]:
             raise not_admitted(token.jti, "was revoked")

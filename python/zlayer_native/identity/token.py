@@ -32,6 +32,7 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ed25519
 
 from zlayer_native.errors import IdentityError, InvalidRequest, TokenInvalid
+from zlayer_native.identity import compat
 from zlayer_native.identity.certificate import CA_CERTIFICATES_MAX, check_cas
 from zlayer_native.identity.claims import Claims, SignedClaims, claims_json, fault, parse_claims
 from zlayer_native.identity.names import check_cluster_id
@@ -106,6 +107,8 @@ def verify(
 ) -> SignedClaims:
     """Verify a presented line: form, signature, id, cluster, CA, time.
 
+    The id of a line in the first format can't be verified here: see `has_first_format`.
+
     Args:
         line: as it came.
         signer: key of the cluster's token signer.
@@ -129,17 +132,29 @@ def verify(
             raise _wrong_cluster()
         signed, signature = content[:-_SIGNATURE_BYTES], content[-_SIGNATURE_BYTES:]
         if not hmac.compare_digest(signature, _signature(signer, signed)):
-            raise fault("the signature is not ours")
-        if token.jti != _jti(carried, secret):
+            if not compat.is_signed_token(signer, content):
+                raise fault("the signature is not ours")
+        elif token.jti != _jti(carried, secret):
             raise fault("it is signed with our token.key, but its id is forged")
     except InvalidRequest as error:
-        raise TokenInvalid(_REFUSED, code="token_invalid") from error
+        raise refused() from error
     if token.cluster_id != cluster_id:
         raise _wrong_cluster()
     if ca_ders[0] not in carried:
         raise not_admitted(token.jti, "is of a CA that has been replaced: make a new token")
     _check_time(token, now_s)
     return token
+
+
+def has_first_format(line: str) -> bool:
+    """Whether a whole line has the format of release 2d6d296: no secret in it gives its id."""
+    claims, ca_ders, secret = _split(_decode_base64(line))
+    return parse_claims(claims).jti != _jti(ca_ders, secret)
+
+
+def refused() -> TokenInvalid:
+    """Return the error for a line that is not genuine. Its text is the same for every cause."""
+    return TokenInvalid(_REFUSED, code="token_invalid")
 
 
 def not_admitted(jti: str, why: str) -> TokenInvalid:

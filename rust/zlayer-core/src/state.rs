@@ -15,6 +15,7 @@ mod assignment_index;
 mod ca;
 mod clients;
 mod clock;
+mod compat;
 mod contents;
 mod control_state;
 mod desired;

@@ -26,6 +26,7 @@ mod admission;
 mod batcher;
 mod call_refusal;
 mod client;
+mod compat;
 mod completions;
 mod descriptors;
 mod dial;

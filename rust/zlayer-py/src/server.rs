@@ -161,6 +161,11 @@ impl ServerNode {
             .run_detached(py, || Ok::<_, PyErr>(self.node.token_nodes_json(jti, after, limit)))
     }
 
+    fn token_origin(&self, jti: &str) -> PyResult<(bool, bool)> {
+        self.owner.check()?;
+        Ok(self.node.token_origin(jti))
+    }
+
     fn token_node(&self, jti: &str, key_hash: &str) -> PyResult<Option<u64>> {
         self.owner.check()?;
         Ok(self.node.token_node(jti, key_hash))

@@ -74,6 +74,9 @@ class InMemoryState:
             record["use_count"] = len(record.pop("uses"))
         return record
 
+    def token_origin(self, jti: str) -> tuple[bool, bool]:
+        return False, False
+
     def token_node(self, jti: str, key_hash: str) -> int | None:
         token = self.tokens.get(jti)
         return None if token is None else token["uses"].get(key_hash)

@@ -76,9 +76,9 @@ pub struct ClassCount {
 #[serde(deny_unknown_fields)]
 pub(super) struct Dropped {
     /// Number of events.
-    count: u64,
+    pub(super) count: u64,
     /// Revision of the newest.
-    revision: u64,
+    pub(super) revision: u64,
 }
 
 /// The newest events of one class.
@@ -161,6 +161,12 @@ impl EventLog {
         // Sorted runs, which a stable sort merges.
         kept.sort_by_key(|event| event.revision);
         kept
+    }
+
+    /// Return the kept events of a class, oldest first, and the number of those that were dropped.
+    pub(super) fn of_class(&self, class: EventClass) -> (impl Iterator<Item = &EventRecord>, u64) {
+        let ring = &self.rings[class.index()];
+        (ring.events.iter().map(AsRef::as_ref), ring.dropped.count)
     }
 
     pub(super) fn counts(&self) -> [ClassCount; EventClass::ALL.len()] {

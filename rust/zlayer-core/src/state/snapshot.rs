@@ -6,6 +6,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 use super::assignment_index::AssignmentIndex;
+use super::compat;
 use super::control_state::State;
 use super::digest::Digest;
 use super::events::{Dropped, EventLog};
@@ -284,9 +285,14 @@ impl TryFrom<StateSnapshot> for State {
             &services,
         );
         let last_revision = snapshot.last_revision;
+        let written = if snapshot.events_dropped.is_empty() {
+            compat::dropped_events(&snapshot.events)
+        } else {
+            snapshot.events_dropped
+        };
         // Classes were added at the end.
         let mut dropped = [Dropped::default(); EventClass::ALL.len()];
-        for (to, from) in dropped.iter_mut().zip(snapshot.events_dropped) {
+        for (to, from) in dropped.iter_mut().zip(written) {
             *to = from;
         }
         let events = EventLog::from_parts(snapshot.events, dropped, last_revision)

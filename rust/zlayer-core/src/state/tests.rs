@@ -5,6 +5,7 @@ mod api_tokens;
 mod ca;
 mod clients;
 mod clock;
+mod compat;
 mod contents;
 mod desired;
 mod events;

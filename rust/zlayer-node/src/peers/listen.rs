@@ -23,6 +23,7 @@ use super::threads::Threads;
 use crate::accept::{self, BoundListener, Listener};
 use crate::client_verifier;
 use crate::clock::Clock;
+use crate::compat::OldPeers;
 use crate::handshakes::{Handshake, HandshakeError};
 use crate::limits::ConnectionLimit;
 use crate::peer_identity::{self, ServerIdentity};
@@ -39,6 +40,7 @@ pub(super) struct PeerListener {
     pub(super) credentials: Arc<Credentials>,
     pub(super) addresses: Arc<AddressBook>,
     pub(super) handler: Arc<OnceLock<Arc<dyn RequestHandler>>>,
+    pub(super) old_peers: Arc<OldPeers>,
     pub(super) metrics: Arc<PortMetrics>,
     pub(super) closing: CancellationToken,
     /// Whether `GET /health` without TLS is answered.
@@ -93,8 +95,8 @@ impl PeerListener {
         let Some(_permit) = connections.admit(address.ip()) else {
             return self.metrics.refused_connections.add("connections");
         };
-        let service =
-            HyperService::new(identity.node_id, &self.handler, self.threads.others.clone());
+        let (others, old_peers) = (self.threads.others.clone(), Arc::clone(&self.old_peers));
+        let service = HyperService::new(identity.node_id, &self.handler, others, old_peers);
         let closing = self.closing.clone();
         let valid_ms = identity.not_after.0.saturating_sub(Clock::unix().0);
         let connection = http2::Builder::new(TokioExecutor::new())

@@ -23,6 +23,7 @@ use zlayer_wire::raft::{
 };
 
 use super::channel::MESSAGE_BYTES_MAX;
+use crate::compat::OldPeers;
 
 /// Path of a node's health, for the other nodes of a cluster without a vote.
 pub(super) const HEALTH_PATH: &str = "/health";
@@ -163,7 +164,9 @@ impl PeerService for CallerService {
 
 /// What a server gets at the other end of one connection: the RPCs, and `/health`.
 pub(super) struct HyperService {
+    from: u64,
     rpcs: PeerServiceServer<CallerService>,
+    old_peers: Arc<OldPeers>,
     handler: Arc<OnceLock<Arc<dyn RequestHandler>>>,
 }
 
@@ -174,9 +177,10 @@ impl HyperService {
         from: u64,
         handler: &Arc<OnceLock<Arc<dyn RequestHandler>>>,
         others: Handle,
+        old_peers: Arc<OldPeers>,
     ) -> Self {
         let rpcs = CallerService::server(from, others, Arc::clone(handler));
-        Self { rpcs, handler: Arc::clone(handler) }
+        Self { from, rpcs, old_peers, handler: Arc::clone(handler) }
     }
 }
 
@@ -191,6 +195,9 @@ impl hyper::service::Service<HttpRequest<Incoming>> for HyperService {
         {
             let body = tonic::body::Body::new(Full::new(document));
             return Box::pin(ready(Ok(HttpResponse::new(body))));
+        }
+        if let Some(refusal) = self.old_peers.refuse(self.from, request.uri().path()) {
+            return Box::pin(ready(Ok(refusal)));
         }
         // The generated service is always ready.
         self.rpcs.clone().call(request)

@@ -32,6 +32,7 @@ use super::credentials::Credentials;
 use super::service::HEALTH_PATH;
 use super::threads::Threads;
 use crate::batcher::Batched;
+use crate::compat::OldPeers;
 use crate::session::H2Client;
 
 /// Time limit for the leader's answer to a command. The control log gives up earlier by itself.
@@ -64,11 +65,13 @@ pub(crate) struct PeerTransport {
     addresses: Arc<AddressBook>,
     /// Channels by server and kind.
     channels: Mutex<HashMap<(u64, ChannelKind), Addressed>>,
+    pub(super) old_peers: Arc<OldPeers>,
 }
 
 impl PeerTransport {
     pub(super) fn new(threads: Threads, credentials: Arc<Credentials>) -> Self {
-        Self { threads, credentials, addresses: Arc::default(), channels: Mutex::default() }
+        let (addresses, channels, old_peers) = Default::default();
+        Self { threads, credentials, addresses, channels, old_peers }
     }
 
     /// Further addresses of the other servers.
@@ -116,6 +119,8 @@ impl PeerTransport {
     ) -> Result<Bytes, TransportError> {
         let mut client = self.sessions(target).await?;
         let answer = client.forward(ForwardRequest { body: request }).await;
+        // Every server asks each of the others for its clock this way, whatever its role.
+        let answer = answer.inspect_err(|status| self.old_peers.note_answer(target.id, status));
         answer.map(|answer| answer.into_inner().body).map_err(|status| not_forwarded(&status))
     }
 

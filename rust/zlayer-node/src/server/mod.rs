@@ -238,6 +238,14 @@ impl ServerNode {
         token_views::token_nodes(self.shared(), jti, after, limit)
     }
 
+    /// Whether the first release wrote a token's record, and whether a rotation of the CA was ever begun.
+    pub fn token_origin(&self, jti: &str) -> (bool, bool) {
+        let state = &self.shared().state;
+        state.with_state(|state| {
+            (state.is_token_of_first_release(jti), state.has_begun_ca_rotation())
+        })
+    }
+
     /// The id that a token gave to the machine with this key.
     pub fn token_node(&self, jti: &str, key_hash: &str) -> Option<NodeId> {
         token_views::token_node(self.shared(), jti, key_hash)

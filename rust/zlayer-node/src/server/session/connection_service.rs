@@ -4,8 +4,8 @@ use std::convert::Infallible;
 use std::future::ready;
 use std::pin::Pin;
 
-use futures_util::FutureExt;
 use futures_util::future::Map;
+use futures_util::{FutureExt, TryFutureExt};
 use http::{Request, Response};
 use hyper::body::Incoming;
 use tonic::Status;
@@ -16,6 +16,7 @@ use zlayer_wire::v1::coordination_service_server::CoordinationServiceServer;
 use super::call::{self, CalledService};
 use super::connection::CallSource;
 use super::service::WorkerService;
+use crate::compat;
 use crate::server::coordination::service::Coordination;
 
 /// The services of the port, shared by all connections.
@@ -56,6 +57,7 @@ impl hyper::service::Service<Request<Incoming>> for ConnectionService {
     type Future = Map<BoxFuture<ServiceResult>, fn(ServiceResult) -> ServiceResult>;
 
     fn call(&self, mut request: Request<Incoming>) -> Self::Future {
+        let is_first_release = compat::rename_call(&mut request);
         let answer: BoxFuture<ServiceResult> = match call::check(&request) {
             Ok((service, deadline)) => {
                 request.extensions_mut().insert(self.caller.clone());
@@ -64,6 +66,10 @@ impl hyper::service::Service<Request<Incoming>> for ConnectionService {
                 }
                 // The generated services are always ready.
                 match service {
+                    CalledService::ControlPlane if is_first_release => {
+                        let answer = self.services.control_plane.clone().call(request);
+                        Box::pin(answer.map_ok(compat::rename_refusals))
+                    }
                     CalledService::ControlPlane => {
                         self.services.control_plane.clone().call(request)
                     }

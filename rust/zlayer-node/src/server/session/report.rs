@@ -19,6 +19,7 @@ use zlayer_wire::v1::{Hello, ReportStatusRequest, ReportStatusResponse};
 
 use super::call::{self, Deadline, QUOTED_MAX};
 use super::connection::CallSource;
+use crate::compat::FirstRelease;
 use crate::refusal::{Refused, SessionRefusal};
 use crate::server::lead::engine::EngineLease;
 use crate::server::lead::open_error::SessionOpenError;
@@ -52,6 +53,8 @@ pub(crate) struct ReportStream {
     granted: Option<Ack>,
     /// The newest answer.
     last: Option<Ack>,
+    /// Set for a worker of the first release.
+    first_release: Option<FirstRelease>,
 }
 
 enum SessionPhase {
@@ -72,6 +75,7 @@ impl ReportStream {
         session: SessionId,
         inbound: Streaming<ReportStatusRequest>,
         deadline: Option<Deadline>,
+        first_release: Option<FirstRelease>,
     ) -> Self {
         let (phase, deadline) = (SessionPhase::Fresh, deadline.map(Deadline::sleep));
         Self {
@@ -86,6 +90,7 @@ impl ReportStream {
             awaited: VecDeque::new(),
             granted: None,
             last: None,
+            first_release,
         }
     }
 
@@ -109,7 +114,8 @@ impl ReportStream {
         if !self.caller.usage.reports.take(self.shared.clock.now(), rate, burst) {
             return Err(SessionRefusal::TooFast.into());
         }
-        if report.seq != self.seq.wrapping_add(1) {
+        // A worker of the first release skips the number of a report that a newer one replaced before it was sent.
+        if report.seq != self.seq.wrapping_add(1) && self.first_release.is_none() {
             return Err(SessionRefusal::Protocol.saying(format!(
                 "the report after seq {} has seq {}: it is 1 in the first report and grows by 1",
                 self.seq, report.seq
@@ -219,7 +225,9 @@ impl ReportStream {
 
     /// Have the worker's inventory recorded if it is not the recorded one.
     fn note_inventory(&self, hello: &Hello) {
-        let inventory = hello.inventory.as_ref().map(inventory_of);
+        // The watch of the first release carries no replicas, so its workers have room for none.
+        let inventory = hello.inventory.as_ref().filter(|_| self.first_release.is_none());
+        let inventory = inventory.map(inventory_of);
         let node = self.caller.connection.node_id;
         let (is_known, is_assigned) = self.shared.state.with_state(|state| {
             let is_known = state.node(node).is_some_and(|record| record.inventory == inventory);

@@ -16,6 +16,7 @@ use super::call::{self, Deadline};
 use super::connection::CallSource;
 use super::report::ReportStream;
 use super::watch::AssignmentStream;
+use crate::compat::FirstRelease;
 use crate::refusal::{Refused, SessionRefusal};
 use crate::server::shared::Shared;
 
@@ -63,8 +64,10 @@ impl ControlPlaneService for WorkerService {
             return Err(self.refuse(SessionRefusal::Protocol.saying(text)));
         }
         let deadline = request.extensions_mut().remove::<Deadline>();
+        let release = request.extensions_mut().remove::<FirstRelease>();
         let (shared, inbound) = (Arc::clone(&self.shared), request.into_inner());
-        Ok(tonic::Response::new(ReportStream::new(shared, caller, session, inbound, deadline)))
+        let stream = ReportStream::new(shared, caller, session, inbound, deadline, release);
+        Ok(tonic::Response::new(stream))
     }
 
     type WatchAssignmentsStream = AssignmentStream;
@@ -80,6 +83,7 @@ impl ControlPlaneService for WorkerService {
             caller.connection,
             request.get_ref().last_revision,
             deadline,
+            request.extensions().get::<FirstRelease>().copied(),
         )))
     }
 

@@ -17,6 +17,7 @@ use zlayer_wire::v1::{RenewalRequest, ServerList, WatchAssignmentsResponse};
 use super::assignments::responses;
 use super::call::{self, Deadline};
 use super::connection::Connection;
+use crate::compat::{self, FirstRelease};
 use crate::server::shared::Shared;
 
 /// Time between two looks whether this server has applied what the worker has seen.
@@ -45,6 +46,8 @@ pub(crate) struct AssignmentStream {
     servers_sent: Arc<Vec<String>>,
     /// Number of the renewals that were looked at, as the list of servers has it.
     renewals_seen: u64,
+    /// Set for a worker of the first release.
+    first_release: Option<FirstRelease>,
     done: bool,
 }
 
@@ -54,6 +57,7 @@ impl AssignmentStream {
         connection: Arc<Connection>,
         last_revision: u64,
         deadline: Option<Deadline>,
+        first_release: Option<FirstRelease>,
     ) -> Self {
         connection.hold_open();
         let deadline = deadline.map(Deadline::sleep);
@@ -70,12 +74,16 @@ impl AssignmentStream {
             has_requests: false,
             servers_sent: Arc::default(),
             renewals_seen: 0,
+            first_release,
             done: false,
         }
     }
 
     /// The next response, if there is one.
     fn next(&mut self, cx: &mut Context<'_>) -> Option<WatchAssignmentsResponse> {
+        if self.first_release.is_some() {
+            return self.sent.replace(0).is_none().then(compat::no_assignments);
+        }
         if self.parts.is_empty() && self.must_look(cx) {
             self.look();
         }

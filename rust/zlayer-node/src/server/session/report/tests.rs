@@ -27,7 +27,7 @@ fn goodbye(bench: &Bench) -> ReportStream {
     let inbound = Streaming::new_request(codec.decoder(), body, None, None);
     let caller = CallSource { connection: bench.connect(NODE), usage: Arc::<NodeUsage>::default() };
     let session = SessionId(bench.shared.registry.next_id());
-    ReportStream::new(Arc::clone(&bench.shared), caller, session, inbound, None)
+    ReportStream::new(Arc::clone(&bench.shared), caller, session, inbound, None, None)
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,0 +1,186 @@
+//! The first release (2d6d296) on the wire. Its workers are served under its names; its servers can't be, and are reported.
+//!
+//! Its messages have the field numbers and types of today's, so a call is renamed and then takes the usual path. What differs
+//! is the name of the service and some reasons of refusals.
+
+use std::collections::HashMap;
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use http::{HeaderMap, Request, Response, Uri};
+use http_body_util::BodyExt;
+use hyper::body::Frame;
+use tonic::body::Body;
+use tonic::{Code, Status};
+use zlayer_wire::v1::watch_assignments_response::Kind;
+use zlayer_wire::v1::{AssignmentSnapshot, WatchAssignmentsResponse};
+
+use crate::refusal::{self, SessionRefusal};
+
+/// Paths of the first release's methods for workers, with today's.
+const WORKER_PATHS: [(&str, &str); 2] = [
+    (
+        "/zlayer.cluster.v1.ControlPlane/ReportStatus",
+        "/zlayer.cluster.v1.ControlPlaneService/ReportStatus",
+    ),
+    (
+        "/zlayer.cluster.v1.ControlPlane/WatchAssignments",
+        "/zlayer.cluster.v1.ControlPlaneService/WatchAssignments",
+    ),
+];
+
+/// Beginning of the paths that servers of the first release call.
+const PEER_PATHS: &str = "/zlayer.raft.v1.Peers/";
+
+/// What a worker reports of a server of the first release.
+pub(crate) const OLD_SERVER: &str = "the server is of release 2d6d296, which does not serve later workers: upgrade the servers first";
+
+/// What servers of both sides log when they meet.
+const MIXED_SERVERS: &str = "servers of release 2d6d296 can't run together with later ones: stop all servers, upgrade them, \
+                             then start them again";
+
+/// Time between two warnings about the same server. Chosen: it is asked several times a second.
+const WARNING_INTERVAL: Duration = Duration::from_secs(30);
+
+/// Marks a request that came under a name of the first release.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct FirstRelease;
+
+/// Give a worker's call of the first release today's path, and mark it. Returns whether it is such a call.
+pub(crate) fn rename_call<B>(request: &mut Request<B>) -> bool {
+    let path = request.uri().path();
+    let Some((_, today)) = WORKER_PATHS.iter().find(|(first, _)| *first == path) else {
+        return false;
+    };
+    *request.uri_mut() = Uri::from_static(today);
+    request.extensions_mut().insert(FirstRelease);
+    true
+}
+
+/// Rewrite the status of a response, in its headers or its trailers, to one that the first release knows.
+pub(crate) fn rename_refusals(mut response: Response<Body>) -> Response<Body> {
+    if response.headers().contains_key(refusal::KEY) {
+        rename_refusal(response.headers_mut());
+        return response;
+    }
+    response.map(|body| {
+        Body::new(body.map_frame(|mut frame: Frame<_>| {
+            if let Some(trailers) = frame.trailers_mut() {
+                rename_refusal(trailers);
+            }
+            frame
+        }))
+    })
+}
+
+fn rename_refusal(headers: &mut HeaderMap) {
+    let name = headers.get(refusal::KEY).and_then(|name| name.to_str().ok());
+    // Each has the status code of the reason that it stands for.
+    let first = match name.and_then(SessionRefusal::named) {
+        Some(SessionRefusal::Removed) => "removed",
+        Some(SessionRefusal::TooFast) => "too_fast",
+        Some(SessionRefusal::TooManyConnections) => "full",
+        Some(SessionRefusal::NoLeader) => "stopping",
+        // Not `superseded`, which makes a worker give up.
+        Some(SessionRefusal::Replaced) => "age",
+        _ => return,
+    };
+    headers.insert(refusal::KEY, http::HeaderValue::from_static(first));
+    // The first release had no details, and these name today's reason.
+    headers.remove(Status::GRPC_STATUS_DETAILS);
+}
+
+/// Return all that a watch of the first release is sent: its workers run no replicas.
+pub(crate) fn no_assignments() -> WatchAssignmentsResponse {
+    let kind = Some(Kind::Snapshot(AssignmentSnapshot::default()));
+    WatchAssignmentsResponse { revision: 0, kind, more: false }
+}
+
+/// Whether this is how a server of the first release answers a method that all later ones have.
+pub(crate) fn is_from_old_server(status: &Status) -> bool {
+    status.code() == Code::Unimplemented && status.message().is_empty()
+}
+
+/// The servers of the first release that this one has met, with the time of the last warning about each.
+#[derive(Debug, Default)]
+pub(crate) struct OldPeers(Mutex<HashMap<u64, Instant>>);
+
+impl OldPeers {
+    /// Refuse a call of a server of the first release, and warn of it; `None` for any other call.
+    pub(crate) fn refuse(&self, from: u64, path: &str) -> Option<Response<Body>> {
+        path.starts_with(PEER_PATHS).then(|| {
+            self.warn(from);
+            Status::unimplemented(MIXED_SERVERS).into_http()
+        })
+    }
+
+    /// Warn of a server if its answer to a method that all later ones have shows that it is of the first release.
+    pub(crate) fn note_answer(&self, server: u64, status: &Status) {
+        if is_from_old_server(status) {
+            self.warn(server);
+        }
+    }
+
+    fn warn(&self, server: u64) {
+        if self.is_due(server, Instant::now()) {
+            tracing::warn!(server, way_out = MIXED_SERVERS, "another server is of release 2d6d296");
+        }
+    }
+
+    fn is_due(&self, server: u64, now: Instant) -> bool {
+        let mut warned = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_due = warned.get(&server).is_none_or(|last| now >= *last + WARNING_INTERVAL);
+        if is_due {
+            warned.insert(server, now);
+        }
+        is_due
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)] // A test fails by panicking.
+
+    use super::*;
+
+    #[test]
+    fn a_refusal_has_the_name_and_the_code_of_the_first_release() {
+        for (refusal, name, code) in [
+            (SessionRefusal::Removed, "removed", Code::PermissionDenied),
+            (SessionRefusal::Unknown, "unknown_node", Code::PermissionDenied),
+            (SessionRefusal::CertificateExpired, "certificate_expired", Code::Unauthenticated),
+            (SessionRefusal::WrongNode, "wrong_node_id", Code::PermissionDenied),
+            (SessionRefusal::Protocol, "protocol", Code::InvalidArgument),
+            (SessionRefusal::Feature, "feature", Code::FailedPrecondition),
+            (SessionRefusal::TooFast, "too_fast", Code::ResourceExhausted),
+            (SessionRefusal::Superseded, "superseded", Code::Aborted),
+            (SessionRefusal::Full, "full", Code::ResourceExhausted),
+            (SessionRefusal::TooManyConnections, "full", Code::ResourceExhausted),
+            (SessionRefusal::Stopping, "stopping", Code::Unavailable),
+            (SessionRefusal::NoLeader, "stopping", Code::Unavailable),
+            (SessionRefusal::Aged, "age", Code::Unavailable),
+            (SessionRefusal::Replaced, "age", Code::Unavailable),
+        ] {
+            let response = rename_refusals(refusal.status().into_http());
+            assert_eq!(response.headers()[refusal::KEY], name);
+            assert_eq!(Status::from_header_map(response.headers()).unwrap().code(), code, "{name}");
+        }
+    }
+
+    #[test]
+    fn each_old_server_is_warned_of_now_and_then() {
+        let (peers, now) = (OldPeers::default(), Instant::now());
+        let due = [(2, now), (2, now), (3, now), (2, now + WARNING_INTERVAL)];
+        assert_eq!(due.map(|(server, at)| peers.is_due(server, at)), [true, false, true, true]);
+    }
+
+    #[test]
+    fn only_what_an_old_server_answers_is_taken_for_one() {
+        let peers = OldPeers::default();
+        peers.note_answer(2, &Status::unimplemented("commands are taken one by one"));
+        peers.note_answer(3, &Status::unavailable(""));
+        peers.note_answer(4, &Status::unimplemented(""));
+        assert!(peers.refuse(5, "/zlayer.raft.v1.PeerService/Call").is_none());
+        assert_eq!(peers.0.lock().unwrap().keys().collect::<Vec<_>>(), [&4]);
+    }
+}
