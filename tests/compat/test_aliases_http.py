@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
+from tests.boundary.real_core import redeem
 from tests.unit.api.api import NODES, TOKENS
 from tests.unit.api.documented import DOCUMENT
 from tests.unit.api.over_core import api_over_core
@@ -27,9 +28,21 @@ async def test_an_error_has_the_member_error(running):
     assert stranger.json()["error"]["code"] == stranger.json()["code"]
 
 
-async def test_a_token_has_its_join_address(running):
+async def test_a_token_has_its_join_address_and_its_uses(running):
     made = (await running.client.post(TOKENS, json={"uses": 2})).json()
     assert made["join_address"] == running.core.server.address
+    path = f"{TOKENS}/{made['jti']}"
+    assert (await running.get(path))["uses"] == {}
+
+    uses = {}
+    for key in (1, 2):
+        command = redeem(made["jti"], key)
+        outcome = await running.core.server.propose(command)
+        uses[command["certificate"]["key_hash"]] = outcome["node_id"]
+    assert (await running.get(path))["uses"] == uses
+    assert [token["uses"] for token in (await running.get(TOKENS))["items"]] == [uses]
+    # An enrolment reads this view: it must cost the same however often the token was used.
+    assert b'"uses"' not in running.core.server.token(made["jti"])
 
 
 async def test_metrics_have_their_old_names_types_and_units(running):

@@ -35,7 +35,7 @@ async def test_records_and_events(tmp_path: Path) -> None:
         await core.server.propose({"type": "set_draining", "node_id": node_id, "draining": True})
         for page, view, more in (
             (core.server.nodes({}), SILENT, {}),
-            (core.server.tokens({}), VIEWS["token"], {}),
+            (core.server.tokens({}), VIEWS["token"] | {"uses": {"*": "whole"}}, {}),
             (core.server.events(0, 100), VIEWS["event"], {"first_kept": "whole"}),
         ):
             document = json.loads(page)

@@ -66,7 +66,9 @@ async def test_tokens_and_their_nodes_are_paged(running: Running) -> None:
     ids = [await running.core.node(made[0]) for _ in range(25)]
     (record, *_) = (await running.get(TOKENS))["items"]
     assert record["use_count"] == 25
-    assert "uses" not in record  # A record stays small, however many uses it has.
+    assert len(record["uses"]) == 25
+    # What an enrolment reads stays small, however many uses the token has.
+    assert b'"uses"' not in running.core.server.token(record["jti"])
     page = await running.get(f"{TOKENS}/{made[0]}/nodes", after=ids[9], limit=10)
     assert page["items"] == ids[10:20]
 

@@ -208,7 +208,7 @@ impl ServerNode {
         token_views::tokens(self.shared(), query)
     }
 
-    /// One token, in the form of an item of [`ServerNode::tokens_json`].
+    /// One token, in the form of an item of [`ServerNode::tokens_json`] without `uses`.
     pub fn token_json(&self, jti: &str) -> Option<Vec<u8>> {
         token_views::token(self.shared(), jti)
     }

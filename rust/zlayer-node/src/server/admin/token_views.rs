@@ -1,5 +1,7 @@
 //! Read-only views of tokens, as JSON. A token may have as many uses as the cluster has nodes: they are counted, and
-//! listed by pages.
+//! listed by pages. A page of tokens has them too, for programs of an earlier release.
+
+use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use zlayer_core::grant::Grant;
@@ -11,6 +13,9 @@ use crate::server::shared::Shared;
 
 /// Tokens, or nodes of one token, on one page when the query names no limit.
 const PAGE_DEFAULT: usize = 1_000;
+
+/// Uses that one page lists at most. Chosen: all of any one token, and some 11 MB, which the command line still reads.
+const PAGE_USES_MAX: usize = 150_000;
 
 /// Which tokens to list. As JSON.
 #[derive(Debug, Clone, Default, Deserialize)]
@@ -37,6 +42,20 @@ struct TokenView {
     labels_allowed: Vec<String>,
     grants: Vec<Grant>,
     revoked: bool,
+    /// Id of the node or server by the hash of its key.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    uses: Option<BTreeMap<String, NodeId>>,
+}
+
+impl TokenView {
+    /// The view with the token's uses, if `room` is enough for them; they are subtracted from it.
+    fn with_uses(record: &TokenRecord, room: &mut usize) -> Self {
+        let uses = room.checked_sub(record.uses.len()).map(|left| {
+            *room = left;
+            record.uses.clone()
+        });
+        Self { uses, ..record.into() }
+    }
 }
 
 impl From<&TokenRecord> for TokenView {
@@ -53,23 +72,25 @@ impl From<&TokenRecord> for TokenView {
             labels_allowed: record.labels_allowed.clone(),
             grants: record.grants.clone(),
             revoked: record.revoked,
+            uses: None,
         }
     }
 }
 
-/// A page of tokens, by id, without secrets.
+/// A page of tokens, by id, without secrets. Each has its uses, as long as the page has room for them.
 pub(crate) fn tokens(shared: &Shared, query: &TokensQuery) -> Vec<u8> {
     let (items, revision) = shared.state.with_state(|state| {
         let wanted = state
             .tokens()
             .filter(|token| token.jti > query.after && token.jti.starts_with(&query.prefix))
             .take(page_size(query.limit));
-        (wanted.map(TokenView::from).collect(), state.revision())
+        let mut room = PAGE_USES_MAX;
+        (wanted.map(|token| TokenView::with_uses(token, &mut room)).collect(), state.revision())
     });
     bytes(&Page { items, revision, consistency: consistency(shared) })
 }
 
-/// One token; `None` if there is none.
+/// One token without its uses, which an enrolment must not pay for; `None` if there is none.
 pub(crate) fn token(shared: &Shared, jti: &str) -> Option<Vec<u8>> {
     let view = shared.state.with_state(|state| state.token(jti).map(TokenView::from))?;
     Some(bytes(&view))
@@ -106,4 +127,33 @@ fn first_sorted(mut ids: Vec<NodeId>, count: usize) -> Vec<NodeId> {
     ids.dedup();
     ids.truncate(count);
     ids
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn used(times: u64) -> TokenRecord {
+        TokenRecord {
+            jti: String::new(),
+            name: String::new(),
+            created_ms: UnixMs(0),
+            expires_ms: UnixMs(0),
+            role: TokenRole::default(),
+            uses_max: 10,
+            labels: Labels::default(),
+            labels_allowed: Vec::new(),
+            grants: Vec::new(),
+            revoked: false,
+            uses: (0..times).map(|id| (id.to_string(), id)).collect(),
+        }
+    }
+
+    #[test]
+    fn a_page_lists_the_uses_of_a_token_whole_or_not_at_all() {
+        let mut room = 5;
+        let views = [3, 3, 2, 0].map(|times| TokenView::with_uses(&used(times), &mut room));
+        let counts = views.map(|view| (view.use_count, view.uses.map(|uses| uses.len())));
+        assert_eq!(counts, [(3, Some(3)), (3, None), (2, Some(2)), (0, Some(0))]);
+    }
 }
