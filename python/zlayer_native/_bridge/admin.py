@@ -221,6 +221,8 @@ class BackupHeader(TypedDict):
     stamp_ms: int
     #: Digest of the state, 16 hex digits.
     hash: str
+    #: Of a backup of format 1 alone: the digest that was shown when it was saved.
+    saved_hash: NotRequired[str]
     nodes: int
     #: When it was saved, by the server's wall clock, Unix milliseconds.
     created_ms: int

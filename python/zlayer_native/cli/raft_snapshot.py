@@ -126,6 +126,8 @@ def inspect(file: _File, form: options.Output = Format.TABLE) -> None:
         ("saved", Cell(f"{text.since(header['created_ms'])}")),
         ("state hash", Cell(header["hash"])),
     ]
+    if "saved_hash" in header:
+        facts.append(("hash when saved", Cell(header["saved_hash"])))
     output.show(form, header, [header["cluster_id"]], lambda _: output.facts(facts))
 
 

@@ -56,6 +56,9 @@ pub struct BackupHeader {
     pub stamp_ms: UnixMs,
     /// [`State::contents_hash`] of the state, 16 hex digits.
     pub hash: String,
+    /// The hash that the header of a backup of format 1 has: that of the state's history. It can't be checked.
+    #[serde(skip_deserializing, skip_serializing_if = "Option::is_none")]
+    pub saved_hash: Option<String>,
     /// Number of nodes.
     pub nodes: u64,
     /// Time of the backup by the server's wall clock, Unix time in milliseconds.
@@ -104,6 +107,7 @@ impl BackupHeader {
             applied_index: state.applied_index(),
             stamp_ms: state.stamp(),
             hash: format!("{:016x}", state.contents_hash()),
+            saved_hash: None,
             nodes: state.node_count() as u64,
             created_ms,
         }
@@ -206,13 +210,12 @@ fn decode(bytes: &[u8]) -> Result<(BackupHeader, State), String> {
         format!("{error}; no server writes this: the backup was changed or made by hand")
     })?;
     let computed = BackupHeader::of(&state, header.created_ms);
-    if version == VERSION_OF_HISTORY_HASH {
-        header.hash.clone_from(&computed.hash);
-    }
+    let saved_hash = (version == VERSION_OF_HISTORY_HASH)
+        .then(|| std::mem::replace(&mut header.hash, computed.hash.clone()));
     if header != computed {
         return Err("its state is not the one that its header names".into());
     }
-    Ok((header, state))
+    Ok((BackupHeader { saved_hash, ..header }, state))
 }
 
 /// Makes the control directory of a new cluster's first server from a backup.

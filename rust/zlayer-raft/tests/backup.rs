@@ -174,7 +174,8 @@ async fn a_header_that_says_other_than_the_contents_is_refused() {
     for other in &others {
         assert!(with(2, other).unwrap_err().to_string().contains("header"), "{other:?}");
     }
-    // The version before had another hash; the one of the contents is shown.
-    assert_eq!(with(1, &others[3]).unwrap(), header);
+    // The version before had another hash; the one of the contents is shown, and that one beside it.
+    let saved_hash = Some(others[3].hash.clone());
+    assert_eq!(with(1, &others[3]).unwrap(), backup::BackupHeader { saved_hash, ..header.clone() });
     assert!(with(3, &header).unwrap_err().to_string().contains("reads up to 2"));
 }
