@@ -32,7 +32,6 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ed25519
 
 from zlayer_native.errors import IdentityError, InvalidRequest, TokenInvalid
-from zlayer_native.identity import compat
 from zlayer_native.identity.certificate import CA_CERTIFICATES_MAX, check_cas
 from zlayer_native.identity.claims import Claims, SignedClaims, claims_json, fault, parse_claims
 from zlayer_native.identity.names import check_cluster_id
@@ -132,6 +131,8 @@ def verify(
             raise _wrong_cluster()
         signed, signature = content[:-_SIGNATURE_BYTES], content[-_SIGNATURE_BYTES:]
         if not hmac.compare_digest(signature, _signature(signer, signed)):
+            from zlayer_native.identity import compat  # Only an old or a forged token loads it.
+
             if not compat.is_signed_token(signer, content):
                 raise fault("the signature is not ours")
         elif token.jti != _jti(carried, secret):
