@@ -9,7 +9,6 @@ from __future__ import annotations
 import statistics
 import sys
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from functools import partial
 from itertools import pairwise
 from pathlib import Path
 from typing import Any
@@ -17,18 +16,17 @@ from typing import Any
 ROOT = Path(__file__).resolve().parents[1]
 sys.path.insert(0, str(ROOT))
 
-from benches.bars import BARS, RATE  # noqa: E402 - after the path is set
+from benches.bars import BARS, NEWEST, NEWEST_TLS  # noqa: E402 - after the path is set
 from benches.charts import Line, Row, lines_chart, number, rows_chart  # noqa: E402
 from benches.figures import (  # noqa: E402
     Bar,
     Seen,
-    Values,
     beats_by,
     beats_memory,
-    commits_by,
+    client_commits_by,
     look,
 )
-from benches.peers.turns import ratios, shown, spread  # noqa: E402
+from benches.peers.turns import ratios, shown  # noqa: E402
 from benches.result_files import by_store, commit, newest, reports  # noqa: E402
 from zlayer_native.cli.bench_stats import quantile  # noqa: E402
 
@@ -193,74 +191,31 @@ def _clients_table(source: str) -> str:
     return "\n".join([*lines, "", _source(result)])
 
 
-def fleet(_: Charts) -> str:
-    """Return what a server does for its workers, and what a lost leader costs."""
-    beats, many, killed = (newest(name) for name in ("heartbeats", "ten-thousand", "failover"))
-    if beats is None or many is None or killed is None:
-        return _missing("make bench-compare bench-bars")
-    ours = [run for run in beats["runs"]["zlayer"] if run]
+def headline(_: Charts) -> str:
+    """Return the README's figures; those beside etcd compare like with like."""
+    names = ("heartbeats", "clients-compare", "ten-thousand", "failover")
+    beats, puts, many, killed = map(newest, names)
+    if beats is None or puts is None or many is None or killed is None:
+        return _missing("make bench-compare bench-clients-compare bench-bars")
     (report,) = reports(many)
     paced, took = report["paced"], killed["report"]
     cpu = 100 * paced["server_cpu_seconds"] / paced["seconds"]
-    rate = statistics.median(run["heartbeats_per_cpu_second"] for run in ours)
-    memory = statistics.median(beats_memory(beats))
-    minutes = f"{paced['seconds'] / 60:.0f} minutes"
-    lost = f"{report['false_suspects']}, {report['false_expiries']}"
+    memory = number(statistics.median(beats_memory(beats)))
+    wrongly_lost = report["false_suspects"] + report["false_expiries"]
+    beats_ratio = statistics.median(beats_by(NEWEST)(beats))
+    puts_ratio = statistics.median(client_commits_by(NEWEST_TLS, 64)(puts))
     rows = {
-        "heartbeats for each server CPU-second, 1,000 mTLS workers, one beat each in turn": number(
-            rate
+        f"10,000 workers for {paced['seconds'] / 60:.0f} minutes": (
+            f"{cpu:.2f} % of a server core; {wrongly_lost} wrongly marked as down"
         ),
-        "server memory for each connected worker, 1,000 workers": f"{number(memory)} KiB",
-        f"10,000 workers at the default cap for {minutes}: server CPU": f"{cpu:.2f} % of a core",
-        "the same: false suspects, false expiries": lost,
-        f"{took['rounds']} leaders killed under load: writes flow again after, median and most": (
-            f"{took['p50_s']} s, {took['max_s']} s"
+        "server memory for each worker": f"{memory} KiB",
+        "heartbeats per server CPU-second": f"{beats_ratio:.1f} times etcd 3.7's lease keepalives",
+        "durable puts by a client, 64 in flight, over TLS": f"{puts_ratio:.1f} times etcd 3.7's",
+        f"leader killed under load, {took['rounds']} times": (
+            f"writes resume after {took['p50_s']} s (median); {took['lost']} acknowledged ones lost"
         ),
-        "the same: acknowledged writes lost": str(took["lost"]),
     }
-    lines = ["| | |", "|---|---|", *(f"| {what} | {seen} |" for what, seen in rows.items())]
-    files = ", ".join(f"`{each['file']}`" for each in (beats, many, killed))
-    return "\n".join([*lines, "", f"From {files}."])
-
-
-def beside_etcd(_: Charts) -> str:
-    """Return our figures divided by those of each etcd, newest first."""
-    beats, raft = newest("heartbeats"), newest("raft-compare")
-    if beats is None or raft is None:
-        return _missing("make bench-compare bench-raft-compare")
-    found = {
-        what: {name: shown(spread(values(name)(result))) for name in _etcds(result)}
-        for what, result, values in (
-            ("heartbeats for each server CPU-second", beats, beats_by),
-            ("commits a second, 64 in flight", raft, partial(_commits_by, 64, RATE)),
-            ("commits a second, 512 in flight", raft, partial(_commits_by, 512, RATE)),
-            ("one commit at a time: p50", raft, partial(_commits_by, 1, "p50_ms")),
-            ("one commit at a time: p99", raft, partial(_commits_by, 1, "p99_ms")),
-        )
-    }
-    names = list(dict.fromkeys(name for by_name in found.values() for name in by_name))
-    lines = [f"| ours divided by | {' | '.join(names)} |", "|---" * (len(names) + 1) + "|"]
-    lines += [
-        f"| {what} | {' | '.join(by_name.get(name, '-') for name in names)} |"
-        for what, by_name in found.items()
-    ]
-    files = " and ".join(f"`{each['file']}`" for each in (beats, raft))
-    return "\n".join(
-        [
-            *lines,
-            "",
-            f"Median, least and most of the rounds, from {files}. Heartbeats always go over TLS.",
-        ]
-    )
-
-
-def _etcds(result: Mapping[str, Any]) -> list[str]:
-    names = [name for name, _ in _ours_first(by_store(result, result["runs"]))]
-    return [name for name in names if name.startswith("etcd")]
-
-
-def _commits_by(depth: int, figure: str, name: str) -> Values:
-    return commits_by(name, depth, figure)
+    return "\n".join(["| | |", "|---|---|", *(f"| {a} | {b} |" for a, b in rows.items())])
 
 
 def growth(charts: Charts) -> str:
@@ -341,7 +296,7 @@ def _missing(command: str) -> str:
 
 #: What stands between the markers of each page.
 PAGES: dict[Path, Sequence[Callable[[Charts], str]]] = {
-    Path("README.md"): [fleet, beside_etcd],
+    Path("README.md"): [headline],
     Path("docs/performance.md"): [
         bars,
         heartbeats,

@@ -1,4 +1,4 @@
-"""The Python code of the README and of docs/services.md does what it says."""
+"""The Python code of the README, the Python guide and docs/services.md does what it says."""
 
 from __future__ import annotations
 
@@ -22,7 +22,8 @@ pytestmark = [pytest.mark.cluster, pytest.mark.timeout(180)]
 
 ROOT = Path(__file__).parents[2]
 README = ROOT / "README.md"
-WORKER, CLIENT, EMBEDDED, LEASES = python_blocks(README)
+(WORKER,) = python_blocks(README)
+CLIENT, EMBEDDED, LEASES = python_blocks(ROOT / "docs" / "guides" / "python.md")
 SERVICES = python_blocks(ROOT / "docs" / "services.md")[0]
 
 PATIENCE = 60.0
