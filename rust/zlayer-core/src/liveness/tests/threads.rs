@@ -24,6 +24,7 @@ fn beats_from_many_threads_keep_their_leases_while_the_owner_ticks_and_replaces_
                         let ack = beats.beat(lease, now).expect("held");
                         assert!(ack.next_beat_in_ms <= ack.ttl_ms);
                     }
+                    thread::yield_now(); // With fewer cores than threads, the owner would wait for whole time slices.
                 }
             });
         }

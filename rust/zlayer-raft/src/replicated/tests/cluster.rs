@@ -48,7 +48,7 @@ async fn a_leader_that_is_killed_loses_nothing() {
     let mut cluster = Cluster::of(3).await;
     let token = cluster.token().await;
     let servers = servers(&cluster);
-    let clients = Clients::start(&servers, token, 8);
+    let mut clients = Clients::start(&servers, token, 8);
     for round in 0..4 {
         clients.await_more(100).await;
         let (id, leader) = cluster.leader().await;
@@ -64,6 +64,7 @@ async fn a_leader_that_is_killed_loses_nothing() {
         servers.lock().unwrap().insert(id, server);
     }
     clients.await_more(50).await;
+    clients.stop().await;
     cluster.converge().await;
     clients.check().await;
     cluster.converge().await;
@@ -75,7 +76,7 @@ async fn a_minority_commits_nothing_and_reads_nothing_stale() {
         let cluster = Cluster::of(2 * minority + 1).await;
         let token = cluster.token().await;
         let servers = servers(&cluster);
-        let clients = Clients::start(&servers, token, 4);
+        let mut clients = Clients::start(&servers, token, 4);
         clients.await_more(50).await;
         let (old, leader) = cluster.leader().await;
         // The leader, and as many others as make no majority.
@@ -99,6 +100,7 @@ async fn a_minority_commits_nothing_and_reads_nothing_stale() {
         // The pending proposal may have been voided by then, and can't have been acknowledged.
         let answer = timeout(PATIENCE, lost).await.unwrap();
         assert!(matches!(answer, Err(ProposeError::Unknown { .. })), "{answer:?}");
+        clients.stop().await;
         cluster.converge().await;
         clients.check().await;
     }
@@ -119,7 +121,7 @@ async fn a_leader_that_only_hears_or_only_is_heard_is_replaced() {
         let cluster = Cluster::of(3).await;
         let token = cluster.token().await;
         let servers = servers(&cluster);
-        let clients = Clients::start(&servers, token, 4);
+        let mut clients = Clients::start(&servers, token, 4);
         clients.await_more(50).await;
         let (old, leader) = cluster.leader().await;
         cut_one_way(&cluster, old, outward);
@@ -133,6 +135,7 @@ async fn a_leader_that_only_hears_or_only_is_heard_is_replaced() {
         let later: BTreeSet<_> = rest.iter().map(|id| cluster.server(*id).health().term).collect();
         assert_eq!(terms.last(), later.last(), "an election without need");
         cluster.network.heal();
+        clients.stop().await;
         cluster.converge().await;
         clients.check().await;
     }
@@ -167,7 +170,7 @@ async fn messages_that_are_lost_or_late_cost_time_and_nothing_else() {
     let cluster = Cluster::of(3).await;
     let token = cluster.token().await;
     let servers = servers(&cluster);
-    let clients = Clients::start(&servers, token, 8);
+    let mut clients = Clients::start(&servers, token, 8);
     let wire = LinkQuality { delay: Duration::from_millis(3), loss: 0.05, is_cut: false };
     for a in cluster.ids() {
         for b in cluster.ids() {
@@ -176,6 +179,7 @@ async fn messages_that_are_lost_or_late_cost_time_and_nothing_else() {
     }
     clients.await_more(300).await;
     cluster.network.heal();
+    clients.stop().await;
     cluster.converge().await;
     clients.check().await;
 }

@@ -141,12 +141,17 @@ impl Clients {
         }
     }
 
-    /// Stops the clients, checks what they saw, and that every server that is up has all acknowledged writes.
-    pub(super) async fn check(self) -> u64 {
+    /// Stops the clients. While they write, the servers' states are equal only by chance.
+    pub(super) async fn stop(&mut self) {
         self.stop.store(true, Ordering::Release);
-        for task in self.tasks {
+        for task in self.tasks.drain(..) {
             task.await.unwrap();
         }
+    }
+
+    /// Stops the clients, checks what they saw, and that every server that is up has all acknowledged writes.
+    pub(super) async fn check(mut self) -> u64 {
+        self.stop().await;
         let servers: Vec<_> = self.servers.lock().unwrap().values().cloned().collect();
         for server in &servers {
             // The last acknowledged writes may still be on their way to some servers.

@@ -18,7 +18,7 @@ async fn one_becomes_three_five_and_three_again_under_load() {
     let mut cluster = cluster.formed(1).await;
     let token = cluster.token().await;
     let servers = Arc::new(Mutex::new([(1, cluster.server(1))].into()));
-    let clients = Clients::start(&servers, token, 4);
+    let mut clients = Clients::start(&servers, token, 4);
     for pair in [[2, 3], [4, 5]] {
         clients.await_more(100).await;
         for id in pair {
@@ -48,6 +48,7 @@ async fn one_becomes_three_five_and_three_again_under_load() {
     let left: BTreeSet<_> = cluster.ids().into_iter().collect();
     assert_eq!((left.len(), cluster.voters().await), (3, left));
     clients.await_more(50).await;
+    clients.stop().await;
     cluster.converge().await;
     clients.check().await;
     // A majority of three is enough again.
