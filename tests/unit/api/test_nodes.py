@@ -125,7 +125,7 @@ async def test_a_query_that_can_not_be_meant_is_named(api: Api, query: str, fiel
     response = await api.call("GET", f"{NODES}?{query}")
     assert problem(response, 400) == "invalid_request"
     assert response.json()["detail"].startswith(f"{field}: ")
-    assert len(response.text) < 500
+    assert len(json.dumps({**response.json(), "error": None})) < 500  # `error` repeats the detail.
     assert api.core.queries == []
 
 
