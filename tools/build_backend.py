@@ -100,7 +100,7 @@ def build_wheel(
     metadata_directory: str | None = None,
 ) -> str:
     """Build the guard and a wheel."""
-    build_guard(_profile("profile", config_settings))
+    build_guard(_profile(config_settings))
     write_licenses()
     name: str = maturin.build_wheel(wheel_directory, config_settings, metadata_directory)
     return name
@@ -112,20 +112,17 @@ def build_editable(
     metadata_directory: str | None = None,
 ) -> str:
     """Build the guard and an editable installation."""
-    build_guard(_profile("editable-profile", config_settings))
+    build_guard(_profile(config_settings))
     name: str = maturin.build_editable(wheel_directory, config_settings, metadata_directory)
     return name
 
 
-def _profile(key: str, config_settings: dict[str, Any] | None) -> str:
-    """Return the cargo profile that maturin builds the core with: the one asked for, else `key`."""
+def _profile(config_settings: dict[str, Any] | None) -> str:
+    """Return the cargo profile that maturin builds the core with."""
     parser = ArgumentParser(add_help=False, allow_abbrev=False)
-    parser.add_argument("--profile")
+    parser.add_argument("--profile", default="release")
     asked, _ = parser.parse_known_args(maturin.get_maturin_pep517_args(config_settings))
-    if asked.profile:
-        return str(asked.profile)
-    settings = tomllib.loads((_ROOT / "pyproject.toml").read_text())["tool"]["maturin"]
-    return str(settings[key])
+    return str(asked.profile)
 
 
 def build_guard(profile: str, cargo: Sequence[str] = ("cargo", "build")) -> Path:
