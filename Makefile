@@ -15,9 +15,10 @@ TEST_THREADS ?= 4
 PIP_INSTALL := $(BIN)/python -m pip install --quiet --disable-pip-version-check
 PYTEST := $(BIN)/pytest -q --benchmark-disable
 CARGO_TEST := RUST_TEST_THREADS=$(TEST_THREADS) $(CARGO) test --quiet --locked
-# The Python tests of `make test`: the end-to-end one first, as it takes longest.
-QUICK_TESTS := tests/cluster/test_enrol_and_live.py tests/boundary tests/contract tests/unit
+# Rust tests that are beside the code, but run whole clusters.
+RAFT_CLUSTER_TESTS := replicated::tests::
 PROTOS_BASELINE := proto/baseline.binpb
+unexport PYTHONDONTWRITEBYTECODE # Set in many images; each process of a test would compile its modules again.
 RUST_SOURCES := Cargo.toml Cargo.lock $(shell find rust benches/load -name tests -prune -o \( -name '*.rs' -o -name Cargo.toml \) -print)
 
 .PHONY: help
@@ -51,8 +52,7 @@ $(VENV)/.built-dev $(VENV)/.built-release: $(VENV)/.built-%: $(VENV)/.run-instal
 	  $(PIP_INSTALL) --no-deps --no-build-isolation --editable .
 	touch $@
 
-# With bytecode, as a wheel is installed: where PYTHONDONTWRITEBYTECODE is set, as in many images, each process of a
-# test or benchmark would compile the package again.
+# With bytecode, as a wheel is installed.
 .PHONY: build
 build: $(VENV)/.built-dev ## Set up the virtual environment and build the core into it, quickly
 	@$(BIN)/python -m compileall -q python
@@ -69,8 +69,8 @@ dev: build ## Set all up and run the main job: a server, three workers, a live t
 
 .PHONY: test
 test: test-setup ## Set all up and run the unit, contract and boundary tests, and one real cluster
-	$(CARGO_TEST) --lib --bins
-	$(PYTEST) -n $(TEST_PROCESSES) --dist worksteal $(QUICK_TESTS)
+	$(CARGO_TEST) --lib --bins -- --skip $(RAFT_CLUSTER_TESTS)
+	$(PYTEST) -n $(TEST_PROCESSES) --dist worksteal -m 'quick and not slow'
 
 # --- Gates --------------------------------------------------------------------------------------
 
@@ -82,11 +82,12 @@ check: lint test test-rest ## Format, lint, types, architecture and all tests bu
 
 .PHONY: test-rest
 test-rest: test-setup ## What `make test` leaves out: simulations, security, earlier releases, the docs' commands, clusters
+	$(CARGO_TEST) --lib $(RAFT_CLUSTER_TESTS)
 	$(CARGO_TEST) --test '*'
 	$(CARGO_TEST) --doc
 	$(CARGO) test --quiet --locked -p zlayer-sim --profile sim
-	$(PYTEST) -n $(TEST_PROCESSES) --ignore tests/cluster $(QUICK_TESTS:%=--ignore %)
-	$(PYTEST) -n $(CLUSTER_TEST_PROCESSES) --dist loadfile $(QUICK_TESTS:%=--ignore %) tests/cluster
+	$(PYTEST) -n $(TEST_PROCESSES) -m 'not quick and not slow' --ignore tests/cluster
+	$(PYTEST) -n $(CLUSTER_TEST_PROCESSES) --dist loadfile -m 'not quick and not slow' tests/cluster
 
 .PHONY: lint
 lint: build $(VENV)/.dev-installed ## The part of check that runs no tests

@@ -1,4 +1,4 @@
-"""Makes the test process the same wherever it is started from.
+"""Makes the test process the same wherever it is started from, and sorts the tests for `make`.
 
 A background job of a shell ignores SIGINT, `nohup` ignores SIGHUP, a person's shell has a umask,
 a locale, a proxy and settings of its own; children inherit all of it.
@@ -14,6 +14,9 @@ import pytest
 
 #: Programs that `make system-packages` unpacks instead of installing them.
 _PROGRAMS = Path(__file__).parents[1] / "target" / "programs" / "bin"
+
+#: Folders whose tests `make test` runs.
+_QUICK = [Path(__file__).with_name(name) for name in ("boundary", "contract", "unit")]
 
 _UMASK = 0o022
 
@@ -70,6 +73,15 @@ def pytest_configure() -> None:
             del os.environ[name]
     os.environ["LANG"] = "C.UTF-8"
     os.environ["PATH"] += f"{os.pathsep}{_PROGRAMS}"
+
+
+@pytest.hookimpl(tryfirst=True)  # Before -m selects.
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    """Marks the tests of `make test`. Property tests, with thousands of examples, are not."""
+    for item in items:
+        is_property = hasattr(getattr(item, "obj", None), "hypothesis")
+        if not is_property and any(map(item.path.is_relative_to, _QUICK)):
+            item.add_marker("quick")
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
