@@ -32,6 +32,13 @@ system-packages: ## Install the Debian packages that tests need, as root; otherw
 	@tools/system_packages.sh tests
 	@tools/unpack_program.sh promtool promtool prometheus
 
+.PHONY: test-programs-setup
+test-programs-setup: ## Get the third-party programs of tests/programs; no system service is enabled or started
+	@tools/system_packages.sh programs
+	@tools/unpack_program.sh nginx nginx
+	@tools/unpack_program.sh redis-server redis-server
+	@tools/unpack_program.sh postgres postgresql
+
 # The virtual environment, with what building and running the package needs.
 $(VENV)/.run-installed: requirements/run.lock
 	@tools/system_packages.sh build $(PYTHON)
@@ -81,7 +88,7 @@ test-setup: system-packages build $(VENV)/.dev-installed
 check: lint test test-rest ## Format, lint, types, architecture and all tests but the slow ones; writes nothing
 
 .PHONY: test-rest
-test-rest: test-setup ## What `make test` leaves out: simulations, security, earlier releases, the docs' commands, clusters
+test-rest: test-setup test-programs-setup ## What `make test` leaves out: simulations, security, earlier releases, the docs' commands, real programs, clusters
 	$(CARGO_TEST) --lib $(RAFT_CLUSTER_TESTS)
 	$(CARGO_TEST) --test '*'
 	$(CARGO_TEST) --doc
@@ -151,7 +158,7 @@ lock: ## Lock the Python dependencies again (needs uv)
 # --- Long runs and benchmarks -------------------------------------------------------------------
 
 .PHONY: test-slow
-test-slow: system-packages build-release ## The tests that take minutes: long pauses, 10,000 workers, made-up requests, simulations
+test-slow: system-packages test-programs-setup build-release ## The tests that take minutes: long pauses, 10,000 workers, made-up requests, simulations
 	$(BIN)/pytest -q -m slow --override-ini timeout=1200
 	$(CARGO) run --quiet --release --locked -p zlayer-sim -- --seed 1 --workers 10000 --hours 24
 	$(CARGO) run --quiet --release --locked -p zlayer-sim -- --services --seeds 1..5000

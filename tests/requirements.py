@@ -7,13 +7,14 @@ import shutil
 import pytest
 
 
-def require(**commands: str) -> None:
+def require(*, by: str = "system-packages", **commands: str) -> None:
     """Fails the test unless all commands are installed.
 
     Args:
+        by: the target of `make` that installs them.
         commands: the Debian package of each command.
     """
     missing = {name: package for name, package in commands.items() if shutil.which(name) is None}
     if missing:
         wanted = ", ".join(f"{name} (package {package})" for name, package in missing.items())
-        pytest.fail(f"not installed: {wanted}; `make system-packages` installs it", pytrace=False)
+        pytest.fail(f"not installed: {wanted}; `make {by}` installs it", pytrace=False)

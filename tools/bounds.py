@@ -15,8 +15,8 @@ import sys
 from pathlib import Path
 
 _ROOT = Path(__file__).resolve().parent.parent
-#: Without the clusters of many processes: what depends on a library's version shows in them.
-_TESTS = ["-n", "2", "--benchmark-disable", "--ignore", "tests/cluster"]
+#: Without the clusters of many processes: what depends on a library's version shows in the rest.
+_TESTS = ["-n", "2", "--benchmark-disable", "--ignore=tests/cluster", "--ignore=tests/programs"]
 #: An old typer imports names that a new click deprecates; Python shows that to no user.
 _WARNINGS = ["-W", "ignore::DeprecationWarning:typer"]
 

@@ -3,21 +3,41 @@
 #
 #   tools/system_packages.sh build [PYTHON]   what building the package needs
 #   tools/system_packages.sh tests            what the tests need besides
+#   tools/system_packages.sh programs         what tests/programs needs: libraries, clients and the account `postgres`.
+#                                             None of these has a service; unpack_program.sh gets the servers.
 #
 # It lists the packages before it installs them, and touches none that is installed. Without root, without apt-get, or
 # with SYSTEM_PACKAGES=no it only lists them: a test that needs a missing command then fails and names it.
 set -euo pipefail
 
-purpose=${1:?usage: system_packages.sh build|tests [PYTHON]}
+purpose=${1:?usage: system_packages.sh build|tests|programs [PYTHON]}
 python=${2:-python3}
 
 missing=()
+account=
 need() { # PACKAGE TEST...: the package is needed unless the test succeeds.
   local package=$1
   shift
   "$@" >/dev/null 2>&1 || missing+=("$package")
 }
 command_needs() { need "$2" command -v "$1"; }
+is_installed() { [[ $(dpkg-query --show --showformat '${db:Status-Status}' "$1") == installed ]]; }
+may_install() { [[ ${SYSTEM_PACKAGES:-yes} != no && $(id -u) -eq 0 ]] && command -v apt-get >/dev/null; }
+dependencies() { apt-cache depends --important "$1" 2>/dev/null | sed -nE 's/^ *Depends: ([^<]+)$/\1/p'; }
+server_needs() { # COMMAND PACKAGE: the libraries of a server that is unpacked. Their names differ between releases.
+  if PATH=$PATH:$(dirname "$0")/../target/programs/bin "$1" -V &>/dev/null || ! command -v apt-cache >/dev/null; then
+    return
+  fi
+  if [[ -z $(dependencies "$2") ]] && may_install; then
+    apt-get update --quiet --quiet
+  fi
+  local numbered library
+  numbered=$(dependencies "$2" | grep -E "^$2-[0-9]+$" || true)
+  # LLVM is large, and PostgreSQL loads it for expensive queries only.
+  for library in $(dependencies "${numbered:-$2}" | grep -E '^(lib|zlib|tzdata)' | grep -v '^libllvm'); do
+    need "$library" is_installed "$library"
+  done
+}
 
 case $purpose in
 build)
@@ -39,24 +59,39 @@ tests)
   command_needs openssl openssl
   command_needs systemd-analyze systemd
   ;;
+programs)
+  command_needs pv pv
+  command_needs psql postgresql-client
+  command_needs redis-cli redis-tools
+  server_needs nginx nginx
+  server_needs postgres postgresql
+  id postgres >/dev/null 2>&1 || account=postgres
+  ;;
 *)
-  echo "system_packages.sh: expected build or tests, not $purpose" >&2
+  echo "system_packages.sh: expected build, tests or programs, not $purpose" >&2
   exit 2
   ;;
 esac
 
-if [[ ${#missing[@]} -eq 0 ]]; then
+if [[ ${#missing[@]} -eq 0 && -z $account ]]; then
   exit 0
 fi
-if [[ ${SYSTEM_PACKAGES:-yes} == no || $(id -u) -ne 0 ]] || ! command -v apt-get >/dev/null; then
-  echo "Missing for the $purpose: ${missing[*]}. As root on Debian: apt-get install ${missing[*]}" >&2
+wanted="${missing[*]}${account:+${missing[*]:+, and }the account $account}"
+if ! may_install; then
+  echo "Missing for the $purpose: $wanted. As root on Debian: tools/system_packages.sh $purpose" >&2
   exit 0
 fi
-echo "About to install system packages for the $purpose: ${missing[*]} (SYSTEM_PACKAGES=no prevents this)" >&2
+echo "About to install for the $purpose: $wanted (SYSTEM_PACKAGES=no prevents this)" >&2
 if [[ -t 0 && -t 2 ]]; then
   read -r -p "Continue? [Y/n] " answer
   [[ $answer != [Nn]* ]] || exit 0
 fi
-export DEBIAN_FRONTEND=noninteractive
-apt-get update --quiet --quiet
-apt-get install --quiet --quiet --yes --no-install-recommends "${missing[@]}" >/dev/null
+if [[ ${#missing[@]} -gt 0 ]]; then
+  export DEBIAN_FRONTEND=noninteractive
+  apt-get update --quiet --quiet
+  apt-get install --quiet --quiet --yes --no-install-recommends "${missing[@]}" >/dev/null
+fi
+if [[ -n $account ]]; then
+  # The same account as Debian's package makes, so that the package can still be installed.
+  useradd --system --user-group --home-dir /var/lib/postgresql --shell /bin/bash "$account"
+fi
