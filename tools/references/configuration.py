@@ -16,6 +16,8 @@ def page() -> str:
         "# Configuration\n\nOne file in YAML, TOML or JSON. `ZLAYER_…` variables and options go"
         " before it: `http.bind` is `ZLAYER_HTTP__BIND`, or `--set http.bind=…`. `[]` stands for an"
         " item of a list. `zlayerd config show --resolved` says where each value came from.\n\n"
+        "A file that has `mode` and no other top-level key of this table is the `cluster` block"
+        " alone. YAML may use anchors and merge keys. A file has at most 1 MiB.\n\n"
         + table(_HEADERS, map(_row, reference()))
     )
 

@@ -21,6 +21,7 @@ from starlette.types import Scope as AsgiScope
 from zlayer_native.api.audit import Audit
 from zlayer_native.api.auth import ApiToken
 from zlayer_native.api.problem import Problem
+from zlayer_native.identity.token_file import bare_token
 
 #: Paths that need no token. They say nothing about the cluster but that the server is there.
 OPEN_PATHS = frozenset({"/", "/health", "/readyz"})
@@ -123,7 +124,7 @@ class SecurityMiddleware:
         if len(values) == 1:
             kind, _, secret = values[0].partition(" ")
             if kind.lower() == "bearer":
-                token = self._tokens.authenticate(secret.strip())
+                token = self._tokens.authenticate(bare_token(secret))
                 if token is not None:
                     return token
         raise Problem(

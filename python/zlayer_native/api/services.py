@@ -41,6 +41,7 @@ from zlayer_native.cluster.service_watch import follow_services, services_of_cor
 from zlayer_native.config.labels import NAME_EXPECTED, is_name
 from zlayer_native.errors import ConfigError
 from zlayer_native.services import Service, declaration_of, parse_service, to_spec
+from zlayer_native.services.advice import advise
 from zlayer_native.services.fields import REPLICAS_MAX
 from zlayer_native.services.messages import NOT_YET
 from zlayer_native.supervision import start
@@ -210,6 +211,7 @@ class Services:
         done = await self._change(
             request, verb, dry_run=query.dry_run, if_revision=query.if_revision
         )
+        done["notes"] = [*done["notes"], *advise(service)]
         return Created(done) if done["is_new"] and not query.dry_run else Json(done)
 
     async def scale(self, request: Request, body: NewScale) -> Json[ServiceChanged]:

@@ -23,6 +23,7 @@ from zlayer_native.api.auth import (
 )
 from zlayer_native.errors import IdentityError, ZLayerError
 from zlayer_native.identity import files
+from zlayer_native.identity.token_file import bare_token
 from zlayer_native.log import get_logger
 
 #: Seconds between the first two tries to have the secret recorded, and between two looks at it.
@@ -90,7 +91,7 @@ class AdminSecret:
     def _hash(self) -> str:
         """Return the hash of the secret while it is good here; otherwise an empty text."""
         try:
-            secret = files.read_private(self._path).decode("ascii", "replace").strip()
+            secret = bare_token(files.read_private(self._path).decode(errors="replace"))
         except (OSError, IdentityError):
             return ""
         token = self._tokens.authenticate(secret)

@@ -5,8 +5,9 @@ from __future__ import annotations
 import importlib
 import os
 import re
-from collections.abc import Iterator
-from typing import cast
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from typing import Any, cast
 
 import typer
 from typer.core import TyperCommand, TyperGroup, TyperOption
@@ -17,6 +18,7 @@ from zlayer_native.cli.option_variables import (
     unknown_variable,
     variable_of,
 )
+from zlayer_native.cli.repeated_options import warn_of_repeats
 
 Command = TyperCommand | TyperGroup
 
@@ -70,6 +72,25 @@ def name_variables(command: Command, verb: str) -> None:
                 option.envvar, option.show_envvar = variable, variable in os.environ
     if unknown := unknown_variable(verb, known, os.environ):
         raise typer.BadParameter(UNKNOWN, param_hint=unknown)
+
+
+def check_repeats(command: Command, args: Sequence[str], parent: Any) -> None:
+    """Warn of each option of which all values but the last are dropped.
+
+    Args:
+        command: a verb.
+        args: the words after the verb.
+        parent: context above the verb.
+    """
+    while isinstance(command, TyperGroup):
+        if not args or args[0] not in command.commands:
+            return
+        command, args = _below(command)[args[0]], args[1:]
+    context = command.context_class(command, parent=parent, resilient_parsing=True)
+    *_, given = command.make_parser(context).parse_args(list(args))
+    for option, count in Counter(given).items():
+        if isinstance(option, TyperOption) and not (option.multiple or option.is_flag):
+            warn_of_repeats(max(option.opts, key=len), count)
 
 
 def _prepare(command: Command) -> None:

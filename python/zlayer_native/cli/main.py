@@ -8,7 +8,7 @@ from typing import Any
 from typer.core import TyperCommand, TyperGroup
 
 from zlayer_native.cli import exits
-from zlayer_native.cli.command_tree import KEEP_LINES, load, name_variables
+from zlayer_native.cli.command_tree import KEEP_LINES, check_repeats, load, name_variables
 
 PROGRAM = "zlayerd"
 SUMMARY = "Cluster membership: who belongs, who is alive, and nobody declared dead that lives."
@@ -64,6 +64,8 @@ class _Verb(TyperCommand):
         command = load(self._module)
         command.name = self.name
         name_variables(command, str(self.name))
+        if not extra.get("resilient_parsing"):  # Not while a shell asks for words.
+            check_repeats(command, args, parent)
         return command.make_context(info_name, args, parent=parent, **extra)
 
 

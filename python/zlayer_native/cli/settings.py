@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import sys
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from zlayer_native.cli.repeated_options import warn_of_repeats
 from zlayer_native.errors import ConfigError
 
 if TYPE_CHECKING:
@@ -62,6 +64,8 @@ def resolved(
             raise ConfigError(f"--set {text!r}: expected KEY=VALUE, such as cluster.node_id=2")
         given[key] = value
     found = resolve(path, env=env, flags=given, implied=implied)
+    for key, count in Counter(text.partition("=")[0] for text in settings or ()).items():
+        warn_of_repeats(f"--set {key}", count)
     for advice in advise(found.config, found.origin_of):
         if advice.origin.kind in ("default", "implied"):
             continue  # Nobody chose it: `zlayerd config validate` prints it, a start does not.

@@ -19,6 +19,10 @@ _TEMPORARY = ("/tmp/", "/var/tmp/")  # noqa: S108 - compared with, not written t
 _REPLICAS_SECS, _GOODBYE_SECS = 60, 30
 #: Characters that mean the same in every setting of a unit.
 _PLAIN = re.compile(r"[\w./@:+,=~-]+")
+#: Name or number of an account; those of a directory may have `\` or a space inside.
+_USER = re.compile(r"[\w.@+-]+(?:[ \\][\w.@+-]+)*\$?")
+#: Control characters, and bytes of a path that are not UTF-8.
+_UNPRINTABLE = re.compile(r"[\x00-\x1f\x7f\udc80-\udcff]")
 #: Characters that command lines write in another way.
 _ESCAPES = (("\\", r"\\"), ('"', r"\""), ("\n", r"\n"), ("%", "%%"), ("$", "$$"))
 
@@ -140,6 +144,9 @@ class Unit:
             runs none.
         token: the command's option for a file with a token, and that file, which systemd reads as
             root; None without one.
+
+    Raises:
+        ConfigError: the user is not a user's name, or a folder is relative.
     """
 
     role: str
@@ -148,6 +155,17 @@ class Unit:
     folders: Sequence[Path]
     stop_secs: int | None = None
     token: tuple[str, Path] | None = None
+
+    def __post_init__(self) -> None:
+        if not _USER.fullmatch(self.user):
+            raise ConfigError(
+                f"--user {self.user!r}: not the name of a user; use letters, digits and ._-@"
+            )
+        for folder in self.folders:
+            if not folder.is_absolute():
+                raise ConfigError(
+                    f"{str(folder)!r}: a unit starts the daemon in /; configure an absolute path"
+                )
 
     def text(self) -> str:
         """Return the unit file.
@@ -195,10 +213,12 @@ class Unit:
 
     def _folders(self) -> Iterator[str]:
         """Name the folders: systemd makes those below /var/lib itself."""
-        made = [path for path in self.folders if _STATE in path.parents]
+        made = [path for path in self.folders if _is_state(path)]
         if made:
             yield "StateDirectory=" + " ".join(_plain(path.relative_to(_STATE)) for path in made)
-            yield "StateDirectoryMode=0700"
+            # systemd sets the mode at each start, while replicas of other users pass through.
+            has_users = self.role == "worker" and self.user == "root" and self.stop_secs is not None
+            yield f"StateDirectoryMode={'0711' if has_users else '0700'}"
         for path in self.folders:
             if path in made:
                 continue
@@ -221,6 +241,11 @@ class Unit:
             yield r"SetCredential=token:\n"
 
 
+def _is_state(path: Path) -> bool:
+    """Whether `StateDirectory=` can name the folder: it takes no `..`, and `a:b` makes a link."""
+    return _STATE in path.parents and ".." not in path.parts and ":" not in str(path)
+
+
 def _plain(path: Path) -> str:
     if not _PLAIN.fullmatch(str(path)):
         raise ConfigError(
@@ -236,4 +261,5 @@ def _quoted(word: str) -> str:
         return word
     for character, escaped in _ESCAPES:
         word = word.replace(character, escaped)
+    word = _UNPRINTABLE.sub(lambda found: f"\\x{ord(found[0]) & 0xFF:02x}", word)
     return f'"{word}"'

@@ -18,6 +18,7 @@ from typing import BinaryIO
 from urllib.parse import SplitResult, urlsplit
 
 from zlayer_native.errors import ApiError, ConfigError
+from zlayer_native.identity.token_file import bare_token
 
 #: Environment variable that holds the secret itself.
 SECRET_VARIABLE = "ZLAYER_TOKEN"  # noqa: S105 - its name, not its value.
@@ -151,7 +152,7 @@ def _look(token_file: Path | None, addresses: Sequence[Address], value: str | No
             _check_listeners(addresses, token_file)
         return read_secret(token_file)
     if value:
-        return _checked(value.strip(), SECRET_VARIABLE)
+        return _checked(bare_token(value), SECRET_VARIABLE)
     if not all(address.is_loopback for address in addresses):
         raise _missing("this machine's own admin secret is not sent to others")
     from zlayer_native.config.data_dir import default_data_dir
@@ -197,9 +198,9 @@ def read_secret(path: Path) -> Secret:
 
 def _read(stream: BinaryIO, source: str) -> Secret:
     content = stream.read(4096)
-    return _checked(
-        content.removeprefix(codecs.BOM_UTF8).strip().decode("ascii", "replace"), source
-    )
+    if content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
+        raise ApiError(f"{source} is UTF-16: save it as UTF-8", status=401, code="no_token")
+    return _checked(bare_token(content.decode(errors="replace")), source)
 
 
 def _checked(value: str, source: str) -> Secret:

@@ -76,13 +76,13 @@ def read_line(what: str) -> str | None:
         IdentityError: the file can't be read or holds no line.
         TokenInvalid: the argument is neither, nor a token line itself. It is not repeated.
     """
-    if what.startswith(_LINE_PREFIX):
+    from zlayer_native.identity.token_file import bare_token, read_token, read_token_file
+
+    if (line := bare_token(what)).startswith(_LINE_PREFIX):
         compat.warn_of_token_argument()
-        return what
+        return line
     if _PREFIX.fullmatch(what):
         return None
-    from zlayer_native.identity.token_file import read_token, read_token_file
-
     if what == "-":
         return read_token(sys.stdin.buffer, "standard input")
     try:

@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from zlayer_native.cli.option_variables import UNKNOWN, unknown_variable, variable_of
+from zlayer_native.cli.repeated_options import warn_of_repeats
 
 SUMMARY = "Run a worker: the first start enrols with a token, later ones have the identity on disk."
 DETAILS = """\
@@ -100,7 +101,7 @@ def parse_options(arguments: Sequence[str]) -> argparse.Namespace:
         parser.add_argument(
             *option.flags,
             dest=option.name,
-            action="append" if option.is_repeated else "store",
+            action="append",
             metavar=option.metavar,
             help=f"{option.help} [env var: {variable}]" if is_told else option.help,
         )
@@ -108,8 +109,11 @@ def parse_options(arguments: Sequence[str]) -> argparse.Namespace:
     if unknown := unknown_variable(_VERB, variables.values(), os.environ):
         parser.error(f"{unknown}: {UNKNOWN}")
     for option, variable in variables.items():
-        value = os.environ.get(variable)
-        if value and getattr(parsed, option.name) is None:
+        given, value = getattr(parsed, option.name), os.environ.get(variable)
+        if given and not option.is_repeated:
+            warn_of_repeats(option.flags[0], len(given))
+            setattr(parsed, option.name, given[-1])
+        elif value and not given:
             setattr(parsed, option.name, value.split() if option.is_repeated else value)
     return parsed
 

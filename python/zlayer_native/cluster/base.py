@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from zlayer_native.config import ClusterMode, Config
 
     #: What says how a process is part of its cluster.
-    Configured: TypeAlias = Config | ClusterMode | str | PathLike[str]
+    Configured: TypeAlias = Config | ClusterMode | Mapping[str, Any] | str | PathLike[str]
 
 
 class ClusterOpening(ProcessBound):
@@ -97,10 +97,10 @@ class Cluster(ProcessBound, ABC):
         Args:
             config: the whole configuration, or the path of its file, which is read as `load_config`
                 does; or its `cluster` block alone: state is then kept below the default data
-                directory.
+                directory. Either can be a dict in the file's form.
 
         Raises:
-            ConfigError: the file can't be used; with a line for each problem.
+            ConfigError: the configuration can't be used; with a line for each problem.
             NotSupported: this mode, or a worker's role, has no `Cluster`.
             IdentityError: the CA's files, or the data directory, can't be used.
             CoreError: a port or the control log can't be used.

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from os import PathLike
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -20,6 +21,7 @@ from zlayer_native.config import (
     WorkerTierServer,
     load_config,
 )
+from zlayer_native.config.load import is_document
 from zlayer_native.errors import NotSupported
 
 if TYPE_CHECKING:
@@ -57,6 +59,8 @@ async def open_cluster(config: Config | ClusterMode, *, api_addr: str | None = N
 async def _open(config: Configured) -> Cluster:
     if isinstance(config, str | PathLike):
         config = load_config(Path(config))
+    elif isinstance(config, Mapping):
+        config = Config(**(config if is_document(config) else {"cluster": dict(config)}))
     return await open_cluster(config)
 
 

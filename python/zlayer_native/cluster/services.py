@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 from collections.abc import AsyncIterator, Mapping, Sequence
+from dataclasses import replace
 from typing import Any
 
 from zlayer_native._bridge.server import Server
@@ -23,6 +24,7 @@ from zlayer_native.cluster.service_output import OutputLine, read_lines
 from zlayer_native.cluster.service_watch import ServiceState, follow_services, services_of_core
 from zlayer_native.errors import PASSING, ConfigError, RolloutFailed, RolloutTimeout
 from zlayer_native.services import Service, parse_service, read_services, rollout, to_spec
+from zlayer_native.services.advice import advise
 
 #: Seconds between two looks at a service. Chosen: a replica takes longer to become healthy.
 _PERIOD_SECS = 0.2
@@ -64,7 +66,8 @@ class ClusterServices(ProcessBound):
         """
         declared = await _declared(service)
         verb: Verb = {"apply": {"replicas": declared.replicas, "spec": to_spec(declared)}}
-        return await self._change(declared.name, verb, dry_run=dry_run, if_revision=if_revision)
+        changed = await self._change(declared.name, verb, dry_run=dry_run, if_revision=if_revision)
+        return replace(changed, notes=(*changed.notes, *advise(declared)))
 
     async def scale(
         self, name: str, replicas: int | None = None, *, by: int | None = None

@@ -55,7 +55,7 @@ class ClusterMode(Model):
         """Read the `cluster` block of a document: file, then environment, then flags.
 
         Args:
-            path: a YAML, TOML or JSON file, or None for no file.
+            path: a YAML, TOML or JSON file, or None for no file. It may hold the block alone.
             env: the environment; None takes this process's own.
             flags: values by dotted key, such as `{"cluster.heartbeat_min_ttl": "15s"}`.
 

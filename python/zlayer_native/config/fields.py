@@ -217,8 +217,8 @@ def _value_error(value: object, text: str) -> PydanticCustomError | None:
 
 
 def _switch(value: object) -> bool:
-    if isinstance(value, UntypedText) and value in ("true", "false"):
-        return value == "true"
+    if isinstance(value, UntypedText) and value.lower() in ("true", "false"):
+        return value.lower() == "true"
     if not isinstance(value, bool):
         raise field_error(f"got {shown(value)}", "true or false")
     return value

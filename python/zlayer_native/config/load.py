@@ -6,7 +6,7 @@ import os
 import pathlib
 import re
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from pydantic import ValidationError
@@ -147,7 +147,7 @@ def resolve(
         ConfigError: as `load_config`.
     """
     what = "configuration" if path is None else shown_path(os.fspath(path))
-    file = Source() if path is None else read_file(path)
+    file = Source() if path is None else _as_document(read_file(path))
     _check_version(file.layer, what)
     problems = [*file.problems, *_open_blocks(file.layer)]
     environment, wrong_variables = read_environment(os.environ if env is None else env)
@@ -172,6 +172,23 @@ def resolve(
     if problems:
         raise report(problems, layer, what=what)
     return Resolved(config, what, layer)
+
+
+def is_document(data: Mapping[str, Any]) -> bool:
+    """Whether the data is a whole configuration rather than its `cluster` block alone."""
+    return any(key in Config.model_fields for key in data)
+
+
+def _as_document(file: Source) -> Source:
+    """Put a `cluster` block that stands alone in its file below the key `cluster`."""
+    layer = file.layer
+    if "mode" not in layer.data or is_document(layer.data):
+        return file
+    origins = {("cluster", *path): origin for path, origin in layer.origins.items()}
+    return Source(
+        Layer({"cluster": layer.data}, {(): layer.origins[()], **origins}),
+        [replace(problem, path=("cluster", *problem.path)) for problem in file.problems],
+    )
 
 
 def _check_version(layer: Layer, what: str) -> None:

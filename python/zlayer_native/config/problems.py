@@ -15,6 +15,8 @@ from zlayer_native.errors import ConfigError
 PROBLEMS_MAX = 100
 _WORD_CHARACTERS_MAX = 64  # Longer words are not compared: that costs their square.
 _SHOWN_CHARACTERS_MAX = 40
+#: Non-breaking spaces, which come with text that is copied from a web page or a document.
+ODD_SPACE = re.compile(r"[\u00a0\u2007\u202f]")
 
 
 @dataclass(frozen=True, slots=True)
@@ -112,6 +114,8 @@ def unknown_key(
         owner: the block, as messages name it.
         elsewhere: keys of other blocks, and where they belong.
     """
+    if ODD_SPACE.search(word):
+        return "unknown key with a non-breaking space", "plain spaces"
     if word in elsewhere:
         return f"unknown key here, it belongs to {elsewhere[word]}", f"a key of {owner}"
     near = nearest(word, known)
@@ -148,8 +152,8 @@ def shown(value: object) -> str:
         if looks_secret(text):
             return HIDDEN
         if len(text) > _SHOWN_CHARACTERS_MAX:
-            return ascii(text[:_SHOWN_CHARACTERS_MAX] + "...")
-        return ascii(text)
+            text = text[:_SHOWN_CHARACTERS_MAX] + "..."
+        return ascii(text) + (" with a non-breaking space" if ODD_SPACE.search(text) else "")
     if isinstance(value, int):
         digits = value.bit_length() * 0.302
         return str(value) if digits < _SHOWN_CHARACTERS_MAX else "a huge integer"

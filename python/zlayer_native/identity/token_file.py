@@ -46,6 +46,14 @@ def _advice(path: Path) -> str:
     return ""
 
 
+def bare_token(text: str) -> str:
+    """Return a token or secret without the byte order mark and blanks that its file may have had.
+
+    The mark is also found where the file was decoded as Latin-1, as HTTP headers are.
+    """
+    return text.strip().removeprefix("\ufeff").removeprefix("\xef\xbb\xbf").strip()
+
+
 def read_token(stream: BinaryIO, what: str) -> str:
     """Read the token line in a stream, which messages name as `what`; see `read_token_file`.
 

@@ -12,9 +12,11 @@ from zlayer_native.config.model import Model
 from zlayer_native.config.origins import Layer
 from zlayer_native.config.problems import report
 from zlayer_native.services.fields import (
+    Cores,
     Devices,
     Duration,
     DurationOrNever,
+    IpAddress,
     LabelKey,
     LogFiles,
     LogSize,
@@ -28,6 +30,7 @@ from zlayer_native.services.fields import (
     decimal,
 )
 from zlayer_native.services.messages import problems_of
+from zlayer_native.services.spellings import RESTART_POLICIES
 
 
 class Block(Model):
@@ -64,19 +67,21 @@ class Place(Block):
 class Resources(Block):
     """What one replica needs of a node."""
 
-    cpu: Annotated[int | float, decimal(0, 4_000_000)] = 0
+    cpu: Cores = 0
     memory: Size = "0B"
     devices: dict[Name, Devices] = Field(default_factory=dict)
     limit: Annotated[Literal["none", "hard"], choice("none", "hard")] = "none"
 
 
 class Health(Block):
-    """How the health of a replica is found out: by one of `http`, `tcp` and `exec`."""
+    """How the health of a replica is found out: by one of `http`, `https`, `tcp` and `exec`."""
 
     http: UrlPath | None = None
+    https: UrlPath | None = None
     tcp: Switch = False
     exec: Words | None = None
     port: Name | None = None
+    address: IpAddress | None = None
     every: ProbeInterval = "5s"
     timeout: PositiveDuration = "2s"
     start_within: Duration = "2m"
@@ -84,8 +89,10 @@ class Health(Block):
 
     @model_validator(mode="after")
     def _has_one_probe(self) -> Self:
-        if (self.http is not None) + self.tcp + (self.exec is not None) != 1:
-            raise field_error("there has to be one probe", 'http: "/path", tcp: true or exec: […]')
+        if sum(map(bool, (self.http, self.https, self.tcp, self.exec))) != 1:
+            raise field_error(
+                "there has to be one probe", 'http: "/path", https: "/path", tcp: true or exec: […]'
+            )
         return self
 
 
@@ -101,6 +108,15 @@ class Restart(Block):
     jitter: Annotated[int | float, decimal(0, 1000)] = 0.2
     reset_after: Duration = "10m"
     give_up: RestartsOrNever = "never"
+
+    @model_validator(mode="before")
+    @classmethod
+    def _read_short_form(cls, data: Any) -> Any:
+        """Read `restart: always` as `restart: {on: always}`, and other tools' words for it."""
+        block = {"on": data} if isinstance(data, str) else data
+        if isinstance(block, dict) and isinstance(on := block.get("on"), str):
+            return {**block, "on": RESTART_POLICIES.get(on.lower(), on)}
+        return block
 
 
 class Update(Block):

@@ -26,9 +26,10 @@ from zlayer_native.services.blocks import (
 )
 from zlayer_native.services.fields import (
     AbsolutePath,
+    Arch,
     Function,
-    Line,
     Mode,
+    Os,
     Port,
     Replicas,
     SelectorText,
@@ -82,8 +83,8 @@ class Service(Block):
     umask: Mode | None = None
     env: dict[Variable, Text] = Field(default_factory=dict)
     select: SelectorText | None = None
-    os: Line | None = None
-    arch: Line | None = None
+    os: Os | None = None
+    arch: Arch | None = None
     place: Place = Place()
     resources: Resources = Resources()
     ports: dict[Name, Port] = Field(default_factory=dict)
@@ -154,6 +155,9 @@ class Service(Block):
         if self.health.exec is not None:
             if port is not None:
                 yield ("health", "port"), field_error("exec probes no port", "http or tcp with it")
+            if self.health.address is not None:
+                told = "exec probes no address"
+                yield ("health", "address"), field_error(told, "http or tcp with it")
         elif self.health_port not in self.ports:
             told = "missing" if port is None else f"there is no port {port}"
             expected = f"one of the service's ports ({', '.join(self.ports) or 'it has none'})"

@@ -5,6 +5,7 @@ A duration stays text (`1m30s`), a size too (`512MiB`): what is shown can be dec
 
 from __future__ import annotations
 
+import ipaddress
 from collections.abc import Callable
 from typing import Annotated, Literal, TypeVar
 
@@ -17,7 +18,7 @@ from zlayer_native.config.fields import whole
 from zlayer_native.config.origins import UntypedText
 from zlayer_native.config.problems import shown
 from zlayer_native.errors import ConfigError
-from zlayer_native.services import units
+from zlayer_native.services import spellings, units
 
 T = TypeVar("T")
 
@@ -28,6 +29,7 @@ _BYTES_MAX = 2**53 - 1
 _TEXT_BYTES_MAX = 4096
 #: Whole devices of one kind. This and the limits below are the core's, too.
 _DEVICES_MAX = 64
+_MILLICORES_MAX = 4_000_000
 REPLICAS_MAX = 100_000
 _LOG_BYTES_MIN = 128 * 1024
 _LOG_FILES_MAX = 1_000
@@ -49,6 +51,8 @@ def _converted(
     def parse(value: object) -> T:
         try:
             count = read(value)
+        except units.AmbiguousSize as error:
+            raise field_error(f"{error}: {shown(value)}", error.meant) from None
         except ValueError as error:
             raise field_error(f"{error}: {shown(value)}", expected) from None
         if not low <= count <= high:
@@ -90,6 +94,15 @@ def _line(value: object) -> str:
     return text
 
 
+def _os(value: object) -> str:
+    return _line(value).lower()
+
+
+def _arch(value: object) -> str:
+    name = _line(value).lower()
+    return spellings.ARCHITECTURES.get(name, name)
+
+
 def _path(value: object) -> str:
     text = _line(value)
     if not text.startswith("/"):
@@ -104,10 +117,23 @@ def _url_path(value: object) -> str:
     return text
 
 
+def _ip_address(value: object) -> str:
+    text = _text(value)
+    try:
+        address = ipaddress.ip_address(text)
+    except ValueError:
+        address = None
+    if address is None or address.is_unspecified or "%" in text:
+        expected = "an IP address such as 10.0.0.5 or ::1; without one the port is found by itself"
+        raise field_error(f"got {shown(value)}", expected)
+    return str(getattr(address, "ipv4_mapped", None) or address)
+
+
 def _words(value: object) -> tuple[str, ...]:
     expected = 'a program and its arguments, such as ["python", "-m", "shop"]; no shell reads them'
     if not isinstance(value, list | tuple):
-        raise field_error(f"got {shown(value)}", expected)
+        meant = spellings.as_words(value)
+        raise field_error(f"got {shown(value)}", f"a list: {meant}" if meant else expected)
     words = tuple(_text(word, "a list of texts") for word in value)
     if not words or not words[0]:
         raise field_error("there is no program", expected)
@@ -185,7 +211,10 @@ def _signal(value: object) -> str:
 
 
 _mode = _converted(units.mode, units.mode_text, "octal digits as text, such as '027'")
-_SIZE_EXPECTED = "bytes, or text such as 512MiB, 8GiB"
+_cores = _converted(
+    units.millicores, units.number, "cores, such as 2, 0.5 or 500m", high=_MILLICORES_MAX
+)
+_SIZE_EXPECTED = "bytes, or text such as 512MiB, 1.5GiB"
 _size = _converted(units.byte_count, units.size_text, _SIZE_EXPECTED)
 _log_size = _converted(units.byte_count, units.size_text, _SIZE_EXPECTED, low=_LOG_BYTES_MIN)
 
@@ -200,10 +229,13 @@ LogSize = Annotated[str, BeforeValidator(_log_size)]
 LogFiles = Annotated[int, whole(1, _LOG_FILES_MAX)]
 Mode = Annotated[str, BeforeValidator(_mode)]
 Signal = Annotated[str, BeforeValidator(_signal)]
-Line = Annotated[str, BeforeValidator(_line)]
+Cores = Annotated[int | float, BeforeValidator(_cores)]
+Os = Annotated[str, BeforeValidator(_os)]
+Arch = Annotated[str, BeforeValidator(_arch)]
 Text = Annotated[str, BeforeValidator(_text)]
 AbsolutePath = Annotated[str, BeforeValidator(_path)]
 UrlPath = Annotated[str, BeforeValidator(_url_path)]
+IpAddress = Annotated[str, BeforeValidator(_ip_address)]
 Words = Annotated[tuple[str, ...], BeforeValidator(_words)]
 Function = Annotated[str, BeforeValidator(_function)]
 Variable = Annotated[str, BeforeValidator(_variable)]

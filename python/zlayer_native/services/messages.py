@@ -13,6 +13,7 @@ from zlayer_native.config import registry
 from zlayer_native.config.field_errors import ERROR_TYPE
 from zlayer_native.config.origins import Layer, Path, look_up
 from zlayer_native.config.problems import PROBLEMS_MAX, ConfigProblem, place_of, shown, unknown_key
+from zlayer_native.services import spellings
 
 #: Keys that later versions will have.
 NOT_YET = ("artifact", "schedule", "env_from_secret")
@@ -64,10 +65,13 @@ def _problem(
         known, key = tuple(block.model_fields), str(path[-1])
         elsewhere = {} if key in known else _places(root)
         owner = "a service" if block is root else f"the block {path[-2]}"
+        if ours := spellings.our_key(path):
+            return ConfigProblem(path, f"unknown key, did you mean {ours}?", f"a key of {owner}")
         return ConfigProblem(path, *unknown_key(key, known, owner=owner, elsewhere=elsewhere))
     value = look_up(data, path)
     if kind in _SHAPES:
-        return ConfigProblem(path, f"got {shown(value)}", "a block of keys")
+        example = f", such as {spellings.MAPS[path]}" if path in spellings.MAPS else ""
+        return ConfigProblem(path, f"got {shown(value)}", f"a block of keys{example}")
     return ConfigProblem(path, f"got {shown(value)}: {message}")
 
 

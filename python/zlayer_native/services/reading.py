@@ -2,19 +2,29 @@
 
 from __future__ import annotations
 
+import codecs
+import functools
 import itertools
+import os
 import re
 import sys
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from pydantic import ValidationError
 
 from zlayer_native.config.builder import SOURCE_BYTES_MAX, Builder
 from zlayer_native.config.json_source import read_json
 from zlayer_native.config.origins import Layer, Origin
-from zlayer_native.config.problems import ConfigProblem, SyntaxProblem, is_null, report, shown
+from zlayer_native.config.problems import (
+    PROBLEMS_MAX,
+    ConfigProblem,
+    SyntaxProblem,
+    is_null,
+    report,
+    shown,
+)
 from zlayer_native.config.redaction import shown_path
 from zlayer_native.errors import ConfigError
 from zlayer_native.services.declaration import Service
@@ -22,8 +32,20 @@ from zlayer_native.services.messages import problems_of
 
 #: Stands for standard input.
 STDIN = "-"
+#: Documents in a file, and service files in a folder. Chosen: ten times a large installation.
+DOCUMENTS_MAX = 10_000
+_EXTENSIONS = (".yaml", ".yml", ".json")
+#: Begins a key that only holds anchors, as in Compose.
+_EXTENSION_KEY = "x-"
 #: Begins a document, wherever it stands: even in a quoted text, YAML allows no such line.
-_MARK = re.compile(r"^---(?=\s|$)", re.MULTILINE)
+_MARK = re.compile(r"^(?:%YAML[ \t][^\n]*\n)?---(?=\s|$)", re.MULTILINE)
+
+
+class Declared(NamedTuple):
+    """A service, and the place of its name."""
+
+    service: Service
+    origin: Origin
 
 
 def parse_service(data: Mapping[str, Any]) -> Service:
@@ -38,73 +60,126 @@ def parse_service(data: Mapping[str, Any]) -> Service:
 def read_services(path: str) -> list[Service]:
     """Read and check the services of a file, or of standard input (`-`), in their order.
 
+    Of a folder, its `.yaml`, `.yml` and `.json` files are read in order of name.
+
     Raises:
         ConfigError: the file can't be read, holds no service, or with a line for each problem:
             place, key, what is wrong, what was expected.
     """
-    name = "standard input" if path == STDIN else shown_path(path)
-    text = _text(path, name)
-    read = read_json if path.lower().endswith(".json") else _read_yaml
-    services: list[Service] = []
+    return [declared.service for declared in read_declared([path])]
+
+
+def read_declared(paths: Sequence[str]) -> list[Declared]:
+    """Read the services of several files or folders; see `read_services`.
+
+    Raises:
+        ConfigError: as `read_services`; also if two files declare the same service.
+    """
+    found: dict[str, Declared] = {}
     problems: list[ConfigProblem] = []
-    lines: dict[str, int] = {}
-    for document, above in _documents(text):
+    for path in map(os.fspath, paths):
+        is_empty = True
+        for item in itertools.chain.from_iterable(map(_read, _files(path))):
+            is_empty = False
+            if isinstance(item, ConfigProblem):
+                problems.append(item)
+            elif (first := found.setdefault(item.service.name, item)) is not item:
+                problems.append(_declared_twice(item, first.origin))
+            if len(problems) > PROBLEMS_MAX:
+                break
+        if is_empty:
+            raise ConfigError(f"{_name(path)}: there is no service in it")
+    if problems:
+        raise report(problems, Layer(), what=", ".join(map(_name, paths)))
+    return list(found.values())
+
+
+def _declared_twice(again: Declared, first: Origin) -> ConfigProblem:
+    is_above = first.name == again.origin.name and first.line < again.origin.line
+    told = f"{again.service.name} is in {f'line {first.line}' if is_above else first}, too"
+    return ConfigProblem(("name",), told, "each service once", origin=again.origin)
+
+
+def _name(path: str) -> str:
+    return "standard input" if path == STDIN else shown_path(os.fspath(path))
+
+
+def _files(path: str) -> list[str]:
+    """Return the service files of a folder, without hidden ones; or the path itself."""
+    if path == STDIN or not os.path.isdir(path):  # noqa: PTH112 - it raises for no path.
+        return [path]
+    try:
+        files = sorted(
+            str(file)
+            for file in Path(path).iterdir()
+            if file.suffix.lower() in _EXTENSIONS and not file.name.startswith(".")
+        )
+    except OSError as error:
+        raise ConfigError(f"{_name(path)}: can't be read: {error.strerror}") from None
+    if not 1 <= len(files) <= DOCUMENTS_MAX:
+        raise ConfigError(
+            f"{_name(path)}: the folder has {len(files)} files named *.yaml, *.yml or *.json"
+            f" (expected 1 to {DOCUMENTS_MAX}; subfolders are not read)"
+        )
+    return files
+
+
+def _read(path: str) -> Iterator[Declared | ConfigProblem]:
+    """Yield the services of one file, and its problems."""
+    name = _name(path)
+    text = _text(path, name)
+    read = read_json if path.lower().endswith(".json") else _yaml_reader()
+    for document, above in _documents(text, name):
         builder = Builder(lambda line, above=above: Origin("file", name, line + above))  # type: ignore[misc]
         try:
             read(document, builder)
         except SyntaxProblem as problem:
             origin = Origin("file", name, problem.line + above if problem.line else 0)
-            problems += builder.problems
-            problems.append(ConfigProblem((), problem.text, problem.expected, origin=origin))
-            continue
-        service, found = _service(builder)
-        problems += found
-        if service is None:
-            continue
-        line = builder.origins[("name",)].line
-        if service.name in lines:
-            told = f"{service.name} is in line {lines[service.name]}, too"
-            origin = Origin("file", name, line)
-            problems.append(ConfigProblem(("name",), told, "each service once", origin=origin))
-        lines.setdefault(service.name, line)
-        services.append(service)
-    if problems:
-        raise report(problems, Layer(), what=name)
-    if not services:
-        raise ConfigError(f"{name}: there is no service in it")
-    return services
+            yield from builder.problems
+            yield ConfigProblem((), problem.text, problem.expected, origin=origin)
+        else:
+            yield from builder.problems
+            yield from _checked(builder)
 
 
-def _service(builder: Builder) -> tuple[Service | None, list[ConfigProblem]]:
-    """Check what was read; return the service, if it can be used, and the problems."""
+def _checked(builder: Builder) -> Iterator[Declared | ConfigProblem]:
+    """Yield the service of a document, or its problems."""
     data = builder.value
-    if data is None or is_null(data):  # Nothing, or comments alone.
-        return None, builder.problems
+    if is_null(data):  # Nothing, or comments alone.
+        return
     if not isinstance(data, dict):
-        told = ConfigProblem(
-            (), f"got {shown(data)}", "a block of keys", origin=builder.origins[()]
-        )
-        return None, [*builder.problems, told]
+        yield ConfigProblem((), f"got {shown(data)}", "a block of keys", origin=builder.origins[()])
+        return
+    data = {key: value for key, value in data.items() if not key.startswith(_EXTENSION_KEY)}
     try:
-        return Service.model_validate(data), builder.problems
+        service = Service.model_validate(data)
     except ValidationError as error:
         # What could not be read is missing for the validation: that is reported once.
         unread = {problem.path for problem in builder.problems if problem.unread}
         found = problems_of(error, Service, data, Layer(data, builder.origins))
-        return None, [*builder.problems, *(one for one in found if one.path not in unread)]
+        yield from (problem for problem in found if problem.path not in unread)
+    else:
+        yield Declared(service, builder.origins[("name",)])
 
 
-def _read_yaml(text: str, builder: Builder) -> None:
-    from zlayer_native.config.yaml_source import read_yaml
+def _yaml_reader() -> Callable[[str, Builder], None]:
+    """Return a reader for the documents of one file."""
+    from zlayer_native.config.yaml_source import Expansion, read_yaml
 
-    read_yaml(text, builder)
+    return functools.partial(read_yaml, expansion=Expansion())
 
 
-def _documents(text: str) -> Iterator[tuple[str, int]]:
-    """Yield each document of a YAML file, and how many lines stand above it."""
-    starts = [0, *(match.start() for match in _MARK.finditer(text)), len(text)]
+def _documents(text: str, name: str) -> Iterator[tuple[str, int]]:
+    """Yield each document of a YAML file, and how many lines stand above it.
+
+    Raises:
+        ConfigError: there are too many.
+    """
+    marks = [match.start() for match in itertools.islice(_MARK.finditer(text), DOCUMENTS_MAX + 1)]
+    if len(marks) > DOCUMENTS_MAX:
+        raise ConfigError(f"{name}: too many documents (expected at most {DOCUMENTS_MAX})")
     above = 0
-    for start, end in itertools.pairwise(starts):
+    for start, end in itertools.pairwise([0, *marks, len(text)]):
         document = text[start:end]
         yield document, above
         above += document.count("\n")
@@ -122,8 +197,11 @@ def _text(path: str, name: str) -> str:
         raise ConfigError(f"{name}: can't be read: {reason}") from None
     if len(content) > SOURCE_BYTES_MAX:
         raise ConfigError(f"{name}: too long (expected at most {SOURCE_BYTES_MAX} bytes)")
+    if content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
+        raise ConfigError(f"{name}: is UTF-16: save it as UTF-8")
     try:
         return content.decode("utf-8-sig")
     except UnicodeDecodeError as error:
-        line = content.count(b"\n", 0, error.start) + 1
-        raise ConfigError(f"{name}:{line}: byte {content[error.start]:#04x} is not UTF-8") from None
+        line = error.object.count(b"\n", 0, error.start) + 1
+        byte = error.object[error.start]
+        raise ConfigError(f"{name}:{line}: byte {byte:#04x} is not UTF-8") from None

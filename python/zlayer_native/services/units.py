@@ -2,29 +2,50 @@
 
 from __future__ import annotations
 
+import math
 import re
 import signal
+from fractions import Fraction
 
 from zlayer_native.config.durations import parse_duration
 
 _MS = re.compile(r"(0|[1-9][0-9]{0,11})ms")
-_SIZE = re.compile(r"(0|[1-9][0-9]{0,17}) ?([KMGT]?i?B)?")
+_FRACTION_OF_TIME = re.compile(r"([0-9]{1,9}\.[0-9]{1,3})([dhms])")
+_SIZE = re.compile(r"((?:0|[1-9][0-9]{0,17})(?:\.[0-9]{1,9})?) ?([A-Za-z]{0,3})")
+_MILLICORES = re.compile(r"(0|[1-9][0-9]{0,11})m")
 _DECIMAL = re.compile(r"(0|[1-9][0-9]{0,8})(?:\.([0-9]{1,3})0*)?")
 _OCTAL = re.compile(r"(?:0o)?([0-7]{1,4})")
 
 _DURATIONS = ((86_400_000, "d"), (3_600_000, "h"), (60_000, "m"), (1000, "s"))
 _BINARY = {"TiB": 1 << 40, "GiB": 1 << 30, "MiB": 1 << 20, "KiB": 1 << 10, "B": 1}
-_DECIMAL_UNITS = {"TB": 10**12, "GB": 10**9, "MB": 10**6, "KB": 1000}
+#: By unit without its `B`, as Kubernetes writes them.
+_DECIMAL_UNITS = {"T": 10**12, "G": 10**9, "M": 10**6, "K": 1000, "k": 1000}
+
+
+class AmbiguousSize(ValueError):
+    """A size such as `512m`, which is mebibytes to Docker and thousandths of a byte to Kubernetes.
+
+    Attributes:
+        meant: the spellings that it may stand for.
+    """
+
+    def __init__(self, count: str, prefix: str) -> None:
+        super().__init__("an ambiguous size")
+        self.meant = f"{count}{prefix}iB, or {count}{prefix}B for powers of 1000"
 
 
 def milliseconds(value: object) -> int:
-    """Return a duration in milliseconds: as `parse_duration`, or text such as `500ms`.
+    """Return a duration in milliseconds: as `parse_duration`, or text such as `500ms` or `1.5s`.
 
     Raises:
         ValueError: it is no duration; the message says what is wrong.
     """
-    match = _MS.fullmatch(value) if isinstance(value, str) else None
-    return int(match[1]) if match else parse_duration(value) * 1000
+    text = value if isinstance(value, str) else ""
+    if match := _MS.fullmatch(text):
+        return int(match[1])
+    if match := _FRACTION_OF_TIME.fullmatch(text):
+        return int(Fraction(match[1]) * parse_duration(f"1{match[2]}") * 1000)
+    return parse_duration(value) * 1000
 
 
 def duration_text(ms: int) -> str:
@@ -39,18 +60,29 @@ def duration_text(ms: int) -> str:
 
 
 def byte_count(value: object) -> int:
-    """Return a size in bytes: a whole number, or text such as `512MiB` or `2GB`.
+    """Return a size in bytes, rounded up: a whole number, or text such as `1.5GiB` or `2G`.
+
+    Units with an `i` are powers of 1024, the others of 1000; the `B` may be left out.
 
     Raises:
-        ValueError: it is no size.
+        ValueError: it is no size, or an ambiguous one.
     """
     if isinstance(value, int) and not isinstance(value, bool) and value >= 0:
         return int(value)
     match = _SIZE.fullmatch(value) if isinstance(value, str) else None
-    unit = (match[2] or "B") if match else ""
-    if match is None or unit not in _BINARY | _DECIMAL_UNITS:
+    if match is None:
         raise ValueError("not a size")
-    return int(match[1]) * (_BINARY | _DECIMAL_UNITS)[unit]
+    count, unit = match.groups()
+    prefix = unit[:1].upper()
+    if unit in ("", "B", "b") and count.isdigit():
+        return int(count)
+    if prefix not in _DECIMAL_UNITS or unit[1:].lower() not in ("", "b", "i", "ib"):
+        raise ValueError("not a size")
+    if unit[1:2].lower() == "i":
+        return math.ceil(Fraction(count) * _BINARY[f"{prefix}iB"])
+    if unit.removesuffix("B") not in _DECIMAL_UNITS:
+        raise AmbiguousSize(count, prefix)
+    return math.ceil(Fraction(count) * _DECIMAL_UNITS[prefix])
 
 
 def size_text(count: int) -> str:
@@ -72,13 +104,23 @@ def thousandths(value: object) -> int:
     return int(match[1]) * 1000 + int((match[2] or "").ljust(3, "0"))
 
 
+def millicores(value: object) -> int:
+    """Return cores in thousandths: a number such as `0.5`, or text such as `500m`.
+
+    Raises:
+        ValueError: it is neither.
+    """
+    match = _MILLICORES.fullmatch(value) if isinstance(value, str) else None
+    return int(match[1]) if match else thousandths(value)
+
+
 def number(count: int) -> int | float:
     """Return thousandths as a number, which is whole where it can be."""
     return count // 1000 if count % 1000 == 0 else count / 1000
 
 
 def signal_number(name: str) -> int:
-    """Return the number of a signal, such as `SIGTERM`; a number stands for itself.
+    """Return the number of a signal, such as `SIGTERM` or `TERM`; a number stands for itself.
 
     Raises:
         ValueError: there is no such signal.
@@ -86,7 +128,7 @@ def signal_number(name: str) -> int:
     if name.isascii() and name.isdigit() and len(name) <= 2 and 1 <= int(name) <= 64:
         return int(name)
     try:
-        return int(signal.Signals[name])
+        return int(signal.Signals["SIG" + name.upper().removeprefix("SIG")])
     except KeyError:
         raise ValueError("not a signal") from None
 

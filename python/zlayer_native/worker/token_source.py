@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from zlayer_native.errors import ConfigError, IdentityError
-from zlayer_native.identity.token_file import read_token_file
+from zlayer_native.identity.token_file import bare_token, read_token_file
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -28,7 +28,7 @@ class TokenSource:
             IdentityError: the file can't be read.
         """
         if self.line is not None:
-            return self.line.strip()
+            return bare_token(self.line)
         if self.file is not None:
             return read_token_file(self.file)
         raise ConfigError(

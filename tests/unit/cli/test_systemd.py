@@ -150,3 +150,25 @@ def test_a_systemd_too_old_for_a_token_is_named(
     assert ("needs systemd 247" in done.out) == has_token
     assert ("has systemd 245, and a unit with a token needs 247" in done.err) == warns
     assert bool(done.err) == warns
+
+
+@pytest.mark.parametrize("user", ["me\nNice=5", "me\r", "%h", "me\\", ""])
+def test_a_user_that_is_no_name_is_refused(alone: Zlayerd, user: str):
+    assert "--user" in alone("systemd", "print", "worker", *SERVER, "--user", user, code=1).err
+
+
+def test_control_characters_of_a_command_stay_text():
+    unit = Unit(role="worker", command=["/z", "a\rb\x1b\udcff"], user="AD\\me", folders=[])
+    assert 'ExecStart=/z "a\\x0db\\x1b\\xff"\n' in unit.text()
+
+
+@pytest.mark.parametrize("folder", ["/var/lib/a:b", "/var/lib/../../srv/a"])
+def test_a_folder_that_systemd_would_misread_is_not_left_to_it(alone: Zlayerd, folder: str):
+    unit = alone("systemd", "print", "worker", *SERVER, "--data-dir", folder).out
+    assert "StateDirectory" not in unit
+    assert f"install -d -m 0700 -o zlayer {folder}\n" in unit
+
+
+def test_a_relative_folder_in_the_configuration_is_refused(alone: Zlayerd):
+    told = alone("systemd", "print", "worker", *SERVER, "--set", "data_dir=state", code=1).err
+    assert "absolute path" in told

@@ -133,7 +133,7 @@ def test_beyond_loopback_a_certificate_is_needed_and_the_report_says_why(bind: s
 DOCUMENTS: list[tuple[dict[str, Any], list[str]]] = [
     ({"nme": "a"}, ["2: nme: unknown key, did you mean name? (expected a key of the document)"]),
     (
-        {"mode": "raft"},
+        {"mode": "raft", "name": "a"},
         ["2: mode: unknown key here, it belongs to the block cluster (expected a k"],
     ),
     ({"bind": "a:1"}, ["2: bind: unknown key here, it belongs to the block http (expected a key "]),

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from zlayer_native.errors import ConfigError
-from zlayer_native.services import parse_service, read_services
+from zlayer_native.services import parse_service, read_services, reading
 
 FULL = """\
 # The example of docs/services.md.
@@ -108,10 +108,10 @@ def test_json_is_read_as_well(tmp_path: Path) -> None:
         ("exec: [a]\nrestart: {delay: 1 s}", "4: restart.delay: not a duration: '1 s'"),
         ("exec: [a]\nrestart: {factor: 0.5}", "4: restart.factor: '0.5' is out of range"),
         ("exec: [a]\nrestart: {give_up: no}", "4: restart.give_up: got 'no' (expected never"),
-        ("exec: [a]\nstop: {signal: TERM}", "4: stop.signal: not a signal: 'TERM'"),
+        ("exec: [a]\nstop: {signal: TREM}", "4: stop.signal: not a signal: 'TREM'"),
         ("exec: [a]\nstop: 60s", "4: stop: got '60s' (expected a block of keys)"),
         ("exec: [a]\nexec: [b]", "4: exec: given twice, first in line 3"),
-        ("exec: [a]\nenv: &x {A: b}", "4: env: the anchor 'x'"),
+        ("exec: [a]\nenv: *x", "4: the alias 'x' has no anchor"),
         ("exec: [a]\n---\n- web", "5: got a list (expected a block of keys)"),
         ("exec: [a]\n---\nname: a: b", "5: not YAML, mapping values are not allowed"),
         ("exec: [a]\n---\nname: web\nexec: [a]", "5: name: web is in line 2, too"),
@@ -165,3 +165,40 @@ def test_plain_data_has_problems_without_places() -> None:
     with pytest.raises(ConfigError) as raised:
         parse_service({"name": "web", "exec": "x", "replicas": "3", "user": None, "stop": None})
     assert [line.split(":")[0] for line in raised.value.problems] == ["exec", "replicas"]
+
+
+def test_a_folder_is_read_in_order_of_name(tmp_path: Path) -> None:
+    (tmp_path / "2.json").write_text('{"name": "a", "exec": ["a"]}')
+    (tmp_path / "1.YML").write_text("name: b\nexec: [b]\n")
+    (tmp_path / "3.yaml").write_text("# name: c\n")
+    for other in ("README.md", ".#1.yaml", "1.yaml~"):
+        (tmp_path / other).write_text("[")
+    assert [service.name for service in read_services(str(tmp_path))] == ["b", "a"]
+    (tmp_path / "4.yaml").write_text("name: b\nexec: [b]\n")
+    with pytest.raises(ConfigError, match=r"4\.yaml:1: name: b is in .*1\.YML:1, too"):
+        read_services(str(tmp_path))
+
+
+def test_a_folder_without_service_files_is_refused(tmp_path: Path) -> None:
+    with pytest.raises(ConfigError, match=r"the folder has 0 files named \*\.yaml"):
+        read_services(str(tmp_path))
+
+
+def test_too_many_documents_are_refused_before_one_is_read(file: Path) -> None:
+    file.write_text("---\na: 1\n" * 110_000)
+    with pytest.raises(ConfigError, match=r"too many documents \(expected at most 10000\)$"):
+        read_services(str(file))
+
+
+def test_reading_ends_when_the_report_is_full(file: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    file.write_text("---\nname: a\n" * 10_000)
+    checked, check = [], reading._checked
+    monkeypatch.setattr(reading, "_checked", lambda one: checked.append(one) or check(one))
+    assert problems(file)[-1] == "… and more"
+    assert len(checked) < 200
+
+
+def test_the_documents_of_a_file_share_the_limit_on_aliases(file: Path) -> None:
+    document = "---\nname: s{}\nexec: [&a " + "x" * 10_000 + ", *a" * 150 + "]\n"
+    file.write_text("".join(map(document.format, range(3))))
+    assert problems(file)[0].startswith("9: aliases expand to too much")

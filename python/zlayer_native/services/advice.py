@@ -1,0 +1,83 @@
+"""Warnings about a service that is valid but may not do what its author expects."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from zlayer_native.config.origins import Path, dotted
+from zlayer_native.config.problems import ODD_SPACE
+from zlayer_native.services import spellings, units
+from zlayer_native.services.declaration import Service
+from zlayer_native.services.variables import variable_warnings
+
+#: No program runs in less memory; such a number was meant as mebibytes.
+_MEMORY_BYTES_MIN = 1024 * 1024
+
+
+def advise(service: Service) -> list[str]:
+    """Return the warnings about a service, one line each."""
+    return [
+        *_restart(service),
+        *_memory(service),
+        *_programs(service),
+        *_spaces(service),
+        *_hard_limit(service),
+        *variable_warnings(service),
+    ]
+
+
+def _restart(service: Service) -> Iterator[str]:
+    if service.restart.on == "always":
+        return
+    ends = "ends" if service.restart.on == "never" else "ends with code 0"
+    yield (
+        f"restart.on: {service.restart.on} does not mean that it runs once: a replica that {ends}"
+        " is replaced by a new one, so the program runs again"
+    )
+
+
+def _memory(service: Service) -> Iterator[str]:
+    count = units.byte_count(service.resources.memory)
+    if 0 < count < _MEMORY_BYTES_MIN:
+        yield (
+            f"resources.memory is only {count} bytes: a number without a unit counts bytes;"
+            f" did you mean {count}MiB?"
+        )
+
+
+def _hard_limit(service: Service) -> Iterator[str]:
+    resources = service.resources
+    if resources.limit != "hard":
+        return
+    if not resources.cpu and not units.byte_count(resources.memory):
+        yield "resources.limit: hard limits nothing without resources.cpu or resources.memory"
+    else:
+        yield (
+            "resources.limit: hard needs cgroup v2 controllers on the node; --wait and `service ps`"
+            " name the replicas that run without their limits"
+        )
+
+
+def _commands(service: Service) -> Iterator[tuple[Path, tuple[str, ...]]]:
+    if service.exec:
+        yield ("exec",), service.exec
+    if service.health is not None and service.health.exec:
+        yield ("health", "exec"), service.health.exec
+
+
+def _programs(service: Service) -> Iterator[str]:
+    """Warn of a whole command line in the place of the program's name."""
+    for path, words in _commands(service):
+        if len(words) == 1 and " " in words[0]:
+            meant = spellings.as_words(words[0]) or "a list with an item for each word"
+            yield f"{dotted(path)} names one program with spaces in its name; did you mean {meant}?"
+        elif words[0] in ("CMD", "CMD-SHELL"):
+            yield f"{dotted(path)} runs a program named {words[0]}; begin with the program itself"
+
+
+def _spaces(service: Service) -> Iterator[str]:
+    texts: dict[Path, str] = {path: "".join(words) for path, words in _commands(service)}
+    texts |= {("env", name): value for name, value in service.env.items()}
+    for path, text in texts.items():
+        if ODD_SPACE.search(text):
+            yield f"{dotted(path)} has a non-breaking space, which is passed on to the program"
