@@ -96,8 +96,15 @@ def of_status(status: Status) -> Iterator[Metric]:
             yield GaugeMetricFamily(f"zlayer_{name}", text, value=float(value))
 
 
-def of_services(services: Iterable[ServiceSummary]) -> Iterator[Metric]:
-    """Convert how many replicas each service lacks, and whether its update waits for a person."""
+def of_services(
+    services: Iterable[ServiceSummary], *, is_complete: bool | None
+) -> Iterator[Metric]:
+    """Convert how many replicas each service lacks, and whether its update waits for a person.
+
+    Args:
+        services: the services.
+        is_complete: whether these are all of them; None at a server that does not report any.
+    """
     wanted, ready, held = (
         GaugeMetricFamily(f"zlayer_service_{name}", text, labels=["service"])
         for name, text in (
@@ -112,3 +119,6 @@ def of_services(services: Iterable[ServiceSummary]) -> Iterator[Metric]:
         ready.add_metric(name, service["ready"])
         held.add_metric(name, service["phase"] == "held")
     yield from (wanted, ready, held)
+    if is_complete is not None:
+        text = "1 if every service has its series in this answer, 0 if some are left out"
+        yield GaugeMetricFamily("zlayer_service_series_complete", text, value=is_complete)

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+import asyncio
+import contextlib
+from collections.abc import Iterable
 from typing import Literal, TypedDict
 
 from prometheus_client import ProcessCollector, generate_latest
@@ -21,8 +23,9 @@ from zlayer_native.api.consistency import Consistency, wait_until_fresh
 from zlayer_native.api.protocol import ApiOptions, Core
 from zlayer_native.errors import ZLayerError
 
-#: Services whose replicas are counted. Chosen: each has three series.
-_SERVICES_MAX = 1000
+#: Services whose replicas are counted. Chosen: each has three series, and a scrape has 10 s.
+SERVICES_MAX = 20_000
+_PAGE = 1000
 
 #: Gauges of the core that are true at the leader alone.
 _OF_LEADER = frozenset(
@@ -108,21 +111,28 @@ class Overview:
         families = [
             *metric_families.of_core(metrics),
             *metric_families.of_status(status),
-            *metric_families.of_services(await self._services(status)),
+            *await self._of_services(status),
             *compat.old_metrics(metrics, status),
             *self._process.collect(),
         ]
-        return Metrics(generate_latest(_Families(families)))
+        return Metrics(await asyncio.to_thread(generate_latest, _Families(families)))
 
-    async def _services(self, status: Status) -> Sequence[ServiceSummary]:
-        """List the services where this server leads: the others would only repeat its numbers."""
+    async def _of_services(self, status: Status) -> Iterable[Metric]:
+        """Describe the services if this server leads: the others would only repeat its numbers."""
         if not _is_leader(status):
-            return []
-        try:
-            wanted: ServicesQuery = {"after": "", "limit": _SERVICES_MAX}
-            return (await self._core.admin_request({"services": wanted}))["items"]
-        except ZLayerError:
-            return []  # It has just lost the leadership, or stops: the rest is told all the same.
+            return metric_families.of_services([], is_complete=None)
+        services: list[ServiceSummary] = []
+        is_complete = False
+        # It may just have lost the leadership, or stop: the other metrics are given all the same.
+        with contextlib.suppress(ZLayerError):
+            while not is_complete and len(services) <= SERVICES_MAX:
+                after = services[-1]["name"] if services else ""
+                wanted: ServicesQuery = {"after": after, "limit": _PAGE}
+                page = (await self._core.admin_request({"services": wanted}))["items"]
+                services += page
+                is_complete = len(page) < _PAGE
+        is_complete = is_complete and len(services) <= SERVICES_MAX
+        return metric_families.of_services(services[:SERVICES_MAX], is_complete=is_complete)
 
 
 def _is_leader(status: Status) -> bool:

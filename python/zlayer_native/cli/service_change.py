@@ -8,7 +8,7 @@ from typing import Annotated
 
 import typer
 
-from zlayer_native.cli import options, service_output, suggestions
+from zlayer_native.cli import options, output, service_output, suggestions
 from zlayer_native.cli.client import connect
 from zlayer_native.cli.confirm import check_can_ask, confirm
 from zlayer_native.cli.output import Format
@@ -19,6 +19,7 @@ from zlayer_native.cli.service_lookup import (
     WaitTimeout,
     path_of,
     wait_until_done,
+    wait_until_gone,
 )
 
 _SCALE = re.compile(r"(?P<name>[^=]+)=(?P<sign>[-+]?)(?P<count>[0-9]{1,6})")
@@ -196,6 +197,12 @@ def rebalance(
 def remove(
     name: Name,
     yes: Annotated[bool, typer.Option("--yes", "-y", help="Do not ask.")] = False,
+    wait: Annotated[
+        bool, typer.Option("--wait", help="Wait until its replicas have ended and it is gone.")
+    ] = False,
+    deadline: Annotated[
+        str, typer.Option(metavar="DURATION", help="Longest --wait; the removal goes on after it.")
+    ] = "5m",
     form: options.Output = Format.TABLE,
     addr: options.Addr = options.DEFAULT_ADDR,
     token_file: options.TokenFile = None,
@@ -205,8 +212,9 @@ def remove(
     """Stop all replicas of a service, then forget it and its versions.
 
     Example:
-        zlayerd service rm web --yes
+        zlayerd service rm web --yes --wait
     """
+    limit = options.seconds(deadline, "--deadline")
     check_can_ask(yes)
     with connect(addr, token_file, ca, timeout) as api:
         path = path_of(name)
@@ -214,7 +222,9 @@ def remove(
             running = api.get(path)["running"]
             confirm(f"Remove service {name} and stop its {running} replicas?")
         answer = api.delete(path)
-    service_output.change(form, answer)
+        output.outcome(form, answer, name, f"{name}: being removed, {answer['stop']} to stop")
+        if wait:
+            wait_until_gone(api, name, limit)
 
 
 def _change(
@@ -234,4 +244,4 @@ def _change(
         answer = api.post(f"{path_of(name)}/{verb}", body)
         service_output.change(form, answer)
         if wait:
-            wait_until_done(api, answer, limit)
+            wait_until_done(api, answer, limit, verb)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import difflib
+import os
 from pathlib import Path
 from typing import Annotated, Any
 
@@ -20,16 +21,32 @@ from zlayer_native.cli.service_lookup import (
 )
 from zlayer_native.errors import ApiError, ZLayerError
 
-_File = Annotated[
-    str,
+#: Services that a message names.
+_NAMED_MAX = 10
+
+
+def _unsplit(context: typer.Context, option: typer.CallbackParam, files: list[str]) -> list[str]:
+    """Take the option's variable as one path, also where it has spaces."""
+    source = context.get_parameter_source(str(option.name))
+    is_variable = source is not None and source.name == "ENVIRONMENT"
+    return [os.environ[str(option.envvar)]] if is_variable else files
+
+
+_Files = Annotated[
+    list[str],
     typer.Option(
-        "--file", "-f", metavar="FILE", help="YAML with one or more services; - for standard input."
+        "--file",
+        "-f",
+        metavar="FILE",
+        callback=_unsplit,
+        help="YAML with one or more services, or a folder of such files; - for standard input;"
+        " repeatable.",
     ),
 ]
 
 
 def apply(
-    file: _File,
+    file: _Files,
     dry_run: Annotated[
         bool, typer.Option("--dry-run", help="Change nothing; say what would be, and why.")
     ] = False,
@@ -42,21 +59,21 @@ def apply(
 ) -> None:
     """Declare the services of FILE: make them, or roll out what is new. One after the other.
 
-    The whole file is checked first. Without `replicas` a service keeps its number.
+    All files are checked first. Without `replicas` a service keeps its number.
 
-    With --wait the exit code is 0 once all is done, 3 if the update was rolled back or is held, and
-    1 if it takes longer; what follows in the file is then not applied.
+    With --wait the exit code is 0 once all is done, 3 if the update was rolled back, is held or
+    was replaced by another, and 1 if it takes longer; the services after it are then not applied.
 
     Examples:
         zlayerd service apply -f web.yaml --wait
-        zlayerd service apply -f web.yaml --dry-run
+        zlayerd service apply -f db.yaml -f services/ --dry-run
     """
-    from zlayer_native.services import read_services
+    from zlayer_native.services.reading import read_declared
 
     seconds = options.seconds(timeout, "--timeout")
     if dry_run and wait:
         raise typer.BadParameter("--dry-run changes nothing that --wait could wait for")
-    services = read_services(file)
+    services = [declared.service for declared in read_declared(file)]
     answers = []
     query = {"dry_run": "true"} if dry_run else {}
     with connect(addr, token_file, ca, ANSWER_SECS) as api:
@@ -69,14 +86,19 @@ def apply(
                 if not output.is_document(form):
                     service_output.change(form, answer, dry_run=dry_run)
                 if wait:
-                    wait_until_done(api, answer, seconds)
+                    wait_until_done(api, answer, seconds, "apply")
+        except (ZLayerError, typer.Exit):
+            if not dry_run and (left := services[services.index(service) + 1 :]):
+                more = f" and {len(left) - _NAMED_MAX} more" * (len(left) > _NAMED_MAX)
+                output.note(f"not applied: {', '.join(s.name for s in left[:_NAMED_MAX])}{more}")
+            raise
         finally:
             if output.is_document(form) and answers:
                 output.document(form, {"items": answers})
 
 
 def diff(
-    file: _File,
+    file: _Files,
     addr: options.Addr = options.DEFAULT_ADDR,
     token_file: options.TokenFile = None,
     ca: options.Ca = None,
@@ -104,15 +126,16 @@ def diff(
 
 
 def _print_differences(
-    file: str, addr: str | None, token_file: Path | None, ca: Path | None, timeout: float
+    files: list[str], addr: str | None, token_file: Path | None, ca: Path | None, timeout: float
 ) -> list[str]:
     """Print how the file and the cluster differ; return the names of the services that do."""
-    from zlayer_native.services import normalized, read_services
+    from zlayer_native.services import normalized
+    from zlayer_native.services.reading import read_declared
 
     differing = []
-    services = read_services(file)
+    declared = read_declared(files)
     with connect(addr, token_file, ca, timeout) as api:
-        for service in services:
+        for service, origin in declared:
             found = _find(api, service.name)
             there = dict(found["spec"])
             if service.replicas is None:
@@ -122,7 +145,7 @@ def _print_differences(
                     _lines(there),
                     _lines(normalized(service)),
                     f"{service.name} (cluster, version {found['version']})",
-                    f"{service.name} ({'standard input' if file == '-' else file})",
+                    f"{service.name} ({origin.name})",
                     lineterm="",
                 )
             )

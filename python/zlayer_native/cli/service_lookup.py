@@ -13,6 +13,7 @@ from zlayer_native.cli.client import Api
 from zlayer_native.cli.paging import read_list
 from zlayer_native.cli.paths import SERVICES
 from zlayer_native.cli.patient_reader import PatientReader
+from zlayer_native.cli.replica_causes import ReplicaCauses
 from zlayer_native.config.labels import NAME_EXPECTED, is_name
 from zlayer_native.errors import ApiError
 from zlayer_native.services import rollout
@@ -57,40 +58,95 @@ def list_services(api: Api, limit: int | None = None) -> dict[str, Any]:
     return read_list(api, SERVICES, {}, first="", id_of=lambda one: str(one["name"]), limit=limit)
 
 
-def wait_until_done(api: Api, changed: dict[str, Any], timeout: float) -> None:
-    """Wait until all replicas of a changed service are ready in its newest version.
+def wait_until_done(api: Api, changed: dict[str, Any], timeout: float, verb: str) -> None:
+    """Wait until the replicas of a changed service are as the change asks.
 
-    What changes meanwhile is told on standard error.
+    Progress, and why replicas are not ready, goes to standard error.
 
     Args:
         api: the API.
         changed: the answer to the change.
         timeout: longest wait in seconds.
+        verb: the change, such as `apply` or `stop`.
 
     Raises:
         typer.Exit: with code 3, the rollout ended without that.
         ApiError: it takes longer; the message names what is waited for.
     """
-    name, deadline = changed["name"], time.monotonic() + timeout
-    reader, told = PatientReader(api), ""
+    name, version, deadline = changed["name"], changed["version"], time.monotonic() + timeout
+    reader, causes, told = PatientReader(api), ReplicaCauses(api, path_of(name), version), ""
     while True:
         found = reader.get(path_of(name), within=deadline - time.monotonic())
         if found is not None and found["revision"] >= changed["revision"]:
-            if rollout.is_done(found, changed["version"]):
-                output.note(f"{name}: done, {found['ready']} of {found['wanted']} ready")
+            if overruled := _overruled(found, version, verb):
+                output.note(overruled)
+                raise typer.Exit(exits.DEGRADED)
+            if rollout.is_done(found, version):
+                causes.show_remarks(found)
+                ready = f"{found['ready']} of {found['wanted']} ready"
+                output.note(f"{name}: done, {'stopped' if verb == 'stop' else ready}")
                 return
-            if failed := rollout.failure(found, changed["version"]):
+            if failed := rollout.failure(found, version):
+                causes.show_last(found)
                 output.note(failed)
                 if found["former"]:
                     output.note(f"`zlayerd service logs {name} --previous` has what replicas wrote")
                 raise typer.Exit(exits.DEGRADED)
-            progress = f"{name}: {found['phase']}, {found['ready']} of {found['wanted']} ready"
-            if progress != told:
+            if (progress := _progress(found)) != told:
                 told = progress
                 output.note(progress)
+            causes.show_new(found)
+        if time.monotonic() >= deadline:
+            if found is not None:
+                causes.show_last(found)
+            raise _late(name, timeout, found, reader.trouble)
+        time.sleep(PERIOD_SECS)
+
+
+def wait_until_gone(api: Api, name: str, timeout: float) -> None:
+    """Wait until a service that is being removed has no replica left, and is forgotten.
+
+    Raises:
+        ApiError: it takes longer than `timeout` seconds.
+    """
+    reader, deadline = PatientReader(api), time.monotonic() + timeout
+    while True:
+        try:
+            found = reader.get(path_of(name), within=deadline - time.monotonic())
+        except ApiError as error:
+            if error.code != "service_not_found":
+                raise
+            break
+        if found is not None and found["intent"] != "remove":  # A new one has its name.
+            break
         if time.monotonic() >= deadline:
             raise _late(name, timeout, found, reader.trouble)
         time.sleep(PERIOD_SECS)
+    output.note(f"{name}: removed")
+
+
+def _overruled(service: dict[str, Any], version: int, verb: str) -> str | None:
+    """Say why a change can't be completed although no rollout failed; None if it can."""
+    name, intent = service["name"], service["intent"]
+    if intent == "stop" and verb != "stop":
+        return f"{name} is stopped: `zlayerd service start {name}` runs it"
+    if intent == "run" and verb == "stop":
+        return f"{name} was started again meanwhile"
+    is_replaced = service["version"] != version and service["phase"] in ("rolling", "done")
+    if is_replaced and verb in ("apply", "rollback"):
+        return f"{name} was changed meanwhile: version {service['version']} replaces {version}"
+    return None
+
+
+def _progress(service: dict[str, Any]) -> str:
+    """Describe a service that is not done."""
+    if service["intent"] != "run":
+        return f"{service['name']}: stopping, {service['running']} left"
+    phase = "waiting" if service["phase"] == "done" else service["phase"]
+    told = f"{service['name']}: {phase}, {service['ready']} of {service['wanted']} ready"
+    if service["pending"] and service["reasons"]:
+        return f"{told}, {service['pending']} without a node ({service['reasons'][0]['reason']})"
+    return told
 
 
 def _late(name: str, timeout: float, found: dict[str, Any] | None, trouble: str) -> ApiError:

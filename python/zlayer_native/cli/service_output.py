@@ -143,6 +143,8 @@ def superseded(lost: Mapping[str, Any] | None) -> str | None:
 def change(form: Format, answer: Mapping[str, Any], *, dry_run: bool = False) -> None:
     """Print what a change did, or would do."""
     output.show(form, answer, [answer["name"]], lambda _: _draw_change(answer, dry_run))
+    if form is Format.NAME:  # The other formats have the notes.
+        _draw_notes(answer)
 
 
 def _draw_change(answer: Mapping[str, Any], dry_run: bool) -> None:
@@ -153,8 +155,12 @@ def _draw_change(answer: Mapping[str, Any], dry_run: bool) -> None:
         f"{answer['name']}{made}: {would}version {answer['version']}, {answer['wanted']} wanted,"
         f" {answer['start']} to start, {answer['stop']} to stop,{moves} {answer['pending']} pending"
     )
+    _draw_notes(answer)
+    _draw_reasons(answer["reasons"])
+
+
+def _draw_notes(answer: Mapping[str, Any]) -> None:
     for note in answer["notes"]:
         output.note(f"{answer['name']}: {note}")
     for node in answer.get("partial", ()):
         output.note(f"node {node} does not have the change yet: it gets it when it is back")
-    _draw_reasons(answer["reasons"])

@@ -13,6 +13,7 @@ from zlayer_native.cli import exits, options, output, text, watching
 from zlayer_native.cli.client import Api, connect, is_passing
 from zlayer_native.cli.clock import signed_span, wrong_clocks
 from zlayer_native.cli.output import Cell, Format
+from zlayer_native.cli.service_health import degraded_services
 from zlayer_native.errors import ApiError, Unreachable
 
 app = options.new_app()
@@ -25,6 +26,7 @@ _NO_SECRET = "no_token"  # noqa: S105 - a word, no secret.
 #: Seconds between two looks whether a server is ready. Chosen: one starts within a second.
 _LOOK_SECS = 0.1
 
+_NO_LEADER = "no server leads"
 _STATES = ("Ready", "Suspect", "Unreachable", "Draining", "Left")
 
 
@@ -35,7 +37,8 @@ def status(
         typer.Option(
             "--check",
             help="Exit 3 when degraded: a node is Suspect or Unreachable, a server does not answer"
-            " or has a wrong clock, none leads, expiry is held, or the asked server is not ready."
+            " or has a wrong clock, none leads, expiry is held, the asked server is not ready, or a"
+            " service is down, lacks replicas or has a held update."
             " The reasons go to standard error. The leader alone knows whether expiry is held.",
         ),
     ] = False,
@@ -105,7 +108,10 @@ def _wait_until_ready(connect: Callable[[], Api], limit: int) -> None:
 def _fetch(api: Api) -> dict[str, Any]:
     """Read the status, the servers, and why the cluster is degraded, as one document."""
     found, servers = api.get("/api/v1/status"), api.get("/api/v1/raft/peers")
-    return {**found, "servers": servers, "degraded": degraded(found, servers, api.is_ready())}
+    reasons = degraded(found, servers, api.is_ready())
+    if _NO_LEADER not in reasons:  # Only a leader knows of services.
+        reasons += degraded_services(api)
+    return {**found, "servers": servers, "degraded": reasons}
 
 
 def _show(form: Format, found: dict[str, Any]) -> None:
@@ -119,7 +125,7 @@ def degraded(found: dict[str, Any], servers: dict[str, Any], is_ready: bool) -> 
     if found["expiry_held"]:
         reasons.append("expiry is held: more leases came due at once than is plausible")
     if servers["items"] and servers["leader"] is None:
-        reasons.append("no server leads")
+        reasons.append(_NO_LEADER)
     if found.get("other_leaders"):
         leaders = sorted([servers["leader"], *found["other_leaders"]])
         listed = " and ".join(map(str, leaders))

@@ -14,13 +14,19 @@ _FAILED = ("rolled_back", "held")
 
 
 def is_done(service: Mapping[str, Any], version: int | None = None) -> bool:
-    """Whether every wanted replica is ready in the new version.
+    """Whether every wanted replica is ready in the new version, and no other is still stopping.
 
     A stopped service is done when no replica is left; one that is being removed never is.
     """
     if service["intent"] != "run":
         return service["intent"] == "stop" and not service["running"]
     if service["phase"] not in ("done", "rolled_back") or failure(service, version):
+        return False
+    replicas = service["replicas"]
+    if any(replica["state"] == "stopping" for replica in replicas):
+        return False
+    # A program that keeps crashing is healthy between two crashes; the core waits for it to last.
+    if service["waits"] and any(replica["restarts"] for replica in replicas):
         return False
     return bool(service["ready"] >= service["wanted"] and not service["pending"])
 
@@ -47,8 +53,28 @@ def awaited(service: Mapping[str, Any]) -> str:
     if service["paused"]:
         return "it is paused, `resume` goes on"
     told = service["message"] or f"{service['ready']} of {service['wanted']} are ready"
+    if stopping := [one["name"] for one in service["replicas"] if one["state"] == "stopping"]:
+        told = service["message"] or f"{stopping[0]} is still stopping"
+    if troubled := in_trouble(service):
+        told = f"{told}; {cause(troubled[0])}"
     # Of all nodes' reasons, the one that most have.
     if service["reasons"]:
         reason = service["reasons"][0]
         return f"{told}; {reason['text']} (node {reason['node_id']})"
     return str(told)
+
+
+def in_trouble(service: Mapping[str, Any]) -> list[Mapping[str, Any]]:
+    """Return the replicas of the wanted version that are not healthy for a known cause."""
+    return [
+        replica
+        for replica in service["replicas"]
+        if replica["version"] == service["version"]
+        and replica["state"] not in ("healthy", "stopping")
+        and replica["detail"]
+    ]
+
+
+def cause(replica: Mapping[str, Any]) -> str:
+    """Say what is wrong with a replica, such as `web.0 on w1: exit code 1`."""
+    return f"{replica['name']} on {replica['node_name'] or replica['node_id']}: {replica['detail']}"

@@ -159,6 +159,7 @@ async def test_the_leader_counts_the_replicas_of_services(api: Api) -> None:
     api.core.refusal = NoLeader("no server leads")
     response = await api.call("GET", "/metrics")
     assert (response.status_code, 'service="web"' in response.text) == (200, False)
+    assert "\nzlayer_service_series_complete 0.0\n" in response.text
     api.core.refusal = None
     api.core.status_view["leader"] = 2
     assert 'service="web"' not in (await api.call("GET", "/metrics")).text
@@ -177,3 +178,16 @@ async def test_a_follower_does_not_make_up_what_the_leader_knows(api: Api) -> No
     assert "zlayer_ttl_seconds" not in text
     assert "zlayer_ttl_ms" not in text
     assert "zlayer_beats_per_second " not in text
+
+
+@pytest.mark.parametrize(("most", "shown", "complete"), [(1010, 1010, 1), (1000, 1000, 0)])
+async def test_metrics_have_all_services_or_say_that_they_have_not(
+    api: Api, monkeypatch: pytest.MonkeyPatch, most: int, shown: int, complete: int
+) -> None:
+    monkeypatch.setattr("zlayer_native.api.overview.SERVICES_MAX", most)
+    for number in range(1010):
+        api.core.services.add(f"s{number}")
+    api.core.status_view |= {"node_id": 1, "leader": 1}
+    text = (await api.call("GET", "/metrics")).text
+    assert text.count("\nzlayer_service_replicas_ready{") == shown
+    assert f"\nzlayer_service_series_complete {complete}.0\n" in text

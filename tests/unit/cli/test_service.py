@@ -166,7 +166,7 @@ def test_wait_ends_when_all_are_ready(zlayerd: Zlayerd, services: FakeServices, 
     done = zlayerd("service", "apply", "-f", file, "--wait")
     assert done.err.splitlines() == [
         "web: rolling, 1 of 2 ready",
-        "web: done, 1 of 2 ready",
+        "web: waiting, 1 of 2 ready",
         "web: done, 2 of 2 ready",
         "mail: done, 4 of 4 ready",
     ]
@@ -236,8 +236,9 @@ def test_wait_tells_of_a_server_that_was_killed(
     monkeypatch.setattr(service_file, "wait_until_done", wait_in_vain)
     told = zlayerd("service", "apply", "-f", file, "--wait", "--timeout", "0s", code=1).err
     refused = f"can't connect to {cluster.url}: connection refused"
-    assert told.splitlines()[-3:-1] == [
+    assert told.splitlines()[-4:-1] == [
         f"{refused}; trying again",
+        "not applied: mail",
         f"error: web: after 0ms it is not known whether it is done: {refused}",
     ]
 
@@ -389,7 +390,7 @@ def test_logs_are_whole_lines_with_their_replica(zlayerd: Zlayerd, services: Fak
     documents = zlayerd("service", "logs", "web", "-o", "json").out.splitlines()
     assert json.loads(documents[1])["text"] == "half a line"
     services.silent = {1}
-    assert "web.1: its worker has no session" in zlayerd("service", "logs", "web").err
+    assert "web.1: its worker has no session" in zlayerd("service", "logs", "web", code=3).err
 
 
 def test_other_changes_wait_as_well(zlayerd: Zlayerd, services: FakeServices) -> None:

@@ -10,6 +10,7 @@ import yaml
 from tests.unit.cli.fake_cluster import FakeCluster
 from tests.unit.cli.fake_state import server_view
 from tests.unit.cli.running import Zlayerd
+from zlayer_native.errors import NoLeader
 
 
 def test_at_a_glance(zlayerd: Zlayerd, cluster: FakeCluster) -> None:
@@ -120,3 +121,36 @@ def test_check_exits_6_when_nothing_answers(zlayerd: Zlayerd, cluster: FakeClust
     done = zlayerd("status", "--check", code=6)
     assert "connection refused" in done.err
     assert "hint: is `zlayerd server` running there?" in done.err
+
+
+@pytest.mark.parametrize(
+    ("fields", "told"),
+    [
+        ({}, ""),
+        ({"ready": 0}, "is down (0 of 2 ready)"),
+        ({"ready": 0, "phase": "rolling"}, "is down (0 of 2 ready)"),
+        ({"ready": 1}, "has 1 of 2 replicas ready"),
+        ({"ready": 1, "phase": "rolling"}, ""),
+        ({"ready": 1, "phase": "rolling", "paused": True}, "has 1 of 2 replicas ready"),
+        ({"phase": "held"}, "has a failed update that is held"),
+        ({"phase": "rolled_back"}, ""),
+        ({"ready": 0, "wanted": 0}, ""),
+        ({"ready": 0, "intent": "stop"}, ""),
+    ],
+)
+def test_check_exits_3_for_a_service_that_is_not_well(
+    zlayerd: Zlayerd, cluster: FakeCluster, fields: dict[str, object], told: str
+) -> None:
+    cluster.state.services.add("web", **fields)
+    done = zlayerd("status", "--check", code=3 if told else 0)
+    assert done.err == (told and f"degraded: service web {told}\n")
+
+
+def test_services_that_could_not_be_checked_are_not_called_well(
+    zlayerd: Zlayerd, cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def refuse(request: object) -> None:
+        raise NoLeader("an election")
+
+    monkeypatch.setattr(cluster.state.services, "ask", refuse)
+    assert "services could not be checked" in zlayerd("status", "--check", code=3).err

@@ -52,6 +52,8 @@ class FakeServices:
         self.notes: list[str] = []
         #: Output of replicas by slot: time, stream and text of each record.
         self.output: dict[int, list[tuple[int, str, str]]] = {}
+        #: Fields in which replicas differ from a healthy one, by slot.
+        self.replicas: dict[int, dict[str, Any]] = {}
         #: Slots whose last replica has ended.
         self.former: list[int] = []
         #: Slots whose workers have no session.
@@ -101,8 +103,9 @@ class FakeServices:
             {"at_ms": at_ms, "stream": stream, "text": text}
             for at_ms, stream, text in self.output.get(slot, [])[cursor:]
         ]
-        end = cursor + len(records)
-        return {"fence": fence, "next": end, "skipped": 0, "error": "", "records": records}
+        end = len(self.output.get(slot, []))
+        found = {"fence": fence, "next": end, "skipped": 0, "ended": False, "error": ""}
+        return {**found, "records": records}
 
     def _show(self, name: str, why: bool) -> dict[str, Any]:
         view = self._view(name)
@@ -113,7 +116,10 @@ class FakeServices:
             **view,
             "spec": self.specs[name][view["version"]],
             "versions": [{"version": 1, "at_ms": 1_795_578_079_000, "by": "anna"}],
-            "replicas": [replica_view(name, slot) for slot in range(view["running"])],
+            "replicas": [
+                replica_view(name, slot, **self.replicas.get(slot, {}))
+                for slot in range(view["running"])
+            ],
             "former": [former_view(name, slot) for slot in self.former],
             "waits": [view["message"]] if view["message"] else [],
             "changes_waiting": 0,

@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from tests.unit.services.fake_services import replica_view
 from zlayer_native.services import rollout
 
 
@@ -13,7 +14,7 @@ def view(**fields: Any) -> dict[str, Any]:
     """A service whose two replicas are ready in version 2."""
     common = {"name": "web", "intent": "run", "phase": "done", "version": 2, "paused": False}
     counts = {"wanted": 2, "ready": 2, "running": 2, "pending": 0, "message": None, "reasons": []}
-    return {**common, **counts, "rollback_to": None, **fields}
+    return {**common, **counts, "rollback_to": None, "replicas": [], "waits": [], **fields}
 
 
 @pytest.mark.parametrize(
@@ -22,6 +23,10 @@ def view(**fields: Any) -> dict[str, Any]:
         ({}, True),
         ({"ready": 1}, False),
         ({"pending": 1}, False),
+        ({"replicas": [replica_view("web", 2, state="stopping")]}, False),
+        # Between two crashes, and after it has recovered.
+        ({"replicas": [replica_view("web", 0, restarts=3)], "waits": ["to stay healthy"]}, False),
+        ({"replicas": [replica_view("web", 0, restarts=3)]}, True),
         ({"phase": "rolling"}, False),
         ({"phase": "rolling_back"}, False),
         ({"phase": "held"}, False),
@@ -71,6 +76,14 @@ def test_without_a_version_every_return_is_a_failure() -> None:
         (
             {"message": "a node for web.1", "reasons": [{"text": "no gpu", "node_id": 7}]},
             "a node for web.1; no gpu (node 7)",
+        ),
+        ({"replicas": [replica_view("web", 2, state="stopping")]}, "web.2 is still stopping"),
+        (
+            {
+                "ready": 1,
+                "replicas": [replica_view("web", 1, version=2, state="failed", detail="x")],
+            },
+            "1 of 2 are ready; web.1 on w01: x",
         ),
         ({"paused": True}, "it is paused, `resume` goes on"),
         ({"intent": "stop"}, "2 replicas still run"),
