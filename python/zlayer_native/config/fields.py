@@ -30,6 +30,7 @@ _PATH_BYTES_MAX = 4096  # PATH_MAX on Linux.
 
 _PORTS = re.compile(r"([0-9]{1,5})-([0-9]{1,5})")
 _PORTS_EXPECTED = "first and last port within 1024..65535, such as 20000-29999"
+_UNQUOTED = ", without quotes"
 _INTEGER = re.compile(r"-?(?:0|[1-9][0-9]{0,18})")
 
 
@@ -57,7 +58,8 @@ def _integer(low: int, high: int) -> Callable[[object], int]:
         if isinstance(value, UntypedText) and _INTEGER.fullmatch(value):
             value = int(value)
         if isinstance(value, bool) or not isinstance(value, int):
-            raise field_error(f"got {shown(value)}", expected)
+            is_quoted = isinstance(value, str) and _INTEGER.fullmatch(value)
+            raise field_error(f"got {shown(value)}", expected + _UNQUOTED * bool(is_quoted))
         if not low <= value <= high:
             raise field_error(f"{shown(value)} is out of range", expected)
         return int(value)
@@ -220,7 +222,8 @@ def _switch(value: object) -> bool:
     if isinstance(value, UntypedText) and value.lower() in ("true", "false"):
         return value.lower() == "true"
     if not isinstance(value, bool):
-        raise field_error(f"got {shown(value)}", "true or false")
+        is_quoted = isinstance(value, str) and value.lower() in ("true", "false")
+        raise field_error(f"got {shown(value)}", "true or false" + _UNQUOTED * is_quoted)
     return value
 
 

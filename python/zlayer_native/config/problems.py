@@ -61,6 +61,16 @@ class SyntaxProblem(Exception):
         self.line = line
         self.expected = expected
 
+    def remedy(self, source: str) -> str:
+        """Return what was expected, or name a non-breaking space: it can't be seen in the line."""
+        above, here = ["", "", *source.split("\n", self.line)[: self.line]][-2:]
+        if ODD_SPACE.search(here):
+            return "a plain space instead of the non-breaking one"
+        # In YAML, a key without a plain space after its colon is text that the next line continues.
+        if ODD_SPACE.search(above) and not self.expected:
+            return "a plain space instead of the non-breaking one in the line above"
+        return self.expected
+
 
 def report(problems: Iterable[ConfigProblem], layer: Layer, *, what: str) -> ConfigError:
     """Return one error with a line for each problem, in the order of the file.

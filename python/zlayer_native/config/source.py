@@ -61,12 +61,13 @@ def read_file(path: pathlib.Path | str) -> Source:
     path = os.fspath(path)
     name = "standard input" if path == _STDIN else shown_path(path)
     builder = Builder(functools.partial(Origin, "file", name))
+    text = ""
     try:
         text = _text(_content(path))
         _reader(_format(path, text))(text, builder)
     except SyntaxProblem as problem:
         origin = Origin("file", name, problem.line)
-        told = ConfigProblem((), problem.text, problem.expected, origin=origin)
+        told = ConfigProblem((), problem.text, problem.remedy(text), origin=origin)
         return Source(problems=[*builder.problems, told], broken=True)
     root = builder.value
     if root is None or is_null(root):  # An empty file, or one of comments.

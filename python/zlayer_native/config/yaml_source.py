@@ -13,7 +13,7 @@ import yaml
 
 from zlayer_native.config.builder import Builder
 from zlayer_native.config.origins import UntypedText
-from zlayer_native.config.problems import ODD_SPACE, SyntaxProblem, shown
+from zlayer_native.config.problems import SyntaxProblem, shown
 
 _LOADER: Any = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
 _MERGE = "<<"
@@ -172,20 +172,10 @@ def _explained(error: yaml.MarkedYAMLError, text: str) -> SyntaxProblem:
     mark = error.problem_mark or error.context_mark
     line = mark.line + 1 if mark is not None else 0
     said = " ".join(part for part in (error.problem, error.context) if part)
-    lines = text.split("\n", line)[:line]
-    return SyntaxProblem(f"not YAML, {said}", line=line, expected=_remedy(said, lines))
-
-
-def _remedy(said: str, lines: list[str]) -> str:
-    """Name the usual cause of a syntax error in the last of these lines; empty if none fits."""
-    above, here = ["", "", *lines][-2:]
+    here = ["", *text.split("\n", line)[:line]][-1]
+    expected = ""
     if "\t" in here:
-        return "spaces instead of tabs"
-    if ODD_SPACE.search(here):
-        return "a plain space instead of the non-breaking one"
-    if "${" in here and "expected ','" in said:
-        return 'quotes around a word with ${…} inside brackets, such as ["run", "${PORT_HTTP}"]'
-    # A key without a plain space after its colon is text, which goes on in the next line.
-    if ODD_SPACE.search(above):
-        return "a plain space instead of the non-breaking one in the line above"
-    return ""
+        expected = "spaces instead of tabs"
+    elif "${" in here and "expected ','" in said:
+        expected = 'quotes around a word with ${…} inside brackets, such as ["run", "${PORT_HTTP}"]'
+    return SyntaxProblem(f"not YAML, {said}", line=line, expected=expected)

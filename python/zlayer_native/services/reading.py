@@ -136,7 +136,7 @@ def _read(path: str) -> Iterator[Declared | ConfigProblem]:
         except SyntaxProblem as problem:
             origin = Origin("file", name, problem.line + above if problem.line else 0)
             yield from builder.problems
-            yield ConfigProblem((), problem.text, problem.expected, origin=origin)
+            yield ConfigProblem((), problem.text, problem.remedy(document), origin=origin)
         else:
             yield from builder.problems
             yield from _checked(builder)

@@ -39,3 +39,12 @@ def test_anchors_merge_keys_and_capitals(tmp_path: Path) -> None:
     assert config.http.advertise == "127.0.0.1:1"
     assert (config.services.enabled, config.services.stop_timeout) == (False, 7)
     assert load_config(file, env={"ZLAYER_SERVICES__ENABLED": "True"}).services.enabled
+
+
+@pytest.mark.parametrize(
+    ("form", "text"),
+    [("yaml", "name:\u00a0a\nlog: {}"), ("toml", "name =\u00a0'a'"), ("json", '{"a":\u00a01}')],
+)
+def test_a_non_breaking_space_is_named(tmp_path: Path, form: str, text: str) -> None:
+    (line,) = refused(tmp_path / f"a.{form}", text)
+    assert "a plain space instead of the non-breaking one" in line

@@ -70,6 +70,8 @@ def test_only_a_plain_merge_key_merges(read: Read) -> None:
         ("command: [web]", "command: unknown key, did you mean exec?"),
         ("environment: {}", "did you mean env?"),
         ("health: {exec: [a], interval: 5s}", "health.interval: unknown key, did you mean every?"),
+        ("replicas: '3'", "(expected an integer in 0..100000, without quotes)"),
+        ("singleton: 'true'", "(expected true or false, without quotes)"),
         ("restart: sometimes", "(expected one of always, failure, never)"),
         ("exec: [web, ${PORT_HTTP}]", "(expected quotes around a word with ${…}"),
         ("env: {PORT: ${PORT_HTTP}}", "(expected quotes around a word with ${…}"),
