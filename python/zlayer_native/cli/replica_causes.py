@@ -37,7 +37,7 @@ class ReplicaCauses:
         self._path = path
         self._version = version
         self._causes: set[str] = set()
-        self._lines: list[str] = []
+        self._lines: set[str] = set()
 
     def show_new(self, service: Mapping[str, Any]) -> None:
         """Print the causes that were not known before."""
@@ -79,8 +79,8 @@ class ReplicaCauses:
             lines = self._last_lines(query)
             if lines is None:
                 lines = self._last_lines(recent)
-            if lines and lines != self._lines:
-                self._lines = lines
+            if lines and not self._lines.issuperset(lines):  # A crash loop repeats itself.
+                self._lines.update(lines)
                 for line in lines:
                     output.note(f"  {replica['name']} | {line}")
 

@@ -146,7 +146,8 @@ def _progress(service: dict[str, Any]) -> str:
     told = f"{service['name']}: {phase}, {service['ready']} of {service['wanted']} ready"
     if service["pending"] and service["reasons"]:
         return f"{told}, {service['pending']} without a node ({service['reasons'][0]['reason']})"
-    return told
+    stopping = sum(replica["state"] == "stopping" for replica in service["replicas"])
+    return f"{told}, {stopping} stopping" if stopping and phase == "waiting" else told
 
 
 def _late(name: str, timeout: float, found: dict[str, Any] | None, trouble: str) -> ApiError:

@@ -11,10 +11,13 @@ from typing import Any
 
 #: Phases in which a rollout goes on by itself no more, and did not reach its version.
 _FAILED = ("rolled_back", "held")
+#: Milliseconds for which a replica has to be healthy outside an update: at its first run, and after
+#: a restart. Chosen: most programs that can't start fail within the first.
+_FIRST_RUN_MS, _RESTARTED_MS = 2000, 10_000
 
 
 def is_done(service: Mapping[str, Any], version: int | None = None) -> bool:
-    """Whether every wanted replica is ready in the new version, and no other is still stopping.
+    """Whether every wanted replica is ready in the new version, and none is moving or stopping.
 
     A stopped service is done when no replica is left; one that is being removed never is.
     """
@@ -23,12 +26,18 @@ def is_done(service: Mapping[str, Any], version: int | None = None) -> bool:
     if service["phase"] not in ("done", "rolled_back") or failure(service, version):
         return False
     replicas = service["replicas"]
-    if any(replica["state"] == "stopping" for replica in replicas):
+    if service.get("moving") or any(replica["state"] == "stopping" for replica in replicas):
         return False
-    # A program that keeps crashing is healthy between two crashes; the core waits for it to last.
-    if service["waits"] and any(replica["restarts"] for replica in replicas):
+    # Without `waits`, all have been healthy for `update.healthy_for`, however short that is.
+    if service["waits"] and any(map(_is_unproven, replicas)):
         return False
     return bool(service["ready"] >= service["wanted"] and not service["pending"])
+
+
+def _is_unproven(replica: Mapping[str, Any]) -> bool:
+    """Whether it is too early to tell: a program without a probe is healthy until it crashes."""
+    needed = _RESTARTED_MS if replica["restarts"] else _FIRST_RUN_MS
+    return replica["state"] == "healthy" and (replica["since_ms_ago"] or 0) < needed
 
 
 def failure(service: Mapping[str, Any], version: int | None = None) -> str | None:

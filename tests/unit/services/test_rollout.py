@@ -23,10 +23,17 @@ def view(**fields: Any) -> dict[str, Any]:
         ({}, True),
         ({"ready": 1}, False),
         ({"pending": 1}, False),
+        ({"moving": 1}, False),
         ({"replicas": [replica_view("web", 2, state="stopping")]}, False),
-        # Between two crashes, and after it has recovered.
-        ({"replicas": [replica_view("web", 0, restarts=3)], "waits": ["to stay healthy"]}, False),
-        ({"replicas": [replica_view("web", 0, restarts=3)]}, True),
+        # Just started, between two crashes, and recovered.
+        ({"replicas": [replica_view("web", 0, since_ms_ago=300)], "waits": ["w"]}, False),
+        ({"replicas": [replica_view("web", 0, since_ms_ago=300)]}, True),
+        ({"replicas": [replica_view("web", 0, since_ms_ago=3000)], "waits": ["w"]}, True),
+        (
+            {"replicas": [replica_view("web", 0, since_ms_ago=3000, restarts=3)], "waits": ["w"]},
+            False,
+        ),
+        ({"replicas": [replica_view("web", 0, restarts=3)], "waits": ["w"]}, True),
         ({"phase": "rolling"}, False),
         ({"phase": "rolling_back"}, False),
         ({"phase": "held"}, False),
