@@ -73,7 +73,7 @@ class _Reader:
         if isinstance(event, yaml.DocumentStartEvent) and self._builder.value is not None:
             raise SyntaxProblem("a second document begins", line=line, expected="one document")
         if isinstance(event, yaml.AliasEvent):
-            self._alias(event.anchor, line)
+            self._alias(str(event.anchor), line)
         elif isinstance(event, yaml.ScalarEvent):
             self._scalar(event, line)
         elif isinstance(event, yaml.MappingStartEvent | yaml.SequenceStartEvent):
