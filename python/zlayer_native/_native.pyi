@@ -24,6 +24,7 @@ __all__ = [
     "inherited_sockets",
     "inspect_backup",
     "is_optimised",
+    "limits",
     "log_test_event",
     "recover_alone",
     "restore_backup",
@@ -42,6 +43,9 @@ def is_optimised() -> bool:
 
 def feature_levels() -> tuple[int, int]:
     """Return the lowest and the highest feature level that this version speaks."""
+
+def limits() -> list[tuple[str, int]]:
+    """Return the limits that every way into the cluster goes by, with their names."""
 
 def grants_allow(grants: Sequence[str], needed: str) -> bool:
     """Return whether one of these grants covers what an operation needs, such as `kv:r:app/a`.
@@ -181,8 +185,9 @@ class ServerNode:
     def release(self, ticket: int, name: str, fence: int) -> None: ...
     def await_lock(self, ticket: int, name: str, fence: int, wait_ms: int) -> None:
         """Wait for the turn of a waiter; `drain` returns `held`, `waiting` or `gone`."""
-    def next_values(self, ticket: int, prefix: str, seen: int) -> None:
-        """Wait for a `coordination.ValuesNews` after the revision `seen`; `drain` returns it."""
+    def next_values(self, ticket: int, watch: int, prefix: str, seen: int, mark: int) -> None:
+        """Wait for the next `coordination.ValuesNews` of a watch; `drain` returns it."""
+    def close_watch(self, watch: int) -> None: ...
     def members(self) -> bytes:
         """Return the servers as this one knows them, an `admin.MembersView`."""
     def wake_fd(self) -> int: ...

@@ -66,6 +66,10 @@ class ValuesNews(TypedDict):
     reset: bool
     #: The next part goes on with this one.
     more: bool
+    #: Checksum of the watched values at `revision`; 0 with `more`. A client's core keeps it itself.
+    mark: NotRequired[int]
+    #: The connection had ended: this does not go on with the part before.
+    reopened: NotRequired[bool]
 
 
 class Coordination(Protocol):
@@ -95,12 +99,12 @@ class Coordination(Protocol):
         """Write several keys if all conditions hold, or none; return their revision."""
 
     async def next_values(self, watch: int, prefix: str, seen: int) -> ValuesNews:
-        """Wait for changes since the revision `seen`; 0: return all values.
+        """Wait for the next part of a watch; it begins with all values where `seen` is 0.
 
         Args:
             watch: number of this watch, of `watch_numbers`.
             prefix: how the keys begin.
-            seen: revision of the part before.
+            seen: revision of the last part without `more`.
         """
 
     def close_watch(self, watch: int) -> None:

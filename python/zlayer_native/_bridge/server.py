@@ -40,7 +40,7 @@ from zlayer_native._bridge.views import (
 from zlayer_native._native import ServerNode
 from zlayer_native.errors import CoreStopped, RemovedFromCluster
 
-#: Values on one page. Chosen: some milliseconds to read.
+#: Most values on one page; the core bounds its bytes, too. Chosen: some milliseconds to read.
 _VALUES_PAGE = 500
 
 #: Seconds for another server to lead before this one stops. Chosen: some ten times what it takes.
@@ -55,6 +55,7 @@ class Server(Requests):
         self._node = node
         self._changed = asyncio.Event()
         self._stopped = False
+        self._watches: set[int] = set()
         #: Done when the core has ended by itself.
         self.failed: asyncio.Future[CoreStopped] = asyncio.get_running_loop().create_future()
 
@@ -194,17 +195,28 @@ class Server(Requests):
         """All locks that are held, with those who wait."""
         return Document(self._node.locks())
 
-    async def next_values(self, watch: int, prefix: str, seen: int) -> ValuesNews:
-        """Wait for changes; see `Coordination.next_values`."""
-        if seen == 0:
-            await self.read_barrier()
-        return cast(
-            "ValuesNews",
-            await self._call(lambda ticket: self._node.next_values(ticket, prefix, seen)),
+    async def next_values(self, watch: int, prefix: str, seen: int, mark: int = 0) -> ValuesNews:
+        """Wait for changes; see `Coordination.next_values`. `mark` came with `seen`.
+
+        A call that is cancelled loses its part: close the watch then.
+        """
+        if watch not in self._watches:
+            if not 0 < seen <= self._applied_index():
+                await self.read_barrier()  # This server may be behind the one that told `seen`.
+            self._watches.add(watch)
+        news = await self._call(
+            lambda ticket: self._node.next_values(ticket, watch, prefix, seen, mark)
         )
+        return cast("ValuesNews", news)
+
+    def _applied_index(self) -> int:
+        self.check_open()
+        return parse(self.values("", "", 0))["revision"]
 
     def close_watch(self, watch: int) -> None:
         """End a watch; see `Coordination.close_watch`."""
+        self._watches.discard(watch)
+        self._node.close_watch(watch)
 
     def _drain(self) -> None:
         super()._drain()

@@ -10,6 +10,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any, TypedDict
 
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
+from starlette.requests import Request
 
 from zlayer_native._bridge.views import Status
 
@@ -59,3 +60,8 @@ def old_metrics(metrics: Mapping[str, float], status: Status) -> Iterator[Metric
         if (value := values.get(name)) is not None:
             kind = CounterMetricFamily if name.endswith("_total") else GaugeMetricFamily
             yield kind(f"zlayer_{name}", f"{DEPRECATED} use zlayer_{successor}", value=value)
+
+
+def prints_ids(request: Request) -> bool:
+    """Whether a reader of values is `kv watch` of release 274068e: it prints ids as revisions."""
+    return request.headers.get("user-agent") == "zlayerd" and "zlayer-mark" not in request.headers

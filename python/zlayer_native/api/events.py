@@ -26,6 +26,8 @@ from zlayer_native.api.consistency import Consistency, wait_until_fresh
 from zlayer_native.api.links import next_page
 from zlayer_native.api.problem import Problem
 from zlayer_native.api.protocol import Core
+from zlayer_native.api.resuming import Marks, Resumption
+from zlayer_native.errors import PASSING
 from zlayer_native.supervision import start
 
 #: Events that a stream takes from the core at once: what one slow client can hold in memory.
@@ -44,9 +46,10 @@ CLASSES: tuple[EventClass, ...] = get_args(EventClass)
 
 
 _T = TypeVar("_T")
+_Why = Literal["ahead_of_the_log", "other_history", "no_longer_kept"]
 
 
-class EventsParameters(parsing.Page, Consistency):
+class EventsParameters(parsing.Page, Consistency, Marks):
     """Which events, as a page or as a stream."""
 
     #: Only revisions above this; of a stream, the header `Last-Event-ID` comes first.
@@ -68,13 +71,13 @@ class Lost(TypedDict):
 
     #: The revision that the reader had.
     after: int
-    #: Where the reader goes on: 0 if it was ahead of the log.
+    #: Where the reader goes on: 0 if it has read another log.
     resumes_after: int
     #: From this revision on nothing is missing; of what is older, some is kept.
     complete_from: int
     #: Revision of the newest event.
     revision: int
-    why: Literal["ahead_of_the_log", "no_longer_kept"]
+    why: _Why
 
 
 class EventsAnswer(EventsPage):
@@ -101,17 +104,17 @@ class Events:
 
         With `before`, a page holds the newest events below it, and the next page older ones. Each
         part of a stream has `id`, the revision, `event`, the kind, and `data`, an `Event`; or the
-        event `lost` with a `Lost`.
+        event `lost` with a `Lost`. A server that is behind the reader catches up first, and
+        answers 503 while it can't.
         """
         after, classes = query.after, [name for name in CLASSES if name in query.classes]
         if _wants_stream(request, query):
             if query.before is not None:
                 raise parsing.invalid_field("before", "a stream has no end: leave it out")
-            resumed = request.headers.get("last-event-id")
-            if resumed:
-                after = parsing.whole_number("Last-Event-ID", resumed, 0, fields.ID_MAX)
-            return self._stream(after, classes)
-        headers = await wait_until_fresh(query, self._core)
+            reader = Resumption.of(request, query, after)
+            await self._catch_up(query, reader.revision)
+            return self.new_stream(lambda send: self.run_stream(reader, classes, send))
+        headers = await self._catch_up(query, after)
         page = parse(self._core.events(after, query.limit, classes, before=query.before))
         revisions = [event["revision"] for event in page["items"]]
         if query.before is None:
@@ -120,8 +123,11 @@ class Events:
             headers |= next_page(request, query.limit, revisions[::-1], "before")
         return Json({**page, "lost": lost(page, after)}, headers)
 
-    def _stream(self, after: int, classes: Sequence[EventClass]) -> EventStream:
-        return self.new_stream(lambda send: self.run_stream(after, classes, send))
+    async def _catch_up(self, query: Consistency, after: int) -> dict[str, str]:
+        """Wait as `wait_until_fresh` does, and also if the reader has more than this server."""
+        if after and after > parse(self._core.events(after, 1))["revision"]:
+            await self._core.read_barrier()
+        return await wait_until_fresh(query, self._core)
 
     def new_stream(self, run: Callable[[Send], Coroutine[Any, Any, None]]) -> EventStream:
         """Return a response that streams what `run` sends, unless too many are open.
@@ -152,6 +158,34 @@ class Events:
             raise ended[0]
         return None if isinstance(ended[0], BaseException) else ended[0]
 
+    async def keeping_alive(
+        self, work: Coroutine[Any, Any, _T], send: Send, *, needs_leader: bool = False
+    ) -> _T | None:
+        """Return what `work` does, and send comments meanwhile; None if the stream has to end.
+
+        Args:
+            work: waits for the next part of a stream.
+            send: the stream's.
+            needs_leader: end once this server reaches no leader, so that the reader does not take
+                its silence for a cluster without changes.
+        """
+        waiting = start(work)
+        try:
+            while await self.until_stop(asyncio.wait([waiting]), self._keep_alive) is None:
+                if self.is_stopping or (needs_leader and not await self._reaches_leader()):
+                    return None
+                await send_chunk(send, b": keep-alive\n\n")
+            return waiting.result()
+        finally:
+            waiting.cancel()
+
+    async def _reaches_leader(self) -> bool:
+        try:
+            await self.until_stop(self._core.read_barrier())
+        except PASSING:
+            return False
+        return True
+
     @property
     def is_stopping(self) -> bool:
         """Whether the server stops: streams end."""
@@ -166,8 +200,30 @@ class Events:
         finally:
             self._streams -= 1
 
-    async def run_stream(self, after: int, classes: Sequence[EventClass], send: Send) -> None:
+    def _mark_of(self, revision: int, reader: Resumption) -> int:
+        """Return the time of a revision's event, which differs in another history; 0 for none."""
+        if not (revision and reader.wants_marks):
+            return 0
+        items = parse(self._core.events(revision - 1, 1))["items"]
+        return next((item["at_ms"] for item in items if item["revision"] == revision), 0)
+
+    async def _begin(self, reader: Resumption, send: Send) -> tuple[int, int]:
+        """Compare a reader's mark with this log; return the revision and mark to go on after."""
+        if not reader.wants_marks:
+            return reader.revision, 0
+        after, own = reader.revision, self._mark_of(reader.revision, reader)
+        if own and reader.mark and own != reader.mark:
+            gap = _gap(parse(self._core.events(after, 1)), after, "other_history")
+            await send_chunk(send, frame(reader.id_at(0, 0), "lost", gap))
+            return 0, 0
+        await send_chunk(send, frame(reader.id_at(after, own), "position", {}))
+        return after, own
+
+    async def run_stream(
+        self, reader: Resumption, classes: Sequence[EventClass], send: Send
+    ) -> None:
         """Send events until the server stops; cancelled by its caller when the client is gone."""
+        after, mark = await self._begin(reader, send)
         told = 0  # Up to this revision the client knows that events are missing.
         loop = asyncio.get_running_loop()
         comment_at = loop.time() + self._keep_alive
@@ -177,9 +233,11 @@ class Events:
             frames: list[bytes] = []
             if gap is not None and (gap["resumes_after"] < after or gap["complete_from"] > told):
                 told = gap["complete_from"]
-                frames.append(frame(gap["resumes_after"], "lost", gap))
+                frames.append(frame(reader.id_at(gap["resumes_after"], mark), "lost", gap))
             is_ahead = gap is not None and gap["resumes_after"] < after
-            frames += [frame(item["revision"], item["kind"], item) for item in page["items"]]
+            for item in page["items"]:
+                mark = item["at_ms"] if reader.wants_marks else 0
+                frames.append(frame(reader.id_at(item["revision"], mark), item["kind"], item))
             if not frames and loop.time() >= comment_at:
                 frames.append(b": keep-alive\n\n")
             if frames:
@@ -188,7 +246,8 @@ class Events:
             if is_ahead:
                 after = 0
             elif len(page["items"]) < _BATCH:
-                after = max(after, page["revision"])  # What is between is of other classes.
+                if page["revision"] > after:  # What is between is of other classes.
+                    after, mark = page["revision"], self._mark_of(page["revision"], reader)
                 await self._wait(after, comment_at - loop.time())
             else:
                 after = page["items"][-1]["revision"]
@@ -248,10 +307,10 @@ async def send_chunk(send: Send, chunk: bytes) -> None:
         await send({"type": "http.response.body", "body": chunk, "more_body": True})
 
 
-def frame(revision: int, kind: str, document: Mapping[str, Any]) -> bytes:
+def frame(event_id: int | str, kind: str, document: Mapping[str, Any]) -> bytes:
     """Return one event of a stream."""
     # JSON escapes line breaks, so that one `data:` line is always enough.
-    return f"id: {revision}\nevent: {kind}\ndata: {json.dumps(document)}\n\n".encode()
+    return f"id: {event_id}\nevent: {kind}\ndata: {json.dumps(document)}\n\n".encode()
 
 
 def lost(page: EventsPage, after: int) -> Lost | None:
@@ -260,16 +319,18 @@ def lost(page: EventsPage, after: int) -> Lost | None:
     From `complete_from` on nothing is missing; of what is older, some is kept, and the reader gets
     it. A reader ahead of the log has read another log (an older copy was restored): it starts anew.
     """
-    newest, first_kept = int(page["revision"]), int(page["first_kept"])
-    ahead = after > newest
-    if not ahead and first_kept <= after + 1:
-        return None
+    if after > page["revision"]:
+        return _gap(page, after, "ahead_of_the_log")
+    return _gap(page, after, "no_longer_kept") if page["first_kept"] > after + 1 else None
+
+
+def _gap(page: EventsPage, after: int, why: _Why) -> Lost:
     return {
         "after": after,
-        "resumes_after": 0 if ahead else after,
-        "complete_from": first_kept,
-        "revision": newest,
-        "why": "ahead_of_the_log" if ahead else "no_longer_kept",
+        "resumes_after": after if why == "no_longer_kept" else 0,
+        "complete_from": page["first_kept"],
+        "revision": page["revision"],
+        "why": why,
     }
 
 

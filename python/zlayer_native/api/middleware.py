@@ -18,9 +18,11 @@ from starlette.datastructures import Headers, MutableHeaders
 from starlette.types import ASGIApp, Message, Receive, Send
 from starlette.types import Scope as AsgiScope
 
+from zlayer_native._bridge.limits import REQUEST_BYTES_MAX
 from zlayer_native.api.audit import Audit
 from zlayer_native.api.auth import ApiToken
 from zlayer_native.api.problem import Problem
+from zlayer_native.config.builder import SOURCE_BYTES_MAX
 from zlayer_native.identity.token_file import bare_token
 
 #: Paths that need no token. They say nothing about the cluster but that the server is there.
@@ -28,6 +30,9 @@ OPEN_PATHS = frozenset({"/", "/health", "/readyz"})
 
 #: Bytes of a request body. Chosen: the largest honest one is a token with 32 labels, some 4 KiB.
 BODY_BYTES_MAX = 64 * 1024
+
+#: Bytes of a body below these paths: room for the largest value, and for a whole service file.
+_LARGER_BODIES = {"/api/v1/values/": REQUEST_BYTES_MAX, "/api/v1/services/": SOURCE_BYTES_MAX}
 
 #: Seconds after which the token of an answer that goes on is looked up again, with its next part.
 _RECHECK_SECS = 5.0
@@ -104,8 +109,8 @@ class SecurityMiddleware:
             scope["state"]["token"] = self._check_token(headers)
         if scope["method"] not in _READS:
             self._check_site(headers)
-        if _length(headers) > BODY_BYTES_MAX:
-            raise _too_large()
+        if _length(headers) > _body_limit(scope):
+            raise _too_large(scope)
 
     def _check_host(self, scope: AsgiScope, headers: Headers) -> None:
         hosts = headers.getlist("host")
@@ -186,15 +191,20 @@ def _limited(scope: AsgiScope, receive: Receive) -> Receive:
         message = await receive()
         if message["type"] == "http.request":
             total += len(message.get("body", b""))
-            if total > BODY_BYTES_MAX:
-                raise _too_large()
+            if total > _body_limit(scope):
+                raise _too_large(scope)
         return message
 
     return limited
 
 
-def _too_large() -> Problem:
-    return Problem(413, "body_too_large", f"a body may have at most {BODY_BYTES_MAX} bytes")
+def _body_limit(scope: AsgiScope) -> int:
+    larger = (limit for path, limit in _LARGER_BODIES.items() if scope["path"].startswith(path))
+    return next(larger, BODY_BYTES_MAX)
+
+
+def _too_large(scope: AsgiScope) -> Problem:
+    return Problem(413, "body_too_large", f"a body may have at most {_body_limit(scope)} bytes")
 
 
 def _length(headers: Headers) -> int:

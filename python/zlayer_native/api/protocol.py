@@ -10,7 +10,7 @@ from typing import Literal, Protocol
 
 from zlayer_native._bridge.admin import Administers, MembersView
 from zlayer_native._bridge.commands import Proposes
-from zlayer_native._bridge.coordination import Coordination
+from zlayer_native._bridge.coordination import Coordination, ValuesNews
 from zlayer_native._bridge.documents import Document
 from zlayer_native._bridge.views import (
     ApiTokensPage,
@@ -42,6 +42,9 @@ class Core(Proposes, Administers, Coordination, Protocol):
 
     async def read_barrier(self) -> None:
         """Wait until reads hold all that was acknowledged before the call."""
+
+    async def next_values(self, watch: int, prefix: str, seen: int, mark: int = 0) -> ValuesNews:
+        """Wait for the next part of a watch; `mark` is the one that came with `seen`."""
 
     def members(self) -> MembersView:
         """The servers as this one knows them."""

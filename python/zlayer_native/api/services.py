@@ -5,8 +5,7 @@ A service is written and read in the service file's form, as JSON; the core's ow
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import Sequence
+from collections.abc import AsyncIterator, Sequence
 from typing import Annotated, Any, TypeAlias, TypedDict
 
 from pydantic import ConfigDict
@@ -19,20 +18,14 @@ from zlayer_native._bridge.services import (
     ServiceChanged,
     ServiceDetails,
     ServiceQuery,
+    ServicesNews,
     ServicesPage,
     ServicesQuery,
     Verb,
 )
 from zlayer_native.api import actor, fields, parsing
 from zlayer_native.api.answers import Created, Json
-from zlayer_native.api.events import (
-    KEEP_ALIVE,
-    Events,
-    EventStream,
-    accepts_stream,
-    frame,
-    send_chunk,
-)
+from zlayer_native.api.events import Events, EventStream, accepts_stream, frame, send_chunk
 from zlayer_native.api.fields import DocumentedAs
 from zlayer_native.api.links import next_page
 from zlayer_native.api.problem import Problem
@@ -44,7 +37,6 @@ from zlayer_native.services import Service, declaration_of, parse_service, to_sp
 from zlayer_native.services.advice import advise
 from zlayer_native.services.fields import REPLICAS_MAX
 from zlayer_native.services.messages import NOT_YET
-from zlayer_native.supervision import start
 
 #: A service in the service file's form; `parse_service` checks it.
 ServiceDocument: TypeAlias = Annotated[dict[str, Any], DocumentedAs(Service)]
@@ -142,27 +134,26 @@ class Services:
         """Answer with a page of services in order of name; as a stream if the caller accepts one.
 
         A stream tells of each service with its replicas: at the begin, and again whenever they
-        change. Each part has `event`, `service` or `removed`, and `data`, a `ServiceState`.
+        change. Each part has `event`, `service` or `removed`, and `data`, a `ServiceState`. A
+        reader that comes back with `Last-Event-ID` gets `reset`, all services, and `listed`: a
+        service that was not among them has been removed.
         """
         if accepts_stream(request):
-            return self._events.new_stream(lambda send: self._watch((), send))
+            return self._events.new_stream(lambda send: self._watch(request, (), send))
         wanted: ServicesQuery = {"after": query.after, "limit": query.limit}
         page = await self._core.admin_request({"services": wanted})
         names = [service["name"] for service in page["items"]]
         return Json(page, next_page(request, query.limit, names))
 
-    async def _watch(self, names: Sequence[str], send: Send) -> None:
-        states = follow_services(services_of_core(self._core, names))
+    async def _watch(self, request: Request, names: Sequence[str], send: Send) -> None:
+        parts = services_of_core(self._core, names)
+        if "last-event-id" in request.headers:
+            parts = _with_listing_marked(parts, send)
+        states = follow_services(parts)
         while not self._events.is_stopping:
-            following = start(anext(states))
-            try:
-                while await self._events.until_stop(asyncio.wait([following]), KEEP_ALIVE) is None:
-                    if self._events.is_stopping:
-                        return
-                    await send_chunk(send, b": keep-alive\n\n")
-                state = following.result()
-            finally:
-                following.cancel()
+            state = await self._events.keeping_alive(anext(states), send)
+            if state is None:
+                return
             kind = "removed" if state.phase == "removed" else "service"
             replicas = [{**vars(one), "ports": dict(one.ports)} for one in state.replicas]
             await send_chunk(
@@ -179,7 +170,7 @@ class Services:
         """
         if accepts_stream(request):
             names = [service_name(request)]
-            return self._events.new_stream(lambda send: self._watch(names, send))
+            return self._events.new_stream(lambda send: self._watch(request, names, send))
         wanted: ServiceQuery = {"name": service_name(request), "why": query.why}
         found = await self._core.admin_request({"service": wanted})
         name, lost = found["name"], found["superseded"]
@@ -293,6 +284,21 @@ class Services:
             "if_revision": if_revision,
         }
         return await self._core.admin_request({"change_service": change})
+
+
+async def _with_listing_marked(
+    parts: AsyncIterator[ServicesNews], send: Send
+) -> AsyncIterator[ServicesNews]:
+    """Pass the parts on; send `reset` before the first listing, and `listed` once it is sent."""
+    part = await anext(parts)
+    await send_chunk(send, frame(0, "reset", {}))
+    yield part
+    while part["more"]:
+        part = await anext(parts)
+        yield part
+    await send_chunk(send, frame(0, "listed", {}))
+    async for part in parts:
+        yield part
 
 
 def service_name(request: Request) -> str:

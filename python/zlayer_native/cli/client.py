@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Any
 from zlayer_native.cli import compat, text
 from zlayer_native.cli.connection import find_connection
 from zlayer_native.cli.exits import UNKNOWN_CODE
+from zlayer_native.cli.limited_input import PEM_BYTES_MAX, check_size, read_limited
 from zlayer_native.cli.proxies import find_proxy
 from zlayer_native.cli.target import Address, Secret
 from zlayer_native.errors import ApiError, ConfigError, Unreachable
@@ -154,6 +155,21 @@ class Api:
         """Change something; raises as `get`."""
         return self._call("PUT", path, query=query, body=body)
 
+    def put_repeatable(
+        self, path: str, body: Mapping[str, Any], *, patience: float | None = None
+    ) -> dict[str, Any]:
+        """Make a change that may be made twice: like a read, it goes on past a silent server.
+
+        Args:
+            path: path of the document.
+            body: the change.
+            patience: seconds for each server, where there are several and the timeout is longer.
+        """
+        timeout = self._timeout
+        if patience is not None and len(self._addresses) > 1:
+            timeout = min(timeout, max(patience, _ANSWER_SECS_MIN))
+        return self._call("PUT", path, body=body, timeout=timeout, is_repeatable=True)
+
     def delete(self, path: str, query: Query | None = None) -> dict[str, Any]:
         """Remove something; raises as `get`."""
         return self._call("DELETE", path, query=query)
@@ -191,12 +207,15 @@ class Api:
             raise self._problem(response.status_code, content)
 
     @contextmanager
-    def stream(self, path: str, query: Query) -> Iterator[Iterator[bytes]]:
-        """Stream the pieces of an answer as they arrive; raises as `get`."""
+    def stream(self, path: str, query: Query, mark: str = "") -> Iterator[Iterator[bytes]]:
+        """Stream the pieces of an answer as they arrive; raises as `get`.
+
+        `mark` is the one that came with the revision in the query, if any.
+        """
         import httpx
 
         timeout = httpx.Timeout(self._timeout, read=SILENCE_MAX)
-        headers = {"Accept": "text/event-stream"}
+        headers = {"Accept": "text/event-stream", "zlayer-mark": mark or "0"}
         with (
             self._mapped_errors(is_write=False),
             self._sent(
@@ -215,12 +234,13 @@ class Api:
         query: Query | None = None,
         body: Mapping[str, Any] | None = None,
         timeout: float | None = None,
+        is_repeatable: bool = False,
     ) -> dict[str, Any]:
         timeout = timeout or self._timeout
         with (
             self._mapped_errors(is_write=method != "GET", timeout=timeout),
             self._sent(
-                method, path, params=dict(query or {}), json=body, timeout=timeout
+                method, path, is_repeatable, params=dict(query or {}), json=body, timeout=timeout
             ) as response,
         ):
             content = _content(response)
@@ -233,12 +253,14 @@ class Api:
             return document
 
     @contextmanager
-    def _sent(self, method: str, path: str, **options: Any) -> Iterator[httpx.Response]:
+    def _sent(
+        self, method: str, path: str, is_repeatable: bool = False, **options: Any
+    ) -> Iterator[httpx.Response]:
         """Send a request to one server after another, while it can't be done twice by that."""
         import httpx
 
         # Nothing was sent without a connection, and a read changes nothing.
-        late = httpx.TimeoutException if method == "GET" else httpx.ConnectTimeout
+        late = httpx.TimeoutException if method == "GET" or is_repeatable else httpx.ConnectTimeout
         refusal = None
         with ExitStack() as stack:
             for others in reversed(range(len(self._addresses))):
@@ -344,7 +366,11 @@ def tls_context(ca: Path | None) -> ssl.SSLContext:
     try:
         if ca is None:
             context.load_default_certs(ssl.Purpose.SERVER_AUTH)
+        elif ca.is_fifo():
+            pem = read_limited(ca.absolute(), PEM_BYTES_MAX).decode("ascii", "ignore")
+            context.load_verify_locations(cadata=pem or "\n")
         else:
+            check_size(ca, PEM_BYTES_MAX)
             context.load_verify_locations(cafile=str(ca))
         return context
     except (OSError, ssl.SSLError) as error:

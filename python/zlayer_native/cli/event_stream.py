@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import json
 import random
+import re
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -15,8 +16,11 @@ from zlayer_native.errors import ApiError
 EVENTS = "/api/v1/cluster/events"
 #: Kind of the frame that reports a gap.
 LOST = "lost"
+#: Kind of the frame that has only an id.
+_POSITION = "position"
+_ID = re.compile(r"([0-9]{1,20})(?:-([0-9a-f]{16}))?")
 
-#: Bytes of one line. Chosen: an event has less than 1 KiB.
+#: Bytes of one line. Chosen: the largest value has less than 100 KiB.
 _LINE_BYTES_MAX = 1024 * 1024
 #: Seconds between two tries, first and longest.
 _PAUSE_FIRST, _PAUSE_MAX = 0.1, 5.0
@@ -24,11 +28,12 @@ _PAUSE_FIRST, _PAUSE_MAX = 0.1, 5.0
 
 @dataclass(frozen=True)
 class Frame:
-    """Event of the stream; after it the stream resumes at `revision`."""
+    """Event of the stream; after it the stream resumes at `revision`, in the history of `mark`."""
 
     kind: str
     revision: int
     document: dict[str, Any]
+    mark: str = ""
 
 
 def follow(
@@ -39,6 +44,7 @@ def follow(
     path: str = EVENTS,
     query: Mapping[str, str] | None = None,
     after_name: str = "after",
+    unfinished: Collection[str] = (),
     on_break: Callable[[ApiError | None, int], None],
     pause: Callable[[float], None] = time.sleep,
 ) -> Iterator[Frame]:
@@ -51,6 +57,7 @@ def follow(
         path: path of another stream than that of events.
         query: more parameters.
         after_name: parameter with the revision to go on after.
+        unfinished: kinds of frames that the stream is never resumed after.
         on_break: called with the error and the revision to resume after; once for each lost
             connection, not for each try.
         pause: sleeps for seconds.
@@ -58,16 +65,19 @@ def follow(
     Raises:
         ApiError: the first connection failed, or the server refuses for good.
     """
-    opened, reported, wait = False, False, _PAUSE_FIRST
+    opened, reported, wait, mark = False, False, _PAUSE_FIRST, ""
     while True:
         broken: ApiError | None = None
         try:
             asked: Query = {after_name: after, "class": [*classes], **(query or {})}
-            with api.stream(path, asked) as pieces:
+            with api.stream(path, asked, mark) as pieces:
                 opened = True
                 for frame in frames(pieces):
-                    after, reported, wait = frame.revision, False, _PAUSE_FIRST
-                    yield frame
+                    if frame.kind not in unfinished:
+                        after, mark = frame.revision, frame.mark
+                    if frame.kind != _POSITION:
+                        reported, wait = False, _PAUSE_FIRST
+                        yield frame
         except ApiError as error:
             if not (opened and is_passing(error)):
                 raise
@@ -110,9 +120,10 @@ def _lines(pieces: Iterator[bytes]) -> Iterator[str]:
 def _frame(fields: dict[str, str]) -> Frame:
     try:
         document = json.loads(fields["data"])
-        if not isinstance(document, dict):
-            raise ValueError("data")
-        return Frame(fields.get("event", ""), int(fields["id"]), document)
+        position = _ID.fullmatch(fields["id"])
+        if not isinstance(document, dict) or position is None:
+            raise ValueError("frame")
+        return Frame(fields.get("event", ""), int(position[1]), document, position[2] or "")
     except (KeyError, ValueError, RecursionError):
         raise _unexpected_response() from None
 

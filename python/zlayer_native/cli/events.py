@@ -301,6 +301,11 @@ def _print_gap(lost: dict[str, Any] | None) -> None:
             f"revision {lost['after']} is ahead of the log, which ends at {lost['revision']}: it is"
             " another log, read from its start"
         )
+    elif lost.get("why") == "other_history":
+        output.note(
+            f"revision {lost['after']} is another event in this log, as after a restore: it is"
+            " read from its start"
+        )
     else:
         # A server of an earlier release keeps all events from where it resumes.
         first, last = lost["after"] + 1, lost.get("complete_from", lost["resumes_after"] + 1) - 1

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import base64
+import os
 import sys
+from errno import EFBIG
 from functools import partial
 from pathlib import Path
 from typing import Annotated, Any
@@ -12,10 +14,11 @@ import typer
 
 from zlayer_native.cli import options, output, suggestions, watching
 from zlayer_native.cli.client import Api, connect
-from zlayer_native.cli.event_stream import follow
+from zlayer_native.cli.limited_input import read_limited
 from zlayer_native.cli.listing import Listing
 from zlayer_native.cli.output import Cell, Format
 from zlayer_native.cli.paths import VALUES, value_path
+from zlayer_native.cli.value_changes import follow_values
 from zlayer_native.errors import ApiError
 
 app = options.new_app("Read, write and watch keys and values.", group=True)
@@ -65,13 +68,12 @@ def _print_value(found: dict[str, Any]) -> None:
 def put(
     key: _Key,
     value: Annotated[
-        str | None, typer.Argument(metavar="VALUE", help="Left out: standard input.")
+        str | None,
+        typer.Argument(metavar="VALUE", help="At most 64 KiB; - or left out: standard input."),
     ] = None,
     file: Annotated[
         Path | None,
-        typer.Option(
-            "--file", "-f", metavar="FILE", exists=True, dir_okay=False, help="Its content."
-        ),
+        typer.Option("--file", "-f", metavar="FILE", help="Its content; - for standard input."),
     ] = None,
     if_revision: _IfRevision = None,
     form: options.Output = Format.TABLE,
@@ -88,16 +90,26 @@ def put(
     """
     if value is not None and file is not None:
         raise typer.BadParameter("expected VALUE or --file, not both")
-    if value is not None:
-        content = value.encode()
-    else:
-        content = sys.stdin.buffer.read() if file is None else file.read_bytes()
+    content = _read_value(file or Path("-")) if value in (None, "-") else os.fsencode(value or "")
     body: dict[str, Any] = {"value": base64.b64encode(content).decode()}
     if if_revision is not None:
         body["if_revision"] = if_revision
     with connect(addr, token_file, ca, timeout) as api:
         answer = api.put(value_path(key), body)
     output.outcome(form, answer, key, str(answer["revision"]))
+
+
+def _read_value(file: Path) -> bytes:
+    VALUE_BYTES_MAX = 65536
+
+    try:
+        return read_limited(file, VALUE_BYTES_MAX)
+    except OSError as error:
+        source = "standard input" if str(file) == "-" else file
+        if error.errno != EFBIG:
+            raise typer.BadParameter(f"{source}: {error.strerror}") from None
+        hint = "store larger data elsewhere, and its address as the value"
+        raise ApiError(f"the value from {source} {error.strerror}", hint=hint) from None
 
 
 @app.command("del")
@@ -179,20 +191,10 @@ def watch(
         zlayerd kv watch conf/ -o json
     """
     with connect(addr, token_file, ca, timeout) as api:
-        query = {"prefix": prefix}
-        for frame in follow(
-            api, after, on_break=_note_break, path=VALUES, query=query, after_name="after_revision"
-        ):
-            if frame.kind not in ("put", "deleted"):
-                continue
-            change = frame.document
+        for change in follow_values(api, prefix, after):
             value = change["value"]
             content = b"" if value is None else base64.b64decode(value["value"])
             shown = content.decode(errors="backslashreplace")
-            told = f"{frame.kind} {change['key']} {frame.revision} {shown}"
+            kind = "deleted" if value is None else "put"
+            told = f"{kind} {change['key']} {change['revision']} {shown}"
             output.item(form, change, change["key"], partial(output.plain_line, told))
-
-
-def _note_break(error: ApiError | None, revision: int) -> None:
-    why = "the stream ended" if error is None else str(error)
-    output.note(f"{why}; going on after revision {revision}")

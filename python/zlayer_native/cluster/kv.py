@@ -11,6 +11,7 @@ from zlayer_native._bridge.commands import Binding, Condition, HeldLock, Write
 from zlayer_native._bridge.coordination import Coordination, ValueDocument, watch_numbers
 from zlayer_native._process_bound import ProcessBound
 from zlayer_native._public import public
+from zlayer_native.cluster.known_values import KnownValues
 from zlayer_native.cluster.lifetime import Lifetime
 from zlayer_native.errors import WatchCompacted
 
@@ -54,7 +55,9 @@ class ValueChange:
     Attributes:
         key: the key.
         value: its new value; None if the key was deleted.
-        revision: revision of the change; a watch that begins after it does not tell it again.
+        revision: revision of the change; a watch that begins after it does not tell it again. The
+            changes of a transaction share one, and the values that a watch begins with come in the
+            order of their keys, not of their revisions.
     """
 
     key: str
@@ -175,43 +178,36 @@ class KV(ProcessBound):
         `async for change in values.watch("conf/"): …  # change.key, change.value`
 
         It goes on over any server's end, and ends when the program closes the client. A reader that
-        was away for long may miss values that were replaced since, never the newest ones.
+        was away for long may miss values that were replaced since, never the newest ones. After
+        a restore of the cluster it is told what differs from what it has.
 
         Args:
             prefix: how the keys begin.
             after: yield only what has changed since this revision, of a change or a write.
 
         Raises:
-            WatchCompacted: changes since `after` are kept no more: watch from the beginning.
+            WatchCompacted: changes since `after` are kept no more, or the cluster was restored to
+                a time before it: watch from the beginning.
         """
-        watch, known, seen = next(watch_numbers), dict[str, int](), after
+        watch, known, seen = next(watch_numbers), KnownValues(), after
         try:
             while True:
                 news = await self._core.next_values(watch, prefix, seen)
                 changes, parts = news["changes"], news
                 while parts["more"]:
                     parts = await self._core.next_values(watch, prefix, seen)
-                    if parts["reset"] or parts["revision"] != news["revision"]:
+                    if parts["reset"] or parts.get("reopened"):
                         news, changes = parts, []  # The connection had ended: this begins anew.
                     changes += parts["changes"]
                 if news["reset"] and after:
                     raise WatchCompacted(f"changes since revision {after} are kept no more")
                 seen = news["revision"]
                 if news["reset"]:
-                    there = {change["key"] for change in changes}
-                    for key in [key for key in known if key not in there]:
-                        del known[key]
-                        yield ValueChange(key, None, seen)
-                for change in changes:
-                    key, value = change["key"], change["value"]
-                    if known.get(key) == change["revision"]:
-                        continue
-                    if value is None:
-                        known.pop(key, None)
-                    else:
-                        known[key] = change["revision"]
+                    changes = known.deletions({change["key"] for change in changes}, seen) + changes
+                for change in filter(known.is_news, changes):
+                    value = change["value"]
                     content = None if value is None else base64.b64decode(value["value"])
-                    yield ValueChange(key, content, change["revision"])
+                    yield ValueChange(change["key"], content, change["revision"])
         finally:
             self._core.close_watch(watch)
 

@@ -38,6 +38,7 @@ mod snapshot;
 mod tests;
 mod tokens;
 mod value_changes;
+mod value_cursor;
 mod value_store;
 mod values;
 
@@ -50,13 +51,16 @@ pub use events::{
     ClassCount, EVENTS_KEPT_MAX, EVENTS_KEPT_MIN, EventsPage, EventsQuery, events_kept,
 };
 pub use key_index::KEYS_MAX;
-pub use limits::NODES_MAX;
+pub use limits::{
+    KEY_BYTES_MAX, NODES_MAX, PAGE_BYTES, REQUEST_BYTES_MAX, SERVICES_BYTES_MAX, STREAM_PART_BYTES,
+    VALUE_BYTES_MAX, VALUES_BYTES_MAX, VALUES_MAX, limits_by_name,
+};
 pub use locks::{LOCK_TTL_MS_MAX, LOCK_TTL_MS_MIN, LOCK_WAITERS_MAX, LOCKS_MAX};
 pub use nodes::TRANSITIONS_MAX;
 pub use restore::{RESUME_MARGIN, RESUME_MARGIN_NODES, RESUME_MARGIN_SERVERS};
 pub use rules::{PROFILE_TEXT_MAX, USES_MAX_LIMIT};
 pub use services::{SERVICES_MAX, refusal as service_refusal};
 pub use tokens::{TOKEN_KEPT_AFTER_MS, TOKEN_LIFE_MS_MAX, TOKENS_MAX};
-pub use value_changes::{ValueChange, ValuesNews};
-pub use value_store::{KEY_BYTES_MAX, VALUE_BYTES_MAX, VALUES_BYTES_MAX, VALUES_MAX};
+pub use value_changes::ValueChange;
+pub use value_cursor::{ValueCursor, ValuesNews};
 pub use values::TRANSACTION_MAX;

@@ -231,7 +231,7 @@ pub struct ServerLimits {
     pub beats_per_second_per_worker: u32,
     /// Bytes a second of one connection, with a burst of sixteen seconds' worth; 0 sets no limit. Default 64 KiB.
     pub bytes_per_second_per_worker: u32,
-    /// The same for a worker or client that has grants, and used one. Default 16 MiB.
+    /// The same for a worker or client that has grants. Default 16 MiB.
     pub bytes_per_second_with_grants: u32,
     /// Time after which a silent host's connection is given up, milliseconds. Default 9 s.
     pub tcp_user_timeout_ms: u64,
@@ -270,7 +270,7 @@ impl Default for ServerLimits {
             connections_per_client_max: 256,
             connection_age_ms: 3_600_000,
             streams_max: 128,
-            message_bytes_max: 256 * 1024,
+            message_bytes_max: zlayer_core::state::REQUEST_BYTES_MAX,
             header_list_bytes_max: 16 * 1024,
             beats_per_second_per_worker: 10,
             bytes_per_second_per_worker: 64 * 1024,

@@ -55,6 +55,12 @@ mod _native {
         (zlayer_core::feature_level::MIN, zlayer_core::feature_level::MAX)
     }
 
+    /// Return the limits that every way into the cluster goes by, with their names.
+    #[pyo3::pyfunction]
+    fn limits() -> Vec<(&'static str, usize)> {
+        zlayer_core::state::limits_by_name().into()
+    }
+
     /// Return whether the core was built with optimisation; false for the development build.
     #[pyo3::pyfunction]
     fn is_optimised() -> bool {

@@ -84,10 +84,24 @@ impl ServerNode {
         Ok(())
     }
 
-    fn next_values(&self, ticket: u64, prefix: String, seen: u64) -> PyResult<()> {
+    fn next_values(
+        &self,
+        ticket: u64,
+        watch: u64,
+        prefix: String,
+        seen: u64,
+        mark: u64,
+    ) -> PyResult<()> {
         self.owner.check()?;
-        self.node.next_values(ticket, prefix, seen);
+        self.node.next_values(ticket, watch, prefix, seen, mark);
         Ok(())
+    }
+
+    fn close_watch(&self, watch: u64) {
+        // The watches of a forked child are its parent's.
+        if self.owner.check().is_ok() {
+            self.node.close_watch(watch);
+        }
     }
 
     fn members(&self) -> PyResult<Vec<u8>> {

@@ -86,7 +86,9 @@ def check_frames(text: bytes) -> None:
     """Compares the events of a part of a stream with the document."""
     for frame in text.decode().split("\n\n"):
         lines = dict(line.split(": ", 1) for line in frame.splitlines())
-        if "data" in lines:
+        if lines.get("event") == "position":
+            assert lines["data"] == "{}"
+        elif "data" in lines:
             kind = "Lost" if lines["event"] == "lost" else "Event"
             validator(kind).validate(json.loads(lines["data"]))
 

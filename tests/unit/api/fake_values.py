@@ -46,7 +46,9 @@ class FakeValues:
         await self.propose({"type": "transact", "writes": list(writes)})
         return 7
 
-    async def next_values(self, watch: int, prefix: str, seen: int) -> dict[str, Any]:
+    async def next_values(
+        self, watch: int, prefix: str, seen: int, mark: int = 0
+    ) -> dict[str, Any]:
         return await self.news.get()
 
     def close_watch(self, watch: int) -> None:

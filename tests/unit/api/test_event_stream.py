@@ -18,6 +18,8 @@ from tests.unit.api.fake_core import FakeCore
 from tests.unit.api.live import Live, frames, live, served
 from zlayer_native.api import Scope, events
 from zlayer_native.api.events import Events, EventsParameters
+from zlayer_native.api.resuming import Resumption
+from zlayer_native.errors import NoLeader
 
 
 @pytest.fixture
@@ -152,6 +154,44 @@ async def test_a_reader_of_a_log_that_was_put_back_begins_again(running: Live) -
         gap, *rest = await stream.events(4)
     assert (gap.event, gap.id, gap.data["why"]) == ("lost", 0, "ahead_of_the_log")
     assert [frame.data["revision"] for frame in rest] == [1, 2, 3]
+
+
+async def test_a_server_that_is_behind_the_reader_catches_up_first(
+    running: Live, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    core = running.api.core
+
+    async def catch_up() -> None:
+        for _ in range(3):
+            core.happen()
+
+    monkeypatch.setattr(core, "read_barrier", catch_up)
+    async with running.stream("", **{"last-event-id": "2"}) as stream:
+        assert await stream.revisions(1) == [3]
+    page = await running.api.get(EVENTS, after=5)
+    assert (page["lost"], [event["revision"] for event in page["items"]]) == (None, [6])
+
+
+async def test_a_server_that_cannot_catch_up_refuses_only_readers_ahead_of_it(
+    running: Live,
+) -> None:
+    running.api.core.happen()
+    running.api.core.refusal = NoLeader("no server leads")
+    for query, status in (("&after=2", 503), ("&consistency=linearizable", 503), ("&after=1", 200)):
+        async with running.stream(query) as stream:
+            assert stream.response.status_code == status
+
+
+async def test_a_stream_that_needs_a_leader_ends_without_one() -> None:
+    core, sent = FakeCore(), []
+
+    async def send(message: Any) -> None:
+        sent.append(message["body"])
+        core.refusal = NoLeader("no server leads")
+
+    quick = Events(core, asyncio.Event(), keep_alive=0.01)
+    assert await quick.keeping_alive(asyncio.Event().wait(), send, needs_leader=True) is None
+    assert sent == [b": keep-alive\n\n"]
 
 
 async def test_a_silent_stream_says_that_it_lives() -> None:
@@ -317,7 +357,10 @@ async def test_a_long_log_lets_everybody_else_run() -> None:
             await asyncio.sleep(0)
 
     stream = Events(core, asyncio.Event())
-    tasks = [asyncio.create_task(others()), asyncio.create_task(stream.run_stream(0, (), send))]
+    tasks = [
+        asyncio.create_task(others()),
+        asyncio.create_task(stream.run_stream(Resumption(0), (), send)),
+    ]
     await until(lambda: b"".join(m["body"] for m in sent).count(b"id: ") == 10_000)
     assert turns >= 100
     for task in tasks:

@@ -36,3 +36,31 @@ async def test_parts_of_two_connections_are_not_joined() -> None:
     )
     changes = KV(cast("Coordination", core), NodeLifetime(1)).watch()
     assert [(await anext(changes)).key for _ in range(2)] == ["b", "c"]
+
+
+async def test_a_broken_listing_is_not_joined_with_changes_of_the_same_revision() -> None:
+    """The next server still has the changes that the first one had dropped: `a` is not deleted."""
+    core = _Core(
+        {"changes": [_value("a", 1)], "revision": 2, "reset": True, "more": False},
+        {"changes": [_value("0", 5)], "revision": 7, "reset": True, "more": True},
+        {
+            "changes": [_value("0", 5)],
+            "revision": 7,
+            "reset": False,
+            "more": False,
+            "reopened": True,
+        },
+    )
+    changes = KV(cast("Coordination", core), NodeLifetime(1)).watch()
+    assert [(await anext(changes)).key for _ in range(2)] == ["a", "0"]
+
+
+async def test_another_value_under_the_same_revision_is_told_after_a_restore() -> None:
+    restored = _value("a", 1)
+    restored["value"]["value"] = "Mg=="
+    core = _Core(
+        {"changes": [_value("a", 1)], "revision": 2, "reset": True, "more": False},
+        {"changes": [restored], "revision": 3, "reset": True, "more": False},
+    )
+    changes = KV(cast("Coordination", core), NodeLifetime(1)).watch()
+    assert [(await anext(changes)).value for _ in range(2)] == [b"1", b"2"]

@@ -111,10 +111,16 @@ impl Watcher for SessionWatcher {
         let present = present.map_err(|_| "the session has ended")?.clone();
         let (requests, origin) = present.ok_or("there is no connection")?;
         let mut client = Client::with_origin(requests, origin);
-        let of_values =
-            WatchValuesRequest { prefix: PREFIX.into(), after_revision: self.values.revision };
-        let of_nodes =
-            WatchEventsRequest { after_revision: self.nodes.revision, classes: Vec::new() };
+        let of_values = WatchValuesRequest {
+            prefix: PREFIX.into(),
+            after_revision: self.values.revision,
+            after_mark: None,
+        };
+        let of_nodes = WatchEventsRequest {
+            after_revision: self.nodes.revision,
+            classes: Vec::new(),
+            after_mark: None,
+        };
         let values = client.watch_values(of_values).await;
         let values = values.map_err(|status| status.message().to_owned())?;
         let nodes = client.watch_events(of_nodes).await;

@@ -7,9 +7,10 @@ use super::control_state::State;
 use super::events::EVENTS_KEPT_MAX;
 use super::key_index::{self, KEYS_MAX};
 use super::limits::NODES_MAX;
+use super::limits::{VALUES_BYTES_MAX, VALUES_MAX};
 use super::locks::LOCKS_MAX;
 use super::tokens::TOKENS_MAX;
-use super::value_store::{VALUES_BYTES_MAX, VALUES_MAX, size};
+use super::value_store::size;
 use crate::feature_level::LevelRange;
 use crate::record::{CERTIFICATES_KEPT, FIRST_WORKER_ID, TokenRole};
 

@@ -1,4 +1,38 @@
-//! Limits that several parts of the state share.
+//! Limits that several parts of the state share, and those that every way into the cluster goes by.
+//!
+//! What one of Python, the command line, HTTP and gRPC accepts, each of the others can write, list and watch. Python reads the
+//! numbers that it needs from [`limits_by_name`].
 
 /// Most nodes. Chosen: ten times the fleet that the design is measured with.
 pub const NODES_MAX: usize = 100_000;
+
+/// Most bytes of a key, or of a lock's name. Chosen.
+pub const KEY_BYTES_MAX: usize = 256;
+
+/// Most bytes of a value. Chosen: a configuration, not a file.
+pub const VALUE_BYTES_MAX: usize = 64 * 1024;
+
+/// Most keys. Chosen.
+pub const VALUES_MAX: usize = 100_000;
+
+/// Most bytes of all keys and values. Chosen: every snapshot holds all of them.
+pub const VALUES_BYTES_MAX: usize = 64 << 20;
+
+/// Most bytes of the declarations of all services, as JSON, with every version that is kept. The leader checks it before it
+/// proposes. Chosen: ten versions of 10,000 ordinary services.
+pub const SERVICES_BYTES_MAX: usize = 100 << 20;
+
+/// Most bytes of a request that writes values, by gRPC or HTTP. Derived: the largest value fits in base64 with every character
+/// escaped.
+pub const REQUEST_BYTES_MAX: usize = 4 * VALUE_BYTES_MAX;
+
+/// Bytes of the records in one part of a stream, or on one page over gRPC. Derived: well below the largest message.
+pub const STREAM_PART_BYTES: usize = REQUEST_BYTES_MAX / 2;
+
+/// Bytes of the keys and values on one page over HTTP, or in a server's own process. Chosen: some milliseconds to convert.
+pub const PAGE_BYTES: usize = 1 << 20;
+
+/// Return the limits that code outside of Rust goes by.
+pub fn limits_by_name() -> [(&'static str, usize); 2] {
+    [("value_bytes_max", VALUE_BYTES_MAX), ("request_bytes_max", REQUEST_BYTES_MAX)]
+}

@@ -6,6 +6,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use super::digest::Digest;
 use crate::record::ValueRecord;
 
 /// Changes that are kept. Chosen: a watch that was cut off for a minute goes on at some 150 changes a second.
@@ -23,21 +24,35 @@ pub struct ValueChange {
     pub key: Arc<str>,
     /// What was put; none if the key was deleted.
     pub record: Option<Arc<ValueRecord>>,
+    /// What it adds to the mark of a watch of its key.
+    pub(super) mark_step: u64,
 }
 
-/// What a watch of values has to be told.
-#[derive(Debug, Clone, Default)]
-pub struct ValuesNews {
-    /// In order.
-    pub changes: Vec<ValueChange>,
-    /// Revision up to which all changes are known with these.
-    pub revision: u64,
-    /// What was known before is of no use: these are all values that there are.
-    pub reset: bool,
+/// Return a number that tells a record from one that was written under the same revision in another history.
+pub(super) fn checksum(record: &ValueRecord) -> u64 {
+    let mut digest = Digest::default();
+    digest.fold(&(&record.key, record.revision, record.changed_ms, record.value.0.len()));
+    digest.value()
 }
 
 impl ValueChange {
-    fn bytes(&self) -> usize {
+    /// Make the change that puts a record in place of another one, or of none.
+    pub(super) fn put(record: &Arc<ValueRecord>, before: Option<&ValueRecord>) -> Self {
+        Self {
+            revision: record.revision,
+            key: record.key.as_str().into(),
+            record: Some(Arc::clone(record)),
+            mark_step: checksum(record).wrapping_sub(before.map_or(0, checksum)),
+        }
+    }
+
+    /// Make the change that deletes a record, by the entry with this index.
+    pub(super) fn deletion(record: &ValueRecord, revision: u64) -> Self {
+        let mark_step = checksum(record).wrapping_neg();
+        Self { revision, key: record.key.as_str().into(), record: None, mark_step }
+    }
+
+    pub(super) fn bytes(&self) -> usize {
         self.key.len() + self.record.as_ref().map_or(0, |record| record.value.0.len())
     }
 }

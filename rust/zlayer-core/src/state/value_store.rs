@@ -3,24 +3,13 @@
 use std::ops::Bound;
 use std::sync::Arc;
 
+use super::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use super::rules;
 use super::value_changes::{ValueChange, ValueChanges};
 use crate::command::Refusal;
 use crate::record::{Binding, Value, ValueRecord};
 use crate::shared_map::SharedMap;
 use crate::time::UnixMs;
-
-/// Most bytes of a key, or of a lock's name. Chosen.
-pub const KEY_BYTES_MAX: usize = 256;
-
-/// Most bytes of a value. Chosen: a configuration, not a file.
-pub const VALUE_BYTES_MAX: usize = 64 * 1024;
-
-/// Most keys. Chosen.
-pub const VALUES_MAX: usize = 100_000;
-
-/// Most bytes of all keys and values. Chosen: every snapshot holds all of them.
-pub const VALUES_BYTES_MAX: usize = 64 << 20;
 
 /// All keys with their values.
 #[derive(Debug, Clone, Default)]
@@ -46,22 +35,22 @@ impl ValueStore {
     /// Insert a record in place of the one with its key.
     pub(super) fn insert(&mut self, record: ValueRecord) {
         let record = Arc::new(record);
-        if let Some(before) = self.records.insert(record.key.clone(), Arc::clone(&record)) {
-            self.forget(&before);
+        let before = self.records.insert(record.key.clone(), Arc::clone(&record));
+        if let Some(before) = &before {
+            self.forget(before);
         }
         self.bytes += size(&record);
         if let Some(binding) = &record.binding {
             self.bound.insert((binding.clone(), record.key.clone()), ());
         }
-        let (key, revision) = (record.key.as_str().into(), record.revision);
-        self.changes.push(ValueChange { revision, key, record: Some(record) });
+        self.changes.push(ValueChange::put(&record, before.as_deref()));
     }
 
     /// Remove a key, by the entry with this index.
     pub(super) fn remove(&mut self, key: &str, revision: u64) {
         if let Some(before) = self.records.remove(key) {
             self.forget(&before);
-            self.changes.push(ValueChange { revision, key: key.into(), record: None });
+            self.changes.push(ValueChange::deletion(&before, revision));
         }
     }
 

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
-use std::sync::Arc;
 
 use super::control_state::{Applied, State};
+use super::limits::{VALUES_BYTES_MAX, VALUES_MAX};
 use super::rules;
-use super::value_changes::{ValueChange, ValuesNews};
-use super::value_store::{VALUES_BYTES_MAX, VALUES_MAX, check_key, check_value, size};
+use super::value_changes::ValueChange;
+use super::value_store::{check_key, check_value, size};
 use crate::command::{Condition, Outcome, Refusal, Write};
 use crate::record::{Binding, Liveness, Value, ValueRecord};
 
@@ -167,18 +167,9 @@ impl State {
         prefix: &'a str,
         after: &'a str,
     ) -> impl Iterator<Item = &'a ValueRecord> {
-        self.shared_values(prefix, after).map(AsRef::as_ref)
-    }
-
-    /// As [`State::values`], for those who keep the records.
-    pub fn shared_values<'a>(
-        &'a self,
-        prefix: &'a str,
-        after: &'a str,
-    ) -> impl Iterator<Item = &'a Arc<ValueRecord>> {
         let from = if after < prefix { Bound::Included(prefix) } else { Bound::Excluded(after) };
         let found = self.values.records.range_from(from);
-        found.map(|(_, record)| record).take_while(move |r| r.key.starts_with(prefix))
+        found.map(|(_, record)| record.as_ref()).take_while(move |r| r.key.starts_with(prefix))
     }
 
     /// Return the index of the entry that changed the values last. After a restart it may be larger than that.
@@ -189,23 +180,6 @@ impl State {
     /// Return the changes of values above `revision`, oldest first; none if some of them are not kept.
     pub fn value_changes(&self, revision: u64) -> Option<impl Iterator<Item = &ValueChange>> {
         self.values.changes.since(revision)
-    }
-
-    /// Return what has changed of the values whose keys begin with `prefix` since the revision `seen`; all of them if `seen`
-    /// is 0 or too long ago.
-    pub fn values_since(&self, prefix: &str, seen: u64) -> ValuesNews {
-        let changes = (seen != 0).then(|| self.value_changes(seen)).flatten();
-        if let Some(changes) = changes {
-            let changes = changes.filter(|change| change.key.starts_with(prefix)).cloned();
-            let revision = self.values_revision().max(seen);
-            return ValuesNews { changes: changes.collect(), revision, reset: false };
-        }
-        let all = self.shared_values(prefix, "").map(|record| ValueChange {
-            revision: record.revision,
-            key: record.key.as_str().into(),
-            record: Some(Arc::clone(record)),
-        });
-        ValuesNews { changes: all.collect(), revision: self.applied_index, reset: true }
     }
 
     /// Return the number of keys.

@@ -14,8 +14,8 @@ pub(super) fn value(value: v1::Value) -> Value {
     })
 }
 
-/// Convert a part of a watch of values.
-pub(super) fn value_changes(news: v1::WatchValuesResponse) -> Value {
+/// Convert a part of a watch of values. `reopened`: it does not go on with the part before, whose stream has ended.
+pub(super) fn value_changes(news: v1::WatchValuesResponse, reopened: bool) -> Value {
     let changes = news.changes.into_iter().filter_map(|change| {
         let value = change.value?;
         let (key, revision) = (value.key.clone(), value.revision);
@@ -27,6 +27,7 @@ pub(super) fn value_changes(news: v1::WatchValuesResponse) -> Value {
         "revision": news.revision,
         "reset": news.reset,
         "more": news.more,
+        "reopened": reopened,
     })
 }
 

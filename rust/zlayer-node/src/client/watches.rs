@@ -50,10 +50,25 @@ enum Open {
     Services(Streaming<v1::WatchServicesResponse>),
 }
 
+/// How far a watch has come.
+#[derive(Default)]
+struct Progress {
+    open: Option<Open>,
+    /// The latest revision that came with a mark, and the mark.
+    marked: (u64, u64),
+}
+
+impl Progress {
+    /// Return the mark that came with a revision; 0 if none did.
+    fn mark_of(&self, revision: u64) -> u64 {
+        if self.marked.0 == revision { self.marked.1 } else { 0 }
+    }
+}
+
 /// One watch of the caller.
 #[derive(Default)]
 pub(super) struct Watch {
-    open: AsyncMutex<Option<Open>>,
+    progress: AsyncMutex<Progress>,
     /// Cancelled when the caller wants no more.
     closed: CancellationToken,
 }
@@ -97,27 +112,49 @@ impl Watch {
         calls: &Calls,
         watched: Watched,
     ) -> Result<AdminResponse, AdminError> {
-        let mut open = self.open.lock().await;
+        let progress = &mut *self.progress.lock().await;
+        let after = match watched {
+            Watched::Values { after, .. } | Watched::Events { after } => after,
+            Watched::Services { .. } => 0,
+        };
+        let mut reopened = false;
         loop {
-            let next = match open.as_mut() {
-                None => match begin(calls, &watched).await {
+            let mark = progress.mark_of(after);
+            let next = match progress.open.as_mut() {
+                None => match begin(calls, &watched, mark).await {
                     Ok(stream) => {
-                        *open = Some(stream);
+                        (progress.open, reopened) = (Some(stream), true);
                         continue;
                     }
                     Err(status) => Err(status),
                 },
-                Some(Open::Values(stream)) => {
-                    stream.message().await.map(|news| news.map(documents::value_changes))
-                }
-                Some(Open::Events(stream)) => {
-                    stream.message().await.map(|news| news.map(documents::events))
-                }
+                Some(Open::Values(stream)) => match stream.message().await {
+                    Ok(Some(news)) => {
+                        if !news.more {
+                            progress.marked = (news.revision, news.mark);
+                        }
+                        if news.changes.is_empty() && !news.reset && news.revision == after {
+                            continue; // It had only the mark.
+                        }
+                        Ok(Some(documents::value_changes(news, reopened)))
+                    }
+                    ended => ended.map(|_| None),
+                },
+                Some(Open::Events(stream)) => match stream.message().await {
+                    Ok(Some(news)) => {
+                        progress.marked = (news.revision, news.mark);
+                        if news.events.is_empty() && news.lost == 0 && news.revision == after {
+                            continue; // It had only the mark.
+                        }
+                        Ok(Some(documents::events(news)))
+                    }
+                    ended => ended.map(|_| None),
+                },
                 Some(Open::Services(stream)) => {
                     stream.message().await.map(|news| news.map(documents::service_changes))
                 }
             };
-            *open = match next {
+            progress.open = match next {
                 Ok(Some(news)) => return Ok(AdminResponse::Document(news)),
                 Ok(None) => None,
                 Err(status) => match refusal(calls, &status) {
@@ -142,17 +179,22 @@ fn refusal(calls: &Calls, status: &Status) -> Option<Failed> {
     answer.filter(|answer| !matches!(answer, Err(AdminError::Log(ProposeError::Overloaded))))
 }
 
-async fn begin(calls: &Calls, watched: &Watched) -> Result<Open, Status> {
+async fn begin(calls: &Calls, watched: &Watched, mark: u64) -> Result<Open, Status> {
     let Some((_, mut client)) = calls.channel.connection().await else {
         return Err(call_refusal::of_error(&ProposeError::stopped(&"the client").into()));
     };
     match watched.clone() {
         Watched::Values { prefix, after } => {
-            let request = v1::WatchValuesRequest { prefix, after_revision: after };
+            let request =
+                v1::WatchValuesRequest { prefix, after_revision: after, after_mark: Some(mark) };
             client.watch_values(request).await.map(|stream| Open::Values(stream.into_inner()))
         }
         Watched::Events { after } => {
-            let request = v1::WatchEventsRequest { after_revision: after, classes: Vec::new() };
+            let request = v1::WatchEventsRequest {
+                after_revision: after,
+                classes: Vec::new(),
+                after_mark: Some(mark),
+            };
             client.watch_events(request).await.map(|stream| Open::Events(stream.into_inner()))
         }
         Watched::Services { names } => {

@@ -65,6 +65,7 @@ const DROP_TIMEOUT: Duration = Duration::from_secs(1);
 pub struct ServerNode {
     parts: ServerParts,
     running: Mutex<Option<RunningControl>>,
+    value_watches: value_watch::Watches,
     /// Id of the process that the threads live in.
     process: u32,
 }
@@ -77,7 +78,12 @@ impl ServerNode {
     /// then.
     pub fn start(options: &ServerOptions) -> Result<Self, NodeError> {
         let Started { parts, running } = start(options)?;
-        Ok(Self { parts, running: Mutex::new(Some(running)), process: std::process::id() })
+        Ok(Self {
+            parts,
+            running: Mutex::new(Some(running)),
+            value_watches: value_watch::Watches::default(),
+            process: std::process::id(),
+        })
     }
 
     /// Address of the port for other servers; `None` on a single server.
@@ -163,14 +169,19 @@ impl ServerNode {
         });
     }
 
-    /// Wait for changes of the values whose keys begin with `prefix` since the revision `seen`. Answered by a document, as
-    /// [`ServerNode::submit`] is.
-    pub fn next_values(&self, ticket: u64, prefix: String, seen: u64) {
+    /// Wait for the next part of the watch with this number: of the values whose keys begin with `prefix`, from the revision
+    /// `seen` and its `mark` on. Answered by a document, as [`ServerNode::submit`] is.
+    pub fn next_values(&self, ticket: u64, watch: u64, prefix: String, seen: u64, mark: u64) {
         let pending = self.parts.completions.begin_uncounted(ticket);
-        let shared = Arc::clone(&self.parts.shared);
+        let (shared, watch) = (Arc::clone(&self.parts.shared), self.value_watches.get(watch));
         self.parts.control.spawn(async move {
-            pending.complete(Ok(value_watch::next_values(&shared, &prefix, seen).await));
+            pending.complete(Ok(watch.next(&shared, prefix, seen, mark).await));
         });
+    }
+
+    /// End a watch of values.
+    pub fn close_watch(&self, watch: u64) {
+        self.value_watches.close(watch);
     }
 
     /// File descriptor that is readable while answers, new events or a terminal error wait. Lives as long as `self`.

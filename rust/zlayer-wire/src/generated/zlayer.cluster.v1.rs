@@ -237,7 +237,7 @@ pub struct SendLogsRequest {
     /// Fence of the replica whose output it is.
     #[prost(uint64, tag = "2")]
     pub fence: u64,
-    /// The output, at most 64 KiB.
+    /// The output, at most 192 KiB.
     #[prost(message, repeated, tag = "3")]
     pub records: ::prost::alloc::vec::Vec<LogRecord>,
     /// Position after it.
@@ -1154,6 +1154,10 @@ pub struct WatchValuesRequest {
     /// Revision up to which the caller knows all changes; 0: it knows nothing.
     #[prost(uint64, tag = "2")]
     pub after_revision: u64,
+    /// The `mark` that came with that revision; 0: none did. If it is set, a watch that goes on from `after_revision` begins with
+    /// a response that has only that revision and its mark.
+    #[prost(uint64, optional, tag = "3")]
+    pub after_mark: ::core::option::Option<u64>,
 }
 /// Changes of values.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1170,6 +1174,9 @@ pub struct WatchValuesResponse {
     /// The next response goes on with this one, under the same revision.
     #[prost(bool, tag = "4")]
     pub more: bool,
+    /// Checksum of the watched values at `revision`, for `after_mark`. 0 with `more`, and from a server that makes none.
+    #[prost(uint64, tag = "5")]
+    pub mark: u64,
 }
 /// One change of a key.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1260,6 +1267,10 @@ pub struct WatchEventsRequest {
     /// Only these classes: `audit`, `membership`, `liveness`, `services`. Empty: all that the grants allow.
     #[prost(string, repeated, tag = "2")]
     pub classes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The `mark` that came with `after_revision`; 0: none did. If it is set, a watch that goes on from `after_revision` begins
+    /// with a response that has only that revision and its mark.
+    #[prost(uint64, optional, tag = "3")]
+    pub after_mark: ::core::option::Option<u64>,
 }
 /// Events.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1270,9 +1281,13 @@ pub struct WatchEventsResponse {
     /// Revision up to which the caller knows all events once it has these.
     #[prost(uint64, tag = "2")]
     pub revision: u64,
-    /// Number of events in between that are not kept any more. Read the nodes again.
+    /// Number of events in between that are not kept any more. Read the nodes again. It is 1 where `after_revision` is of
+    /// another history, as after a restore: the watch goes on from `revision`, which may be lower.
     #[prost(uint64, tag = "3")]
     pub lost: u64,
+    /// Tells the event at `revision` from one of another history, for `after_mark`. 0: there is none.
+    #[prost(uint64, tag = "4")]
+    pub mark: u64,
 }
 /// What happened.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1725,8 +1740,8 @@ pub mod coordination_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Tells of changes of values from a revision on, in order. Begins with all values that there are where `after_revision` is 0
-        /// or changes since then are not kept any more.
+        /// Tells of changes of values from a revision on, in order. Begins with all values that there are where `after_revision` is 0,
+        /// where changes since then are not kept any more, or where it is a revision of another history, as after a restore.
         pub async fn watch_values(
             &mut self,
             request: impl tonic::IntoRequest<super::WatchValuesRequest>,
@@ -1971,8 +1986,8 @@ pub mod coordination_service_server {
             >
             + std::marker::Send
             + 'static;
-        /// Tells of changes of values from a revision on, in order. Begins with all values that there are where `after_revision` is 0
-        /// or changes since then are not kept any more.
+        /// Tells of changes of values from a revision on, in order. Begins with all values that there are where `after_revision` is 0,
+        /// where changes since then are not kept any more, or where it is a revision of another history, as after a restore.
         async fn watch_values(
             &self,
             request: tonic::Request<super::WatchValuesRequest>,

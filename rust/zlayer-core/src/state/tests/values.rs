@@ -1,6 +1,6 @@
 //! Keys and values: revisions, conditions, limits.
 
-use super::super::{KEY_BYTES_MAX, TRANSACTION_MAX, VALUE_BYTES_MAX};
+use super::super::{KEY_BYTES_MAX, State, TRANSACTION_MAX, VALUE_BYTES_MAX, ValueCursor};
 use super::Log;
 use crate::command::{Command, Condition, HeldLock, Outcome, Refusal, Write};
 use crate::record::{Binding, Liveness, Reason, Value};
@@ -196,4 +196,45 @@ fn changes_are_kept_from_a_revision_on() {
         written(&mut log, put("d", "1", None));
     }
     assert_eq!(since(&log, begin), None, "too long ago");
+}
+
+#[test]
+fn a_long_listing_is_split_and_only_the_last_part_ends_it() {
+    let mut log = Log::new();
+    let empty = ValueCursor::new(&log.state, String::new(), 0, 0).take_part();
+    assert!(empty.reset && !empty.more, "an empty listing is told, too");
+    for key in 0..5 {
+        written(&mut log, put(&key.to_string(), &"x".repeat(50_000), None));
+    }
+    let mut cursor = ValueCursor::new(&log.state, String::new(), 0, 0);
+    written(&mut log, delete("4", None));
+    let parts = [(); 4].map(|()| {
+        cursor.follow(&log.state);
+        let part = cursor.take_part();
+        (part.changes.len(), part.reset, part.more, part.revision)
+    });
+    let listing = [(2, true, true, 5), (2, false, true, 5), (1, false, false, 5)];
+    assert_eq!((&parts[..3], parts[3]), (&listing[..], (1, false, false, 6)));
+}
+
+#[test]
+fn a_watch_goes_on_only_where_the_watched_values_had_its_history() {
+    let mut log = Log::new();
+    written(&mut log, put("a/1", "1", None));
+    let mut restored = log.clone();
+    written(&mut log, put("a/1", "2", None));
+    let seen = ValueCursor::new(&log.state, "a/".into(), 0, 0).take_part();
+    let resets = |state: &State| {
+        ValueCursor::new(state, "a/".into(), seen.revision, seen.mark).take_part().reset
+    };
+    let loaded: State = serde_json::from_value(serde_json::to_value(&log.state).unwrap()).unwrap();
+    assert!(!resets(&loaded), "a server that starts from a snapshot has the same mark");
+    for command in [put("a/2", "3", None), delete("a/1", None), put("b", "4", None)] {
+        written(&mut log, command);
+        assert!(!resets(&log.state));
+    }
+    assert!(resets(&restored.state), "the reader is ahead");
+    restored.now += 1;
+    written(&mut restored, put("a/1", "5", None));
+    assert!(resets(&restored.state), "the same key under the same revision");
 }

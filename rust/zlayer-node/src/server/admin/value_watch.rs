@@ -1,41 +1,88 @@
 //! Watches of values by a server's own process.
 
-use std::time::Duration;
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use serde_json::json;
-use tokio::time::timeout;
-use zlayer_core::state::ValuesNews;
+use tokio::sync::Mutex as AsyncMutex;
+use tokio_util::sync::CancellationToken;
+use zlayer_core::command::Outcome;
+use zlayer_core::state::{ValueCursor, ValuesNews};
 
 use super::requests::AdminResponse;
 use crate::server::shared::Shared;
 
-/// Longest wait for news; then the caller asks again. Chosen: one that has gone is not remembered for longer.
-const WAIT_MAX: Duration = Duration::from_secs(60);
+/// One watch of the embedding program.
+#[derive(Default)]
+pub(crate) struct Watch {
+    /// None before the first part.
+    cursor: AsyncMutex<Option<ValueCursor>>,
+    closed: CancellationToken,
+}
 
-/// Wait for changes of the values whose keys begin with `prefix` since the revision `seen`. Answered by a document in the form
-/// that a client gets; without changes after [`WAIT_MAX`].
-pub(crate) async fn next_values(shared: &Shared, prefix: &str, seen: u64) -> AdminResponse {
-    let mut changes = shared.state.watch_values();
-    let mut news = ValuesNews { revision: seen, ..ValuesNews::default() };
-    let waiting = async {
+/// The open watches, by the program's number.
+#[derive(Default)]
+pub(crate) struct Watches(Mutex<HashMap<u64, Arc<Watch>>>);
+
+impl Watches {
+    fn all(&self) -> MutexGuard<'_, HashMap<u64, Arc<Watch>>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Return the watch with this number, a new one if there is none.
+    pub(crate) fn get(&self, number: u64) -> Arc<Watch> {
+        Arc::clone(self.all().entry(number).or_default())
+    }
+
+    /// End a watch, also while it waits.
+    pub(crate) fn close(&self, number: u64) {
+        if let Some(watch) = self.all().remove(&number) {
+            watch.closed.cancel();
+        }
+    }
+}
+
+impl Watch {
+    /// Wait for the next part, and answer with a document in the form that a client gets. The arguments count for the first
+    /// part alone, which comes at once.
+    pub(crate) async fn next(
+        &self,
+        shared: &Shared,
+        prefix: String,
+        seen: u64,
+        mark: u64,
+    ) -> AdminResponse {
+        let part = self.closed.run_until_cancelled(self.next_part(shared, prefix, seen, mark));
+        part.await.map_or_else(|| Outcome::Done.into(), |part| document(&part))
+    }
+
+    async fn next_part(&self, shared: &Shared, prefix: String, seen: u64, mark: u64) -> ValuesNews {
+        let mut begun = self.cursor.lock().await;
+        let Some(cursor) = begun.as_mut() else {
+            let new = shared.state.with_state(|state| ValueCursor::new(state, prefix, seen, mark));
+            return begun.insert(new).take_part();
+        };
+        let mut changes = shared.state.watch_values();
         loop {
             changes.borrow_and_update();
-            news = shared.state.with_state(|state| state.values_since(prefix, news.revision));
-            // The watch ends with the state, that is never.
-            if news.reset || !news.changes.is_empty() || changes.changed().await.is_err() {
-                return;
+            shared.state.with_state(|state| cursor.follow(state));
+            // The sender lives as long as the state.
+            if cursor.has_news() || changes.changed().await.is_err() {
+                return cursor.take_part();
             }
         }
-    };
-    // The news say up to where it looked.
-    let _ = timeout(WAIT_MAX, waiting).await;
-    let changes = news.changes.iter().map(|change| {
+    }
+}
+
+fn document(part: &ValuesNews) -> AdminResponse {
+    let changes = part.changes.iter().map(|change| {
         json!({"key": &*change.key, "revision": change.revision, "value": change.record.as_deref()})
     });
     AdminResponse::Document(json!({
         "changes": changes.collect::<Vec<_>>(),
-        "revision": news.revision,
-        "reset": news.reset,
-        "more": false,
+        "revision": part.revision,
+        "mark": part.mark,
+        "reset": part.reset,
+        "more": part.more,
     }))
 }

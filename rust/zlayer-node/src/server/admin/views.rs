@@ -261,7 +261,12 @@ pub(crate) fn value(shared: &Shared, key: &str) -> Option<Vec<u8>> {
 /// A page of keys that begin with `prefix`, after `after`.
 pub(crate) fn values(shared: &Shared, prefix: &str, after: &str, limit: usize) -> Vec<u8> {
     let (items, revision) = shared.state.with_state(|state| {
-        let page: Vec<_> = state.values(prefix, after).take(limit).cloned().collect();
+        let mut size = 0;
+        let found = state.values(prefix, after).take(limit).take_while(|record| {
+            size += record.key.len() + record.value.0.len();
+            size <= zlayer_core::state::PAGE_BYTES
+        });
+        let page: Vec<_> = found.cloned().collect();
         (page, state.applied_index())
     });
     bytes(&Page { items, revision, consistency: consistency(shared) })

@@ -1,5 +1,7 @@
 //! A watch of events: a position in the event log.
 
+use std::mem;
+
 use tonic::Status;
 use zlayer_core::event_record::{EventClass, EventKind, EventRecord};
 use zlayer_core::grant::Grant;
@@ -18,6 +20,16 @@ const EVENTS_MAX: usize = 200;
 pub(super) struct EventCursor {
     after: u64,
     classes: Vec<EventClass>,
+    /// The mark that the caller has of `after`, if it knows of marks.
+    asked_mark: Option<u64>,
+    /// The caller's position has yet to be compared with this log.
+    is_new: bool,
+}
+
+/// Return the mark of a revision: the time of its event, which differs in another history. 0 if the event is not kept.
+fn mark_of(state: &State, revision: u64) -> u64 {
+    let page = state.events_after(revision.saturating_sub(1), 1);
+    page.events.first().filter(|event| event.revision == revision).map_or(0, |event| event.at_ms.0)
 }
 
 /// Whether an event tells of a node what everybody may know who may list the nodes.
@@ -52,8 +64,29 @@ pub(super) fn sees_all(caller: &Caller) -> Result<bool, Status> {
 }
 
 impl EventCursor {
-    pub(super) fn new(after: u64, classes: Vec<EventClass>) -> Self {
-        Self { after, classes }
+    pub(super) fn new(after: u64, asked_mark: Option<u64>, classes: Vec<EventClass>) -> Self {
+        Self { after, classes, asked_mark, is_new: true }
+    }
+
+    /// Return the response that a watch begins with, if any: a gap for a caller that has read another log, else its mark.
+    fn begin(&mut self, state: &State) -> Option<v1::WatchEventsResponse> {
+        let (own, asked) = (mark_of(state, self.after), self.asked_mark.unwrap_or(0));
+        let is_other = self.after > state.revision() || (own != 0 && asked != 0 && own != asked);
+        if is_other {
+            self.after = state.revision();
+        }
+        (is_other || self.asked_mark.is_some())
+            .then(|| self.response(state, Vec::new(), is_other.into()))
+    }
+
+    fn response(
+        &self,
+        state: &State,
+        events: Vec<v1::Event>,
+        lost: u64,
+    ) -> v1::WatchEventsResponse {
+        let mark = mark_of(state, self.after);
+        v1::WatchEventsResponse { events, revision: self.after, lost, mark }
     }
 
     fn read(&mut self, state: &State, all: bool) -> v1::WatchEventsResponse {
@@ -76,7 +109,7 @@ impl EventCursor {
         }
         let next = after.saturating_add(1);
         let missed = if after == 0 { 0 } else { page.first_kept.saturating_sub(next) };
-        v1::WatchEventsResponse { events, revision: self.after, lost: missed }
+        self.response(state, events, missed)
     }
 }
 
@@ -85,6 +118,11 @@ impl Cursor for EventCursor {
 
     fn next(&mut self, caller: &Caller) -> Result<Option<Self::Response>, Status> {
         let all = sees_all(caller)?;
+        if mem::take(&mut self.is_new)
+            && let Some(first) = caller.shared.state.with_state(|state| self.begin(state))
+        {
+            return Ok(Some(first));
+        }
         loop {
             let before = self.after;
             let response = caller.shared.state.with_state(|state| self.read(state, all));

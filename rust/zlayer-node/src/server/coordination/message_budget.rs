@@ -1,7 +1,6 @@
 //! The size of a response.
 
-/// Bytes of the records in one response; one record may be larger. Chosen: well below the largest message of a server.
-const RESPONSE_BYTES: usize = 128 * 1024;
+use zlayer_core::state::STREAM_PART_BYTES;
 
 /// Bytes around a record in its response: its tag and length.
 const TAG_BYTES: usize = 6;
@@ -17,7 +16,7 @@ impl MessageBudget {
     /// Return whether a record still fits, and count it; the first one always does.
     pub(super) fn takes(&mut self, record: &impl zlayer_wire::Message) -> bool {
         let bytes = self.0 + record.encoded_len() + TAG_BYTES;
-        let fits = self.0 == 0 || bytes <= RESPONSE_BYTES;
+        let fits = self.0 == 0 || bytes <= STREAM_PART_BYTES;
         if fits {
             self.0 = bytes;
         }

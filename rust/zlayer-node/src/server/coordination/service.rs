@@ -20,7 +20,7 @@ use super::caller::Caller;
 use super::event_watch::{EventCursor, sees_all};
 use super::message_budget::page;
 use super::service_watch::{NAMES_MAX, ServiceCursor};
-use super::value_watch::ValueCursor;
+use super::value_watch::ValueWatch;
 use super::values::{lock_message, lock_of, transaction};
 use super::watching::{Responses, watch};
 use super::{nodes, values};
@@ -289,10 +289,10 @@ impl CoordinationService for Coordination {
         &self,
         request: Request<v1::WatchValuesRequest>,
     ) -> Result<Response<Self::WatchValuesStream>, Status> {
-        let (caller, v1::WatchValuesRequest { prefix, after_revision }) = self.begin(request)?;
-        caller.check(Grant::ReadValues(prefix.clone())).await?;
+        let (caller, request) = self.begin(request)?;
+        caller.check(Grant::ReadValues(request.prefix.clone())).await?;
         caller.fresh().await?;
-        let cursor = ValueCursor::new(prefix, after_revision);
+        let cursor = self.shared.state.with_state(|state| ValueWatch::new(state, request));
         Ok(Response::new(watch(caller, cursor, self.shared.state.watch_values())))
     }
 
@@ -330,7 +330,8 @@ impl CoordinationService for Coordination {
         &self,
         request: Request<v1::WatchEventsRequest>,
     ) -> Result<Response<Self::WatchEventsStream>, Status> {
-        let (caller, v1::WatchEventsRequest { after_revision, classes }) = self.begin(request)?;
+        let (caller, request) = self.begin(request)?;
+        let v1::WatchEventsRequest { after_revision, classes, after_mark } = request;
         if sees_all(&caller).is_err() {
             caller.check(Grant::ReadNodes).await?;
         }
@@ -343,7 +344,7 @@ impl CoordinationService for Coordination {
         };
         let classes = classes.iter().map(class).collect::<Result<_, _>>()?;
         caller.fresh().await?;
-        let cursor = EventCursor::new(after_revision, classes);
+        let cursor = EventCursor::new(after_revision, after_mark, classes);
         Ok(Response::new(watch(caller, cursor, self.shared.log.watch())))
     }
 

@@ -1,0 +1,11 @@
+"""Limits that Python, the command line, HTTP and gRPC share. Twin of the core's `state::limits`."""
+
+from zlayer_native._native import limits
+
+_LIMITS = dict(limits())
+
+#: Most bytes of a value.
+VALUE_BYTES_MAX = _LIMITS["value_bytes_max"]
+
+#: Most bytes of a request that writes values.
+REQUEST_BYTES_MAX = _LIMITS["request_bytes_max"]

@@ -1,0 +1,161 @@
+//! A watch of values: a position in their changes, and what is still to be sent up to there.
+//!
+//! A revision alone does not say what a reader has: a cluster that is restored from a copy of its data folder gives out the
+//! same revisions again. So a position has a *mark*, too: the sum of the checksums of the watched records. It covers only
+//! what the reader may see, and is the same on every server.
+
+use std::collections::VecDeque;
+use std::mem;
+use std::ops::Bound;
+use std::sync::Arc;
+
+use super::control_state::State;
+use super::limits::STREAM_PART_BYTES;
+use super::value_changes::{ValueChange, checksum};
+use crate::record::{Binding, ValueRecord};
+use crate::shared_map::SharedMap;
+
+/// Mark of no values at all. Not 0, which stands for a reader without a mark.
+const EMPTY_MARK: u64 = 1;
+
+/// Bytes that are counted for a change beside its texts. Derived: more than its numbers and tags take in a message.
+const CHANGE_BYTES: usize = 96;
+
+/// One part of a watch of values.
+#[derive(Debug, Clone, Default)]
+pub struct ValuesNews {
+    /// In order.
+    pub changes: Vec<ValueChange>,
+    /// Revision up to which all changes are known with the last part.
+    pub revision: u64,
+    /// Mark of the watched values at that revision; 0 before the last part.
+    pub mark: u64,
+    /// What was known before is of no use: from here on all values follow.
+    pub reset: bool,
+    /// The next part goes on with this one.
+    pub more: bool,
+}
+
+/// Values that are still to be listed. The map is shared with the state, so a listing takes no memory of its own.
+#[derive(Debug)]
+struct Listing {
+    records: SharedMap<String, Arc<ValueRecord>>,
+    /// The first key that was not sent yet.
+    from: String,
+}
+
+/// Position of a watch of the values whose keys begin with a prefix.
+#[derive(Debug)]
+pub struct ValueCursor {
+    prefix: String,
+    revision: u64,
+    mark: u64,
+    /// The next part begins a listing.
+    reset: bool,
+    listing: Option<Listing>,
+    changes: VecDeque<ValueChange>,
+}
+
+impl ValueCursor {
+    /// Begin a watch for a reader that knows all changes up to `revision`, with the `mark` that it got there, or 0.
+    ///
+    /// It begins with all values if `revision` is 0, too long ago, or of another history. `state` must have everything that was
+    /// committed when the reader asked.
+    pub fn new(state: &State, prefix: String, revision: u64, mark: u64) -> Self {
+        let changes = VecDeque::new();
+        let mut cursor = Self { prefix, revision, mark, reset: false, listing: None, changes };
+        match cursor.mark_in(state) {
+            Some(own) if mark == 0 || mark == own => cursor.mark = own,
+            _ => cursor.begin_listing(state),
+        }
+        cursor
+    }
+
+    /// Return the mark that this state had at the cursor's revision, if it can tell.
+    fn mark_in(&self, state: &State) -> Option<u64> {
+        if self.revision == 0 || self.revision > state.applied_index() {
+            return None;
+        }
+        let since = state.value_changes(self.revision)?;
+        let now = state.values(&self.prefix, "").map(checksum).fold(EMPTY_MARK, u64::wrapping_add);
+        let since = since.filter(|change| change.key.starts_with(&self.prefix));
+        Some(since.fold(now, |mark, change| mark.wrapping_sub(change.mark_step)))
+    }
+
+    fn begin_listing(&mut self, state: &State) {
+        let records = state.values.records.clone();
+        self.listing = Some(Listing { records, from: self.prefix.clone() });
+        (self.revision, self.mark, self.reset) = (state.applied_index(), EMPTY_MARK, true);
+    }
+
+    /// Return how the watched keys begin.
+    pub fn prefix(&self) -> &str {
+        &self.prefix
+    }
+
+    /// Return the revision up to which changes were looked at.
+    pub fn revision(&self) -> u64 {
+        self.revision
+    }
+
+    /// Return whether there is something to send.
+    pub fn has_news(&self) -> bool {
+        self.listing.is_some() || !self.changes.is_empty()
+    }
+
+    /// Take over what has changed in the state, unless earlier news is still to be sent.
+    pub fn follow(&mut self, state: &State) {
+        if self.has_news() {
+            return;
+        }
+        let Some(since) = state.value_changes(self.revision) else {
+            return self.begin_listing(state);
+        };
+        self.changes =
+            since.filter(|change| change.key.starts_with(&self.prefix)).cloned().collect();
+        self.revision = self.revision.max(state.values_revision());
+    }
+
+    /// Take the next part, of at most [`STREAM_PART_BYTES`]. Without news it has the position alone.
+    pub fn take_part(&mut self) -> ValuesNews {
+        let (mut changes, mut bytes) = (Vec::new(), 0);
+        let mut fits = |change: &ValueChange| {
+            bytes += message_bytes(change);
+            bytes <= STREAM_PART_BYTES
+        };
+        if let Some(Listing { records, from }) = self.listing.take() {
+            let found = records.range_from(Bound::Included(from.as_str()));
+            let mut next = None;
+            for (key, record) in found.take_while(|(key, _)| key.starts_with(&self.prefix)) {
+                let change = ValueChange::put(record, None);
+                if !fits(&change) && !changes.is_empty() {
+                    next = Some(key.clone());
+                    break;
+                }
+                changes.push(change);
+            }
+            self.listing = next.map(|from| Listing { records, from });
+        } else {
+            let count = self.changes.iter().take_while(|change| fits(change)).count().max(1);
+            changes.extend(self.changes.drain(..count.min(self.changes.len())));
+        }
+        self.mark = changes.iter().fold(self.mark, |mark, one| mark.wrapping_add(one.mark_step));
+        let more = self.has_news();
+        let mark = if more { 0 } else { self.mark };
+        ValuesNews {
+            changes,
+            revision: self.revision,
+            mark,
+            reset: mem::take(&mut self.reset),
+            more,
+        }
+    }
+}
+
+fn message_bytes(change: &ValueChange) -> usize {
+    let lock = match change.record.as_ref().and_then(|record| record.binding.as_ref()) {
+        Some(Binding::Lock { name, .. }) => name.len(),
+        Some(Binding::Node(_)) | None => 0,
+    };
+    change.bytes() + lock + CHANGE_BYTES
+}
