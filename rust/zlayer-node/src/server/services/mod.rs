@@ -12,6 +12,7 @@ pub(super) mod feed;
 pub(super) mod feed_filler;
 pub(super) mod log_requests;
 pub(super) mod planner;
+mod quota;
 pub(super) mod report_relay;
 pub(super) mod requests;
 pub(super) mod scheduler;

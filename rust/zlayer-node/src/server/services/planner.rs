@@ -13,6 +13,7 @@ use zlayer_core::time::MonoMs;
 use zlayer_raft::{LeaderId, StateView};
 
 use super::document;
+use super::quota::ServiceQuota;
 use super::requests::{ServiceQuery, ServicesQuery};
 use super::table::ServiceItems;
 
@@ -30,6 +31,7 @@ pub(crate) struct SharedPlanner(Mutex<Option<Leading>>);
 struct Leading {
     leader: LeaderId,
     planner: Planner,
+    quota: ServiceQuota,
 }
 
 /// What became of a decision.
@@ -59,7 +61,11 @@ impl SharedPlanner {
         let mut leading = self.lock();
         let leading = match &mut *leading {
             Some(known) if known.leader == leader => known,
-            other => other.insert(Leading { leader, planner: Planner::default() }),
+            other => other.insert(Leading {
+                leader,
+                planner: Planner::default(),
+                quota: ServiceQuota::default(),
+            }),
         };
         state.with_state(|state| leading.planner.follow(state, now));
         work(&mut leading.planner)
@@ -74,6 +80,7 @@ impl SharedPlanner {
     pub(crate) fn reload(&self) {
         if let Some(leading) = &mut *self.lock() {
             leading.planner.reload();
+            leading.quota.forget();
         }
     }
 
@@ -115,12 +122,33 @@ impl SharedPlanner {
         now: MonoMs,
         request: &ServiceRequest,
     ) -> Result<(Decision, Value), Undecided> {
-        self.with(state, leader, now, |planner| {
+        let decided = self.with(state, leader, now, |planner| {
             let draft = state.with_state(|state| planner.draft(state, request, now))?;
             // What is asked for is an entry in any case.
             let decision = planner.decide(draft, now).ok_or(Undecided::Busy)?;
             let document = document::change(planner.fleet(), &decision);
             Ok((decision, document))
+        });
+        let (decision, document) = decided?;
+        self.check_quota(state, leader, &decision)?;
+        Ok((decision, document))
+    }
+
+    /// Take a decision back if services have no room for it.
+    fn check_quota(
+        &self,
+        state: &StateView,
+        leader: LeaderId,
+        decision: &Decision,
+    ) -> Result<(), Undecided> {
+        let mut leading = self.lock();
+        let leading =
+            leading.as_mut().filter(|known| known.leader == leader).ok_or(Undecided::Busy)?;
+        let before = state.with_state(|state| state.service(&decision.service.name).cloned());
+        let all = || state.with_state(|state| state.services_after("").cloned().collect());
+        leading.quota.admit(before.as_deref(), &decision.service, all).map_err(|refusal| {
+            leading.planner.undone(decision);
+            Undecided::Refused(refusal)
         })
     }
 

@@ -1,0 +1,115 @@
+//! The quota of bytes that the declarations of all services share.
+//!
+//! The leader checks it before it proposes, so that applying an entry does not depend on it. Changes that are on their way into
+//! the log at the same moment may exceed it by their own size.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use zlayer_core::command::Refusal;
+use zlayer_core::placement::ServiceId;
+use zlayer_core::service::ServiceRecord;
+use zlayer_core::state::SERVICES_BYTES_MAX;
+
+/// What one leader knows of the bytes of services.
+#[derive(Debug)]
+pub(super) struct ServiceQuota {
+    limit: usize,
+    /// The last count plus all growth that was admitted since: never less than there is. None before the first count.
+    at_most: Option<usize>,
+    /// Revision and bytes of each service at the last count.
+    counted: HashMap<ServiceId, (u64, usize)>,
+}
+
+impl Default for ServiceQuota {
+    fn default() -> Self {
+        Self { limit: SERVICES_BYTES_MAX, at_most: None, counted: HashMap::new() }
+    }
+}
+
+impl ServiceQuota {
+    /// Admit the change of a service from `before` to `after`. One that adds nothing, such as a rollback, always is. `all` returns the
+    /// services of the control state; it is called only where the estimate leaves no room.
+    ///
+    /// # Errors
+    /// [`Refusal::LimitReached`].
+    pub(super) fn admit(
+        &mut self,
+        before: Option<&ServiceRecord>,
+        after: &ServiceRecord,
+        all: impl FnOnce() -> Vec<Arc<ServiceRecord>>,
+    ) -> Result<(), Refusal> {
+        if before.is_some_and(|before| before.newest() == after.newest()) {
+            return Ok(());
+        }
+        let growth = bytes(after).saturating_sub(before.map_or(0, bytes));
+        if growth == 0 {
+            return Ok(());
+        }
+        let estimate = self.at_most.filter(|at_most| at_most + growth <= self.limit);
+        let used = estimate.unwrap_or_else(|| self.count(&all()));
+        let fits = used + growth <= self.limit;
+        self.at_most = Some(if fits { used + growth } else { used });
+        if fits {
+            return Ok(());
+        }
+        let what = "bytes of all services with their kept versions".to_owned();
+        Err(Refusal::LimitReached { what, limit: self.limit as u64 })
+    }
+
+    /// Count again at the next change: services have changed in another way than by [`ServiceQuota::admit`].
+    pub(super) fn forget(&mut self) {
+        self.at_most = None;
+    }
+
+    fn count(&mut self, services: &[Arc<ServiceRecord>]) -> usize {
+        let sizes = services.iter().map(|service| {
+            let known = self.counted.get(&service.id).filter(|known| known.0 == service.revision);
+            (service.id, known.copied().unwrap_or_else(|| (service.revision, bytes(service))))
+        });
+        self.counted = sizes.collect();
+        self.counted.values().map(|(_, bytes)| bytes).sum()
+    }
+}
+
+/// Return the bytes of the kept declarations of a service, as JSON.
+fn bytes(service: &ServiceRecord) -> usize {
+    let specs = service.versions.values().map(|version| serde_json::to_vec(&version.spec));
+    specs.map(|json| json.map_or(0, |json| json.len())).sum()
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
+
+    use zlayer_core::service::{Run, ServiceVerb, Spec, VersionRecord};
+    use zlayer_core::time::UnixMs;
+
+    use super::*;
+
+    fn service(id: ServiceId) -> Arc<ServiceRecord> {
+        let spec = Spec::new(Run::Exec(vec!["x".repeat(10_000)]));
+        let version = VersionRecord { spec, at_ms: UnixMs(0), by: String::new() };
+        Arc::new(ServiceRecord::new(id, "web", 1, version).unwrap())
+    }
+
+    #[test]
+    fn growth_is_refused_at_the_limit_until_a_service_is_removed() {
+        let limit = 3 * bytes(&service(1));
+        let mut quota = ServiceQuota { limit, ..ServiceQuota::default() };
+        let mut all = Vec::new();
+        for id in 1..=3 {
+            assert_eq!(quota.admit(None, &service(id), || all.clone()), Ok(()));
+            all.push(service(id));
+        }
+        let refused = quota.admit(None, &service(4), || all.clone());
+        assert!(matches!(refused, Err(Refusal::LimitReached { .. })));
+        for (verb, is_admitted) in [(ServiceVerb::Restart, false), (ServiceVerb::Stop, true)] {
+            let mut changed = ServiceRecord::clone(&all[0]);
+            changed.carry_out(&verb, UnixMs(1), "").unwrap();
+            assert_eq!(quota.admit(Some(&all[0]), &changed, || all.clone()).is_ok(), is_admitted);
+        }
+        all.pop();
+        assert_eq!(quota.admit(None, &service(4), || all.clone()), Ok(()));
+    }
+}
