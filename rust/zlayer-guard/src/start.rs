@@ -48,6 +48,7 @@ pub(crate) fn start(dir: &Path, arguments: &[String]) -> Result<(), String> {
         output.set_len(0).map_err(failed)?;
     }
     keep_to_self().map_err(failed)?;
+    crate::sys::soft_limits::restore()?;
     let mut watch = Command::new(SELF)
         .arg0(NAME)
         .arg("watch")

@@ -2,13 +2,14 @@
 
 use std::fs::{self, DirBuilder, OpenOptions};
 use std::io::{self, Read, Write};
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsRawFd, OwnedFd};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::os::unix::net::UnixListener;
 use std::path::Path;
 use std::time::Duration;
 
 use rustix::fs::{FlockOperation, flock};
+use rustix::io::Errno;
 use rustix::process::{PidfdFlags, getppid, pidfd_open};
 
 use super::{CgroupChoice, Guard, Parts, Settings};
@@ -22,6 +23,8 @@ use crate::wire::message::Isolation;
 /// How long a start waits for what an earlier guard left.
 const SWEEP_MS: u64 = 10_000;
 
+const SOCKET: &str = "guard.sock";
+
 /// The longest path that a socket's address holds.
 const MAX_SOCKET_PATH: usize = 107;
 
@@ -34,13 +37,7 @@ impl Guard {
             move |error: io::Error| format!("{what}: {error}")
         };
         DirBuilder::new().recursive(true).mode(0o700).create(&dir).map_err(failed(&dir))?;
-        let socket = dir.join("guard.sock");
-        if socket.as_os_str().len() > MAX_SOCKET_PATH {
-            return Err(format!(
-                "{}: a socket's path has at most {MAX_SOCKET_PATH} bytes; choose a shorter directory",
-                socket.display()
-            ));
-        }
+        let socket = dir.join(SOCKET);
         let lock = lock(&dir.join("guard.lock"))?;
         sweep(&dir)?;
         let instance = new_instance(&dir).map_err(failed(&dir))?;
@@ -58,7 +55,7 @@ impl Guard {
             }
             _ => {}
         }
-        let listener = UnixListener::bind(&socket).map_err(failed(&socket))?;
+        let listener = listen(&dir).map_err(failed(&socket))?;
         listener.set_nonblocking(true).map_err(failed(&socket))?;
         let parts = Parts {
             settings,
@@ -75,11 +72,26 @@ impl Guard {
     }
 }
 
+/// Binds the socket of a directory. A path that is too long for an address is reached through a descriptor.
+fn listen(dir: &Path) -> io::Result<UnixListener> {
+    let path = dir.join(SOCKET);
+    if path.as_os_str().len() <= MAX_SOCKET_PATH {
+        return UnixListener::bind(path);
+    }
+    let dir = fs::File::open(dir)?;
+    UnixListener::bind(format!("/proc/self/fd/{}/{SOCKET}", dir.as_raw_fd()))
+}
+
 /// The parent of this process, to hear of its end.
 pub(super) fn watch_parent() -> io::Result<OwnedFd> {
     let gone = || io::Error::other("the watching process is gone");
     let parent = getppid().ok_or_else(gone)?;
-    let fd = pidfd_open(parent, PidfdFlags::empty())?;
+    let fd = pidfd_open(parent, PidfdFlags::empty()).map_err(|error| match error {
+        Errno::NOSYS | Errno::PERM | Errno::ACCESS => io::Error::other(format!(
+            "pidfd_open: {error}: use Linux 5.3 or newer, and in a container or sandbox a seccomp profile that allows the call"
+        )),
+        other => other.into(),
+    })?;
     if getppid() == Some(parent) { Ok(fd) } else { Err(gone()) }
 }
 
@@ -88,7 +100,7 @@ fn lock(path: &Path) -> Result<OwnedFd, String> {
     let file = file.map_err(|error| format!("{}: {error}", path.display()))?;
     match flock(&file, FlockOperation::NonBlockingLockExclusive) {
         Ok(()) => Ok(file.into()),
-        Err(rustix::io::Errno::WOULDBLOCK) => {
+        Err(Errno::WOULDBLOCK) => {
             Err(format!("{}: another guard has it; connect to that one", path.display()))
         }
         Err(error) => Err(format!("{}: {}", path.display(), io::Error::from(error))),

@@ -1,9 +1,12 @@
 //! A replica with what the kernel holds for it.
 
+use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::os::fd::OwnedFd;
 
 use crate::logs::writer::LogWriter;
-use crate::policy::replica::{Phase, Replica};
+use crate::policy::phase::Phase;
+use crate::policy::replica::Replica;
 use crate::sys::poller::Token;
 use crate::sys::tree::Tree;
 use crate::wire::message::Status;
@@ -16,10 +19,10 @@ pub(super) struct Output {
 
 /// A probe under way.
 pub(super) enum ProbeRun {
-    /// A connection; `sent` tells whether the request is out.
-    Socket { fd: OwnedFd, token: Token, path: Option<String>, sent: bool, answer: Vec<u8> },
-    /// A process.
-    Exec { pid: i32 },
+    /// A connection; `sent` tells whether the HTTP request is out.
+    Socket { fd: OwnedFd, token: Token, request: Option<String>, sent: bool, answer: Vec<u8> },
+    /// A process, and the pipe on which it says why it failed.
+    Exec { pid: i32, output: Option<OwnedFd> },
 }
 
 /// One replica.
@@ -33,6 +36,11 @@ pub(super) struct Entry {
     pub(super) tree: Option<Tree>,
     pub(super) tree_token: Option<Token>,
     pub(super) probe: Option<ProbeRun>,
+    /// The address of the last probe. It is kept for the rest of the run once the replica is healthy.
+    pub(super) probed_at: Option<IpAddr>,
+    /// Processes that outlived the main one and got the stop signal, each with the time of its start.
+    pub(super) signalled: BTreeSet<(i32, u64)>,
+    /// Limits that its cgroup did not take.
     pub(super) limits_missing: Vec<String>,
     /// Its place in the guard's list of deadlines.
     pub(super) due: Option<u64>,
@@ -50,6 +58,8 @@ impl Entry {
             tree: None,
             tree_token: None,
             probe: None,
+            probed_at: None,
+            signalled: BTreeSet::new(),
             limits_missing: Vec::new(),
             due: None,
         }
@@ -57,7 +67,7 @@ impl Entry {
 
     pub(super) fn status(&mut self) -> Status {
         let left = match (&self.replica.phase, &mut self.tree) {
-            (Phase::Killing { .. }, Some(tree)) => tree.left(),
+            (Phase::Finishing { .. } | Phase::Killing { .. }, Some(tree)) => tree.left(),
             _ => Vec::new(),
         };
         let replica = &self.replica;
@@ -69,10 +79,15 @@ impl Entry {
             health_detail: replica.health.as_ref().and_then(|health| health.detail.clone()),
             restarts: replica.restarts,
             started_unix_ms: replica.started.unix,
+            cause: replica.cause.clone(),
             exit: replica.exit.clone(),
             fence_after_ms: replica.spec.fence_after_ms,
-            limits_missing: self.limits_missing.clone(),
+            limits_missing: match self.tree {
+                Some(Tree::Session(_)) => replica.spec.limits.names(),
+                _ => self.limits_missing.clone(),
+            },
             left,
+            outlived: self.signalled.len(),
             log_run: self.log_run,
             log_end: self.log.end(),
         }

@@ -1,16 +1,17 @@
 //! From decisions to processes and back.
 
 use std::net::TcpListener;
+use std::os::fd::OwnedFd;
 
 use super::entry::{Entry, Output};
 use super::{Child, Guard, Source};
 use crate::logs::Stream;
 use crate::policy::Now;
 use crate::policy::exit::{Reason, WaitStatus};
-use crate::policy::replica::{Action, Phase, ReplicaEvent};
-use crate::policy::spec::Spec;
+use crate::policy::phase::{Action, ReplicaEvent};
+use crate::policy::spec::{Spec, User};
 use crate::sys::poller::{CHANGE, READ};
-use crate::sys::process::{Start, marks};
+use crate::sys::process::{NotStarted, Start, marks};
 use crate::sys::tree::{Session, Tree};
 
 impl Guard {
@@ -31,8 +32,10 @@ impl Guard {
                 match action {
                     Action::Spawn => events.push(self.spawn(now, name)),
                     Action::Signal => self.signal(name),
+                    Action::SignalRest => events.extend(self.signal_rest(now, name)),
+                    Action::SignalOrphans => events.extend(self.signal_orphans(name)),
                     Action::Kill => events.extend(self.kill(name)),
-                    Action::Probe => events.extend(self.start_probe(name)),
+                    Action::Probe => events.extend(self.start_probe(now, name)),
                     Action::CancelProbe => self.cancel_probe(name),
                 }
             }
@@ -60,6 +63,8 @@ impl Guard {
     pub(super) fn spawn(&mut self, now: Now, name: &str) -> ReplicaEvent {
         let Some(entry) = self.replicas.get_mut(name) else { return ReplicaEvent::Tick };
         entry.log_run = entry.log.end();
+        entry.probed_at = None;
+        entry.signalled.clear();
         let spec = entry.replica.spec.clone();
         if let Some(reason) = taken_port(&spec) {
             return ReplicaEvent::NotSpawned { reason };
@@ -70,37 +75,39 @@ impl Guard {
                 self.note(now, name, &format!("started as process {pid}"));
                 ReplicaEvent::Spawned { pid }
             }
-            Err(detail) => ReplicaEvent::NotSpawned { reason: Reason::Spawn { detail } },
+            Err(NotStarted { detail, is_passing }) => {
+                let reason =
+                    if is_passing { Reason::Machine { detail } } else { Reason::Spawn { detail } };
+                ReplicaEvent::NotSpawned { reason }
+            }
         }
     }
 
-    fn try_spawn(&mut self, name: &str, spec: &Spec) -> Result<i32, String> {
+    fn try_spawn(&mut self, name: &str, spec: &Spec) -> Result<i32, NotStarted> {
+        let passing = |what: &str, error: std::io::Error| NotStarted {
+            detail: format!("{what}: {error}"),
+            is_passing: true,
+        };
         let run = self.replicas.get(name).map_or(0, |entry| entry.replica.restarts);
         let mut start = Start::of(spec, &spec.argv, &self.instance, self.files);
         let group = match &self.subtree {
             Some(subtree) => {
                 let group = format!("{}.{}.{run}", spec.replica, spec.fence);
-                Some(subtree.group(&group).map_err(|error| format!("cgroup {group}: {error}"))?)
+                Some(subtree.group(&group).map_err(|error| passing("cgroup", error))?)
             }
             None => None,
         };
         if let Some(group) = &group {
             let missing = group.limit(&spec.limits);
-            if spec.limits.required && !missing.is_empty() {
-                let _ = group.remove();
-                return Err(format!(
-                    "limits {} can not be set: the cgroup has no such controller",
-                    missing.join(", ")
-                ));
-            }
             if let Some(entry) = self.replicas.get_mut(name) {
                 entry.limits_missing = missing;
             }
-            start.cgroup = Some(group.directory().map_err(|error| format!("cgroup: {error}"))?);
+            start.cgroup = Some(group.directory().map_err(|error| passing("cgroup", error))?);
         }
-        let piped = pipe().and_then(|out| Ok((out, pipe()?)));
+        let user = spec.user.as_ref();
+        let piped = pipe(user).and_then(|out| Ok((out, pipe(user)?)));
         let ((out_read, out_write), (err_read, err_write)) =
-            piped.map_err(|error| format!("pipe: {error}"))?;
+            piped.map_err(|error| passing("pipe", error))?;
         (start.stdout, start.stderr) = (Some(out_write), Some(err_write));
         let spawned = start.spawn();
         let pid = match spawned {
@@ -132,7 +139,7 @@ impl Guard {
         &mut self,
         name: &str,
         stream: Stream,
-        fd: std::os::fd::OwnedFd,
+        fd: OwnedFd,
     ) -> Option<Output> {
         match self.poller.add(&fd, READ) {
             Ok(token) => {
@@ -162,22 +169,6 @@ impl Guard {
         }
     }
 
-    fn signal(&self, name: &str) {
-        let Some(entry) = self.replicas.get(name) else { return };
-        let stop = &entry.replica.spec.stop;
-        if let Some(pid) = entry.replica.pid() {
-            crate::sys::process::signal(pid, stop.signal, stop.group);
-        }
-    }
-
-    fn kill(&mut self, name: &str) -> Option<ReplicaEvent> {
-        let entry = self.replicas.get_mut(name)?;
-        let leader = entry.replica.pid();
-        let tree = entry.tree.as_mut()?;
-        tree.kill(leader);
-        tree.is_empty().then_some(ReplicaEvent::Empty)
-    }
-
     pub(super) fn main_ended(&mut self, now: Now, name: &str, status: WaitStatus) {
         let Some(entry) = self.replicas.get(name) else { return };
         let oom = entry.tree.as_ref().and_then(Tree::out_of_memory);
@@ -192,14 +183,14 @@ impl Guard {
     }
 
     pub(super) fn look_whether_sessions_are_empty(&mut self, now: Now) {
-        let killing: Vec<String> = self
+        let ending: Vec<String> = self
             .replicas
             .iter()
             .filter(|(_, entry)| matches!(entry.tree, Some(Tree::Session(_))))
-            .filter(|(_, entry)| matches!(entry.replica.phase, Phase::Killing { pid: None, .. }))
+            .filter(|(_, entry)| entry.replica.awaits_empty_tree())
             .map(|(name, _)| name.clone())
             .collect();
-        for name in killing {
+        for name in ending {
             self.look_whether_empty(now, &name);
         }
     }
@@ -262,16 +253,26 @@ impl Guard {
 fn taken_port(spec: &Spec) -> Option<Reason> {
     spec.ports.iter().find_map(|(name, &port)| {
         // The standard library sets SO_REUSEADDR: connections that are closing are not in the way.
-        let bound = TcpListener::bind(("0.0.0.0", port));
-        let taken = bound.err().is_some_and(|error| error.kind() == std::io::ErrorKind::AddrInUse);
+        let taken = ["0.0.0.0", "::"].into_iter().any(|address| {
+            let bound = TcpListener::bind((address, port));
+            bound.is_err_and(|error| error.kind() == std::io::ErrorKind::AddrInUse)
+        });
         taken.then(|| Reason::PortTaken { port, name: name.clone() })
     })
 }
 
 /// A pipe whose reading end does not block; no other program gets either end by accident.
-fn pipe() -> std::io::Result<(std::os::fd::OwnedFd, std::os::fd::OwnedFd)> {
+///
+/// Opening `/dev/stdout` is checked against the pipe's owner and mode. So it belongs to the replica's user, and processes that
+/// change their user later may write to it.
+pub(super) fn pipe(user: Option<&User>) -> std::io::Result<(OwnedFd, OwnedFd)> {
     use rustix::pipe::{PipeFlags, pipe_with};
     let (read, write) = pipe_with(PipeFlags::CLOEXEC)?;
     rustix::io::ioctl_fionbio(&read, true)?;
+    // A sandbox may refuse these. The descriptors themselves work all the same.
+    let _ = rustix::fs::fchmod(&write, rustix::fs::Mode::from_raw_mode(0o622));
+    if let Some(user) = user {
+        let _ = std::os::unix::fs::fchown(&write, Some(user.uid), Some(user.gid));
+    }
     Ok((read, write))
 }

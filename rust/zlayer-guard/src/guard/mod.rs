@@ -10,6 +10,7 @@ mod log_requests;
 mod output;
 mod probes;
 mod requests;
+mod stopping;
 pub(crate) mod upgrade;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,10 +26,11 @@ use self::entry::Entry;
 use self::kept::Kept;
 use crate::logs::{MAX_RECORD, Stream};
 use crate::policy::lease::Lease;
-use crate::policy::replica::ReplicaEvent;
+use crate::policy::phase::ReplicaEvent;
 use crate::policy::{Chance, Now};
 use crate::sys::cgroup::Subtree;
 use crate::sys::clock::{Timer, now};
+use crate::sys::listeners::Listeners;
 use crate::sys::poller::{Poller, READ, Token};
 use crate::sys::process::{OpenFiles, reap};
 use crate::sys::signals::Signals;
@@ -95,8 +97,9 @@ pub(crate) struct Guard {
     listener: UnixListener,
     signals: Signals,
     timer: Timer,
-    /// Held open: the poller hears of the end of the watching process through it.
-    _watcher: OwnedFd,
+    /// The poller hears of the end of the watching process through it.
+    watcher: OwnedFd,
+    listeners: Listeners,
     poller: Poller,
     sources: BTreeMap<Token, Source>,
     connections: BTreeMap<Token, Connection>,
@@ -152,7 +155,8 @@ impl Guard {
             listener: parts.listener,
             signals: parts.signals,
             timer,
-            _watcher: parts.watcher,
+            watcher: parts.watcher,
+            listeners: Listeners::default(),
             poller,
             sources,
             connections: BTreeMap::new(),
@@ -197,7 +201,7 @@ impl Guard {
                     Source::Listener => self.accept(),
                     Source::Signals => self.take_signals(now),
                     Source::Timer => self.timer.fired(),
-                    Source::Watcher => return self.end_at_once(),
+                    Source::Watcher => self.watcher_ended(now),
                     Source::Connection => self.serve(now, token),
                     Source::Output { replica, stream } => self.read_output(now, &replica, stream),
                     Source::Tree { replica } => self.look_whether_empty(now, &replica),
@@ -288,31 +292,11 @@ impl Guard {
         }
     }
 
-    /// The watcher is gone: nobody would end the replicas if this guard died too, so they end now.
-    fn end_at_once(&mut self) -> std::io::Result<()> {
-        eprintln_line("the watching process is gone: every replica is killed");
-        let until = now().boot + 10_000;
-        loop {
-            for entry in self.replicas.values_mut() {
-                let leader = entry.replica.pid();
-                if let Some(tree) = &mut entry.tree {
-                    tree.kill(leader);
-                }
-            }
-            let _ = reap();
-            let empty = self
-                .replicas
-                .values_mut()
-                .all(|entry| entry.tree.as_mut().is_none_or(crate::sys::tree::Tree::is_empty));
-            if empty || now().boot > until {
-                break;
-            }
-            std::thread::sleep(std::time::Duration::from_millis(10));
-        }
-        if let Some(subtree) = &self.subtree {
-            Subtree::destroy(&subtree.path);
-        }
-        Err(std::io::Error::other("the watching process is gone"))
+    /// The watcher is gone: nobody would end the replicas if this guard died too, so they are stopped now.
+    fn watcher_ended(&mut self, now: Now) {
+        eprintln_line("the watching process is gone: every replica is stopped");
+        self.poller.remove(&self.watcher);
+        self.shut_down(now, None);
     }
 
     fn logs_dir(&self) -> PathBuf {

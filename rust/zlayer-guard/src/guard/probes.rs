@@ -1,6 +1,6 @@
-//! Health probes without waiting: over TCP, over HTTP, and by a program.
+//! Health probes without waiting: over TCP, HTTP and HTTPS, and by a program.
 
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, SocketAddr};
 use std::os::fd::OwnedFd;
 
 use rustix::event::epoll::EventFlags;
@@ -8,23 +8,35 @@ use rustix::io::Errno;
 use rustix::net::{AddressFamily, SocketFlags, SocketType, connect, socket_with};
 
 use super::entry::ProbeRun;
+use super::lifecycle::pipe;
 use super::{Child, Guard, Source};
 use crate::policy::Now;
 use crate::policy::exit::WaitStatus;
-use crate::policy::health::Probe;
-use crate::policy::replica::ReplicaEvent;
+use crate::policy::health::{Probe, Verdict};
+use crate::policy::phase::ReplicaEvent;
 use crate::sys::poller::READ;
 use crate::sys::process::{Start, signal};
 use crate::sys::tree::Tree;
 
 impl Guard {
     /// Starts a probe; an event when it has failed already.
-    pub(super) fn start_probe(&mut self, name: &str) -> Option<ReplicaEvent> {
+    pub(super) fn start_probe(&mut self, now: Now, name: &str) -> Option<ReplicaEvent> {
         let entry = self.replicas.get(name)?;
         let probe = entry.replica.spec.health.as_ref()?.probe.clone();
         let started = match probe {
-            Probe::Tcp { port } => self.connect_probe(name, port, None),
-            Probe::Http { port, path } => self.connect_probe(name, port, Some(path)),
+            Probe::Tcp { port, address } => {
+                let target = self.target(now, name, address, port)?;
+                self.connect_probe(name, target, None)
+            }
+            Probe::Http { port, path, address } => {
+                let target = self.target(now, name, address, port)?;
+                self.connect_probe(name, target, Some(request(target, &path)))
+            }
+            Probe::Https { port, path, address, mut client } => {
+                let target = self.target(now, name, address, port)?;
+                client.extend([target.ip().to_string(), port.to_string(), path]);
+                self.spawn_client(name, &client)
+            }
             Probe::Exec { argv } => self.spawn_probe(name, &argv),
         };
         match started {
@@ -37,22 +49,42 @@ impl Guard {
         }
     }
 
+    /// Where a port is probed: at the declared address, else where it has answered, else at each of its listeners in turn.
+    fn target(
+        &mut self,
+        now: Now,
+        name: &str,
+        declared: Option<IpAddr>,
+        port: u16,
+    ) -> Option<SocketAddr> {
+        let entry = self.replicas.get_mut(name)?;
+        let health = entry.replica.health.as_ref()?;
+        let answered = entry.probed_at.filter(|_| health.verdict == Verdict::Healthy);
+        let address = declared.or(answered).unwrap_or_else(|| {
+            let addresses = self.listeners.addresses(now.boot, port);
+            addresses[health.failures as usize % addresses.len()]
+        });
+        entry.probed_at = Some(address);
+        Some(SocketAddr::new(address, port))
+    }
+
     fn connect_probe(
         &mut self,
         name: &str,
-        port: u16,
-        path: Option<String>,
+        target: SocketAddr,
+        request: Option<String>,
     ) -> Result<ProbeRun, String> {
-        let text = |error: Errno| format!("port {port}: {}", std::io::Error::from(error));
+        let text = |error: Errno| format!("{target}: {}", std::io::Error::from(error));
         let flags = SocketFlags::NONBLOCK | SocketFlags::CLOEXEC;
-        let fd = socket_with(AddressFamily::INET, SocketType::STREAM, flags, None).map_err(text)?;
-        match connect(&fd, &SocketAddr::from((Ipv4Addr::LOCALHOST, port))) {
+        let family = if target.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
+        let fd = socket_with(family, SocketType::STREAM, flags, None).map_err(text)?;
+        match connect(&fd, &target) {
             Ok(()) | Err(Errno::INPROGRESS) => {}
             Err(error) => return Err(text(error)),
         }
         let token = self.poller.add(&fd, EventFlags::OUT).map_err(|error| error.to_string())?;
         self.sources.insert(token, Source::Probe { replica: name.to_owned() });
-        Ok(ProbeRun::Socket { fd, token, path, sent: false, answer: Vec::new() })
+        Ok(ProbeRun::Socket { fd, token, request, sent: false, answer: Vec::new() })
     }
 
     fn spawn_probe(&mut self, name: &str, argv: &[String]) -> Result<ProbeRun, String> {
@@ -61,9 +93,19 @@ impl Guard {
         if let Some(Tree::Cgroup(group)) = &entry.tree {
             start.cgroup = Some(group.directory().map_err(|error| format!("cgroup: {error}"))?);
         }
-        let pid = start.spawn().map_err(|error| format!("{}: {error}", argv[0]))?;
+        let pid = start.spawn().map_err(|error| error.detail)?;
         self.children.insert(pid, Child::Probe { replica: name.to_owned() });
-        Ok(ProbeRun::Exec { pid })
+        Ok(ProbeRun::Exec { pid, output: None })
+    }
+
+    /// Starts the client of an HTTPS probe. It is the guard's own: the replica's user and limits do not apply.
+    fn spawn_client(&mut self, name: &str, argv: &[String]) -> Result<ProbeRun, String> {
+        let (output, stdout) = pipe(None).map_err(|error| format!("pipe: {error}"))?;
+        let mut start = Start::helper(argv, self.files);
+        start.stdout = Some(stdout);
+        let pid = start.spawn().map_err(|error| error.detail)?;
+        self.children.insert(pid, Child::Probe { replica: name.to_owned() });
+        Ok(ProbeRun::Exec { pid, output: Some(output) })
     }
 
     /// Gives up the probe under way.
@@ -76,7 +118,7 @@ impl Guard {
                 self.poller.remove(&fd);
                 self.sources.remove(&token);
             }
-            ProbeRun::Exec { pid } => {
+            ProbeRun::Exec { pid, .. } => {
                 self.children.remove(&pid);
                 signal(pid, libc::SIGKILL, true);
             }
@@ -84,12 +126,15 @@ impl Guard {
     }
 
     pub(super) fn exec_probe_ended(&mut self, now: Now, name: &str, status: WaitStatus) {
-        if let Some(entry) = self.replicas.get_mut(name) {
-            entry.probe = None;
-        }
+        let said = match self.replicas.get_mut(name).and_then(|entry| entry.probe.take()) {
+            Some(ProbeRun::Exec { output: Some(output), .. }) => read_text(&output),
+            _ => None,
+        };
         let result = match status {
             WaitStatus::Code(0) => Ok(()),
-            WaitStatus::Code(code) => Err(format!("the probe exited with {code}")),
+            WaitStatus::Code(code) => {
+                Err(said.unwrap_or_else(|| format!("the probe exited with {code}")))
+            }
             WaitStatus::Signal(signal) => Err(format!("the probe was ended by signal {signal}")),
         };
         self.drive(now, name, ReplicaEvent::Probed(result));
@@ -98,19 +143,26 @@ impl Guard {
     /// The socket of a probe is ready.
     pub(super) fn go_on_with_probe(&mut self, now: Now, name: &str) {
         let Some(entry) = self.replicas.get_mut(name) else { return };
-        let Some(ProbeRun::Socket { fd, token, path, sent, answer }) = &mut entry.probe else {
+        let Some(ProbeRun::Socket { fd, token, request, sent, answer }) = &mut entry.probe else {
             return;
         };
         let result = if *sent {
             read_status(fd, answer)
         } else {
             match rustix::net::sockopt::socket_error(&*fd) {
-                Ok(Ok(())) => path.as_ref().map_or(Some(Ok(())), |path| {
+                Ok(Ok(())) => request.as_ref().map_or(Some(Ok(())), |request| {
                     *sent = true;
                     // It is shorter than any socket's buffer.
-                    let request = format!("GET {path} HTTP/1.0\r\nHost: localhost\r\nUser-Agent: zlayer-guard\r\nConnection: close\r\n\r\n");
-                    match rustix::net::send(&*fd, request.as_bytes(), rustix::net::SendFlags::NOSIGNAL) {
-                        Ok(_) => self.poller.change(&*fd, *token, READ).err().map(|error| Err(error.to_string())),
+                    match rustix::net::send(
+                        &*fd,
+                        request.as_bytes(),
+                        rustix::net::SendFlags::NOSIGNAL,
+                    ) {
+                        Ok(_) => self
+                            .poller
+                            .change(&*fd, *token, READ)
+                            .err()
+                            .map(|error| Err(error.to_string())),
                         Err(error) => Some(Err(std::io::Error::from(error).to_string())),
                     }
                 }),
@@ -122,6 +174,20 @@ impl Guard {
             self.drive(now, name, ReplicaEvent::Probed(result));
         }
     }
+}
+
+fn request(target: SocketAddr, path: &str) -> String {
+    let host = if target.ip().is_loopback() { "localhost".to_owned() } else { target.to_string() };
+    format!(
+        "GET {path} HTTP/1.0\r\nHost: {host}\r\nUser-Agent: zlayer-guard\r\nConnection: close\r\n\r\n"
+    )
+}
+
+/// The beginning of what is in a pipe; none if it is empty.
+fn read_text(pipe: &OwnedFd) -> Option<String> {
+    let mut buffer = [0; 160];
+    let length = rustix::io::read(pipe, &mut buffer).ok().filter(|&length| length > 0)?;
+    Some(String::from_utf8_lossy(&buffer[..length]).trim().to_owned())
 }
 
 /// Reads the status line; none while it is not whole.

@@ -6,8 +6,9 @@ use super::{Guard, Source};
 use crate::logs::directory;
 use crate::logs::writer::LogWriter;
 use crate::policy::Now;
-use crate::policy::replica::{Replica, ReplicaEvent};
-use crate::policy::spec::Spec;
+use crate::policy::phase::ReplicaEvent;
+use crate::policy::replica::Replica;
+use crate::policy::spec::{SPEC_VERSION, Spec};
 use crate::sys::clock::now;
 use crate::sys::poller::{READ, Token};
 use crate::wire::frame::{self, Frame};
@@ -173,6 +174,7 @@ impl Guard {
         Hello {
             version: VERSION,
             program: env!("CARGO_PKG_VERSION"),
+            spec_version: SPEC_VERSION,
             pid: std::process::id(),
             instance: self.instance.clone(),
             isolation: self.isolation.clone(),

@@ -1,6 +1,8 @@
 //! Going on as another program: the pid, the children and all open descriptors stay.
 
+use std::collections::BTreeSet;
 use std::io::{Read, Seek, Write};
+use std::net::IpAddr;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd, RawFd};
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::PathBuf;
@@ -28,8 +30,8 @@ use crate::sys::signals::Signals;
 use crate::sys::tree::{Session, Tree};
 use crate::wire::message::{Isolation, Refusal};
 
-/// The version of the state that one program leaves to the next.
-pub(crate) const STATE_VERSION: u32 = 1;
+/// The version of the state that one program leaves to the next. This one reads all earlier versions too.
+pub(crate) const STATE_VERSION: u32 = 2;
 
 /// How long the new program may take to say that it reads this state.
 const CHECK_MS: u64 = 10_000;
@@ -55,6 +57,30 @@ struct State {
     connections: Vec<ConnectionState>,
 }
 
+impl State {
+    /// Reads a state of any version.
+    fn read(text: &[u8]) -> serde_json::Result<Self> {
+        let mut state: serde_json::Value = serde_json::from_slice(text)?;
+        // Fields of version 1 that no daemon ever set.
+        let unused = [
+            ("/replica/spec", "traceparent"),
+            ("/replica/spec/stop", "group"),
+            ("/replica/spec/limits", "pids"),
+            ("/replica/spec/limits", "required"),
+            ("/replica/spec/health", "on_unhealthy"),
+        ];
+        let replicas = state.get_mut("replicas").and_then(serde_json::Value::as_array_mut);
+        for replica in replicas.into_iter().flatten() {
+            for (block, field) in unused {
+                if let Some(serde_json::Value::Object(block)) = replica.pointer_mut(block) {
+                    block.remove(field);
+                }
+            }
+        }
+        serde_json::from_value(state)
+    }
+}
+
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct ReplicaState {
@@ -65,6 +91,9 @@ struct ReplicaState {
     cgroup: Option<PathBuf>,
     session: Option<i32>,
     limits_missing: Vec<String>,
+    probed_at: Option<IpAddr>,
+    #[serde(default)]
+    signalled: BTreeSet<(i32, u64)>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -184,6 +213,8 @@ impl Guard {
                 _ => None,
             },
             limits_missing: entry.limits_missing.clone(),
+            probed_at: entry.probed_at,
+            signalled: entry.signalled.clone(),
         });
         let connections = self.connections.iter().map(|(token, connection)| ConnectionState {
             fd: connection.stream.as_raw_fd(),
@@ -235,7 +266,7 @@ impl Guard {
         let signals = Signals::block()?;
         let mut text = Vec::new();
         std::fs::File::from(inherit(memfd)?).read_to_end(&mut text)?;
-        let state: State = serde_json::from_slice(&text).map_err(std::io::Error::other)?;
+        let state = State::read(&text).map_err(std::io::Error::other)?;
         let subtree = state.cgroup.map(|path| Subtree { path, controllers: state.controllers });
         let mut guard = Self::new(Parts {
             settings: state.settings,
@@ -285,6 +316,7 @@ impl Guard {
         }
         let mut entry = Entry::new(state.replica, log);
         (entry.log_run, entry.limits_missing) = (state.log_run, state.limits_missing);
+        (entry.probed_at, entry.signalled) = (state.probed_at, state.signalled);
         self.replicas.insert(name.clone(), entry);
         let stdout = state.stdout.map(inherit).transpose()?;
         let stdout = stdout.and_then(|fd| self.watch_output(&name, Stream::Stdout, fd));

@@ -85,7 +85,7 @@ fn a_disk_that_takes_nothing_costs_output_and_says_so_when_it_is_back() {
     let chunk = read(log.dir(), from(0)).expect("it is there");
     let text = String::from_utf8(chunk.data).expect("it is text");
     assert!(text.starts_with("12 bytes of output were dropped: "), "{text}");
-    assert!(text.ends_with("kept"), "{text}");
+    assert!(text.ends_with("\nkept"), "{text}");
 }
 
 #[test]

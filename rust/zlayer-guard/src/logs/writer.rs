@@ -85,7 +85,7 @@ impl LogWriter {
     ) -> io::Result<bool> {
         let mut begun = self.make_room(part.len(), policy)?;
         if let Some((count, why)) = self.dropped.clone() {
-            let text = format!("{count} bytes of output were dropped: {why}");
+            let text = format!("{count} bytes of output were dropped: {why}\n");
             begun |= self.make_room(text.len() + HEAD + part.len(), policy)?;
             self.append(unix_ms, Stream::Guard, text.as_bytes())?;
             self.dropped = None;

@@ -40,6 +40,8 @@ pub(crate) enum Reason {
     Stopped { killed: bool },
     /// It could not be started.
     Spawn { detail: String },
+    /// It could not be started for a passing reason of the machine, such as a lack of memory. The start is tried again.
+    Machine { detail: String },
     /// Another process holds a port of its.
     PortTaken { port: u16, name: String },
 }

@@ -1,28 +1,22 @@
 //! The verdict of a replica's health probe.
 
+use std::net::IpAddr;
+
 use serde::{Deserialize, Serialize};
 
-/// What is asked.
+/// What is asked. Without an `address` a port is probed where it is listened on.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "snake_case", deny_unknown_fields)]
 pub(crate) enum Probe {
-    /// `GET path` on 127.0.0.1; a status of 200 to 399 is healthy.
-    Http { port: u16, path: String },
-    /// A connection to 127.0.0.1.
-    Tcp { port: u16 },
+    /// `GET path`; a status of 200 to 399 is healthy.
+    Http { port: u16, path: String, address: Option<IpAddr> },
+    /// The same over TLS, which the guard does not speak. It runs `client` with the address, the port and the path as further
+    /// arguments: exit code 0 is healthy, and otherwise the output says why.
+    Https { port: u16, path: String, address: Option<IpAddr>, client: Vec<String> },
+    /// A connection.
+    Tcp { port: u16, address: Option<IpAddr> },
     /// A program in the replica's environment; exit code 0 is healthy.
     Exec { argv: Vec<String> },
-}
-
-/// What happens to a replica that turns unhealthy.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum OnUnhealthy {
-    /// It ends with the reason `probe`, and the restart policy decides.
-    #[default]
-    Restart,
-    /// It is reported, and runs on.
-    Report,
 }
 
 /// How and how often a replica is probed.
@@ -42,8 +36,6 @@ pub(crate) struct HealthSpec {
     /// Failures in a row that make a healthy replica unhealthy.
     #[serde(default = "three")]
     pub(crate) failures: u32,
-    #[serde(default)]
-    pub(crate) on_unhealthy: OnUnhealthy,
 }
 
 const fn five_seconds() -> u64 {

@@ -4,6 +4,7 @@ pub(crate) mod backoff;
 pub(crate) mod exit;
 pub(crate) mod health;
 pub(crate) mod lease;
+pub(crate) mod phase;
 pub(crate) mod replica;
 pub(crate) mod rotation;
 pub(crate) mod spec;

@@ -4,65 +4,20 @@ use serde::{Deserialize, Serialize};
 
 use super::backoff::Backoff;
 use super::exit::{Exit, OutOfMemory, Reason, WaitStatus};
-use super::health::{Due, Health, OnUnhealthy, Verdict};
+use super::health::{Due, Health, Verdict};
 use super::lease::Lease;
+use super::phase::{Action, Phase, ReplicaEvent};
 use super::spec::Spec;
 use super::{Chance, Now};
 
 /// How often a tree that is not empty yet is killed again, in milliseconds.
 const KILL_AGAIN: u64 = 100;
 
-/// Where a replica is in its life.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(tag = "phase", rename_all = "snake_case")]
-pub(crate) enum Phase {
-    /// It is to be started now.
-    Starting,
-    /// Its main process runs.
-    Running { pid: i32 },
-    /// It was asked to stop, and has until `kill_at`.
-    Stopping { pid: i32, kill_at: u64 },
-    /// Its processes are killed; it ends when none is left. `pid` is the main process until that was waited for.
-    Killing { pid: Option<i32>, again_at: u64, since: u64 },
-    /// It ended, and is started again at `until`.
-    Backoff { until: u64 },
-    /// It ended for good: its ports and devices are free.
-    Ended,
-}
+/// Shortest time between two checks of the processes that outlive the main one, in milliseconds.
+const LOOK_AGAIN: u64 = 50;
 
-/// What happened.
-#[derive(Debug, Clone)]
-pub(crate) enum ReplicaEvent {
-    /// The start succeeded.
-    Spawned { pid: i32 },
-    /// The start failed.
-    NotSpawned { reason: Reason },
-    /// The main process ended.
-    Exited { status: WaitStatus, oom: Option<OutOfMemory> },
-    /// No process of the replica is left.
-    Empty,
-    /// A person or the cluster wants it stopped, within so many milliseconds.
-    Stop { timeout_ms: u64 },
-    /// A probe found this.
-    Probed(Result<(), String>),
-    /// Time went by.
-    Tick,
-}
-
-/// What must be done.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Action {
-    /// Start the program.
-    Spawn,
-    /// Send the stop signal.
-    Signal,
-    /// Kill every process of the replica.
-    Kill,
-    /// Start a probe.
-    Probe,
-    /// Give up the probe under way.
-    CancelProbe,
-}
+/// Time until a start that failed because of the machine is tried again, in milliseconds.
+const RETRY: u64 = 1_000;
 
 /// One replica.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -78,7 +33,7 @@ pub(crate) struct Replica {
     pub(crate) exit: Option<Exit>,
     backoff: Backoff,
     /// Why the present run is being ended, when the guard ends it.
-    cause: Option<Reason>,
+    pub(crate) cause: Option<Reason>,
     /// What the kernel said of the main process of the run that is ending.
     status: Option<(WaitStatus, Option<OutOfMemory>)>,
     /// No restart follows.
@@ -116,6 +71,11 @@ impl Replica {
         !matches!(self.phase, Phase::Ended | Phase::Backoff { .. })
     }
 
+    /// Whether its main process has ended, and the run ends with the last of the others.
+    pub(crate) const fn awaits_empty_tree(&self) -> bool {
+        matches!(self.phase, Phase::Finishing { .. } | Phase::Killing { pid: None, .. })
+    }
+
     /// Whether it ended for good.
     pub(crate) const fn is_ended(&self) -> bool {
         matches!(self.phase, Phase::Ended)
@@ -127,16 +87,23 @@ impl Replica {
             Phase::Starting | Phase::Ended => None,
             Phase::Running { .. } => self.health.as_ref().map(Health::deadline),
             Phase::Stopping { kill_at, .. } => Some(kill_at),
+            Phase::Finishing { kill_at, again_at, .. } => Some(kill_at.min(again_at)),
             Phase::Killing { again_at, .. } => Some(again_at),
             Phase::Backoff { until } => Some(until),
         };
-        let fence = match self.phase {
-            Phase::Running { .. } | Phase::Stopping { .. } | Phase::Backoff { .. } => {
-                self.spec.fence_after_ms.map(|after| lease.fence_at(after))
+        own.into_iter().chain(self.fence_at(lease)).min()
+    }
+
+    /// When the end of the lease next affects it: the stop begins, or the time for the stop is over.
+    fn fence_at(&self, lease: Lease) -> Option<u64> {
+        let stop_at = lease.fence_at(self.spec.fence_after_ms?);
+        match self.phase {
+            Phase::Running { .. } | Phase::Backoff { .. } => Some(stop_at),
+            Phase::Stopping { .. } | Phase::Finishing { .. } => {
+                Some(stop_at.saturating_add(self.spec.fence_grace_ms))
             }
-            _ => None,
-        };
-        own.into_iter().chain(fence).min()
+            Phase::Starting | Phase::Killing { .. } | Phase::Ended => None,
+        }
     }
 
     /// Takes an event; what must be done is added to `out`.
@@ -165,7 +132,7 @@ impl Replica {
             }
             ReplicaEvent::Exited { status, oom } => self.exited(now, status, oom, out),
             ReplicaEvent::Empty => {
-                if matches!(self.phase, Phase::Killing { pid: None, .. }) {
+                if self.awaits_empty_tree() {
                     self.end(now, chance);
                 }
             }
@@ -186,26 +153,30 @@ impl Replica {
 
     fn stop(&mut self, now: Now, timeout_ms: u64, out: &mut Vec<Action>) {
         self.last_run = true;
-        let by = now.boot.saturating_add(timeout_ms);
-        match self.phase {
-            Phase::Running { pid } => {
-                self.cause = Some(Reason::Stopped { killed: false });
-                self.phase = Phase::Stopping { pid, kill_at: by };
-                out.push(Action::CancelProbe);
-                out.push(Action::Signal);
-                if timeout_ms == 0 {
-                    self.kill(now, Reason::Stopped { killed: true }, out);
-                }
+        match &mut self.phase {
+            Phase::Running { .. } => {
+                self.begin_stop(now, Reason::Stopped { killed: false }, timeout_ms, out);
             }
             // A second stop can hurry the first, never stretch it.
-            Phase::Stopping { pid, kill_at } => {
-                self.phase = Phase::Stopping { pid, kill_at: kill_at.min(by) };
+            Phase::Stopping { kill_at, .. } | Phase::Finishing { kill_at, .. } => {
+                *kill_at = (*kill_at).min(now.boot.saturating_add(timeout_ms));
                 if timeout_ms == 0 {
-                    self.kill(now, Reason::Stopped { killed: true }, out);
+                    self.kill(now, out);
                 }
             }
             Phase::Backoff { .. } => self.phase = Phase::Ended,
             Phase::Starting | Phase::Killing { .. } | Phase::Ended => {}
+        }
+    }
+
+    /// Ends a run by the stop policy, whatever the cause.
+    fn begin_stop(&mut self, now: Now, cause: Reason, timeout_ms: u64, out: &mut Vec<Action>) {
+        let Phase::Running { pid } = self.phase else { return };
+        self.cause = Some(cause);
+        self.phase = Phase::Stopping { pid, kill_at: now.boot.saturating_add(timeout_ms) };
+        out.extend([Action::CancelProbe, Action::Signal]);
+        if timeout_ms == 0 {
+            self.kill(now, out);
         }
     }
 
@@ -217,25 +188,26 @@ impl Replica {
         out: &mut Vec<Action>,
     ) {
         self.status = Some((status, oom));
-        match &mut self.phase {
-            // The rest of the tree goes with its main process.
-            Phase::Running { .. } | Phase::Stopping { .. } => {
-                self.phase =
-                    Phase::Killing { pid: None, again_at: now.boot + KILL_AGAIN, since: now.boot };
-                out.push(Action::CancelProbe);
-                out.push(Action::Kill);
+        let kill_at = match &mut self.phase {
+            Phase::Running { .. } => now.boot.saturating_add(self.spec.stop.timeout_ms),
+            Phase::Stopping { kill_at, .. } => *kill_at,
+            Phase::Killing { pid, .. } => {
+                *pid = None;
+                return;
             }
-            Phase::Killing { pid, .. } => *pid = None,
-            _ => {}
-        }
+            _ => return,
+        };
+        self.phase = Phase::Finishing { kill_at, again_at: now.boot + LOOK_AGAIN, since: now.boot };
+        out.extend([Action::CancelProbe, Action::SignalRest]);
     }
 
-    fn kill(&mut self, now: Now, cause: Reason, out: &mut Vec<Action>) {
-        self.cause = Some(cause);
+    fn kill(&mut self, now: Now, out: &mut Vec<Action>) {
+        if let Some(Reason::Stopped { killed }) = &mut self.cause {
+            *killed = true;
+        }
         self.phase =
             Phase::Killing { pid: self.pid(), again_at: now.boot + KILL_AGAIN, since: now.boot };
-        out.push(Action::CancelProbe);
-        out.push(Action::Kill);
+        out.extend([Action::CancelProbe, Action::Kill]);
     }
 
     fn probed(&mut self, now: Now, result: Result<(), String>, out: &mut Vec<Action>) {
@@ -244,30 +216,28 @@ impl Replica {
         else {
             return;
         };
-        if health.result(now.boot, spec, result) && spec.on_unhealthy == OnUnhealthy::Restart {
+        if health.result(now.boot, spec, result) {
             let detail = health.detail.clone().unwrap_or_default();
             let detail = format!("{} failures in a row, the last: {detail}", health.failures);
-            self.kill(now, Reason::Probe { detail }, out);
+            self.begin_stop(now, Reason::Probe { detail }, self.spec.stop.timeout_ms, out);
         }
     }
 
     fn tick(&mut self, now: Now, lease: Lease, out: &mut Vec<Action>) {
-        let fence_at = self.spec.fence_after_ms.map(|after| lease.fence_at(after));
-        let fenced = fence_at.filter(|&at| now.boot >= at).map(|at| now.boot - at);
+        if let Some(at) = self.fence_at(lease).filter(|&at| now.boot >= at) {
+            return self.fence(now, lease, now.boot - at, out);
+        }
         match self.phase {
-            Phase::Running { .. } | Phase::Stopping { .. } if fenced.is_some() => {
-                self.last_run = true;
-                self.kill(now, Reason::Fence { late_ms: fenced.unwrap_or_default() }, out);
-            }
-            Phase::Backoff { .. } if fenced.is_some() => {
-                self.phase = Phase::Ended;
-                if let Some(exit) = &mut self.exit {
-                    exit.reason = Reason::Fence { late_ms: fenced.unwrap_or_default() };
-                }
-            }
             Phase::Running { .. } => self.probe(now, out),
-            Phase::Stopping { kill_at, .. } if now.boot >= kill_at => {
-                self.kill(now, Reason::Stopped { killed: true }, out);
+            Phase::Stopping { kill_at, .. } | Phase::Finishing { kill_at, .. }
+                if now.boot >= kill_at =>
+            {
+                self.kill(now, out);
+            }
+            Phase::Finishing { kill_at, again_at, since } if now.boot >= again_at => {
+                let wait = ((now.boot - since) / 4).clamp(LOOK_AGAIN, 10 * LOOK_AGAIN);
+                self.phase = Phase::Finishing { kill_at, again_at: now.boot + wait, since };
+                out.push(Action::SignalOrphans);
             }
             Phase::Killing { pid, again_at, since } if now.boot >= again_at => {
                 // A process that no kill ends at once waits in the kernel: asking ever more often would not help.
@@ -276,11 +246,36 @@ impl Replica {
                 out.push(Action::Kill);
             }
             Phase::Backoff { until } if now.boot >= until => {
-                self.restarts += 1;
+                let last = self.exit.as_ref().map(|exit| &exit.reason);
+                self.restarts += u64::from(!matches!(last, Some(Reason::Machine { .. })));
                 self.phase = Phase::Starting;
                 out.push(Action::Spawn);
             }
             _ => {}
+        }
+    }
+
+    /// The deadline of [`Self::fence_at`] passed `late_ms` ago.
+    fn fence(&mut self, now: Now, lease: Lease, late_ms: u64, out: &mut Vec<Action>) {
+        let cause = Reason::Fence { late_ms };
+        self.last_run = true;
+        match self.phase {
+            Phase::Running { .. } => {
+                self.begin_stop(now, cause, self.spec.stop.timeout_ms, out);
+                if self.fence_at(lease).is_some_and(|at| now.boot >= at) {
+                    self.kill(now, out);
+                }
+            }
+            Phase::Backoff { .. } => {
+                self.phase = Phase::Ended;
+                if let Some(exit) = &mut self.exit {
+                    exit.reason = cause;
+                }
+            }
+            _ => {
+                self.cause = Some(cause);
+                self.kill(now, out);
+            }
         }
     }
 
@@ -293,7 +288,6 @@ impl Replica {
                 self.probed(now, Err(format!("no answer within {} ms", spec.timeout_ms)), out);
             }
             Some(Due::StartExpired) => {
-                let report = spec.on_unhealthy == OnUnhealthy::Report;
                 let last = health
                     .detail
                     .clone()
@@ -301,9 +295,7 @@ impl Replica {
                 let detail =
                     format!("not healthy within {} ms of its start{last}", spec.start_within_ms);
                 health.start_expired();
-                if !report {
-                    self.kill(now, Reason::Probe { detail }, out);
-                }
+                self.begin_stop(now, Reason::Probe { detail }, self.spec.stop.timeout_ms, out);
             }
             None => {}
         }
@@ -328,10 +320,16 @@ impl Replica {
                 Reason::Spawn { detail: "it was lost before it was waited for".into() }
             }
         };
-        let again = !self.last_run && self.spec.restart.on.wants(&reason);
+        let delay = match &reason {
+            _ if self.last_run => None,
+            // The program has not run, so its restart policy has no say.
+            Reason::Machine { .. } => Some(RETRY),
+            _ if self.spec.restart.on.wants(&reason) => {
+                self.backoff.next(&self.spec.restart, ran_ms, chance)
+            }
+            _ => None,
+        };
         self.exit = Some(Exit { reason, code, signal, at_unix_ms: now.unix, ran_ms });
-        let delay =
-            if again { self.backoff.next(&self.spec.restart, ran_ms, chance) } else { None };
         self.phase = delay.map_or(Phase::Ended, |delay| Phase::Backoff { until: now.boot + delay });
         if let Some(health) = &mut self.health {
             health.forget(now.boot);

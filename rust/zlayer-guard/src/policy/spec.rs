@@ -26,9 +26,14 @@ pub(crate) struct Limits {
     pub(crate) memory_bytes: Option<u64>,
     /// Thousandths of one core.
     pub(crate) cpu_millis: Option<u64>,
-    pub(crate) pids: Option<u64>,
-    /// Refuse the start where a limit can not be set; else it starts, and its state says what is missing.
-    pub(crate) required: bool,
+}
+
+impl Limits {
+    /// The names of those that are set.
+    pub(crate) fn names(&self) -> Vec<String> {
+        let all = [("memory_bytes", self.memory_bytes), ("cpu_millis", self.cpu_millis)];
+        all.into_iter().filter_map(|(name, limit)| limit.map(|_| name.to_owned())).collect()
+    }
 }
 
 /// How a replica is asked to stop.
@@ -38,13 +43,11 @@ pub(crate) struct StopPolicy {
     pub(crate) signal: i32,
     /// Milliseconds until the whole tree is killed.
     pub(crate) timeout_ms: u64,
-    /// Signal the process group of the main process, not that process alone.
-    pub(crate) group: bool,
 }
 
 impl Default for StopPolicy {
     fn default() -> Self {
-        Self { signal: libc::SIGTERM, timeout_ms: 30_000, group: false }
+        Self { signal: libc::SIGTERM, timeout_ms: 30_000 }
     }
 }
 
@@ -64,9 +67,6 @@ pub(crate) struct Spec {
     /// Ports by name: each is checked to be free before the start and handed in as `PORT_<NAME>`.
     #[serde(default)]
     pub(crate) ports: BTreeMap<String, u16>,
-    /// W3C trace context, handed in as `TRACEPARENT`.
-    #[serde(default)]
-    pub(crate) traceparent: Option<String>,
     #[serde(default)]
     pub(crate) workdir: Option<String>,
     #[serde(default)]
@@ -83,10 +83,16 @@ pub(crate) struct Spec {
     pub(crate) health: Option<HealthSpec>,
     #[serde(default)]
     pub(crate) logs: LogPolicy,
-    /// Milliseconds after the end of the worker's lease at which it is killed; null lets it outlive the lease.
+    /// Milliseconds after the end of the worker's lease at which it is stopped; null lets it outlive the lease.
     #[serde(default)]
     pub(crate) fence_after_ms: Option<u64>,
+    /// Milliseconds after that at which it is killed at the latest, whatever `stop.timeout_ms` allows.
+    #[serde(default)]
+    pub(crate) fence_grace_ms: u64,
 }
+
+/// The version of [`Spec`]. 2 brought `fence_grace_ms`, the `address` of probes, and HTTPS probes.
+pub(crate) const SPEC_VERSION: u32 = 2;
 
 const MAX_NAME: usize = 128;
 const MAX_STRINGS: usize = 4_096;
@@ -124,7 +130,7 @@ impl Spec {
 
     fn check_strings(&self) -> Result<(), String> {
         let env = self.env.iter().flat_map(|(key, value)| [key, value]);
-        let all = self.argv.iter().chain(env).chain(&self.traceparent).chain(&self.workdir);
+        let all = self.argv.iter().chain(env).chain(&self.workdir);
         let (mut count, mut bytes) = (0, 0);
         for text in all {
             if text.contains('\0') {
@@ -169,19 +175,23 @@ impl Spec {
             );
         }
         match &health.probe {
-            Probe::Http { path, .. }
+            Probe::Http { path, .. } | Probe::Https { path, .. }
                 if !path.starts_with('/')
                     || path.bytes().any(|byte| byte <= b' ' || byte > b'~') =>
             {
                 Err(format!("health.probe.path: {path:?} is no path"))
             }
-            Probe::Http { port: 0, .. } | Probe::Tcp { port: 0 } => {
-                Err("health.probe.port: 0 is no port".into())
-            }
-            Probe::Exec { argv } if argv.first().is_none_or(String::is_empty) => {
+            Probe::Http { port: 0, .. }
+            | Probe::Https { port: 0, .. }
+            | Probe::Tcp { port: 0, .. } => Err("health.probe.port: 0 is no port".into()),
+            Probe::Exec { argv } | Probe::Https { client: argv, .. }
+                if argv.first().is_none_or(String::is_empty) =>
+            {
                 Err("health.probe.argv: names no program".into())
             }
-            Probe::Exec { argv } if argv.iter().any(|text| text.contains('\0')) => {
+            Probe::Exec { argv } | Probe::Https { client: argv, .. }
+                if argv.iter().any(|text| text.contains('\0')) =>
+            {
                 Err("health.probe.argv: holds a NUL byte".into())
             }
             _ => Ok(()),
@@ -196,7 +206,7 @@ impl Spec {
         same.logs.clone_from(&newer.logs);
         same.health.clone_from(&newer.health);
         same.fence_after_ms = newer.fence_after_ms;
-        same.traceparent.clone_from(&newer.traceparent);
+        same.fence_grace_ms = newer.fence_grace_ms;
         same == *newer
     }
 }

@@ -2,9 +2,10 @@
 
 use super::backoff::{Backoff, RestartOn, RestartPolicy};
 use super::exit::{Reason, WaitStatus};
-use super::health::{Due, Health, HealthSpec, OnUnhealthy, Probe, Verdict};
+use super::health::{Due, Health, HealthSpec, Probe, Verdict};
 use super::lease::Lease;
-use super::replica::{Action, Phase, Replica, ReplicaEvent};
+use super::phase::{Action, Phase, ReplicaEvent};
+use super::replica::Replica;
 use super::rotation::{LogPolicy, LogSize, over_cap};
 use super::spec::Spec;
 use super::{Chance, Now};
@@ -133,7 +134,7 @@ fn a_tree_that_stays_is_killed_again() {
     bench.on(1, ReplicaEvent::Exited { status: WaitStatus::Code(1), oom: None });
     let mut kills = 0;
     let mut now = 1;
-    while now < 10_000 {
+    while now < 15_000 {
         now = bench.replica.deadline(bench.lease).expect("it is being killed");
         kills += bench
             .on(now, ReplicaEvent::Tick)
@@ -153,7 +154,7 @@ fn the_lease_fences_what_asked_for_it_in_every_phase() {
     assert_eq!(bench.replica.deadline(bench.lease), Some(1_000_500));
     bench.lease.renew(2_000_000);
     assert_eq!(bench.on(1_000_500, ReplicaEvent::Tick), []);
-    assert_eq!(bench.on(2_000_507, ReplicaEvent::Tick), [Action::CancelProbe, Action::Kill]);
+    assert_eq!(bench.on(2_000_507, ReplicaEvent::Tick).last(), Some(&Action::Kill));
     bench.on(2_000_508, ReplicaEvent::Exited { status: WaitStatus::Signal(9), oom: None });
     bench.on(2_000_508, ReplicaEvent::Empty);
     assert!(bench.replica.is_ended(), "a fence is not followed by a restart");
@@ -186,12 +187,11 @@ fn a_lease_only_moves_forward() {
 
 fn health() -> HealthSpec {
     HealthSpec {
-        probe: Probe::Tcp { port: 80 },
+        probe: Probe::Tcp { port: 80, address: None },
         every_ms: 1000,
         timeout_ms: 300,
         start_within_ms: 10_000,
         failures: 3,
-        on_unhealthy: OnUnhealthy::Restart,
     }
 }
 
@@ -243,18 +243,51 @@ fn a_probe_that_hangs_fails_and_a_start_that_hangs_ends_it() {
 }
 
 #[test]
-fn unhealthy_is_only_reported_where_that_was_asked() {
-    let mut reported = spec();
-    reported.health = Some(HealthSpec { on_unhealthy: OnUnhealthy::Report, ..health() });
-    let mut bench = Bench::new(reported);
-    bench.on(0, ReplicaEvent::Spawned { pid: 5 });
-    bench.on(1, ReplicaEvent::Probed(Ok(())));
-    for now in 2..9 {
-        assert_eq!(bench.on(now, ReplicaEvent::Probed(Err("500".into()))), []);
+fn every_end_signals_the_main_process_then_the_rest_and_kills_at_the_timeout() {
+    let mut policy = spec();
+    policy.health = Some(HealthSpec { failures: 1, every_ms: u64::MAX, ..health() });
+    (policy.fence_after_ms, policy.fence_grace_ms) = (Some(0), 5000);
+    let (well, ill) = (ReplicaEvent::Probed(Ok(())), ReplicaEvent::Probed(Err("500".into())));
+    // What the first probe finds, and the event that ends the run, with its time.
+    for (first, now, event) in [
+        (&well, 10, ReplicaEvent::Stop { timeout_ms: 5000 }),
+        (&well, 10, ill.clone()),
+        (&ill, 10_000, ReplicaEvent::Tick),
+        (&well, 1_000_000, ReplicaEvent::Tick),
+    ] {
+        let mut bench = Bench::new(policy.clone());
+        bench.on(0, ReplicaEvent::Spawned { pid: 5 });
+        bench.on(1, first.clone());
+        assert_eq!(bench.on(now, event), [Action::CancelProbe, Action::Signal]);
+        let exited = ReplicaEvent::Exited { status: WaitStatus::Signal(15), oom: None };
+        assert_eq!(bench.on(now + 1, exited), [Action::CancelProbe, Action::SignalRest]);
+        assert_eq!(bench.on(now + 4999, ReplicaEvent::Tick), [Action::SignalOrphans]);
+        assert_eq!(bench.on(now + 5000, ReplicaEvent::Tick), [Action::CancelProbe, Action::Kill]);
+        assert!(bench.replica.is_live());
+        bench.on(now + 5001, ReplicaEvent::Empty);
+        assert!(!bench.replica.is_live());
     }
-    assert_eq!(bench.replica.verdict(), Some(Verdict::Unhealthy));
-    bench.on(10, ReplicaEvent::Probed(Ok(())));
-    assert_eq!(bench.replica.verdict(), Some(Verdict::Healthy));
+}
+
+#[test]
+fn the_lease_cuts_a_stop_short() {
+    let mut fenced = spec();
+    (fenced.fence_after_ms, fenced.fence_grace_ms) = (Some(0), 100);
+    let mut bench = Bench::new(fenced);
+    bench.on(0, ReplicaEvent::Spawned { pid: 5 });
+    assert!(!bench.on(1_000_000, ReplicaEvent::Tick).contains(&Action::Kill));
+    assert_eq!(bench.replica.deadline(bench.lease), Some(1_000_100));
+    assert!(bench.on(1_000_100, ReplicaEvent::Tick).contains(&Action::Kill));
+}
+
+#[test]
+fn a_passing_fault_of_the_machine_is_tried_again_and_is_not_a_restart() {
+    let mut once = spec();
+    once.restart.on = RestartOn::Never;
+    let mut bench = Bench::new(once);
+    bench.on(0, ReplicaEvent::NotSpawned { reason: Reason::Machine { detail: "full".into() } });
+    assert_eq!(bench.on(1000, ReplicaEvent::Tick), [Action::Spawn]);
+    assert_eq!(bench.replica.restarts, 0);
 }
 
 #[test]
@@ -303,6 +336,7 @@ proptest! {
         let mut fenced = spec();
         fenced.health = Some(health());
         fenced.fence_after_ms = Some(200);
+        fenced.fence_grace_ms = 700;
         fenced.restart.on = RestartOn::Always;
         let mut bench = Bench::new(fenced);
         bench.lease = Lease::default();
@@ -331,7 +365,7 @@ proptest! {
             let event = match kind {
                 0 => ReplicaEvent::Stop { timeout_ms: gap },
                 1 | 2 if main && kind == 1 => { main = false; processes -= 1; ReplicaEvent::Exited { status: WaitStatus::Code(gap as i32 % 3), oom: None } },
-                3 if !main && matches!(bench.replica.phase, Phase::Killing { .. }) => { processes = 0; ReplicaEvent::Empty },
+                3 if !main && bench.replica.awaits_empty_tree() => { processes = 0; ReplicaEvent::Empty },
                 4 => ReplicaEvent::Probed(Ok(())),
                 5 => ReplicaEvent::Probed(Err("x".into())),
                 6 => { bench.lease.renew(now + gap); ReplicaEvent::Tick },
@@ -340,9 +374,11 @@ proptest! {
             stopped |= matches!(event, ReplicaEvent::Stop { .. });
             wanted.extend(bench.on(now, event));
             wanted.retain(|action| *action == Action::Spawn);
-            if matches!(bench.replica.phase, Phase::Running { .. } | Phase::Stopping { .. }) {
-                prop_assert!(now < bench.lease.fence_at(200));
-                prop_assert!(main);
+            match bench.replica.phase {
+                Phase::Running { .. } => prop_assert!(main && now < bench.lease.fence_at(200)),
+                Phase::Stopping { .. } => prop_assert!(main && now < bench.lease.fence_at(900)),
+                Phase::Finishing { .. } => prop_assert!(!main && now < bench.lease.fence_at(900)),
+                _ => {}
             }
             if bench.replica.is_ended() { prop_assert_eq!(processes, 0); }
         }

@@ -8,7 +8,7 @@ use crate::policy::exit::OutOfMemory;
 use crate::policy::spec::Limits;
 
 /// The controllers that the guard can use.
-const CONTROLLERS: [&str; 3] = ["cpu", "memory", "pids"];
+const CONTROLLERS: [&str; 2] = ["cpu", "memory"];
 
 /// `DelegateSubgroup=` of the unit that `zlayerd systemd print --guard` prints.
 const OWN_SUBGROUP: &str = "zlayer-guard";
@@ -126,9 +126,6 @@ impl Cgroup {
         if let Some(millis) = limits.cpu_millis {
             wanted.push(("cpu_millis", "cpu.max", format!("{} 100000", millis * 100)));
         }
-        if let Some(count) = limits.pids {
-            wanted.push(("pids", "pids.max", count.to_string()));
-        }
         let mut missing = Vec::new();
         for (name, file, value) in wanted {
             if write(&self.path.join(file), &value).is_err()
@@ -136,6 +133,14 @@ impl Cgroup {
             {
                 missing.push(name.to_owned());
             }
+        }
+        // Swap has a limit of its own. Without it a replica would swap at its limit instead of ending.
+        if limits.memory_bytes.is_some()
+            && !missing.iter().any(|one| one == "memory_bytes")
+            && write(&self.path.join("memory.swap.max"), "0").is_err()
+            && has_swap()
+        {
+            missing.push("swap".to_owned());
         }
         missing
     }
@@ -152,6 +157,11 @@ impl Cgroup {
             peak: number("memory.peak"),
         })
     }
+}
+
+/// Whether the machine has swap space: `/proc/swaps` has a heading, and a line for each.
+fn has_swap() -> bool {
+    fs::read_to_string("/proc/swaps").is_ok_and(|text| text.lines().count() > 1)
 }
 
 /// The cgroup to make the subtree in, for a guard in `own`: that of its unit, if systemd made `own` in it.
@@ -270,7 +280,20 @@ mod tests {
 
     use rustix::fs::{XattrFlags, setxattr};
 
-    use super::{cgroup2_mount, parent_of_subtree};
+    use super::{Cgroup, Limits, cgroup2_mount, parent_of_subtree};
+
+    #[test]
+    fn a_limit_of_memory_leaves_no_swap() {
+        let dir = tempfile::tempdir().expect("a directory");
+        for name in ["cgroup.events", "memory.max", "memory.oom.group", "memory.swap.max"] {
+            fs::write(dir.path().join(name), "").expect("it can be written");
+        }
+        let group = Cgroup::open(dir.path().to_owned()).expect("it has its events");
+        let missing = group.limit(&Limits { memory_bytes: Some(4096), cpu_millis: Some(500) });
+        assert_eq!(missing, ["cpu_millis"]);
+        let read = |name| fs::read_to_string(dir.path().join(name)).expect("it is there");
+        assert_eq!([read("memory.max"), read("memory.swap.max")], ["4096", "0"]);
+    }
 
     #[test]
     fn controllers_are_handed_on_by_a_delegated_unit_alone() {

@@ -42,7 +42,6 @@ impl<'a> Start<'a> {
         for (name, port) in &spec.ports {
             env.insert(format!("PORT_{}", name.to_uppercase().replace('-', "_")), port.to_string());
         }
-        env.extend(spec.traceparent.clone().map(|value| ("TRACEPARENT".into(), value)));
         for mark in marks(instance, &spec.replica, spec.fence) {
             if let Some((key, value)) = mark.split_once('=') {
                 env.insert(key.into(), value.into());
@@ -78,9 +77,9 @@ impl<'a> Start<'a> {
     }
 
     /// Starts it; returns its pid. The error names what could not be used: the program, or its working directory.
-    pub(crate) fn spawn(self) -> Result<i32, String> {
+    pub(crate) fn spawn(self) -> Result<i32, NotStarted> {
         let Some((program, arguments)) = self.argv.split_first() else {
-            return Err("there is no program".into());
+            return Err(NotStarted { detail: "there is no program".into(), is_passing: false });
         };
         let mut command = Command::new(program);
         command.args(arguments).env_clear().envs(&self.env).stdin(Stdio::null());
@@ -118,11 +117,37 @@ impl<'a> Start<'a> {
             Some(group) => group_start::spawn(group, &mut command),
             None => command.spawn().map(|child| child.id() as i32),
         };
-        spawned.map_err(|error| {
-            self.workdir.and_then(unusable).unwrap_or_else(|| format!("{program}: {error}"))
+        spawned.map_err(|error| NotStarted {
+            detail: self
+                .workdir
+                .and_then(unusable)
+                .unwrap_or_else(|| format!("{program}: {error}")),
+            is_passing: error.raw_os_error().is_some_and(|number| PASSING.contains(&number)),
         })
     }
 }
+
+/// Why a program was not started.
+#[derive(Debug, thiserror::Error)]
+#[error("{detail}")]
+pub(crate) struct NotStarted {
+    pub(crate) detail: String,
+    /// The cause is the machine's state, not the program: the same start may succeed later.
+    pub(crate) is_passing: bool,
+}
+
+/// Errors of a start that say nothing about the program. `ETXTBSY`: its file is being written.
+const PASSING: [i32; 9] = [
+    libc::EAGAIN,
+    libc::EDQUOT,
+    libc::EIO,
+    libc::EMFILE,
+    libc::ENFILE,
+    libc::ENOMEM,
+    libc::ENOSPC,
+    libc::ESTALE,
+    libc::ETXTBSY,
+];
 
 /// Say why a working directory can't be used; nothing if it can. The child's error does not tell it from the program's.
 fn unusable(workdir: &str) -> Option<String> {

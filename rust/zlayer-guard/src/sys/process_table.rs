@@ -76,11 +76,21 @@ pub(crate) fn descendants(table: &BTreeMap<i32, Process>, root: i32) -> BTreeSet
 
 /// Kills exactly this process, never another one that has got its pid since.
 pub(crate) fn kill(process: Process) {
+    signal(process, libc::SIGKILL);
+}
+
+/// Sends a signal to exactly this process, never to another one that has got its pid since.
+pub(crate) fn signal(process: Process, signal: i32) {
     let Some(pid) = Pid::from_raw(process.pid) else { return };
     let Ok(fd) = pidfd_open(pid, PidfdFlags::empty()) else { return };
-    if read(process.pid).is_some_and(|now| now.started == process.started) {
+    if read(process.pid).is_none_or(|now| now.started != process.started) {
+        return;
+    }
+    match Signal::from_named_raw(signal) {
         // Gone already is what was wanted.
-        let _ = pidfd_send_signal(&fd, Signal::KILL);
+        Some(signal) => _ = pidfd_send_signal(&fd, signal),
+        // A real-time signal has no name.
+        None => super::process::signal(process.pid, signal, false),
     }
 }
 

@@ -37,16 +37,19 @@ impl Tree {
         }
     }
 
-    /// Up to eight processes that are left, each with its state.
-    pub(crate) fn left(&mut self) -> Vec<(i32, char)> {
-        let mut found: Vec<Process> = match self {
+    /// The processes that are there now. Without a cgroup they are remembered, and found again when they lose their parent.
+    pub(crate) fn processes(&mut self) -> Vec<Process> {
+        match self {
             Self::Cgroup(group) => {
-                group.pids().into_iter().take(8).filter_map(process_table::read).collect()
+                group.pids().into_iter().filter_map(process_table::read).collect()
             }
             Self::Session(session) => session.members(),
-        };
-        found.truncate(8);
-        found.into_iter().map(|process| (process.pid, process.state)).collect()
+        }
+    }
+
+    /// Up to eight processes that are left, each with its state.
+    pub(crate) fn left(&mut self) -> Vec<(i32, char)> {
+        self.processes().into_iter().take(8).map(|process| (process.pid, process.state)).collect()
     }
 
     /// The figures of kills for memory.

@@ -3,9 +3,9 @@
 use serde::{Deserialize, Serialize};
 
 use crate::logs::Stream;
-use crate::policy::exit::Exit;
+use crate::policy::exit::{Exit, Reason};
 use crate::policy::health::Verdict;
-use crate::policy::replica::Phase;
+use crate::policy::phase::Phase;
 use crate::policy::spec::Spec;
 
 /// The version of this protocol.
@@ -105,6 +105,8 @@ pub(crate) struct Hello {
     pub(crate) version: u32,
     /// The version of the program.
     pub(crate) program: &'static str,
+    /// The latest version of a replica's specification that it reads.
+    pub(crate) spec_version: u32,
     pub(crate) pid: u32,
     /// Names this guard until it ends; an upgrade keeps it.
     pub(crate) instance: String,
@@ -137,14 +139,18 @@ pub(crate) struct Status {
     pub(crate) health_detail: Option<String>,
     pub(crate) restarts: u64,
     pub(crate) started_unix_ms: u64,
+    /// Why the guard is ending the present run.
+    pub(crate) cause: Option<Reason>,
     /// The end of the last run.
     pub(crate) exit: Option<Exit>,
     /// As its specification has it: a daemon that finds the replica knows by it that it has to renew the lease.
     pub(crate) fence_after_ms: Option<u64>,
     /// Limits that were asked for and are not in force.
     pub(crate) limits_missing: Vec<String>,
-    /// Processes that a kill has not ended yet, each with its state's letter.
+    /// Processes that outlive the main one, or a kill, each with its state's letter.
     pub(crate) left: Vec<(i32, char)>,
+    /// How many processes of this run, or of the last one, outlived the main process and got the stop signal.
+    pub(crate) outlived: usize,
     /// Where the log of the present run begins.
     pub(crate) log_run: u64,
     /// Where the log ends.

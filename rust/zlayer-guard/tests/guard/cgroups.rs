@@ -55,7 +55,7 @@ fn in_the_subgroup_of_a_delegated_unit_replicas_are_beside_the_guard() {
     let path = subtree(&client.hello).expect("it has one");
     assert_eq!(path.parent(), Some(unit.path.as_path()));
     let read = |file: &str| fs::read_to_string(unit.path.join(file)).expect("it is there");
-    for name in ["cpu", "memory", "pids"] {
+    for name in ["cpu", "memory"] {
         let is_in = |text: String| text.split_whitespace().any(|one| one == name);
         assert_eq!(is_in(read("cgroup.subtree_control")), is_in(read("cgroup.controllers")));
     }

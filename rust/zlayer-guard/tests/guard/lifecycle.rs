@@ -22,7 +22,6 @@ fn a_replica_gets_its_program_environment_and_place() {
         json!({
             "argv": ["/bin/sh", "-c", text, "a b", "$HOME;"],
             "env": {"GREETING": "hello\nyou", "PATH": "/bin:/usr/bin"}, "ports": {"http-alt": free},
-            "traceparent": "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01",
             "umask": 0o027, "workdir": "/usr",
         }),
     );
@@ -36,7 +35,6 @@ fn a_replica_gets_its_program_environment_and_place() {
     for line in [
         "GREETING=hello",
         &format!("PORT_HTTP_ALT={free}"),
-        "TRACEPARENT=00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01",
         "ZLAYER_REPLICA=web.1",
         "ZLAYER_FENCE=3",
     ] {
@@ -54,7 +52,10 @@ fn a_replica_runs_as_its_user() {
     let guarded = Guarded::start();
     let mut client = guarded.connect();
     let user = json!({"uid": 65534, "gid": 65533, "groups": [1234]});
-    client.start(with(script("user.1", 1, "id -u; id -g; id -G"), json!({"user": user})));
+    client.start(with(
+        script("user.1", 1, "id -u; id -g; id -G >/dev/stdout"),
+        json!({"user": user}),
+    ));
     client.until("user.1", |state| state["phase"] == "ended");
     assert_eq!(client.log_text("user.1"), "65534\n65533\n65533 1234\n");
 }
@@ -206,20 +207,13 @@ fn limits_are_set_where_the_controllers_are_and_told_of_where_not() {
     let mut client = guarded.connect();
     let controllers =
         client.hello["isolation"]["controllers"].as_array().cloned().unwrap_or_default();
-    let limits = json!({"memory_bytes": 64 << 20, "pids": 50, "cpu_millis": 500});
-    let spec = script("web.1", 1, "exec sleep 1000");
-    let state = client.start(with(spec.clone(), json!({"limits": limits})));
-    let missing = state["limits_missing"].as_array().expect("a list").len();
-    if client.hello["isolation"]["kind"] == "cgroup" {
-        assert_eq!(missing + controllers.len(), 3);
-    }
-    if missing > 0 {
-        let required =
-            json!({"memory_bytes": 64 << 20, "pids": 50, "cpu_millis": 500, "required": true});
-        let state = client.start(with(spec, json!({"replica": "web.2", "limits": required})));
-        assert_eq!(state["exit"]["reason"], "spawn");
-        assert!(state["exit"]["detail"].as_str().expect("a text").contains("can not be set"));
-    }
+    let limits = json!({"memory_bytes": 64 << 20, "cpu_millis": 500});
+    let spec = with(script("web.1", 1, "exec sleep 1000"), json!({"limits": limits}));
+    let state = client.start(spec.clone());
+    let missing = state["limits_missing"].as_array().expect("a list");
+    assert_eq!(missing.iter().filter(|name| *name != "swap").count() + controllers.len(), 2);
+    let state = Guarded::without_cgroup().connect().start(spec);
+    assert_eq!(state["limits_missing"], json!(["memory_bytes", "cpu_millis"]));
 }
 
 #[test]

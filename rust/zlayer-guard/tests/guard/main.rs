@@ -13,4 +13,5 @@ mod lifecycle;
 mod log_requests;
 mod probes;
 mod refusals;
+mod stopping;
 mod upgrade;

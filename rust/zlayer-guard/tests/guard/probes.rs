@@ -5,7 +5,7 @@ use std::net::TcpListener;
 
 use serde_json::{Value, json};
 
-use crate::harness::{Guarded, script, with};
+use crate::harness::{Guarded, free_port, script, with};
 
 fn probed(name: &str, probe: Value) -> Value {
     let health = json!({"probe": probe, "every_ms": 20, "timeout_ms": 60_000, "failures": 2});
@@ -89,14 +89,14 @@ fn a_probe_without_an_answer_times_out_and_holds_up_nobody() {
 }
 
 #[test]
-fn what_is_only_reported_runs_on() {
+fn a_port_is_probed_where_it_is_listened_on_unless_an_address_is_given() {
     let guarded = Guarded::start();
     let mut client = guarded.connect();
-    let port = server(&["HTTP/1.1 200 OK\r\n\r\n", "nonsense\r\n"]);
-    let mut spec = probed("web.1", json!({"kind": "http", "port": port, "path": "/"}));
-    spec["health"]["on_unhealthy"] = "report".into();
-    client.start(spec);
-    let state = client.until("web.1", |state| state["health"] == "unhealthy");
-    assert_eq!(state["phase"], "running");
-    assert!(state["health_detail"].as_str().expect("a text").contains("is not HTTP"));
+    let listener = TcpListener::bind(("127.0.0.5", free_port())).expect("a port");
+    let port = listener.local_addr().expect("an address").port();
+    client.start(probed("found.1", json!({"kind": "tcp", "port": port})));
+    client.start(probed("told.1", json!({"kind": "tcp", "port": port, "address": "127.0.0.6"})));
+    client.until("found.1", |state| state["health"] == "healthy");
+    let state = client.until("told.1", |state| !state["health_detail"].is_null());
+    assert!(state["health_detail"].as_str().expect("a text").contains("refused"), "{state}");
 }

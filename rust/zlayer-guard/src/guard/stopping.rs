@@ -1,0 +1,83 @@
+//! The signals of a stop: to the main process, to those that outlive it, and SIGKILL to all.
+
+use std::collections::BTreeSet;
+
+use super::Guard;
+use super::entry::Entry;
+use crate::policy::Now;
+use crate::policy::phase::ReplicaEvent;
+use crate::sys::process::signal;
+use crate::sys::process_table::{self, Process};
+
+impl Guard {
+    /// Sends the stop signal to the main process.
+    pub(super) fn signal(&mut self, name: &str) {
+        let Some(entry) = self.replicas.get_mut(name) else { return };
+        let Some(pid) = entry.replica.pid() else { return };
+        // While they still descend from it, its processes are easy to find.
+        entry.processes();
+        signal(pid, entry.replica.spec.stop.signal, false);
+        // A suspended process could not act on it.
+        signal(pid, libc::SIGCONT, false);
+    }
+
+    /// Begins to stop the processes that have outlived the main one; an event if there is none.
+    pub(super) fn signal_rest(&mut self, now: Now, name: &str) -> Option<ReplicaEvent> {
+        let entry = self.replicas.get_mut(name)?;
+        let rest = entry.processes();
+        if rest.is_empty() {
+            return entry.emptied();
+        }
+        for process in &rest {
+            process_table::signal(*process, libc::SIGCONT);
+        }
+        let text = format!(
+            "the main process has ended; stopping the processes that outlive it: {}",
+            rest.len()
+        );
+        self.note(now, name, &text);
+        self.signal_orphans(name)
+    }
+
+    /// Sends the stop signal to orphans that did not get it; an event if no process is left.
+    ///
+    /// A process whose parent still runs is left to that parent: the pool of a Celery worker would drop its tasks.
+    pub(super) fn signal_orphans(&mut self, name: &str) -> Option<ReplicaEvent> {
+        let entry = self.replicas.get_mut(name)?;
+        let rest = entry.processes();
+        if rest.is_empty() {
+            return entry.emptied();
+        }
+        let pids: BTreeSet<i32> = rest.iter().map(|process| process.pid).collect();
+        for orphan in rest.into_iter().filter(|process| !pids.contains(&process.parent)) {
+            entry.signal_once(orphan);
+        }
+        None
+    }
+
+    /// Kills every process; an event if none is left.
+    pub(super) fn kill(&mut self, name: &str) -> Option<ReplicaEvent> {
+        let entry = self.replicas.get_mut(name)?;
+        let leader = entry.replica.pid();
+        entry.tree.as_mut()?.kill(leader);
+        entry.emptied()
+    }
+}
+
+impl Entry {
+    fn processes(&mut self) -> Vec<Process> {
+        self.tree.as_mut().map(crate::sys::tree::Tree::processes).unwrap_or_default()
+    }
+
+    fn emptied(&mut self) -> Option<ReplicaEvent> {
+        self.tree.as_mut()?.is_empty().then_some(ReplicaEvent::Empty)
+    }
+
+    /// Many programs take a second signal as an order to end at once.
+    fn signal_once(&mut self, process: Process) {
+        if self.signalled.insert((process.pid, process.started)) {
+            process_table::signal(process, self.replica.spec.stop.signal);
+            process_table::signal(process, libc::SIGCONT);
+        }
+    }
+}

@@ -1,0 +1,63 @@
+//! The phases of a replica, the events that move it on, and the actions that follow.
+
+use serde::{Deserialize, Serialize};
+
+use super::exit::{OutOfMemory, Reason, WaitStatus};
+
+/// Where a replica is in its life.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "phase", rename_all = "snake_case")]
+pub(crate) enum Phase {
+    /// It is to be started now.
+    Starting,
+    /// Its main process runs.
+    Running { pid: i32 },
+    /// Its main process got the stop signal, and has until `kill_at`.
+    Stopping { pid: i32, kill_at: u64 },
+    /// Its main process has ended. The others got the stop signal, and have until `kill_at`.
+    Finishing { kill_at: u64, again_at: u64, since: u64 },
+    /// Its processes are killed; it ends when none is left. `pid` is the main process until that was waited for.
+    Killing { pid: Option<i32>, again_at: u64, since: u64 },
+    /// It ended, and is started again at `until`.
+    Backoff { until: u64 },
+    /// It ended for good: its ports and devices are free.
+    Ended,
+}
+
+/// What happened.
+#[derive(Debug, Clone)]
+pub(crate) enum ReplicaEvent {
+    /// The start succeeded.
+    Spawned { pid: i32 },
+    /// The start failed.
+    NotSpawned { reason: Reason },
+    /// The main process ended.
+    Exited { status: WaitStatus, oom: Option<OutOfMemory> },
+    /// No process of the replica is left.
+    Empty,
+    /// A person or the cluster wants it stopped, within so many milliseconds.
+    Stop { timeout_ms: u64 },
+    /// A probe found this.
+    Probed(Result<(), String>),
+    /// Time went by.
+    Tick,
+}
+
+/// What must be done.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Action {
+    /// Start the program.
+    Spawn,
+    /// Send the stop signal to the main process.
+    Signal,
+    /// The main process has ended: send the stop signal to the processes that it leaves without a parent.
+    SignalRest,
+    /// Send the stop signal to processes that have lost their parent since then, unless they already got it.
+    SignalOrphans,
+    /// Kill every process of the replica.
+    Kill,
+    /// Start a probe.
+    Probe,
+    /// Give up the probe under way.
+    CancelProbe,
+}

@@ -1,0 +1,71 @@
+//! The addresses on which TCP ports are listened on, from `/proc/net`.
+
+use std::fs::File;
+use std::io::{BufRead, BufReader};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+
+/// How long one reading is used, in milliseconds: many replicas may be starting at once.
+const FRESH_MS: u64 = 1_000;
+
+/// The state `LISTEN`.
+const LISTEN: &str = "0A";
+
+const LOOPBACK: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
+
+/// The listening sockets of this machine.
+#[derive(Default)]
+pub(crate) struct Listeners {
+    found: Vec<SocketAddr>,
+    fresh_until: u64,
+}
+
+impl Listeners {
+    /// The addresses at which the port may answer, the likeliest first; 127.0.0.1 if nothing listens on it.
+    pub(crate) fn addresses(&mut self, now: u64, port: u16) -> Vec<IpAddr> {
+        if now >= self.fresh_until {
+            self.found = ["/proc/net/tcp", "/proc/net/tcp6"].into_iter().flat_map(read).collect();
+            self.fresh_until = now + FRESH_MS;
+        }
+        let mut addresses = Vec::new();
+        for socket in self.found.iter().filter(|socket| socket.port() == port) {
+            match socket.ip().to_canonical() {
+                IpAddr::V4(Ipv4Addr::UNSPECIFIED) => addresses.push(LOOPBACK),
+                // The table does not say whether it takes IPv4 too.
+                IpAddr::V6(Ipv6Addr::UNSPECIFIED) => {
+                    addresses.extend([LOOPBACK, Ipv6Addr::LOCALHOST.into()]);
+                }
+                address => addresses.push(address),
+            }
+        }
+        if addresses.is_empty() {
+            addresses.push(LOOPBACK);
+        }
+        addresses.sort_by_key(|address| (!address.is_loopback(), *address));
+        addresses.dedup();
+        addresses
+    }
+}
+
+/// Reads a table up to its first connection: listeners come first, and connections can be very many.
+fn read(path: &str) -> Vec<SocketAddr> {
+    let Ok(file) = File::open(path) else { return Vec::new() };
+    BufReader::new(file).lines().skip(1).map_while(|line| listener(&line.ok()?)).collect()
+}
+
+/// The local address of a line that describes a listener. It is written as 32-bit words in the machine's byte order.
+fn listener(line: &str) -> Option<SocketAddr> {
+    let mut fields = line.split_ascii_whitespace();
+    let (words, port) = fields.nth(1)?.split_once(':')?;
+    if fields.nth(1)? != LISTEN {
+        return None;
+    }
+    let mut bytes = Vec::new();
+    for at in (0..words.len()).step_by(8) {
+        bytes.extend(u32::from_str_radix(words.get(at..at + 8)?, 16).ok()?.to_ne_bytes());
+    }
+    let address = match <[u8; 4]>::try_from(bytes.as_slice()) {
+        Ok(bytes) => IpAddr::from(bytes),
+        Err(_) => IpAddr::from(<[u8; 16]>::try_from(bytes.as_slice()).ok()?),
+    };
+    Some(SocketAddr::new(address, u16::from_str_radix(port, 16).ok()?))
+}
