@@ -48,7 +48,23 @@ class TcpProbe(TypedDict):
     tcp: TcpTarget
 
 
-Probe: TypeAlias = HttpProbe | TcpProbe | Exec
+class Endpoint(TypedDict):
+    """What is spoken, the name of a port, a path (empty for TCP), and an IP address."""
+
+    scheme: Literal["tcp", "http", "https"]
+    port: str
+    path: str
+    #: None: where the port is listened on.
+    address: str | None
+
+
+class EndpointProbe(TypedDict):
+    """A probe over TLS, or at a given address."""
+
+    endpoint: Endpoint
+
+
+Probe: TypeAlias = HttpProbe | TcpProbe | Exec | EndpointProbe
 
 
 class Health(TypedDict):

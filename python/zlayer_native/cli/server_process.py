@@ -33,6 +33,7 @@ from zlayer_native.errors import ConfigError, NotSupported
 from zlayer_native.identity import files
 from zlayer_native.identity.hardening import forbid_core_dumps
 from zlayer_native.log import get_logger
+from zlayer_native.machine import soft_limits
 from zlayer_native.machine.durability import why_passing
 from zlayer_native.supervision import background_tasks, restarted, start
 
@@ -68,7 +69,8 @@ class ServerProcess:
             CoreError: the worker port or the control log can't be used.
         """
         cluster = supported(config)
-        forbid_core_dumps()
+        soft_limits.remember()
+        forbid_core_dumps(keep_hard_limit=True)
         raise_open_files_limit()
         files.make_private_dir(config.data_dir)
         if why := why_passing(config.data_dir):

@@ -37,12 +37,14 @@ def run_worker(arguments: Sequence[str]) -> None:
 def _run(config: WorkerConfig, live: LiveConfig[WorkerConfig]) -> None:
     from zlayer_native.cli import logs, loop, notify
     from zlayer_native.identity.hardening import forbid_core_dumps
+    from zlayer_native.machine import soft_limits
     from zlayer_native.supervision import background_tasks, restarted, start
     from zlayer_native.worker.agent import Agent
     from zlayer_native.worker.registrar import load_identity
 
     logs.configure(config.values["log.level"], config.values["log.format"])
-    forbid_core_dumps()
+    soft_limits.remember()
+    forbid_core_dumps(keep_hard_limit=True)
 
     keeping = threading.Event()
 

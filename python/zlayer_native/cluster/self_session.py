@@ -20,6 +20,7 @@ from zlayer_native.identity.authority import Authority
 from zlayer_native.identity.keypair import KeyPair
 from zlayer_native.identity.keys import new_key
 from zlayer_native.log import get_logger
+from zlayer_native.machine.gpus import find_gpus
 from zlayer_native.machine.profile import inventory
 from zlayer_native.replicas.guard_driver import GuardDriver
 from zlayer_native.replicas.runner import ServiceRunner
@@ -52,7 +53,7 @@ async def run_self_session(
         node_id: id of this server.
         name: name of the node, for people.
         services: how this node runs services; None runs none.
-        folder: of the replicas' guard.
+        folder: of the replicas' guard, in the data folder.
         keeps_replicas: asked at the end: whether the replicas run on for the next process, which
             follows soon; there is no goodbye then.
     """
@@ -63,6 +64,7 @@ async def run_self_session(
         except PASSING:
             await asyncio.sleep(_RETRY_SECS)
     pair = await _first_certificate(authority, node_id, asyncio.sleep)
+    gpus = {} if services is None else await find_gpus()
     session = Session.start(
         {
             "cluster_id": authority.cluster_id,
@@ -73,10 +75,10 @@ async def run_self_session(
             "ca_pem": authority.ca_pem,
             "incarnation": secrets.randbits(63) | 1,
             "version": VERSION,
-            "inventory": None if services is None else await inventory(services.ports),
+            "inventory": None if services is None else inventory(services.ports, gpus),
         }
     )
-    runner = ServiceRunner(session, GuardDriver(folder, node_id))
+    runner = ServiceRunner(session, GuardDriver(folder, node_id, gpus, data_dir=folder.parent))
     works = [_handle_events(session, runner), _renew(session, authority, node_id, pair)]
     if services is not None:
         works.append(runner.run())

@@ -110,7 +110,8 @@ def check_private_dir(path: Path) -> None:
     if not stat.S_ISDIR(status.st_mode):
         raise IdentityError(f"{path}: is not a folder")
     _check_owner(path, status)
-    if status.st_mode & _OTHERS and not (_as_after_start.get() and modes.is_mendable(path)):
+    is_open = status.st_mode & modes.closed_bits(path)
+    if is_open and not (_as_after_start.get() and modes.is_mendable(path)):
         mode = stat.S_IMODE(status.st_mode)
         raise IdentityError(f"{path}: mode {mode:04o} lets others in: chmod 700 {path}")
 

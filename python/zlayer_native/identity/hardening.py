@@ -9,13 +9,17 @@ import resource
 _PR_SET_DUMPABLE = 4
 
 
-def forbid_core_dumps() -> bool:
+def forbid_core_dumps(*, keep_hard_limit: bool = False) -> bool:
     """Make this process leave no core dump and refuse a debugger of the same user.
+
+    Args:
+        keep_hard_limit: leave it to programs that this process starts to allow core dumps again.
 
     Returns:
         False where the kernel did not take the second half (not Linux); core dumps are off anyway.
     """
-    resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
+    hard = resource.getrlimit(resource.RLIMIT_CORE)[1] if keep_hard_limit else 0
+    resource.setrlimit(resource.RLIMIT_CORE, (0, hard))
     try:
         return bool(ctypes.CDLL(None).prctl(_PR_SET_DUMPABLE, 0, 0, 0, 0) == 0)
     except (OSError, AttributeError):

@@ -96,6 +96,17 @@ def survey(folder: Path) -> Survey:
     return found
 
 
+def closed_bits(folder: Path) -> int:
+    """Return the bits that the mode of a private folder must not have.
+
+    Replicas of other users may pass through the folders above their own, but not list them.
+    """
+    ways = (folder / "worker" / _REPLICAS, folder / _REPLICAS, folder)
+    if any(way.name == _REPLICAS and os.path.isdir(way / "work") for way in ways):  # noqa: PTH112 - never raises
+        return _GROUP_AND_OTHERS & ~(stat.S_IXGRP | stat.S_IXOTH)
+    return _GROUP_AND_OTHERS
+
+
 def is_mendable(folder: Path) -> bool:
     """Whether a start sets the mode of this folder right."""
     return folder in (path for path, _ in survey(folder).mendable)
@@ -165,7 +176,7 @@ def _judge(path: Path, found: Survey) -> None:
     elif status.st_uid != os.geteuid():
         found.foreign.append((path, status.st_uid))
     elif stat.S_ISDIR(status.st_mode):
-        if mode & _GROUP_AND_OTHERS:
+        if mode & closed_bits(path):
             found.mendable.append((path, 0o700))
     elif stat.S_ISREG(status.st_mode):
         allowed = stat.S_IROTH if path.name in _PUBLIC else 0

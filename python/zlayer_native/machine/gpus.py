@@ -6,7 +6,10 @@ import asyncio
 import contextlib
 import importlib.util
 import json
+import os
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
+from typing import Any, TypeAlias
 
 from zlayer_native.errors import ZLayerError
 from zlayer_native.log import get_logger
@@ -19,11 +22,15 @@ _KILL_SECS = 1.0
 #: Is there where the driver is loaded.
 _CONTROL_DEVICE = Path("/dev/nvidiactl")
 
+#: The id of each GPU, with its index in the order of the PCI bus; an instance of a divided GPU has
+#: no index.
+Gpus: TypeAlias = Mapping[str, int | None]
+
 _log = get_logger(__name__)
 
 
-async def gpu_ids(*, secs: float = _DRIVER_SECS) -> list[str]:
-    """Return the ids of the GPUs, as `CUDA_VISIBLE_DEVICES` takes them.
+async def find_gpus(*, secs: float = _DRIVER_SECS) -> Gpus:
+    """Return the GPUs that this process may use: all, or those of its `CUDA_VISIBLE_DEVICES`.
 
     Whatever is wrong with the driver is logged; GPUs that are not known are left out.
 
@@ -31,16 +38,47 @@ async def gpu_ids(*, secs: float = _DRIVER_SECS) -> list[str]:
         secs: longest wait for the driver.
     """
     if not _has_extra():
-        return []
+        return {}
     try:
         answer = json.loads(await _ask(secs))
     except (ZLayerError, OSError, ValueError) as error:
         _log.warning("the GPUs are not known, so that services get none here", why=str(error))
-        return []
+        return {}
     for problem in answer["problems"]:
         _log.warning("NVML does not answer for all GPUs", why=problem)
-    found: list[str] = answer["ids"]
-    return found
+    gpus, visible = answer["gpus"], os.environ.get("CUDA_VISIBLE_DEVICES")
+    if visible is None:
+        return {name: index for gpu in gpus for name, index in _devices(gpu).items()}
+    return {name: index for found in _visible(gpus, visible) for name, index in found.items()}
+
+
+def _devices(gpu: Mapping[str, Any]) -> Gpus:
+    """Return a GPU, or the instances that it is divided into.
+
+    Programs see only one instance of a divided GPU, unless they are given another one by its id.
+    """
+    instances = gpu["instances"]
+    return {gpu["uuid"]: gpu["index"]} if instances is None else dict.fromkeys(instances)
+
+
+def _visible(gpus: Sequence[Mapping[str, Any]], visible: str) -> Iterator[Gpus]:
+    """Yield what each entry of a `CUDA_VISIBLE_DEVICES` names; NVML itself ignores the variable.
+
+    An entry is an index or the beginning of a UUID. As in CUDA, the first wrong one ends the list.
+    """
+    by_index = {str(gpu["index"]): _devices(gpu) for gpu in gpus}
+    by_id = {gpu["uuid"]: _devices(gpu) for gpu in gpus}
+    by_id |= {name: {name: None} for gpu in gpus for name in gpu["instances"] or ()}
+    for entry in map(str.strip, visible.split(",")):
+        named = [found for name, found in by_id.items() if entry and name.startswith(entry)]
+        if entry in by_index:
+            yield by_index[entry]
+        elif len(named) == 1:
+            yield named[0]
+        else:
+            if entry not in ("", "-1"):
+                _log.warning("CUDA_VISIBLE_DEVICES names a GPU that is not here", entry=entry)
+            return
 
 
 def _has_extra() -> bool:

@@ -12,10 +12,10 @@ from typing import Any
 
 
 def main() -> None:
-    """Print `{"ids": […], "problems": […]}`."""
+    """Print `{"gpus": [{"index": 0, "uuid": …, "instances": […]}, …], "problems": […]}`."""
     import pynvml
 
-    ids: list[str] = []
+    gpus: list[dict[str, Any]] = []
     problems: list[str] = []
     try:
         pynvml.nvmlInit()
@@ -25,18 +25,17 @@ def main() -> None:
         problems.append(str(error))
     for index in range(count):
         try:
-            ids += _ids_of(pynvml, pynvml.nvmlDeviceGetHandleByIndex(index))
+            gpus.append(_describe(pynvml, index))
         except pynvml.NVMLError as error:  # One that is lost does not take the others along.
             problems.append(f"GPU {index}: {error}")
-    print(json.dumps({"ids": ids, "problems": problems}))
+    print(json.dumps({"gpus": gpus, "problems": problems}))
 
 
-def _ids_of(nvml: Any, gpu: Any) -> list[str]:
-    """Return the id of a GPU, or those of the instances that it is divided into.
-
-    Programs see only one instance of a divided GPU, unless they are given another one by its id.
-    """
-    return list(_instances(nvml, gpu)) if _is_divided(nvml, gpu) else [nvml.nvmlDeviceGetUUID(gpu)]
+def _describe(nvml: Any, index: int) -> dict[str, Any]:
+    """Return a GPU's ids. `instances` is None unless it is divided (MIG)."""
+    gpu = nvml.nvmlDeviceGetHandleByIndex(index)
+    instances = list(_instances(nvml, gpu)) if _is_divided(nvml, gpu) else None
+    return {"index": index, "uuid": nvml.nvmlDeviceGetUUID(gpu), "instances": instances}
 
 
 def _is_divided(nvml: Any, gpu: Any) -> bool:

@@ -16,7 +16,6 @@ import psutil
 from zlayer_native._bridge.inventory import Inventory
 from zlayer_native.config.labels import is_name
 from zlayer_native.machine import cgroup
-from zlayer_native.machine.gpus import gpu_ids
 
 
 def describe(name: str | None, labels: Mapping[str, str], data_dir: Path) -> dict[str, Any]:
@@ -47,11 +46,14 @@ def profile(described: Mapping[str, Any]) -> dict[str, Any]:
     return fields if folder is None else {**fields, "disk_bytes": disk_bytes(Path(folder))[0]}
 
 
-async def inventory(ports: tuple[int, int], attached: Iterable[str] = ()) -> Inventory:
-    """Return what this machine has for replicas of services. GPUs can take half a minute.
+def inventory(
+    ports: tuple[int, int], gpus: Iterable[str], attached: Iterable[str] = ()
+) -> Inventory:
+    """Return what this machine has for replicas of services.
 
     Args:
         ports: first and last port that replicas may be given.
+        gpus: ids of the GPUs that replicas may be given.
         attached: services that this program runs itself; none if the node starts processes.
     """
     limit = cgroup.cpu_limit()
@@ -61,7 +63,7 @@ async def inventory(ports: tuple[int, int], attached: Iterable[str] = ()) -> Inv
         "arch": platform.machine(),
         "cpu_millicores": int(cores * 1000),
         "memory_bytes": memory_bytes(),
-        "devices": [{"kind": "gpu", "id": name} for name in await gpu_ids()],
+        "devices": [{"kind": "gpu", "id": name} for name in gpus],
         "ports": {"first": ports[0], "last": ports[1]},
         "attached": sorted(attached),
     }

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
-import re
+import os
+from collections.abc import Mapping
 
 from zlayer_native._bridge.session import NewReplica
+from zlayer_native.machine.gpus import Gpus
+from zlayer_native.services.variables import GPU_INDICES, device_variable, fill, port_variable
 
 
 def name_of(replica: NewReplica) -> str:
@@ -18,27 +21,53 @@ def ports_of(replica: NewReplica) -> dict[str, int]:
     return dict(zip(names, replica["ports"], strict=True))
 
 
-def variables_of(replica: NewReplica, node_id: int) -> dict[str, str]:
-    """Return the variables that tell a replica what it is and has, and the declared ones."""
-    variables = {
+def variables_of(
+    replica: NewReplica, node_id: int, gpus: Gpus, inherited: Mapping[str, str]
+) -> dict[str, str]:
+    """Return a replica's environment: what it inherits, what it is and has, and what is declared.
+
+    Args:
+        replica: the assignment.
+        node_id: id of this worker.
+        gpus: all that this worker counts.
+        inherited: variables of the replica's account and worker.
+    """
+    given = _given(replica, node_id, gpus)
+    variables = {**inherited, **given, **_cuda(given, gpus)}
+    declared: dict[str, str] = replica["spec"]["env"]
+    return variables | {
+        name: fill(value, {**given, name: variables.get(name, _of_worker(name))})
+        for name, value in declared.items()
+    }
+
+
+def _given(replica: NewReplica, node_id: int, gpus: Gpus) -> dict[str, str]:
+    given = {
         "ZLAYER_SERVICE": replica["service"],
         "ZLAYER_SLOT": str(replica["slot"]),
         "ZLAYER_VERSION": str(replica["version"]),
         "ZLAYER_NODE_ID": str(node_id),
+        "ZLAYER_FENCE": str(replica["fence"]),
+        "ZLAYER_REPLICA": name_of(replica),
+        **{port_variable(name): str(port) for name, port in ports_of(replica).items()},
     }
     for kind in {device["kind"] for device in replica["devices"]}:
-        ids = ",".join(device["id"] for device in replica["devices"] if device["kind"] == kind)
-        variables[f"ZLAYER_DEVICES_{_variable(kind)}"] = ids
+        ids = [device["id"] for device in replica["devices"] if device["kind"] == kind]
+        given[device_variable(kind)] = ",".join(ids)
         if kind == "gpu":
-            variables["CUDA_VISIBLE_DEVICES"] = ids
-    declared: dict[str, str] = replica["spec"]["env"]
-    return variables | declared
+            # An instance of a divided GPU has only its id.
+            indices = (one if gpus.get(one) is None else str(gpus[one]) for one in ids)
+            given[GPU_INDICES] = ",".join(indices)
+    return given
 
 
-def port_variable(name: str) -> str:
-    """Return the variable that holds a port, such as `PORT_HTTP`."""
-    return f"PORT_{_variable(name)}"
+def _cuda(given: Mapping[str, str], gpus: Gpus) -> dict[str, str]:
+    """Return the variables that keep CUDA to the replica's own GPUs. Unset would mean all."""
+    if own := given.get(device_variable("gpu")):
+        return {"CUDA_VISIBLE_DEVICES": own, "CUDA_DEVICE_ORDER": "PCI_BUS_ID"}
+    return {"CUDA_VISIBLE_DEVICES": ""} if gpus else {}
 
 
-def _variable(name: str) -> str:
-    return re.sub(r"[^A-Z0-9]", "_", name.upper())
+def _of_worker(name: str) -> str:
+    """Return a variable of this process, unless it is one of the daemon's own settings."""
+    return "" if name.startswith("ZLAYER_") else os.environ.get(name, "")

@@ -6,6 +6,8 @@ import asyncio
 from collections.abc import Mapping
 
 from zlayer_native._bridge.session import LogsAnswer, LogsAsked, NewReplica, ReplicaStatus
+from zlayer_native.machine.gpus import Gpus
+from zlayer_native.replicas.assigned import variables_of
 from zlayer_native.replicas.assignment import Handler
 from zlayer_native.replicas.attached_replica import AttachedReplica
 from zlayer_native.replicas.driver import CannotStart, boot_ms, no_logs
@@ -20,12 +22,16 @@ class AttachedDriver:
     Args:
         handlers: by the names of their services.
         node_id: id of this worker.
+        gpus: all that this worker counts.
     """
 
-    def __init__(self, handlers: Mapping[str, Handler], node_id: int) -> None:
+    def __init__(
+        self, handlers: Mapping[str, Handler], node_id: int, gpus: Gpus | None = None
+    ) -> None:
         self.changed = asyncio.Event()
         self._handlers = handlers
         self._node_id = node_id
+        self._gpus = gpus or {}
         self._replicas: dict[int, AttachedReplica] = {}
         #: Time of `boot_ms` up to which the worker holds its lease, or held it.
         self._lease_until = 0
@@ -53,9 +59,8 @@ class AttachedDriver:
         is_fenced = replica["spec"]["disconnect"]["stop_on_worker_after_ms"] is not None
         if is_fenced and boot_ms() >= self._lease_until:
             raise CannotStart("the worker has no lease", is_early=True)
-        self._replicas[replica["fence"]] = AttachedReplica(
-            replica, handler, self._node_id, self.changed.set
-        )
+        env = variables_of(replica, self._node_id, self._gpus, {})
+        self._replicas[replica["fence"]] = AttachedReplica(replica, handler, env, self.changed.set)
 
     async def stop(self, fence: int) -> None:  # noqa: D102 - see Driver
         self._replicas[fence].stop()

@@ -5,12 +5,12 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import Any, Literal, TypeAlias
 
 from zlayer_native._bridge.session import NewReplica, ReplicaStatus
 from zlayer_native.log import get_logger
-from zlayer_native.replicas.assigned import name_of, port_variable, ports_of, variables_of
+from zlayer_native.replicas.assigned import name_of, ports_of
 from zlayer_native.replicas.assignment import Assignment, Handler
 from zlayer_native.replicas.backoff import Backoff
 from zlayer_native.replicas.handler_call import HandlerCall
@@ -30,7 +30,7 @@ class AttachedReplica:
     Args:
         replica: the assignment.
         handler: runs it.
-        node_id: id of this worker.
+        env: what a process would have in its environment.
         on_change: called when the status has changed.
     """
 
@@ -38,14 +38,14 @@ class AttachedReplica:
         self,
         replica: NewReplica,
         handler: Handler,
-        node_id: int,
+        env: Mapping[str, str],
         on_change: Callable[[], object],
     ) -> None:
         spec = replica["spec"]
         self._replica = replica
         self._name = name_of(replica)
         self._handler = handler
-        self._node_id = node_id
+        self._env = env
         self._on_change = on_change
         self._loop = asyncio.get_running_loop()
         self._state: _State = "starting"
@@ -124,8 +124,6 @@ class AttachedReplica:
 
     def _new_assignment(self) -> Assignment:
         replica, ports = self._replica, ports_of(self._replica)
-        given = {port_variable(name): str(port) for name, port in ports.items()}
-        given["ZLAYER_FENCE"] = str(replica["fence"])
 
         def note_ready() -> None:
             with contextlib.suppress(RuntimeError):  # The loop has ended.
@@ -137,7 +135,7 @@ class AttachedReplica:
             version=replica["version"],
             fence=replica["fence"],
             ports=ports,
-            env=given | variables_of(replica, self._node_id),
+            env=self._env,
             on_ready=note_ready,
         )
         return assignment

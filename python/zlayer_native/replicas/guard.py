@@ -5,7 +5,8 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import itertools
-from collections.abc import AsyncIterator, Mapping
+import os
+from collections.abc import AsyncIterator, Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -18,6 +19,8 @@ from zlayer_native.supervision import spawn
 #: Version of the protocol.
 VERSION = 1
 _SOCKET = "guard.sock"
+#: The longest path that a socket's address holds, in bytes.
+_SOCKET_PATH_MAX = 107
 
 
 class GuardRefused(ZLayerError):
@@ -78,9 +81,10 @@ class GuardClient:
             OSError: none does.
             GuardRefused: it speaks another version.
         """
-        client = cls(*await asyncio.open_unix_connection(str(folder / _SOCKET)))
+        with _socket_path(folder) as path:
+            client = cls(*await asyncio.open_unix_connection(path))
         try:
-            client.hello = await client._ask("hello", min_version=VERSION, max_version=VERSION)
+            await client._greet()
         except BaseException:
             await client.close()
             raise
@@ -99,6 +103,11 @@ class GuardClient:
             return await cls.connect(folder)
         await start_guard(folder, cgroup=cgroup, logs_cap=logs_cap)
         return await cls.connect(folder)
+
+    @property
+    def spec_version(self) -> int:
+        """The latest version of a replica's specification that the guard reads."""
+        return int(self.hello.get("spec_version", 1))
 
     async def start(self, spec: Mapping[str, Any]) -> dict[str, Any]:
         """Start a replica and return its state; the same again changes nothing."""
@@ -128,6 +137,7 @@ class GuardClient:
     async def upgrade(self, program: Path) -> None:
         """Let the guard go on as another program. Replicas and this connection stay."""
         await self._ask("upgrade", path=str(program))
+        await self._greet()
 
     async def shutdown(self, *, timeout_ms: int | None = None) -> None:
         """Stop all replicas; the guard ends with the last one."""
@@ -141,6 +151,7 @@ class GuardClient:
         cursor: int = 0,
         since_unix_ms: int = 0,
         wait_ms: int = 0,
+        max_bytes: int = 64 << 10,
     ) -> LogChunk:
         """Return a part of a log; wait for it up to `wait_ms` if there is none yet."""
         head, data = await self._request(
@@ -150,6 +161,7 @@ class GuardClient:
             cursor=cursor,
             since_unix_ms=since_unix_ms,
             wait_ms=wait_ms,
+            max_bytes=max_bytes,
         )
         records, at = [], 0
         for unix_ms, stream, length in head["records"]:
@@ -186,6 +198,9 @@ class GuardClient:
     def _object(answer: Any) -> dict[str, Any]:
         state: dict[str, Any] = answer
         return state
+
+    async def _greet(self) -> None:
+        self.hello = await self._ask("hello", min_version=VERSION, max_version=VERSION)
 
     async def _ask(self, verb: str, **fields: Any) -> Any:
         return (await self._request(verb, **fields))[0]
@@ -231,12 +246,26 @@ class GuardClient:
                 answer.set_result((message["ok"], data))
 
 
+@contextlib.contextmanager
+def _socket_path(folder: Path) -> Iterator[str]:
+    """Yield a path of the guard's socket; one that is too long leads through a descriptor."""
+    path = folder / _SOCKET
+    if len(bytes(path)) <= _SOCKET_PATH_MAX:
+        yield str(path)
+        return
+    descriptor = os.open(folder, os.O_PATH | os.O_DIRECTORY)
+    try:
+        yield f"/proc/self/fd/{descriptor}/{_SOCKET}"
+    finally:
+        os.close(descriptor)
+
+
 async def end_guard(folder: Path) -> None:
-    """End the guard that listens in a folder, if one does, with all its replicas."""
+    """End the guard that listens in a folder, if one does, once it has stopped its replicas."""
     with contextlib.suppress(FileNotFoundError, ConnectionRefusedError, GuardGone):
         guard = await GuardClient.connect(folder)
         try:
-            await guard.shutdown(timeout_ms=0)
+            await guard.shutdown()
             async for _ in guard.watch():
                 pass
         finally:

@@ -4,18 +4,21 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
 from zlayer_native._bridge.session import LogsAnswer, LogsAsked, NewReplica, ReplicaStatus
 from zlayer_native.errors import ZLayerError
 from zlayer_native.log import get_logger
+from zlayer_native.machine.gpus import Gpus
 from zlayer_native.replicas.driver import CannotStart
 from zlayer_native.replicas.guard import GuardClient, GuardGone, GuardRefused, end_guard
+from zlayer_native.replicas.guard_program import find_guard, is_run_by
 from zlayer_native.replicas.guard_spec import guard_spec
 from zlayer_native.replicas.logs import read_logs
-from zlayer_native.replicas.status import status_of
+from zlayer_native.replicas.status import NODE_FAULT, status_of
+from zlayer_native.replicas.workdir import let_users_through
 from zlayer_native.supervision import spawn
 
 _log = get_logger(__name__)
@@ -27,20 +30,23 @@ class GuardDriver:
     Args:
         folder: of the guard, its logs and the replicas' working directories.
         node_id: id of this worker.
-        open_guard: connects to the guard, and starts one if `folder` has none.
+        gpus: all that this worker counts.
+        data_dir: the outermost folder around `folder` whose mode may be changed.
     """
 
     def __init__(
         self,
         folder: Path,
         node_id: int,
+        gpus: Gpus | None = None,
         *,
-        open_guard: Callable[[Path], Any] = GuardClient.open,
+        data_dir: Path | None = None,
     ) -> None:
         self.changed = asyncio.Event()
         self._folder = folder
         self._node_id = node_id
-        self._open_guard = open_guard
+        self._gpus = gpus
+        self._data_dir = data_dir or folder
         self._guard: GuardClient | None = None
         #: Both a step and a request for output may need the guard first.
         self._connecting = asyncio.Lock()
@@ -55,6 +61,8 @@ class GuardDriver:
     async def adopt(self) -> None:  # noqa: D102 - see Driver
         if self._guard is None and (self._folder / "guard.sock").exists():
             await self._connect()
+            # A service manager may have closed the data folder again.
+            await asyncio.to_thread(let_users_through, self._folder, self._data_dir)
 
     def needs_lease(self) -> bool:
         """Go by the guard's word: it may have the replicas of an earlier process."""
@@ -72,14 +80,26 @@ class GuardDriver:
 
     async def start(self, replica: NewReplica) -> None:  # noqa: D102 - see Driver
         try:
-            spec = await asyncio.to_thread(guard_spec, replica, self._folder, self._node_id)
             guard = self._guard or await self._connect()
+        except (ZLayerError, OSError) as error:
+            raise CannotStart(f"{NODE_FAULT}{error}", is_early=True) from error
+        try:
+            spec = await asyncio.to_thread(self._prepare, replica, guard.spec_version)
             self._states[replica["fence"]] = await guard.start(spec)
         except GuardGone:
             raise
         except (ZLayerError, OSError) as error:
-            is_early = isinstance(error, GuardRefused) and error.code in ("no_lease", "busy")
-            raise CannotStart(str(error), is_early=is_early) from error
+            code = error.code if isinstance(error, GuardRefused) else ""
+            if isinstance(error, OSError) or code in ("ending", "too_many"):
+                raise CannotStart(f"{NODE_FAULT}{error}", is_early=True) from error
+            raise CannotStart(str(error), is_early=code in ("no_lease", "busy")) from error
+
+    def _prepare(self, replica: NewReplica, version: int) -> dict[str, Any]:
+        """Return the guard's specification of a replica, and make its folder. Blocks."""
+        spec = guard_spec(replica, self._folder, self._node_id, self._gpus, version=version)
+        if spec["user"] is not None and replica["spec"]["workdir"] is None:
+            let_users_through(self._folder, self._data_dir)
+        return spec
 
     async def stop(self, fence: int) -> None:  # noqa: D102 - see Driver
         if self._guard is not None and fence in self._states:
@@ -125,7 +145,8 @@ class GuardDriver:
         async with self._connecting:
             if self._guard is not None:
                 return self._guard
-            guard: GuardClient = await self._open_guard(self._folder)
+            guard = await GuardClient.open(self._folder)
+            await _keep_up_to_date(guard)
             self._states = {state["fence"]: state for state in await guard.list()}
             self._guard = guard
             self._follower = spawn(self._follow(guard), "zlayer-guard-states")
@@ -149,3 +170,17 @@ class GuardDriver:
             self._states.clear()
             await guard.close()
             self.changed.set()
+
+
+async def _keep_up_to_date(guard: GuardClient) -> None:
+    """Have a guard go on as the installed program, if it runs another one. Replicas run on."""
+    try:
+        program = find_guard()
+        if not is_run_by(guard.hello["pid"], program):
+            await guard.upgrade(program)
+            _log.info("the guard is upgraded", program=str(program))
+    except GuardGone:
+        await guard.close()
+        raise
+    except ZLayerError as error:
+        _log.warning("the guard can't be upgraded, and goes on as it was", why=str(error))

@@ -7,6 +7,7 @@ import os
 from pathlib import Path
 
 from zlayer_native.errors import ZLayerError
+from zlayer_native.machine import soft_limits
 
 #: Names another program, for packagers that keep programs elsewhere. Replicas find their guard's
 #: own name in ZLAYER_GUARD.
@@ -29,14 +30,24 @@ def find_guard() -> Path:
     return path.absolute()
 
 
+def is_run_by(pid: int, program: Path) -> bool:
+    """Whether a process runs this very file, and not one that it has replaced."""
+    try:
+        return program.samefile(f"/proc/{pid}/exe")
+    except OSError:
+        return False
+
+
 async def start_guard(folder: Path, *, cgroup: str = "auto", logs_cap: int | None = None) -> None:
     """Start a guard in the background; it outlives this process. Returns when it listens.
 
     Raises:
         ZLayerError: it could not start; the text is its own.
     """
+    limits = ",".join(f"{name}={soft}" for name, soft in soft_limits.at_start().items())
     child = await asyncio.create_subprocess_exec(
         *_command(folder, cgroup, logs_cap),
+        env={**os.environ, "ZLAYER_GUARD_SOFT_LIMITS": limits},
         stdin=asyncio.subprocess.DEVNULL,
         stdout=asyncio.subprocess.DEVNULL,
         stderr=asyncio.subprocess.PIPE,

@@ -2,11 +2,7 @@
 
 from __future__ import annotations
 
-import grp
-import os
-import pwd
-import re
-import sys
+import dataclasses
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
@@ -14,91 +10,104 @@ from typing import Any
 from zlayer_native._bridge.session import NewReplica
 from zlayer_native._bridge.spec import Restart, Spec
 from zlayer_native.errors import ZLayerError
-from zlayer_native.replicas.assigned import name_of, port_variable, ports_of, variables_of
+from zlayer_native.machine.gpus import Gpus
+from zlayer_native.machine.interpreter import find_interpreter
+from zlayer_native.replicas import inherited
+from zlayer_native.replicas.account import account_of
+from zlayer_native.replicas.assigned import name_of, ports_of, variables_of
+from zlayer_native.replicas.status import NODE_FAULT
+from zlayer_native.replicas.workdir import make_workdir
+from zlayer_native.services.variables import fill
 
-#: Variables of the worker's own environment that its replicas get.
-_INHERITED = ("HOME", "LANG", "LC_ALL", "PATH", "TZ")
-#: A variable in a word of a command: `${PORT_HTTP}`.
-_VARIABLE = re.compile(r"\$\{([A-Za-z_][A-Za-z0-9_]*)\}")
+#: Version of the specification that this daemon writes for a guard that reads it.
+SPEC_VERSION = 2
+#: The least share of a core that the kernel enforces, in thousandths.
+_CPU_MILLIS_MIN = 10
 
 
-def guard_spec(replica: NewReplica, folder: Path, node_id: int) -> dict[str, Any]:
+def guard_spec(
+    replica: NewReplica,
+    folder: Path,
+    node_id: int,
+    gpus: Gpus | None = None,
+    *,
+    version: int = SPEC_VERSION,
+) -> dict[str, Any]:
     """Return the guard's specification of a replica: docs/guard.md.
 
     Args:
         replica: the assignment.
         folder: replicas without a working directory of their own get one below it.
         node_id: id of this worker.
+        gpus: all that this worker counts.
+        version: the latest version of a specification that the guard reads.
 
     Raises:
         ZLayerError: this worker can't run it; the message says why.
+        OSError: its folder can't be made.
     """
     spec = replica["spec"]
     ports = ports_of(replica)
-    user = None if spec["user"] is None else _user(spec["user"])
-    inherited = {name: os.environ[name] for name in _INHERITED if name in os.environ}
-    env = inherited | variables_of(replica, node_id)
-    known = {**env, **{port_variable(name): str(port) for name, port in ports.items()}}
-    found: dict[str, Any] = {
+    account = account_of(spec["user"])
+    words, of_command = _command(spec["run"])
+    base = of_command | inherited.worker_variables() | account.variables
+    env = variables_of(replica, node_id, gpus or {}, base)
+    health = spec["health"]
+    slot = f"{replica['service']}.{replica['slot']}"
+    return {
         "replica": name_of(replica),
         "fence": replica["fence"],
-        "argv": [_filled(word, known) for word in _command(spec["run"])],
+        "argv": [fill(word, env) for word in words],
         "env": env,
         "ports": ports,
-        "workdir": spec["workdir"] or str(_workdir(replica, folder, user)),
+        "workdir": spec["workdir"] or str(make_workdir(folder, slot, account.ids)),
         "umask": spec["umask"],
-        "user": user,
+        "user": None if account.ids is None else dataclasses.asdict(account.ids),
         "limits": _limits(spec),
         "stop": {"signal": spec["stop_signal"], "timeout_ms": spec["update"]["stop_within_ms"]},
         "restart": _restart(spec["restart"]),
-        "health": None if spec["health"] is None else _health(spec["health"], ports, known),
+        "health": None if health is None else _health(health, ports, env, version),
         "logs": spec["logs"],
-        "fence_after_ms": spec["disconnect"]["stop_on_worker_after_ms"],
+        **_fencing(spec, version),
     }
-    return found
 
 
-def _command(run: Any) -> list[str]:
+def _command(run: Any) -> tuple[list[str], dict[str, str]]:
+    """Return the words of a replica's command, and the variables that it needs."""
     match run:
         case {"exec": list(words)}:
-            return [str(word) for word in words]
+            return [str(word) for word in words], {}
         case {"python": str(function)}:
-            return [sys.executable, "-m", "zlayer_native.replicas.run_function", function]
-    raise ZLayerError("this worker's version does not know how to run it: upgrade it")
+            words = ["-m", "zlayer_native.replicas.run_function", function]
+            return [*inherited.interpreter_command(), *words], inherited.interpreter_variables()
+    raise ZLayerError(f"{NODE_FAULT}this worker's version does not know how to run it: upgrade it")
 
 
-def _filled(word: str, known: Mapping[str, str]) -> str:
-    """Put variables into a word; one that is not known stays as it is."""
-    return _VARIABLE.sub(lambda found: known.get(found[1], found[0]), word)
+def _fencing(spec: Spec, version: int) -> dict[str, int | None]:
+    """Return when a replica is stopped after the end of the lease, and how long the stop may take.
 
-
-def _user(name: str) -> dict[str, Any]:
-    try:
-        entry = pwd.getpwnam(name)
-    except KeyError:
-        raise ZLayerError(f"there is no user {name} on this machine") from None
-    if os.geteuid() not in (0, entry.pw_uid):
-        raise ZLayerError(f"only a worker that runs as root can run a replica as {name}")
-    groups = [group.gr_gid for group in grp.getgrall() if name in group.gr_mem]
-    return {"uid": entry.pw_uid, "gid": entry.pw_gid, "groups": groups}
-
-
-def _workdir(replica: NewReplica, folder: Path, user: Mapping[str, Any] | None) -> Path:
-    """Return the slot's own folder on this machine; it stays for the next replica."""
-    path = folder / "work" / f"{replica['service']}.{replica['slot']}"
-    path.mkdir(mode=0o700, parents=True, exist_ok=True)
-    if user is not None and os.geteuid() == 0:
-        os.chown(path, user["uid"], user["gid"])
-    return path
+    It must be gone before the cluster may start its successor. Where that leaves no time after
+    `stop_on_worker_after`, the stop begins earlier, by half of that time at most.
+    """
+    after = spec["disconnect"]["stop_on_worker_after_ms"]
+    if after is None or version < SPEC_VERSION:
+        return {"fence_after_ms": after}
+    timeout, lost = spec["update"]["stop_within_ms"], spec["disconnect"]["lost_after_ms"]
+    kill = after + timeout
+    if spec["singleton"] or lost >= after:
+        kill = min(kill, max(after, lost))
+    stop = min(after, kill - min(timeout, after // 2))
+    return {"fence_after_ms": stop, "fence_grace_ms": kill - stop}
 
 
 def _limits(spec: Spec) -> dict[str, Any]:
     if spec["limit"] != "hard":
         return {}
     place = spec["place"]
+    cpu = place["cpu_millicores"]
     return {
         "memory_bytes": place["memory_bytes"] or None,
-        "cpu_millis": place["cpu_millicores"] or None,
+        "cpu_millis": max(cpu, _CPU_MILLIS_MIN) if cpu else None,
     }
 
 
@@ -115,7 +124,7 @@ def _restart(restart: Restart) -> dict[str, Any]:
 
 
 def _health(
-    health: Mapping[str, Any], ports: Mapping[str, int], known: Mapping[str, str]
+    health: Mapping[str, Any], ports: Mapping[str, int], env: Mapping[str, str], version: int
 ) -> dict[str, Any]:
     match health["probe"]:
         case {"http": {"port": port, "path": path}}:
@@ -123,9 +132,17 @@ def _health(
         case {"tcp": {"port": port}}:
             probe = {"kind": "tcp", "port": ports[port]}
         case {"exec": words}:
-            probe = {"kind": "exec", "argv": [_filled(word, known) for word in words]}
+            probe = {"kind": "exec", "argv": [fill(word, env) for word in words]}
+        case {"endpoint": _} if version < SPEC_VERSION:
+            raise ZLayerError(
+                f"{NODE_FAULT}its guard is too old for the probe: see the worker's log"
+            )
+        case {"endpoint": {"scheme": "tcp" | "http" | "https"} as endpoint}:
+            probe = _endpoint(endpoint, ports)
         case _:
-            raise ZLayerError("this worker's version does not know the probe: upgrade it")
+            raise ZLayerError(
+                f"{NODE_FAULT}this worker's version does not know the probe: upgrade it"
+            )
     return {
         "probe": probe,
         "every_ms": health["every_ms"],
@@ -133,3 +150,15 @@ def _health(
         "start_within_ms": health["start_within_ms"],
         "failures": health["failures"],
     }
+
+
+def _endpoint(endpoint: Mapping[str, Any], ports: Mapping[str, int]) -> dict[str, Any]:
+    kind = endpoint["scheme"]
+    probe = {"kind": kind, "port": ports[endpoint["port"]], "address": endpoint["address"]}
+    if kind != "tcp":
+        probe["path"] = endpoint["path"]
+    if kind == "https":
+        program = Path(__file__).with_name("https_probe.py").read_text()
+        # Not the link in a virtual environment, which may be replaced while the replica runs.
+        probe["client"] = [str(Path(find_interpreter()).resolve()), "-S", "-P", "-c", program]
+    return probe

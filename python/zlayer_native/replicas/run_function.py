@@ -28,5 +28,6 @@ async def _awaited(result: object) -> object:
 
 
 if __name__ == "__main__":
-    code = main(sys.argv[1])
+    del sys.argv[0]  # The function may parse arguments, and its own name is not one.
+    code = main(sys.argv[0])
     sys.exit(code if isinstance(code, int) else 0)

@@ -127,7 +127,12 @@ class ServiceRunner:
         if plan is None:
             return False  # Nothing is stopped on a guess.
         assigned = set(plan["assigned"])
-        self._unstarted = {f: s for f, s in self._unstarted.items() if f in assigned}
+        wanted = {replica["fence"] for replica in plan["start"]}
+        self._unstarted = {
+            fence: status
+            for fence, status in self._unstarted.items()
+            if fence in (assigned if status["state"] == "ended" else wanted)
+        }
         await self._stop_unwanted(plan, assigned)
         is_fenced = await self._hold_lease(plan["start"])
         for replica in plan["start"]:
@@ -166,13 +171,15 @@ class ServiceRunner:
         try:
             await self._driver.start(replica)
         except CannotStart as error:
-            self._unstarted[fence] = {
+            status: ReplicaStatus = {
                 "fence": fence,
                 "state": "starting" if error.is_early else "ended",
                 "restarts": 0,
                 "detail": str(error)[:250],
             }
-            _log.warning("a replica can't be started", replica=name, why=str(error))
+            if status != self._unstarted.get(fence):  # Not again with each attempt.
+                _log.warning("a replica can't be started", replica=name, why=str(error))
+            self._unstarted[fence] = status
         else:
             self._unstarted.pop(fence, None)
             _log.info("a replica is started", replica=name, version=replica["version"])

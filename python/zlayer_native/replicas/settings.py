@@ -6,9 +6,11 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
+from zlayer_native.errors import ZLayerError
 from zlayer_native.log import get_logger
 from zlayer_native.machine.kernel import why_no_pidfd
 from zlayer_native.replicas.assignment import Handler
+from zlayer_native.replicas.guard_program import find_guard
 
 if TYPE_CHECKING:
     from zlayer_native.config import ServicesConfig
@@ -45,7 +47,15 @@ def runnable(services: ServiceSettings | None) -> ServiceSettings | None:
 
     The node is then a member like any other, but gets no replicas.
     """
-    if services is None or services.handlers or not (why := why_no_pidfd()):
+    if services is None or services.handlers or not (why := why_no_pidfd() or _why_no_guard()):
         return services
     _log.warning("this node can't run replicas, and gets none", why=why)
     return None
+
+
+def _why_no_guard() -> str:
+    try:
+        find_guard()
+    except ZLayerError as error:
+        return str(error)
+    return ""

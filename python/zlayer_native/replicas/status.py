@@ -8,8 +8,12 @@ from typing import Any
 
 from zlayer_native._bridge.session import ReplicaStatus
 
-#: Phases of the guard in which a process may be left after it was told to stop.
-_ENDING = ("stopping", "killing")
+#: Begins the detail of a replica that does not run because of its machine. The leader reads it:
+#: such a failure does not count against the version.
+NODE_FAULT = "node fault: "
+
+#: The guard's names of limits, as the service file has them.
+_LIMITS = {"memory_bytes": "memory", "cpu_millis": "cpu"}
 
 
 def status_of(state: Mapping[str, Any]) -> ReplicaStatus:
@@ -29,16 +33,36 @@ def _state(state: Mapping[str, Any]) -> Any:
     if phase == "running":
         # Without a probe the guard has no verdict: what runs is healthy.
         return state["health"] or "healthy"
-    return "starting" if phase == "starting" else "unhealthy"
+    has_not_run = phase == "backoff" and state["exit"]["reason"] == "machine"
+    return "starting" if phase == "starting" or has_not_run else "unhealthy"
 
 
 def detail_of(state: Mapping[str, Any]) -> str:
-    """Say why a replica does not run, or is not healthy; empty while all is well."""
-    if state["phase"] == "running":
-        return str(state["health_detail"] or "") if state["health"] != "healthy" else ""
-    if state["phase"] in _ENDING and state["left"]:
-        return "processes that do not end: " + ", ".join(str(pid) for pid, _ in state["left"])
-    return "" if state["exit"] is None else exit_text(state["exit"])
+    """Say why a replica does not run, is not healthy, or is not as declared; else nothing."""
+    phase, left = state["phase"], ", ".join(str(pid) for pid, _ in state["left"])
+    if phase == "running" and state["health"] in ("healthy", None):
+        return _unenforced(state["limits_missing"])
+    if phase == "running":
+        return str(state["health_detail"] or "")
+    if phase == "killing" and left:
+        return f"processes that do not end: {left}"
+    if phase == "finishing" and left:
+        return f"its main process has ended; waiting for processes {left}"
+    cause = state.get("cause")  # A guard that could not be upgraded does not say.
+    if cause is not None:
+        return "" if cause["reason"] == "stopped" else exit_text(cause)
+    if (end := state["exit"]) is None:
+        return ""
+    if end["reason"] == "code" and end["code"] == 0 and state.get("outlived"):
+        return f"{exit_text(end)}, and it left processes behind: keep the program in the foreground"
+    return exit_text(end)
+
+
+def _unenforced(missing: list[str]) -> str:
+    if not missing:
+        return ""
+    names = ", ".join(_LIMITS.get(name, name) for name in missing)
+    return f"hard limit not enforced ({names}): the node's guard has no cgroup v2 controller for it"
 
 
 def exit_text(end: Mapping[str, Any]) -> str:
@@ -58,6 +82,8 @@ def exit_text(end: Mapping[str, Any]) -> str:
             return "stopped"
         case "spawn":
             return f"could not start: {end['detail']}"
+        case "machine":
+            return f"{NODE_FAULT}{end['detail']}"
         case "port_taken":
             return f"port {end['port']} is in use by another process"
         case other:

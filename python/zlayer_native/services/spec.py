@@ -135,6 +135,14 @@ def _probe(service: Service) -> dict[str, Any]:
     assert health is not None  # noqa: S101 - the caller looked
     if health.exec is not None:
         return {"exec": list(health.exec)}
+    if health.https is not None or health.address is not None:
+        endpoint = {
+            "scheme": "tcp" if health.tcp else "http" if health.http else "https",
+            "port": service.health_port,
+            "path": health.http or health.https or "",
+            "address": health.address,
+        }
+        return {"endpoint": endpoint}
     if health.http is not None:
         return {"http": {"port": service.health_port, "path": health.http}}
     return {"tcp": {"port": service.health_port}}
@@ -164,6 +172,9 @@ def declaration_of(name: str, replicas: int | None, spec: Spec) -> dict[str, Any
 
 
 def _probed(probe: Mapping[str, Any]) -> dict[str, Any]:
+    if endpoint := probe.get("endpoint"):
+        address = {"address": endpoint["address"]} if endpoint["address"] else {}
+        return {endpoint["scheme"]: endpoint["path"] or True, "port": endpoint["port"], **address}
     if "http" in probe:
         return {"http": probe["http"]["path"], "port": probe["http"]["port"]}
     return {"tcp": True, "port": probe["tcp"]["port"]} if "tcp" in probe else dict(probe)

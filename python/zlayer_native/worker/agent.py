@@ -34,6 +34,7 @@ from zlayer_native.errors import ForkedProcess, IdentityInUse, WorkerRemoved, ZL
 from zlayer_native.identity.store import Identity, IdentityStore
 from zlayer_native.log import get_logger
 from zlayer_native.machine import profile as machine
+from zlayer_native.machine.gpus import Gpus, find_gpus
 from zlayer_native.replicas.attached_driver import AttachedDriver
 from zlayer_native.replicas.guard_driver import GuardDriver
 from zlayer_native.replicas.runner import ServiceRunner
@@ -160,6 +161,7 @@ class Agent:
             self._renewer.hurry,
         )
         self._runner: ServiceRunner | None = None
+        self._gpus: Gpus = {}
         self._keeps_replicas = False
         self._hurries = False
         self._on_change = on_change
@@ -200,7 +202,9 @@ class Agent:
             identity = self.member.identity
             sampler = ResourceSampler(self._settings.data_dir)
             use = sampler.sample()
-            session = self._session = self._start_session(await self._options(identity))
+            if self._settings.services is not None:
+                self._gpus = await find_gpus()
+            session = self._session = self._start_session(self._options(identity))
             set_resources(session, use)  # Before the first dial, for the first report.
             try:
                 self.enrolled.set()
@@ -226,9 +230,10 @@ class Agent:
         self, session: SessionLike, node_id: int, services: ServiceSettings
     ) -> ServiceRunner:
         if services.handlers:
-            return ServiceRunner(session, AttachedDriver(services.handlers, node_id))
-        folder = self._settings.data_dir.absolute() / "worker" / "services"
-        return ServiceRunner(session, GuardDriver(folder, node_id))
+            return ServiceRunner(session, AttachedDriver(services.handlers, node_id, self._gpus))
+        data_dir = self._settings.data_dir.absolute()
+        folder = data_dir / "worker" / "services"
+        return ServiceRunner(session, GuardDriver(folder, node_id, self._gpus, data_dir=data_dir))
 
     def _wake_runner(self) -> None:
         if self._runner is not None:
@@ -263,7 +268,7 @@ class Agent:
         finally:
             await self._runner.close()
 
-    async def _options(self, identity: Identity) -> SessionOptions:
+    def _options(self, identity: Identity) -> SessionOptions:
         services = self._settings.services
         return {
             "cluster_id": identity.cluster_id,
@@ -277,7 +282,7 @@ class Agent:
             "version": VERSION,
             "inventory": None
             if services is None
-            else await machine.inventory(services.ports, services.handlers),
+            else machine.inventory(services.ports, self._gpus, services.handlers),
         }
 
     async def _renew(self) -> Identity:

@@ -9,7 +9,7 @@ from pathlib import Path
 import psutil
 import pytest
 
-from zlayer_native.machine.gpus import gpu_ids
+from zlayer_native.machine.gpus import find_gpus
 from zlayer_native.machine.profile import inventory
 
 #: Functions, constants and classes of errors as in nvidia-ml-py 13.
@@ -54,6 +54,7 @@ def install(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Install:
 
     def write(code: str) -> None:
         (tmp_path / "pynvml.py").write_text(f"{_PYNVML}\n{code}\n")
+        monkeypatch.delenv("CUDA_VISIBLE_DEVICES", raising=False)
         monkeypatch.syspath_prepend(str(tmp_path))
         monkeypatch.setenv("PYTHONPATH", str(tmp_path), prepend=":")
 
@@ -62,20 +63,40 @@ def install(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Install:
 
 async def test_a_node_has_its_gpus_as_devices(install: Install):
     install('GPUS = ["GPU-5a", "GPU-77"]')
-    found = await inventory((20_000, 20_009))
+    found = inventory((20_000, 20_009), await find_gpus())
     assert found["devices"] == [{"kind": "gpu", "id": "GPU-5a"}, {"kind": "gpu", "id": "GPU-77"}]
 
 
 async def test_of_a_divided_gpu_the_instances_count(install: Install):
     install('GPUS = ["GPU-5a", "GPU-77"]\nINSTANCES = {"GPU-77": {0: "MIG-a", 3: "MIG-b"}}')
-    assert await gpu_ids() == ["GPU-5a", "MIG-a", "MIG-b"]
+    assert await find_gpus() == {"GPU-5a": 0, "MIG-a": None, "MIG-b": None}
+
+
+@pytest.mark.parametrize(
+    ("visible", "found"),
+    [
+        ("1", {"GPU-77": 1}),
+        ("GPU-7, 0", {"GPU-77": 1, "GPU-5a": 0}),
+        ("2", {"MIG-a": None, "MIG-b": None}),
+        ("MIG-b", {"MIG-b": None}),
+        ("0,9,1", {"GPU-5a": 0}),
+        ("GPU-", {}),
+        ("", {}),
+    ],
+)
+async def test_a_worker_keeps_to_the_gpus_that_it_was_given(
+    install: Install, monkeypatch: pytest.MonkeyPatch, visible: str, found: dict[str, int | None]
+):
+    install('GPUS = ["GPU-5a", "GPU-77", "GPU-9"]\nINSTANCES = {"GPU-9": {0: "MIG-a", 3: "MIG-b"}}')
+    monkeypatch.setenv("CUDA_VISIBLE_DEVICES", visible)
+    assert await find_gpus() == found
 
 
 async def test_a_lost_gpu_does_not_take_the_others_along(
     install: Install, caplog: pytest.LogCaptureFixture
 ):
     install('GPUS = ["lost", "GPU-77"]')
-    assert await gpu_ids() == ["GPU-77"]
+    assert await find_gpus() == {"GPU-77": 1}
     assert "GPU 0: GPU is lost" in caplog.text
 
 
@@ -91,7 +112,7 @@ async def test_without_a_driver_there_are_none(
     install: Install, caplog: pytest.LogCaptureFixture, code: str, why: str
 ):
     install(code)
-    assert await gpu_ids() == []
+    assert await find_gpus() == {}
     assert why in caplog.text
 
 
@@ -100,7 +121,7 @@ async def test_a_driver_that_hangs_holds_nothing_up(
 ):
     install("def nvmlInit(): time.sleep(1000)")
     async with asyncio.timeout(30):
-        assert await gpu_ids(secs=0.5) == []
+        assert await find_gpus(secs=0.5) == {}
     assert "the driver has not answered for 0.5 s" in caplog.text
     left = [process.cmdline() for process in psutil.Process().children()]
     assert not [words for words in left if "zlayer_native.machine.nvml" in words]
@@ -112,5 +133,5 @@ async def test_the_extra_is_missed_only_beside_a_driver(
     monkeypatch.setattr("importlib.util.find_spec", lambda _: None)
     for device, is_told in ((tmp_path / "none", False), (tmp_path, True)):
         monkeypatch.setattr("zlayer_native.machine.gpus._CONTROL_DEVICE", device)
-        assert await gpu_ids() == []
+        assert await find_gpus() == {}
         assert ("zlayer-native[gpu]" in caplog.text) == is_told

@@ -9,7 +9,7 @@ pub type FeatureLevel = u32;
 pub const MIN: FeatureLevel = 1;
 
 /// Highest level that this version speaks.
-pub const MAX: FeatureLevel = 3;
+pub const MAX: FeatureLevel = 4;
 
 /// The feature levels that a server speaks, both ends included.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]

@@ -28,7 +28,8 @@ use crate::placement::{Affinity, Demand, DeviceDemand, PortDemand};
 use crate::rollout::{OnFailure, Order, UpdatePolicy};
 use crate::selector::ValueRule;
 use crate::service::{
-    Disconnect, Health, Kind, Limit, Logs, Probe, Restart, RestartOn, Run, ServiceVerb, Spec,
+    Disconnect, Health, Kind, Limit, Logs, Probe, Restart, RestartOn, Run, Scheme, ServiceVerb,
+    Spec,
 };
 
 /// Level that brought services.
@@ -81,6 +82,9 @@ fn health_level(health: &Health) -> FeatureLevel {
     let Health { probe, every_ms: _, timeout_ms: _, start_within_ms: _, failures: _ } = health;
     match probe {
         Probe::Http { port: _, path: _ } | Probe::Tcp { port: _ } | Probe::Exec(_) => FIRST,
+        Probe::Endpoint { scheme, port: _, path: _, address: _ } => match scheme {
+            Scheme::Tcp | Scheme::Http | Scheme::Https => 4,
+        },
     }
 }
 

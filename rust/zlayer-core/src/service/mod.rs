@@ -11,7 +11,7 @@ mod step;
 mod verb;
 
 pub use error::ServiceError;
-pub use process::{Health, Limit, Logs, Probe, Restart, RestartOn};
+pub use process::{Health, Limit, Logs, Probe, Restart, RestartOn, Scheme};
 pub use record::{
     FORMER_KEPT, FormerReplica, Intent, REPLICAS_MAX, ReplicaRecord, ServiceRecord, SlotRecord,
     VERSIONS_KEPT, VersionRecord,

@@ -1,5 +1,7 @@
 //! How a worker runs and watches the processes of a replica.
 
+use std::net::IpAddr;
+
 use serde::{Deserialize, Serialize};
 
 use super::error::{ServiceError, invalid};
@@ -78,6 +80,30 @@ pub enum Probe {
     },
     /// A program in the replica's environment; exit code 0 is healthy.
     Exec(Vec<String>),
+    /// A probe over TLS, or at a given address. It is a variant of its own so that a worker that does not know it refuses
+    /// the replica, instead of probing something else.
+    Endpoint {
+        /// What is spoken.
+        scheme: Scheme,
+        /// Name of the port.
+        port: String,
+        /// Path, from the `/` on; empty for TCP.
+        path: String,
+        /// None: where the port is listened on.
+        address: Option<IpAddr>,
+    },
+}
+
+/// What a [`Probe::Endpoint`] speaks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Scheme {
+    /// As [`Probe::Tcp`].
+    Tcp,
+    /// As [`Probe::Http`].
+    Http,
+    /// The same over TLS. The certificate is not checked.
+    Https,
 }
 
 /// When a replica that ended is started again on its node.
@@ -158,10 +184,20 @@ impl Health {
             Probe::Exec(words) if !is_command(words) => {
                 return invalid("health.probe.exec", "a program and its arguments");
             }
-            Probe::Http { .. } | Probe::Tcp { .. } | Probe::Exec(_) => {}
+            Probe::Endpoint { scheme: Scheme::Tcp, path, .. } if !path.is_empty() => {
+                return invalid("health.probe.endpoint.path", "empty for tcp");
+            }
+            Probe::Endpoint { scheme: Scheme::Http | Scheme::Https, path, .. }
+                if !is_path(path) =>
+            {
+                return invalid("health.probe.endpoint.path", "a path that begins with /");
+            }
+            Probe::Http { .. } | Probe::Tcp { .. } | Probe::Exec(_) | Probe::Endpoint { .. } => {}
         }
         match &self.probe {
-            Probe::Http { port, .. } | Probe::Tcp { port } if !ports.contains(&port.as_str()) => {
+            Probe::Http { port, .. } | Probe::Tcp { port } | Probe::Endpoint { port, .. }
+                if !ports.contains(&port.as_str()) =>
+            {
                 let why =
                     format!("one of the service's ports ({}), got {port:?}", ports.join(", "));
                 invalid("health.probe.port", why)

@@ -1,0 +1,22 @@
+"""The soft resource limits that a daemon was started with. Its replicas get those, not its own."""
+
+from __future__ import annotations
+
+import resource
+from collections.abc import Mapping
+
+#: The limits that a daemon changes for itself.
+_CHANGED = {"core": resource.RLIMIT_CORE, "nofile": resource.RLIMIT_NOFILE}
+
+_at_start: dict[str, int] = {}
+
+
+def remember() -> None:
+    """Note the limits, before the daemon changes them. A second call changes nothing."""
+    for name, kind in _CHANGED.items():
+        _at_start.setdefault(name, resource.getrlimit(kind)[0])
+
+
+def at_start() -> Mapping[str, int]:
+    """Return the limits that were noted, by name; -1 is no limit."""
+    return _at_start

@@ -1,0 +1,71 @@
+"""The account that a replica runs as."""
+
+from __future__ import annotations
+
+import os
+import pwd
+from dataclasses import dataclass
+
+from zlayer_native.errors import ZLayerError
+
+
+@dataclass(frozen=True, slots=True)
+class Ids:
+    """The user and the groups that a process changes to."""
+
+    uid: int
+    gid: int
+    groups: list[int]
+
+
+@dataclass(frozen=True, slots=True)
+class Account:
+    """An account of this machine.
+
+    Attributes:
+        variables: `HOME`, `USER`, `LOGNAME` and `SHELL`, as far as they are known.
+        ids: None if the replica keeps the worker's own.
+    """
+
+    variables: dict[str, str]
+    ids: Ids | None
+
+
+def account_of(name: str | None) -> Account:
+    """Look up a service's `user`; None is the worker's own. A directory service may block it.
+
+    Raises:
+        ZLayerError: there is no such user, or this worker can't become it.
+    """
+    if name is None:
+        return _own_account()
+    try:
+        entry = pwd.getpwnam(name)
+    except KeyError:
+        raise ZLayerError(f"there is no user {name} on this machine") from None
+    if os.geteuid() == 0:
+        # Asked for by user: a directory service need not list all of its groups.
+        groups = os.getgrouplist(entry.pw_name, entry.pw_gid)
+        return Account(_variables(entry), Ids(entry.pw_uid, entry.pw_gid, groups))
+    if os.geteuid() != entry.pw_uid:
+        raise ZLayerError(f"only a worker that runs as root can run a replica as {name}")
+    return Account(_variables(entry), None)
+
+
+def _own_account() -> Account:
+    try:
+        variables = _variables(pwd.getpwuid(os.geteuid()))
+    except KeyError:  # A container may run as any number.
+        variables = {}
+    if "HOME" in os.environ:
+        variables["HOME"] = os.environ["HOME"]
+    return Account(variables, None)
+
+
+def _variables(entry: pwd.struct_passwd) -> dict[str, str]:
+    return {
+        "HOME": entry.pw_dir or "/",
+        "USER": entry.pw_name,
+        "LOGNAME": entry.pw_name,
+        "SHELL": entry.pw_shell or "/bin/sh",
+    }

@@ -1,0 +1,39 @@
+"""Program of an HTTPS probe: `ADDRESS PORT PATH`. Exit code 0 is healthy; otherwise it says why.
+
+The guard is given this text and runs it with the bare interpreter, so probes go on while the
+package is being upgraded. It may import only the standard library. The certificate is not checked:
+the probe asks whether the replica answers, and sends nothing secret.
+"""
+
+import re
+import socket
+import ssl
+import sys
+
+
+def probe(address: str, port: int, path: str) -> str:
+    """Return what is wrong; empty for a status of 200 to 399. The guard enforces the timeout."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname = False
+    context.verify_mode = ssl.CERT_NONE
+    host = f"[{address}]:{port}" if ":" in address else f"{address}:{port}"
+    if address == "::1" or address.startswith("127."):
+        host = "localhost"
+    headers = f"Host: {host}\r\nUser-Agent: zlayer-guard\r\nConnection: close\r\n"
+    try:
+        with (
+            socket.create_connection((address, port)) as plain,
+            context.wrap_socket(plain, server_hostname="localhost") as link,
+            link.makefile("rb") as answer,
+        ):
+            link.sendall(f"GET {path} HTTP/1.0\r\n{headers}\r\n".encode())
+            line = answer.readline(80).decode("latin-1").strip()
+    except OSError as error:
+        return str(error)
+    return "" if re.match(r"HTTP/1\.[01] [23][0-9][0-9]", line) else f"it answered {line!a}"
+
+
+if __name__ == "__main__":
+    wrong = probe(sys.argv[1], int(sys.argv[2]), sys.argv[3])
+    sys.stdout.write(wrong)
+    sys.exit(bool(wrong))

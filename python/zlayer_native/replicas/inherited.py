@@ -1,0 +1,59 @@
+"""What a replica inherits from its worker: a few variables, and for `python:` the interpreter."""
+
+from __future__ import annotations
+
+import os
+import site
+import sys
+from pathlib import Path
+
+from zlayer_native.machine.interpreter import find_interpreter
+
+#: Variables of the worker that every replica gets, beside those of the locale (`LC_…`).
+_NAMES = ("CUDA_DEVICE_ORDER", "CUDA_VISIBLE_DEVICES", "LANG", "LANGUAGE", "PATH", "TZ")
+#: Variables that an interpreter's environment depends on, beside its own (`PYTHON…`).
+_OF_INTERPRETER = ("CONDA_PREFIX", "LD_LIBRARY_PATH", "VIRTUAL_ENV")
+
+
+def worker_variables() -> dict[str, str]:
+    """Return the variables that every replica starts from."""
+    found = {
+        name: value
+        for name, value in os.environ.items()
+        if name in _NAMES or name.startswith("LC_")
+    }
+    # Output goes to a pipe, where Python would hold it back, and lose it at a stop.
+    return {**found, "PYTHONUNBUFFERED": "1"}
+
+
+def interpreter_variables() -> dict[str, str]:
+    """Return the variables with which another process finds the modules that this one finds."""
+    found = {name: os.environ[name] for name in _OF_INTERPRETER if name in os.environ}
+    if not sys.flags.ignore_environment:
+        found |= {name: value for name, value in os.environ.items() if name.startswith("PYTHON")}
+    if paths := found.get("PYTHONPATH"):  # The replica has another working directory.
+        absolute = (str(Path(path).absolute()) for path in paths.split(os.pathsep))
+        found["PYTHONPATH"] = os.pathsep.join(absolute)
+    if site.USER_BASE and site.USER_SITE in sys.path:  # The replica may have another home.
+        found["PYTHONUSERBASE"] = site.USER_BASE
+    return found
+
+
+def interpreter_command() -> list[str]:
+    """Return this process's interpreter, with the options that it was started with.
+
+    Raises:
+        ZLayerError: none is found.
+    """
+    flags = sys.flags
+    return [
+        find_interpreter(),
+        *["-O"] * flags.optimize,
+        *["-B"] * bool(flags.dont_write_bytecode),
+        *["-s"] * bool(flags.no_user_site),
+        *(f"-W{option}" for option in sys.warnoptions),
+        *(
+            f"-X{key}" if value is True else f"-X{key}={value}"
+            for key, value in sys._xoptions.items()
+        ),
+    ]

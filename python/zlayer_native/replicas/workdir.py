@@ -1,0 +1,59 @@
+"""The folders of replicas without a `workdir`: one for each slot, below the guard's folder."""
+
+from __future__ import annotations
+
+import os
+import stat
+from pathlib import Path
+
+from zlayer_native.log import get_logger
+from zlayer_native.replicas.account import Ids
+
+_WORK = "work"
+#: Lets others pass through a folder, but not list it.
+_PASS = stat.S_IXGRP | stat.S_IXOTH
+
+_log = get_logger(__name__)
+
+
+def make_workdir(folder: Path, slot: str, ids: Ids | None) -> Path:
+    """Return a slot's own folder, which stays for the next replica, and give it to this user."""
+    path = folder / _WORK / slot
+    for one in (folder, path.parent, path):
+        one.mkdir(mode=0o700, parents=True, exist_ok=True)
+    if ids is not None and path.stat().st_uid != ids.uid:
+        # The folder itself comes last, so that an interrupted change is repeated.
+        for _, folders, files, descriptor in os.fwalk(path):
+            for name in (*folders, *files):
+                os.chown(name, ids.uid, ids.gid, dir_fd=descriptor, follow_symlinks=False)
+        os.chown(path, ids.uid, ids.gid)
+    return path
+
+
+def let_users_through(folder: Path, data_dir: Path) -> None:
+    """Let the replicas of other users reach their folders by the absolute path, if there are any.
+
+    Folders up to `data_dir` are opened for passing, unless that would expose something else in
+    them. Folders above it are never changed. The log names one that stays closed.
+    """
+    work = folder / _WORK
+    if not work.is_dir() or all(one.lstat().st_uid == os.geteuid() for one in work.iterdir()):
+        return
+    inner = None
+    for path in (work, *work.parents):
+        mode = stat.S_IMODE(path.stat().st_mode)
+        if not mode & stat.S_IXOTH:
+            if not path.is_relative_to(data_dir) or (inner and _has_open_entry(path, but=inner)):
+                _log.warning(
+                    "replicas of other users can't reach their folders by the absolute path:"
+                    " run `chmod a+x` on this folder, or give their services a workdir",
+                    folder=str(path),
+                )
+                return
+            path.chmod(mode | _PASS)
+        inner = path
+
+
+def _has_open_entry(folder: Path, *, but: Path) -> bool:
+    others = stat.S_IRWXG | stat.S_IRWXO
+    return any(one.lstat().st_mode & others for one in folder.iterdir() if one != but)

@@ -1,0 +1,92 @@
+"""`${NAME}` in a service's `exec` and `env`: what is put in, and what stays as it is written."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterator, Mapping
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from zlayer_native.services.declaration import Service
+
+#: `${NAME}`, or its escape `$${NAME}`.
+_REFERENCE = re.compile(r"(?P<escape>\$?)\$\{(?P<name>[A-Za-z_][A-Za-z0-9_]*)\}")
+#: `$PORT_HTTP`, which only a shell would replace.
+_BARE = re.compile(r"\$((?:PORT|ZLAYER)_[A-Z0-9_]+)")
+#: Options after which a shell or an interpreter takes a script, with variables of its own.
+_SCRIPT_OPTION = re.compile(r"-[a-z]*[ce]")
+
+#: Beginnings of the variables that the cluster gives a replica.
+GIVEN_PREFIXES = ("PORT_", "ZLAYER_")
+#: The replica's GPUs by number, for programs that can't read UUIDs.
+GPU_INDICES = "ZLAYER_DEVICES_GPU_INDICES"
+_OF_EVERY_REPLICA = frozenset(
+    f"ZLAYER_{name}" for name in ("FENCE", "NODE_ID", "REPLICA", "SERVICE", "SLOT", "VERSION")
+)
+#: Variables that a process usually gets from its account or its worker.
+_USUAL = frozenset(
+    ("CUDA_VISIBLE_DEVICES", "HOME", "LANG", "LC_ALL", "LOGNAME", "PATH", "SHELL", "TZ", "USER")
+)
+
+
+def port_variable(name: str) -> str:
+    """Return the variable that holds a port, such as `PORT_HTTP`."""
+    return f"PORT_{_upper(name)}"
+
+
+def device_variable(kind: str) -> str:
+    """Return the variable that holds the ids of a replica's devices of one kind."""
+    return f"ZLAYER_DEVICES_{_upper(kind)}"
+
+
+def _upper(name: str) -> str:
+    return re.sub(r"[^A-Z0-9]", "_", name.upper())
+
+
+def fill(text: str, known: Mapping[str, str]) -> str:
+    """Replace `${NAME}` by its value and `$${NAME}` by `${NAME}`; leave unknown names alone."""
+
+    def replaced(found: re.Match[str]) -> str:
+        if found["name"] not in known:
+            return found[0]
+        return found[0][1:] if found["escape"] else known[found["name"]]
+
+    return _REFERENCE.sub(replaced, text)
+
+
+def variable_warnings(service: Service) -> Iterator[str]:
+    """Yield a warning for each text that has variables which are not put in."""
+    given = {
+        *_OF_EVERY_REPLICA,
+        *map(port_variable, service.ports),
+        *map(device_variable, service.resources.devices),
+        *([GPU_INDICES] if "gpu" in service.resources.devices else []),
+    }
+    for name, value in service.env.items():
+        if left := _left(value, {*given, name}.__contains__):
+            yield (
+                f"env.{name}: {left} is passed on as written; only this service's ${{PORT_…}} and"
+                f" ${{ZLAYER_…}}, and ${{{name}}} itself, are put in"
+            )
+    known = {*given, *service.env, *_USUAL}
+    probe = service.health.exec if service.health is not None else None
+    for key, words in (("exec", service.exec), ("health.exec", probe)):
+        if words and (left := _left_in_command(words, known)):
+            yield (
+                f"{key}: {left} is passed on as written; write ${{NAME}} with the name of one of"
+                " this service's ports or variables"
+            )
+
+
+def _left_in_command(words: tuple[str, ...], known: set[str]) -> str:
+    text = " ".join(words)
+    if any(_SCRIPT_OPTION.fullmatch(word) for word in words):
+        return _left(text, lambda name: name in known or not name.startswith(GIVEN_PREFIXES))
+    bare = (found[0] for found in _BARE.finditer(text))
+    return ", ".join(filter(None, (_left(text, known.__contains__), *bare)))
+
+
+def _left(text: str, is_known: Callable[[str], bool]) -> str:
+    """List the references of a text that stay as they are."""
+    names = (found for found in _REFERENCE.finditer(text) if not is_known(found["name"]))
+    return ", ".join(dict.fromkeys(found[0] for found in names))
