@@ -15,7 +15,8 @@ class WorkerLimits(Model):
         connections_max: worker connections in all; twice the fleet, since all may reconnect.
         connections_per_source_max: of one source address; a fleet behind one NAT needs them all.
         beats_per_second_per_worker: reports a second of one worker; 0 sets no limit.
-        bytes_per_second_per_worker: bytes a second that one connection may send; 0: no limit.
+        bytes_per_second_per_worker: bytes a second that one connection may send, apart from logs
+            and reports of its replicas; 0 sets no limit.
     """
 
     connections_max: Count = 20_000

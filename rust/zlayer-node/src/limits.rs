@@ -135,6 +135,13 @@ impl SharedRate {
             })
             .is_ok()
     }
+
+    /// Return the milliseconds until no more than `used` of the burst are in use.
+    pub(crate) fn wait_ms(&self, now: MonoMs, per_second: u32, used: u32) -> u64 {
+        let Some(step_us) = 1_000_000_u64.checked_div(u64::from(per_second)) else { return 0 };
+        let due_us = self.due_us.load(Ordering::Relaxed);
+        MonoMs(due_us.saturating_sub(step_us * u64::from(used)) / 1_000).since(now)
+    }
 }
 
 /// Limits the rate of new connections, in all and per source address. The burst is one second's worth.

@@ -107,7 +107,27 @@ fn shown(text: &str) -> String {
     text.chars().filter(|c| !c.is_control()).take(DETAIL_MAX).collect()
 }
 
+/// Bytes of the replicas in a report at most. Chosen: with a hello it stays below a server's limit of a message.
+const REPORT_BYTES: usize = 192 << 10;
+
+/// Bytes of a replica in a report without its detail, at most for fences below 2^42.
+const REPLICA_BYTES: usize = 20;
+
+/// Return the bytes that each detail of a report may have, so that the report fits into a message.
+fn detail_bytes_max(report: &NodeReport) -> usize {
+    let room = REPORT_BYTES.saturating_sub(report.replicas.len() * REPLICA_BYTES);
+    let lengths = report.replicas.iter().map(|one| one.detail.len()).filter(|length| *length > 0);
+    if lengths.clone().sum::<usize>() <= room { room } else { room / lengths.count() }
+}
+
+/// Return the longest start of a text that has at most so many bytes.
+fn start_of(text: &str, bytes_max: usize) -> &str {
+    (0..=bytes_max.min(text.len())).rev().find_map(|end| text.get(..end)).unwrap_or_default()
+}
+
+/// Write a report. Details are shortened where the report would be too large for a server.
 pub(crate) fn report_to_wire(report: &NodeReport) -> v1::ReplicaReport {
+    let detail_bytes = detail_bytes_max(report);
     let replicas = report.replicas.iter().map(|replica| v1::ReplicaStatus {
         fence: replica.fence,
         state: match replica.state {
@@ -119,7 +139,7 @@ pub(crate) fn report_to_wire(report: &NodeReport) -> v1::ReplicaReport {
         }
         .into(),
         restarts: replica.restarts,
-        detail: replica.detail.clone(),
+        detail: start_of(&replica.detail, detail_bytes).to_owned(),
     });
     v1::ReplicaReport {
         revision: report.revision,
@@ -135,6 +155,17 @@ fn port(number: u32) -> u16 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_report_of_thousands_of_failing_replicas_fits_into_a_message() {
+        let (state, detail) = (ReplicaState::Unhealthy, "é".repeat(DETAIL_MAX));
+        let failing = ReplicaStatus { fence: 1 << 40, state, restarts: 1_000, detail };
+        let report = NodeReport { replicas: vec![failing; 3_000], ..NodeReport::default() };
+        let wire = report_to_wire(&report);
+        assert!(zlayer_wire::Message::encoded_len(&wire) <= REPORT_BYTES);
+        assert_eq!(wire.replicas.len(), 3_000);
+        assert!(wire.replicas.iter().all(|replica| replica.detail == "é".repeat(22)));
+    }
 
     #[test]
     fn what_is_written_is_read() {

@@ -27,11 +27,23 @@ pub enum ConnectionEnd {
     ServerLost,
     /// Its process was replaced, or does not answer probes.
     NoAnswer,
+    /// It carried more bytes than a connection without grants may.
+    ByteRate,
+    /// It carried more bytes than a connection with grants may.
+    ByteRateWithGrants,
+    /// Its node sent more reports than the limit.
+    ReportRate,
+    /// It carried a report above the size limit.
+    ReportSize,
+    /// Its node opened more connections than the limit, and it was the oldest.
+    ConnectionCount,
+    /// It exceeded a limit of HTTP/2 on cancelled streams or small frames.
+    FrameFlood,
 }
 
 impl ConnectionEnd {
     /// All of them.
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 15] = [
         Self::Unknown,
         Self::Closed,
         Self::Reset,
@@ -41,11 +53,30 @@ impl ConnectionEnd {
         Self::Ended,
         Self::ServerLost,
         Self::NoAnswer,
+        Self::ByteRate,
+        Self::ByteRateWithGrants,
+        Self::ReportRate,
+        Self::ReportSize,
+        Self::ConnectionCount,
+        Self::FrameFlood,
     ];
 
     /// Return the one with this number, which is its position; one of a later version is not known.
     pub fn numbered(number: u32) -> Self {
         Self::ALL.get(number as usize).copied().unwrap_or_default()
+    }
+
+    /// Whether the server ended the connection because of a limit.
+    pub fn is_limit(self) -> bool {
+        matches!(
+            self,
+            Self::ByteRate
+                | Self::ByteRateWithGrants
+                | Self::ReportRate
+                | Self::ReportSize
+                | Self::ConnectionCount
+                | Self::FrameFlood
+        )
     }
 
     /// Return the number.
@@ -66,6 +97,12 @@ impl fmt::Display for ConnectionEnd {
             Self::Ended => "connection ended by the server",
             Self::ServerLost => "its server is gone",
             Self::NoAnswer => "no answer to probes",
+            Self::ByteRate => "connection over the limit bytes_per_second_per_worker",
+            Self::ByteRateWithGrants => "connection over the limit bytes_per_second_with_grants",
+            Self::ReportRate => "reports over the limit beats_per_second_per_worker",
+            Self::ReportSize => "report over the limit message_bytes_max",
+            Self::ConnectionCount => "connections over the limit connections_per_node_max",
+            Self::FrameFlood => "connection over the HTTP/2 limit on resets and small frames",
         })
     }
 }

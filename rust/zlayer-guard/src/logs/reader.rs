@@ -6,6 +6,12 @@ use std::path::Path;
 
 use super::{HEAD, LogFile, MAGIC, MAX_RECORD, Stream, files};
 
+/// A chunk has at most one record for so many bytes of [`Query::max`], so that output in tiny pieces fits into an answer too.
+const BYTES_PER_RECORD: usize = 96;
+
+/// Records that a chunk may have however small it is.
+const RECORDS_MIN: usize = 1_024;
+
 /// One record's place in a [`Chunk`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Record {
@@ -93,7 +99,9 @@ fn read_file(file: &LogFile, query: Query, chunk: &mut Chunk) -> io::Result<bool
         if unix_ms < query.since_unix_ms {
             input.seek_relative(length as i64)?;
         } else {
-            if !chunk.records.is_empty() && chunk.data.len() + length > query.max {
+            let is_full = chunk.data.len() + length > query.max
+                || chunk.records.len() >= RECORDS_MIN.max(query.max / BYTES_PER_RECORD);
+            if is_full && !chunk.records.is_empty() {
                 return Ok(false);
             }
             let from = chunk.data.len();

@@ -21,6 +21,9 @@ use super::outbox::{Outbox, outbox};
 /// Largest message that is accepted from a server, in bytes.
 const MESSAGE_BYTES_MAX: usize = 4 * 1024 * 1024;
 
+/// Answers to requests for logs that are sent at once; the others wait. Chosen: a heartbeat takes turns with each of them.
+const SENDING_MAX: usize = 4;
+
 type Client = ControlPlaneServiceClient<H2Client>;
 type Sending = Pin<Box<dyn Future<Output = ()> + Send>>;
 type Opening<T> = Pin<Box<dyn Future<Output = Result<Streaming<T>, Status>> + Send>>;
@@ -45,7 +48,7 @@ pub struct Link {
     outbox: Outbox<ReportStatusRequest>,
     acks: Inbound<ReportStatusResponse>,
     watch: Inbound<WatchAssignmentsResponse>,
-    /// Answers to requests for output that are on their way.
+    /// Answers to requests for output that are on their way or wait for their turn.
     sending: Vec<Sending>,
     connection: H2Connection,
 }
@@ -132,7 +135,12 @@ impl Link {
     /// Poll for the next event. Acks go before assignments.
     pub fn poll_event(&mut self, cx: &mut Context<'_>) -> Poll<LinkEvent> {
         let ended = Pin::new(&mut self.connection).poll(cx);
-        self.sending.retain_mut(|sending| sending.as_mut().poll(cx).is_pending());
+        let mut under_way = 0;
+        self.sending.retain_mut(|sending| {
+            let is_left = under_way == SENDING_MAX || sending.as_mut().poll(cx).is_pending();
+            under_way = SENDING_MAX.min(under_way + usize::from(is_left));
+            is_left
+        });
         match self.acks.poll_message(cx) {
             Poll::Ready(Ok(ack)) => return Poll::Ready(LinkEvent::Ack(ack)),
             Poll::Ready(Err(failure)) => {

@@ -24,7 +24,7 @@ fn patient_cluster() -> Cluster {
 }
 
 /// A service whose replicas are where the test puts them.
-struct Service<'a> {
+pub(crate) struct Service<'a> {
     cluster: &'a Cluster,
     revision: u64,
     /// Node and fence of the replica in each slot.
@@ -34,7 +34,7 @@ struct Service<'a> {
 
 impl<'a> Service<'a> {
     /// Declare the service, with these nodes for its slots.
-    fn declare(cluster: &'a Cluster, nodes: &[NodeId]) -> Self {
+    pub(crate) fn declare(cluster: &'a Cluster, nodes: &[NodeId]) -> Self {
         for &node_id in nodes {
             let inventory = Some(Inventory {
                 os: "linux".into(),

@@ -17,7 +17,7 @@ use crate::worker::soon;
 /// Most transactions of a batch, and most calls of a connection.
 const MOST: usize = 128;
 
-async fn connect(
+pub(crate) async fn connect(
     cluster: &Cluster,
     id: NodeId,
 ) -> (CoordinationServiceClient<H2Client>, H2ConnectionTask) {

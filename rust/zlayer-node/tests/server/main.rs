@@ -10,6 +10,7 @@ mod pki;
 mod ports;
 
 mod assignments;
+mod back_pressure;
 mod batches;
 mod cluster;
 mod coordination;

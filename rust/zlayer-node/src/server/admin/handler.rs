@@ -43,7 +43,7 @@ pub(crate) async fn handle_admin_request(
         AdminRequest::Service(query) => return scheduler::service(shared, &query).await,
         AdminRequest::ServiceNews(after) => return scheduler::service_news(shared, after).await,
         AdminRequest::ReadLogs(query) => {
-            let found = shared.log_requests.ask(&shared.registry, &query).await;
+            let found = shared.log_requests.ask(&shared.registry, &shared.limits, &query).await;
             return Ok(AdminResponse::Document(found.unwrap_or_default()));
         }
         AdminRequest::Members {} if replicated.is_none() => {

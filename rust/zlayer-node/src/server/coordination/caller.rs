@@ -92,9 +92,9 @@ impl Caller {
             self.fresh().await?;
             self.check_now(needed)?;
         }
-        // What a worker without grants sends needs no more than the rate of heartbeats.
+        // The grant may be newer than the connection.
         let rate = self.shared.limits.bytes_per_second_with_grants;
-        self.connection.socket.byte_rate.store(rate, Ordering::Relaxed);
+        self.connection.socket.budget.raise_for_grants(rate);
         Ok(())
     }
 

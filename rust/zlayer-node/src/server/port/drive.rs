@@ -3,6 +3,7 @@
 //! hyper would spawn a task for each stream. Polled here, a stream costs one boxed future, and a beat one poll of one
 //! task.
 
+use std::error::Error;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, Waker};
@@ -12,6 +13,7 @@ use hyper::server::conn::http2;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, Sleep, sleep_until};
+use zlayer_core::liveness::ConnectionEnd;
 
 use super::meter::Metered;
 use super::nudge::Nudge;
@@ -126,6 +128,10 @@ impl ConnectionDriver {
         if let Poll::Ready(ended) = Pin::new(&mut self.http).poll(cx) {
             if let Err(error) = ended {
                 tracing::debug!(node_id = self.connection.node_id, %error, "connection");
+                let cause = error.source().and_then(|cause| cause.downcast_ref::<h2::Error>());
+                if cause.and_then(h2::Error::reason) == Some(h2::Reason::ENHANCE_YOUR_CALM) {
+                    self.connection.socket.note(ConnectionEnd::FrameFlood);
+                }
             }
             return Poll::Ready(());
         }
@@ -192,6 +198,10 @@ impl Future for ConnectionDriver {
 
 impl Drop for ConnectionDriver {
     fn drop(&mut self) {
+        if let Some(limit) = self.connection.socket.end().filter(|end| end.is_limit()) {
+            let (node_id, address) = (self.connection.node_id, self.connection.address);
+            tracing::warn!(node_id, %address, why = %limit, "a connection was closed at a limit");
+        }
         self.shared.registry.remove(&self.connection);
         self.shared.metrics.connections_closed.add(1);
     }

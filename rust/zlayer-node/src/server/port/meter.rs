@@ -1,4 +1,4 @@
-//! Limits the rate of bytes that a connection can send: a token bucket below TLS.
+//! Counts the bytes that a connection's peer sends against its budget, below TLS.
 //!
 //! It also covers HTTP/2 frames that have no limit of their own, such as PING and SETTINGS.
 
@@ -7,37 +7,32 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use zlayer_core::liveness::ConnectionEnd;
-use zlayer_core::time::MonoMs;
 
+use super::byte_budget::ByteBudget;
 use crate::clock::Clock;
-use crate::limits::TokenBucket;
-
-/// Burst of bytes, in seconds of the allowed rate: four of the largest messages at the default rate.
-const BURST_SECONDS: u32 = 16;
-
-fn burst(bytes_per_second: u32) -> u32 {
-    bytes_per_second.saturating_mul(BURST_SECONDS)
-}
 
 /// What a connection's socket shares with those who serve the connection.
 #[derive(Debug, Default)]
 pub(crate) struct SocketState {
-    /// Bytes a second that the peer may send; 0 for no limit.
-    pub(crate) byte_rate: AtomicU32,
+    clock: Clock,
+    /// What the peer may send.
+    pub(crate) budget: ByteBudget,
     /// Number of the [`ConnectionEnd`] that the socket has come to; 0 before.
     end: AtomicU32,
 }
 
 impl SocketState {
-    fn of_rate(byte_rate: u32) -> Self {
-        Self { byte_rate: AtomicU32::new(byte_rate), ..Self::default() }
+    /// Return how long the answer to a call has to wait because the peer sends too fast.
+    pub(crate) fn call_delay(&self) -> Duration {
+        self.budget.delay(self.clock.now())
     }
 
     /// Note how the socket ended. The first call decides.
-    fn note(&self, end: ConnectionEnd) {
+    pub(crate) fn note(&self, end: ConnectionEnd) {
         let _ = self.end.compare_exchange(0, end.number(), Ordering::Relaxed, Ordering::Relaxed);
     }
 
@@ -48,7 +43,6 @@ impl SocketState {
             ErrorKind::HostUnreachable | ErrorKind::NetworkUnreachable | ErrorKind::NetworkDown => {
                 ConnectionEnd::Unreachable
             }
-            ErrorKind::QuotaExceeded => ConnectionEnd::Invalid,
             _ => ConnectionEnd::Reset,
         });
         error
@@ -61,34 +55,30 @@ impl SocketState {
     }
 }
 
-/// A stream whose reads fail once the peer has sent more than the rate and the burst allow.
+/// A stream whose reads fail once the peer has sent more than its budget.
 #[derive(Debug)]
 pub(crate) struct Metered<T> {
     inner: T,
-    clock: Clock,
-    bucket: TokenBucket,
     state: Arc<SocketState>,
 }
 
 impl<T> Metered<T> {
     /// Limit the reads of `inner`; a rate of 0 sets no limit.
     pub(crate) fn new(inner: T, clock: Clock, bytes_per_second: u32) -> Self {
-        let bucket = TokenBucket::full(clock.now(), burst(bytes_per_second));
-        Self { inner, clock, bucket, state: Arc::new(SocketState::of_rate(bytes_per_second)) }
+        let (budget, end) = (ByteBudget::new(bytes_per_second), AtomicU32::new(0));
+        Self { inner, state: Arc::new(SocketState { clock, budget, end }) }
     }
 
-    /// What it shares: the rate may be changed.
+    /// What it shares with those who serve the connection.
     pub(crate) fn state(&self) -> Arc<SocketState> {
         Arc::clone(&self.state)
     }
 
-    fn spend(&mut self, bytes: usize, now: MonoMs) -> io::Result<()> {
-        let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
-        let rate = self.state.byte_rate.load(Ordering::Relaxed);
-        if self.bucket.take_many(now, bytes, rate, burst(rate)) {
-            return Ok(());
-        }
-        Err(io::Error::new(io::ErrorKind::QuotaExceeded, "more bytes than the limit"))
+    fn spend(&self, bytes: usize) -> io::Result<()> {
+        self.state.budget.spend(bytes, self.state.clock.now()).map_err(|limit| {
+            self.state.note(limit);
+            io::Error::new(ErrorKind::QuotaExceeded, limit.to_string())
+        })
     }
 }
 
@@ -105,8 +95,7 @@ impl<T: AsyncRead + Unpin> AsyncRead for Metered<T> {
         if bytes == 0 {
             self.state.note(ConnectionEnd::Closed);
         }
-        let now = self.clock.now();
-        Poll::Ready(self.spend(bytes, now).map_err(|error| self.state.failed(error)))
+        Poll::Ready(self.spend(bytes))
     }
 }
 

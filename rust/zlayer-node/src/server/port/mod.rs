@@ -1,5 +1,6 @@
 //! The worker port: from an accepted socket to the connection that is served on it, or to the Enrollment service.
 
+pub(super) mod byte_budget;
 pub(super) mod drive;
 pub(super) mod joins;
 pub(super) mod meter;

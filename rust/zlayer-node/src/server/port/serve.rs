@@ -141,7 +141,15 @@ fn admit(
     };
     let (id, state) = (shared.registry.next_id(), socket.get_ref().state());
     let connection = Arc::new(Connection::new(id, identity, address, state));
-    let most = if shared.state.with_state(|state| state.is_client(identity.node_id)) {
+    let is_client = shared.state.with_state(|state| {
+        // Before the first call is checked: many large ones may be on their way by then.
+        if state.identity(identity.node_id).is_some_and(|record| !record.grants.is_empty()) {
+            connection.socket.budget.raise_for_grants(shared.limits.bytes_per_second_with_grants);
+        }
+        connection.expect_reports(state, &shared.limits);
+        state.is_client(identity.node_id)
+    });
+    let most = if is_client {
         shared.limits.connections_per_client_max
     } else {
         shared.limits.connections_per_node_max

@@ -1,5 +1,6 @@
 //! Requests for the output of replicas, which workers answer by `SendLogs`.
 
+use std::borrow::Cow;
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -12,6 +13,7 @@ use zlayer_core::record::NodeId;
 use zlayer_wire::v1::{LogRecord, LogRequest, SendLogsRequest};
 
 use super::requests::LogsQuery;
+use crate::options::ServerLimits;
 use crate::server::session::registry::Registry;
 
 /// Requests that wait at once. Chosen: more than people read at a time.
@@ -33,7 +35,12 @@ impl LogRequests {
     }
 
     /// Ask a worker for output; none if it has no session with this server.
-    pub(crate) async fn ask(&self, registry: &Registry, query: &LogsQuery) -> Option<Value> {
+    pub(crate) async fn ask(
+        &self,
+        registry: &Registry,
+        limits: &ServerLimits,
+        query: &LogsQuery,
+    ) -> Option<Value> {
         let connection = registry.in_session(query.node_id)?;
         let id = self.last_id.fetch_add(1, Ordering::Relaxed) + 1;
         let (answer, answered) = oneshot::channel();
@@ -41,10 +48,11 @@ impl LogRequests {
             let mut waiting = self.waiting();
             waiting.retain(|_, (_, answer)| !answer.is_closed());
             if waiting.len() >= WAITING_MAX {
-                return Some(failed("too many requests for logs: try again"));
+                return Some(failed(query, "too many requests for logs: try again"));
             }
             waiting.insert(id, (query.node_id, answer));
         }
+        connection.socket.budget.expect_answer(limits.message_bytes_max);
         connection.ask_for_logs(LogRequest {
             id,
             service: query.service.clone(),
@@ -55,7 +63,7 @@ impl LogRequests {
         });
         Some(match timeout(ANSWER_LIMIT, answered).await {
             Ok(Ok(answer)) => document(&answer),
-            Ok(Err(_)) | Err(_) => failed("the worker does not answer"),
+            Ok(Err(_)) | Err(_) => failed(query, "the worker does not answer"),
         })
     }
 
@@ -71,15 +79,34 @@ impl LogRequests {
     }
 }
 
-fn failed(why: &str) -> Value {
-    json!({"fence": 0, "next": 0, "skipped": 0, "ended": false, "error": why, "records": []})
+/// Make the document of a read that failed: the reader stays where it was.
+fn failed(query: &LogsQuery, why: &str) -> Value {
+    json!({"fence": query.fence, "next": query.cursor, "skipped": 0, "ended": false, "error": why,
+           "records": []})
+}
+
+/// Make the document of a record. The bytes of a character that is cut at its start or end are listed as `head` and `tail`, so
+/// that the reader can join them; in `text` each byte of the head, and the tail as a whole, is a replacement character.
+fn record(record: &LogRecord) -> Value {
+    let data = &record.data[..];
+    let text = std::str::from_utf8(data).map_or_else(|_| String::from_utf8_lossy(data), Cow::from);
+    let mut document = json!({"at_ms": record.at_ms, "stream": record.stream, "text": text});
+    let head = data.iter().take(3).take_while(|byte| **byte & 0xc0 == 0x80).count();
+    if head > 0 {
+        document["head"] = json!(data[..head]);
+    }
+    let is_unfinished = |end: &&[u8]| {
+        std::str::from_utf8(end)
+            .is_err_and(|error| error.valid_up_to() == 0 && error.error_len().is_none())
+    };
+    let mut ends = (data.len().saturating_sub(3)..data.len()).map(|at| &data[at..]);
+    if let Some(tail) = ends.find(is_unfinished) {
+        document["tail"] = json!(tail);
+    }
+    document
 }
 
 fn document(answer: &SendLogsRequest) -> Value {
-    let record = |record: &LogRecord| {
-        json!({"at_ms": record.at_ms, "stream": record.stream,
-               "text": String::from_utf8_lossy(&record.data)})
-    };
     json!({
         "fence": answer.fence,
         "next": answer.next,
@@ -88,4 +115,23 @@ fn document(answer: &SendLogsRequest) -> Value {
         "error": answer.error,
         "records": answer.records.iter().map(record).collect::<Vec<_>>(),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_character_that_is_cut_is_listed_by_its_bytes() {
+        let of = |data: &[u8]| record(&LogRecord { data: data.to_vec(), ..LogRecord::default() });
+        let cut = of(&"€a😀".as_bytes()[1..7]);
+        assert_eq!(cut["text"], "\u{fffd}\u{fffd}a\u{fffd}");
+        assert_eq!(
+            (&cut["head"], &cut["tail"]),
+            (&json!([0x82, 0xac]), &json!([0xf0, 0x9f, 0x98]))
+        );
+        for uncut in ["€".as_bytes(), b"a\xff", b"\xe2a", b""] {
+            assert!(of(uncut)["head"].is_null() && of(uncut)["tail"].is_null(), "{uncut:?}");
+        }
+    }
 }

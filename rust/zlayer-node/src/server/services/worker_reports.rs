@@ -12,6 +12,13 @@ use zlayer_core::scheduling::NodeReport;
 /// Reports in one request to the leader. Chosen: with ten replicas each some 300 KiB.
 const BATCH_MAX: usize = 500;
 
+/// Size from which on a request takes no further report, bytes. Chosen: with the largest report it stays below the limit of a
+/// message between servers.
+const BATCH_BYTES: usize = 2 << 20;
+
+/// Bytes of a replica in such a request without its detail, about.
+const REPLICA_BYTES: usize = 80;
+
 /// The newest report of each worker with a session here.
 #[derive(Debug, Default)]
 pub(crate) struct WorkerReports {
@@ -24,6 +31,8 @@ struct Inner {
     newest: BTreeMap<NodeId, (SessionId, NodeReport)>,
     /// Nodes whose report the leader does not have.
     unsent: BTreeSet<NodeId>,
+    /// Node that the next request begins with, so that workers that keep reporting hold up no others.
+    next: NodeId,
     /// Inventories that differ from the recorded ones.
     inventories: BTreeMap<NodeId, Option<Inventory>>,
 }
@@ -70,12 +79,20 @@ impl WorkerReports {
     /// Take the next reports for the leader.
     pub(crate) fn take(&self) -> Vec<(NodeId, NodeReport)> {
         let mut inner = self.inner();
-        let nodes: Vec<NodeId> = inner.unsent.iter().copied().take(BATCH_MAX).collect();
-        for node in &nodes {
-            inner.unsent.remove(node);
+        let (mut taken, mut bytes) = (Vec::new(), 0);
+        while taken.len() < BATCH_MAX && bytes < BATCH_BYTES {
+            let next = inner.unsent.range(inner.next..).next().or(inner.unsent.first());
+            let Some(&node) = next else { break };
+            inner.unsent.remove(&node);
+            inner.next = node.saturating_add(1);
+            if let Some((_, report)) = inner.newest.get(&node) {
+                let sizes = report.replicas.iter().map(|one| REPLICA_BYTES + one.detail.len());
+                bytes += sizes.sum::<usize>();
+                taken.push((node, report.clone()));
+            }
         }
-        let newest = |node| Some((node, inner.newest.get(&node)?.1.clone()));
-        nodes.into_iter().filter_map(newest).collect()
+        taken.sort_unstable_by_key(|(node, _)| *node);
+        taken
     }
 
     /// Put reports back that did not reach the leader; newer ones have taken their place already.
@@ -91,10 +108,27 @@ impl WorkerReports {
 
 #[cfg(test)]
 mod tests {
+    use zlayer_core::scheduling::{ReplicaState, ReplicaStatus};
+
     use super::*;
 
     fn report(revision: u64) -> NodeReport {
         NodeReport { revision, ..NodeReport::default() }
+    }
+
+    #[test]
+    fn large_reports_go_in_several_requests_and_every_node_has_its_turn() {
+        let detail = "x".repeat(200);
+        let failing = ReplicaStatus { fence: 1, state: ReplicaState::Ended, restarts: 9, detail };
+        let large = NodeReport { replicas: vec![failing; 300], ..report(1) };
+        let (reports, mut sent) = (WorkerReports::default(), BTreeSet::new());
+        for _ in 0..5 {
+            (0..100).for_each(|node| reports.note(node, SessionId(node), large.clone()));
+            let taken = reports.take();
+            assert!(serde_json::to_vec(&taken).is_ok_and(|request| request.len() < 3 << 20));
+            sent.extend(taken.into_iter().map(|(node, _)| node));
+        }
+        assert_eq!(sent.len(), 100);
     }
 
     #[test]

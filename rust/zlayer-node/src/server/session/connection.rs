@@ -10,10 +10,12 @@ use futures_util::task::AtomicWaker;
 use tokio::sync::Semaphore;
 use zlayer_core::liveness::{ConnectionEnd, SessionId};
 use zlayer_core::record::NodeId;
+use zlayer_core::state::State;
 use zlayer_core::time::{MonoMs, UnixMs};
 use zlayer_wire::v1::{LogRequest, Resources};
 
 use crate::limits::SharedRate;
+use crate::options::ServerLimits;
 use crate::peer_identity::WorkerIdentity;
 use crate::refusal::SessionRefusal;
 use crate::server::port::meter::SocketState;
@@ -130,6 +132,7 @@ impl Connection {
     /// How the connection ended, for the reason of what follows; asked when a session on it ends.
     pub(crate) fn how_ended(&self) -> ConnectionEnd {
         match self.ending() {
+            Some(SessionRefusal::TooManyConnections) => ConnectionEnd::ConnectionCount,
             Some(_) => ConnectionEnd::Ended,
             // The worker has closed its stream, and no more.
             None => self.socket.end().unwrap_or(ConnectionEnd::Closed),
@@ -210,6 +213,12 @@ impl Connection {
     pub(crate) fn take_assignments_changed(&self) -> bool {
         self.assignments_changed.load(Ordering::Relaxed)
             && self.assignments_changed.swap(false, Ordering::AcqRel)
+    }
+
+    /// Make room in the connection's budget for reports of the replicas that the node is assigned.
+    pub(crate) fn expect_reports(&self, state: &State, limits: &ServerLimits) {
+        let replicas = state.assignments(self.node_id).map_or(0, |all| all.items().size_hint().0);
+        self.socket.budget.expect_replicas(replicas, limits.message_bytes_max);
     }
 
     /// Have the node's watch ask for output of a replica.

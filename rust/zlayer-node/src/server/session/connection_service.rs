@@ -3,11 +3,13 @@
 use std::convert::Infallible;
 use std::future::ready;
 use std::pin::Pin;
+use std::sync::Arc;
 
 use futures_util::future::Map;
 use futures_util::{FutureExt, TryFutureExt};
 use http::{Request, Response};
 use hyper::body::Incoming;
+use tokio::time::sleep;
 use tonic::Status;
 use tonic::codegen::Service as _;
 use zlayer_wire::v1::control_plane_service_server::ControlPlaneServiceServer;
@@ -35,6 +37,24 @@ pub(crate) struct ConnectionService {
 impl ConnectionService {
     pub(crate) fn new(services: PortServices, caller: CallSource) -> Self {
         Self { services, caller }
+    }
+
+    /// Make a call of `CoordinationService`. A caller that sends too fast gets its answer late, unless it renews locks.
+    fn coordinate(&self, request: Request<Incoming>) -> BoxFuture<ServiceResult> {
+        let socket = &self.caller.connection.socket;
+        let is_prompt =
+            socket.call_delay().is_zero() || request.uri().path().ends_with("/RenewLocks");
+        let answer = self.services.coordination.clone().call(request);
+        if is_prompt {
+            return answer;
+        }
+        let socket = Arc::clone(socket);
+        // The request is read first: unread, it would fill the connection's window, and heartbeats would wait behind it.
+        Box::pin(async move {
+            let answer = answer.await;
+            sleep(socket.call_delay()).await;
+            answer
+        })
     }
 }
 
@@ -74,7 +94,7 @@ impl hyper::service::Service<Request<Incoming>> for ConnectionService {
                         self.services.control_plane.clone().call(request)
                     }
                     CalledService::Coordination => {
-                        let answer = self.services.coordination.clone().call(request);
+                        let answer = self.coordinate(request);
                         match deadline {
                             Some(deadline) => Box::pin(call::until_deadline(answer, deadline)),
                             None => answer,

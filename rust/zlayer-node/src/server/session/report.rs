@@ -29,6 +29,10 @@ use crate::wire_records::{inventory_of, report_of};
 /// Burst of reports, in seconds of the allowed rate. Chosen: an unanswered beat is repeated at once.
 const BURST_SECONDS: u32 = 4;
 
+/// Longest time for which the answer to a report is held back, milliseconds. Derived: the step of the lowest rate, and half of
+/// the time that a worker waits for an answer.
+const HOLD_MAX_MS: u64 = 1_000;
+
 /// Reports of one session that wait for the leader's answer at most; further ones are not read. Chosen: above the burst.
 const AWAITED_MAX: usize = 64;
 
@@ -45,6 +49,8 @@ pub(crate) struct ReportStream {
     deadline: Option<Pin<Box<Sleep>>>,
     /// Ends the stream of a worker whose leaving does not become durable.
     leaving_limit: Option<Pin<Box<Sleep>>>,
+    /// Holds answers back from a worker whose replicas change faster than it may report.
+    hold: Option<Pin<Box<Sleep>>>,
     /// Sequence number of the newest report.
     seq: u64,
     /// Sequence numbers of the reports that have no answer yet.
@@ -86,6 +92,7 @@ impl ReportStream {
             phase,
             deadline,
             leaving_limit: None,
+            hold: None,
             seq: 0,
             awaited: VecDeque::new(),
             granted: None,
@@ -111,8 +118,18 @@ impl ReportStream {
         }
         let rate = self.shared.limits.beats_per_second_per_worker;
         let burst = rate.saturating_mul(BURST_SECONDS);
-        if !self.caller.usage.reports.take(self.shared.clock.now(), rate, burst) {
-            return Err(SessionRefusal::TooFast.into());
+        let (reports, now) = (&self.caller.usage.reports, self.shared.clock.now());
+        if !reports.take(now, rate, burst) {
+            connection.socket.note(ConnectionEnd::ReportRate);
+            let text =
+                format!("more reports than the limit: beats_per_second_per_worker is {rate}");
+            return Err(SessionRefusal::TooFast.saying(text));
+        }
+        connection.socket.budget.note_report();
+        // A worker sends its next report after the answer to this one, so a late answer slows it down.
+        if report.replicas.is_some() && report.hello.is_none() && !report.leaving {
+            let hold_ms = reports.wait_ms(now, rate, burst / 2).min(HOLD_MAX_MS);
+            self.hold = (hold_ms > 0).then(|| Box::pin(sleep(Duration::from_millis(hold_ms))));
         }
         // A worker of the first release skips the number of a report that a newer one replaced before it was sent.
         if report.seq != self.seq.wrapping_add(1) && self.first_release.is_none() {
@@ -153,7 +170,7 @@ impl ReportStream {
             self.leave();
         }
         match ack {
-            Some(ack) if self.awaited.is_empty() && !report.leaving => {
+            Some(ack) if self.awaited.is_empty() && !report.leaving && self.hold.is_none() => {
                 Ok(Some(self.message(report.seq, ack)))
             }
             // The reports that wait came before this one, so that its answer holds for them too.
@@ -316,11 +333,28 @@ impl ReportStream {
         refused.status()
     }
 
+    /// End the session because a report could not be read.
+    fn fail(&mut self, status: Status) -> Status {
+        let Some(refused) = call::unreadable(&status) else {
+            self.finish(false);
+            return status;
+        };
+        let is_too_large = refused.why == SessionRefusal::TooLarge;
+        let end = if is_too_large { ConnectionEnd::ReportSize } else { ConnectionEnd::Invalid };
+        tracing::info!(node_id = self.caller.connection.node_id, why = %end, "session ended");
+        self.finish_as(end, false);
+        self.shared.metrics.sessions_refused.add(refused.why.name());
+        refused.status()
+    }
+
     /// End the session. `hand_over`: the worker was asked to connect again.
     fn finish(&mut self, hand_over: bool) {
+        self.finish_as(self.caller.connection.how_ended(), hand_over);
+    }
+
+    fn finish_as(&mut self, end: ConnectionEnd, hand_over: bool) {
         let phase = std::mem::replace(&mut self.phase, SessionPhase::Done);
         let node = self.caller.connection.node_id;
-        let end = self.caller.connection.how_ended();
         if matches!(phase, SessionPhase::Open { .. } | SessionPhase::Leaving) {
             self.caller.connection.release_hold();
             self.shared.worker_reports.forget(node, self.session);
@@ -363,6 +397,10 @@ impl Stream for ReportStream {
                 let text = "that the node leaves could not be recorded in time: report it again";
                 return Poll::Ready(Some(Err(this.refuse(SessionRefusal::NoLeader.saying(text)))));
             }
+            if let Some(hold) = &mut this.hold {
+                ready!(hold.as_mut().poll(cx));
+                this.hold = None;
+            }
             if let Some(ack) = this.next_ack() {
                 this.shared.metrics.acks.add(1);
                 if matches!(this.phase, SessionPhase::Leaving) && this.awaited.is_empty() {
@@ -375,14 +413,7 @@ impl Stream for ReportStream {
             }
             match ready!(Pin::new(&mut this.inbound).poll_next(cx)) {
                 None => this.finish(false),
-                Some(Err(status)) => {
-                    this.finish(false);
-                    let Some(refused) = call::unreadable(&status) else {
-                        return Poll::Ready(Some(Err(status)));
-                    };
-                    this.shared.metrics.sessions_refused.add(refused.why.name());
-                    return Poll::Ready(Some(Err(refused.status())));
-                }
+                Some(Err(status)) => return Poll::Ready(Some(Err(this.fail(status)))),
                 Some(Ok(report)) => match this.answer(&report) {
                     Ok(Some(ack)) => {
                         this.shared.metrics.acks.add(1);

@@ -92,6 +92,7 @@ impl ControlPlaneService for WorkerService {
         mut request: tonic::Request<SendLogsRequest>,
     ) -> Result<tonic::Response<SendLogsResponse>, Status> {
         let caller = self.caller(&mut request)?;
+        caller.connection.socket.budget.note_answer(self.shared.limits.message_bytes_max);
         self.shared.log_requests.answer(caller.connection.node_id, request.into_inner());
         Ok(tonic::Response::new(SendLogsResponse {}))
     }

@@ -162,6 +162,7 @@ impl AssignmentStream {
         self.connection.take_assignments_changed();
         let (node, since) = (self.connection.node_id, self.sent);
         let found = self.shared.state.with_state(|state| {
+            self.connection.expect_reports(state, &self.shared.limits);
             responses(state, node, since.unwrap_or(self.last_revision), since.is_none())
         });
         if let Some(last) = found.last() {

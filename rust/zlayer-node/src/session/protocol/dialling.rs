@@ -85,6 +85,14 @@ impl Protocol {
         }
     }
 
+    /// Return the longest wait between two dials. The waits must not use up the lease, nor the one that a new leader gives
+    /// after an outage, which may be no longer than TTL and grace: a round of all servers waits for half of that at most.
+    fn wait_cap_ms(&self, now: MonoMs) -> u64 {
+        let of_lease = self.lease_left_ms(now).map(|left| left / 4);
+        let of_round = self.window_ms.map(|window| window / (2 * self.servers.count() as u64));
+        of_lease.into_iter().chain(of_round).min().unwrap_or(u64::MAX)
+    }
+
     /// Return what is left of the lease, while it runs.
     fn lease_left_ms(&self, now: MonoMs) -> Option<u64> {
         self.status.lease_until.map(|until| until.since(now)).filter(|left| *left > 0)
@@ -204,8 +212,7 @@ impl Protocol {
         let wait_ms = if refused || self.is_refused() {
             self.backoff.after_refusal(&self.config.timing)
         } else {
-            // The waits must not use up the lease either.
-            let cap_ms = self.lease_left_ms(now).map_or(u64::MAX, |left| left / 4);
+            let cap_ms = self.wait_cap_ms(now);
             self.backoff.after_failure(&self.config.timing, cap_ms)
         };
         self.candidate = Some(Candidate::waiting(now.plus(wait_ms)));

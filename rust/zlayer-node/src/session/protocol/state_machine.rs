@@ -33,6 +33,8 @@ pub(crate) struct Protocol {
     pub(super) replicas: (u64, Option<ReplicaReport>),
     /// `reconnect_spread_ms` of the last answer.
     pub(super) spread_ms: u64,
+    /// TTL and grace of the last answer; none before the first.
+    pub(super) window_ms: Option<u64>,
     /// Until then a server may take an abandoned hello, which supersedes the session.
     pub(super) abandoned_hello_until: MonoMs,
     /// The owner has got `Connected`, and no `Disconnected` since.
@@ -60,6 +62,7 @@ impl Protocol {
             resources: None,
             replicas: (0, None),
             spread_ms: 0,
+            window_ms: None,
             abandoned_hello_until: MonoMs::default(),
             announced: false,
             status: SessionStatus::default(),
@@ -236,7 +239,9 @@ impl Protocol {
         self.status.acks += 1;
         self.status.ttl_ms = ack.ttl_ms;
         self.status.draining = ack.draining;
-        self.status.lease_until = Some(sent.plus(ack.ttl_ms.saturating_add(ack.grace_ms)));
+        let window_ms = ack.ttl_ms.saturating_add(ack.grace_ms);
+        self.window_ms = Some(window_ms);
+        self.status.lease_until = Some(sent.plus(window_ms));
         self.spread_ms = ack.reconnect_spread_ms;
     }
 

@@ -562,7 +562,7 @@ class SendLogsRequest(_message.Message):
     """Why there is no output; empty if there is."""
     @_builtins.property
     def records(self) -> _containers.RepeatedCompositeFieldContainer[Global___LogRecord]:
-        """The output, at most 64 KiB."""
+        """The output, at most 192 KiB."""
 
     def __init__(
         self,

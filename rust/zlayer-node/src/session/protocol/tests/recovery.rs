@@ -151,6 +151,24 @@ fn failed_dials_go_round_with_growing_waits_and_start_over_after_a_success() {
 }
 
 #[test]
+fn after_a_long_outage_every_server_is_dialled_within_the_shortest_lease_of_a_new_leader() {
+    for servers in [1, 3, 5] {
+        let (mut bench, mut link, _) = Bench::connected(servers, 1, 1_000);
+        let mut dialled = Vec::new();
+        for _ in 0..200 {
+            bench.give(Input::Ended(link, failure(FailureKind::Lost)));
+            bench.asked.retain(|effect| matches!(effect, Effect::Dial(..)));
+            bench.sleep_until_asked(u64::MAX);
+            link = bench.take_dial().0;
+            dialled.push(bench.now);
+        }
+        let rounds = dialled.windows(servers + 1).map(|round| round[servers].since(round[0]));
+        let longest = rounds.max().unwrap();
+        assert!(2 * longest <= TTL_MS + GRACE_MS, "{servers} servers: {longest} ms");
+    }
+}
+
+#[test]
 fn a_dial_that_hangs_is_given_up() {
     let mut bench = Bench::new(2, 1);
     let (link, server) = bench.take_dial();

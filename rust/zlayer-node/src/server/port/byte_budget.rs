@@ -1,0 +1,180 @@
+//! The bytes that the peer of a connection may send.
+//!
+//! What the server asked for is free: answers to requests for logs, and reports of the replicas that it assigned. Everything
+//! else counts against a rate with a burst. Once half of the burst is used, calls are answered later, which slows their
+//! caller down and holds up no heartbeat. Only a peer that does not wait for answers uses up the other half.
+
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
+
+use zlayer_core::liveness::ConnectionEnd;
+use zlayer_core::scheduling::DETAIL_MAX;
+use zlayer_core::time::MonoMs;
+
+const SECOND_NS: u64 = 1_000_000_000;
+
+/// Burst of bytes, as time at the allowed rate: four of the largest messages at the default rate.
+const BURST_NS: u64 = 16 * SECOND_NS;
+
+/// Bytes of a replica in a report at most: its detail in UTF-8, and three numbers.
+const REPLICA_BYTES: usize = 4 * DETAIL_MAX + 32;
+
+/// Budget of one connection. The atomics are independent of each other, so any ordering will do.
+#[derive(Debug, Default)]
+pub(crate) struct ByteBudget {
+    /// Bytes a second; 0 for no limit.
+    rate: AtomicU32,
+    /// Whether the rate is that of an identity with grants.
+    has_grants: AtomicBool,
+    /// Time at which all counted bytes would have come at the allowed rate, nanoseconds.
+    due_ns: AtomicU64,
+    /// Free bytes of each report.
+    report_bytes: AtomicU64,
+    /// Free bytes that are left for the next report.
+    report_room: AtomicU64,
+    /// Free bytes of all requests for logs that have no answer yet.
+    answer_bytes: AtomicU64,
+    /// What is left of them.
+    answer_room: AtomicU64,
+}
+
+fn nanos(now: MonoMs) -> u64 {
+    now.0.saturating_mul(1_000_000)
+}
+
+/// Take up to `bytes` out of `room`; return how many did not fit.
+fn take(room: &AtomicU64, bytes: u64) -> u64 {
+    let before =
+        room.fetch_update(Relaxed, Relaxed, |left| (left > 0).then(|| left.saturating_sub(bytes)));
+    bytes.saturating_sub(before.unwrap_or(0))
+}
+
+/// Bytes of a message on the socket, with the frames of HTTP/2 and the records of TLS.
+fn framed(message_bytes: usize) -> u64 {
+    (message_bytes + message_bytes / 64) as u64
+}
+
+impl ByteBudget {
+    /// A budget of `rate` bytes a second; 0 sets no limit.
+    pub(crate) fn new(rate: u32) -> Self {
+        Self { rate: AtomicU32::new(rate), ..Self::default() }
+    }
+
+    /// Raise the rate to that of an identity with grants. A higher rate stays.
+    pub(crate) fn raise_for_grants(&self, rate: u32) {
+        let present = self.rate.load(Relaxed);
+        if present != 0 && (rate == 0 || rate > present) {
+            self.rate.store(rate, Relaxed);
+            self.has_grants.store(true, Relaxed);
+        }
+    }
+
+    /// Let each report describe this many replicas for free. The number never falls: a replica is reported until it has ended.
+    pub(crate) fn expect_replicas(&self, replicas: usize, message_bytes_max: usize) {
+        let bytes = framed(replicas.saturating_mul(REPLICA_BYTES).min(message_bytes_max));
+        if self.report_bytes.fetch_max(bytes, Relaxed) < bytes {
+            self.report_room.store(bytes, Relaxed);
+        }
+    }
+
+    /// Note a report within the limit on reports, which makes room for the next one.
+    pub(crate) fn note_report(&self) {
+        self.report_room.store(self.report_bytes.load(Relaxed), Relaxed);
+    }
+
+    /// Make room for the answer to a request for logs.
+    pub(crate) fn expect_answer(&self, message_bytes_max: usize) {
+        self.answer_bytes.fetch_add(framed(message_bytes_max), Relaxed);
+        self.answer_room.fetch_add(framed(message_bytes_max), Relaxed);
+    }
+
+    /// Note such an answer. Room that it did not use is taken back.
+    pub(crate) fn note_answer(&self, message_bytes_max: usize) {
+        take(&self.answer_bytes, framed(message_bytes_max));
+        self.answer_room.fetch_min(self.answer_bytes.load(Relaxed), Relaxed);
+    }
+
+    /// Count bytes that were read.
+    ///
+    /// # Errors
+    /// The limit that they exceed.
+    pub(crate) fn spend(&self, bytes: usize, now: MonoMs) -> Result<(), ConnectionEnd> {
+        let counted = take(&self.report_room, take(&self.answer_room, bytes as u64));
+        let rate = u64::from(self.rate.load(Relaxed));
+        let Some(cost_ns) = counted.saturating_mul(SECOND_NS).checked_div(rate) else {
+            return Ok(());
+        };
+        // Only the connection's task writes it.
+        let due_ns = self.due_ns.load(Relaxed).max(nanos(now)).saturating_add(cost_ns);
+        self.due_ns.store(due_ns, Relaxed);
+        if due_ns - nanos(now) <= BURST_NS {
+            Ok(())
+        } else if self.has_grants.load(Relaxed) {
+            Err(ConnectionEnd::ByteRateWithGrants)
+        } else {
+            Err(ConnectionEnd::ByteRate)
+        }
+    }
+
+    /// Return how long the answer to a call has to wait: until half of the burst is free again.
+    pub(crate) fn delay(&self, now: MonoMs) -> Duration {
+        Duration::from_nanos(self.due_ns.load(Relaxed).saturating_sub(nanos(now) + BURST_NS / 2))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const RATE: u32 = 1_000;
+    const BURST: usize = 16_000;
+    const MESSAGE: usize = 256 << 10;
+    const START: MonoMs = MonoMs(0);
+
+    #[test]
+    fn calls_wait_from_half_of_the_burst_on_and_its_end_names_the_limit() {
+        let budget = ByteBudget::new(RATE);
+        assert_eq!(budget.spend(BURST / 2, START), Ok(()));
+        assert_eq!(budget.delay(START), Duration::ZERO);
+        assert_eq!(budget.spend(BURST / 2, START), Ok(()));
+        assert_eq!(budget.delay(MonoMs(3_000)), Duration::from_secs(5));
+        assert_eq!(budget.spend(3_000, MonoMs(3_000)), Ok(()));
+        assert_eq!(budget.spend(1, MonoMs(3_000)), Err(ConnectionEnd::ByteRate));
+    }
+
+    #[test]
+    fn grants_raise_rate_and_burst_at_once_and_never_lower_them() {
+        let budget = ByteBudget::new(RATE);
+        budget.raise_for_grants(100 * RATE);
+        budget.raise_for_grants(2 * RATE);
+        assert_eq!(budget.spend(100 * BURST, START), Ok(()));
+        assert_eq!(budget.spend(1, START), Err(ConnectionEnd::ByteRateWithGrants));
+        let unlimited = ByteBudget::new(0);
+        unlimited.raise_for_grants(RATE);
+        assert_eq!(unlimited.spend(1 << 30, START), Ok(()));
+    }
+
+    #[test]
+    fn answers_are_free_and_unused_room_is_not_saved_up() {
+        let budget = ByteBudget::new(RATE);
+        for bytes in [MESSAGE, 10] {
+            (0..100).for_each(|_| budget.expect_answer(MESSAGE));
+            assert_eq!(budget.spend(100 * bytes, START), Ok(()));
+            (0..100).for_each(|_| budget.note_answer(MESSAGE));
+        }
+        budget.note_answer(MESSAGE);
+        assert_eq!(budget.spend(BURST + 1, START), Err(ConnectionEnd::ByteRate));
+    }
+
+    #[test]
+    fn reports_of_assigned_replicas_are_free_and_unused_room_is_not_saved_up() {
+        let budget = ByteBudget::new(RATE);
+        budget.expect_replicas(10, MESSAGE);
+        budget.expect_replicas(0, MESSAGE);
+        for bytes in [10 * REPLICA_BYTES, 10].repeat(100) {
+            assert_eq!(budget.spend(bytes, START), Ok(()));
+            budget.note_report();
+        }
+        assert_eq!(budget.spend(BURST + 11 * REPLICA_BYTES, START), Err(ConnectionEnd::ByteRate));
+    }
+}
