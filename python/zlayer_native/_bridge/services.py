@@ -153,6 +153,10 @@ class LogLine(TypedDict):
     at_ms: int
     stream: str
     text: str
+    #: Last bytes of a character that began before; each is a replacement character in `text`.
+    head: NotRequired[list[int]]
+    #: First bytes of a character that is cut; together the last character of `text`.
+    tail: NotRequired[list[int]]
 
 
 class LogsPart(TypedDict):
@@ -208,6 +212,8 @@ class ServiceSummary(TypedDict):
     ready: int
     running: int
     pending: int
+    #: Replicas that a rebalance has yet to replace.
+    moving: NotRequired[int]
     version: int
     phase: Phase
     paused: bool

@@ -3,16 +3,19 @@
 from __future__ import annotations
 
 import time
-from typing import Annotated, Any
+from collections.abc import Iterable, Iterator
+from typing import Annotated, Any, cast
 
 import typer
 
-from zlayer_native.cli import options, output, text
-from zlayer_native.cli.client import connect
+from zlayer_native.cli import exits, options, output
+from zlayer_native.cli.client import Api, connect
 from zlayer_native.cli.output import Format
 from zlayer_native.cli.patient_reader import PatientReader
 from zlayer_native.cli.service_lookup import Name, path_of
-from zlayer_native.services.lines import MISSING, OutputLines, Piece
+from zlayer_native.errors import ApiError
+from zlayer_native.services.lines import MISSING, Output, Piece, lines_of
+from zlayer_native.services.output_reader import OutputReader
 
 #: Seconds between two looks for more output. Chosen: people read no faster.
 _PERIOD_SECS = 0.5
@@ -41,6 +44,7 @@ def logs(
     """Print the output of a service's replicas, merged by time. Any server can be asked.
 
     With -o json it is one document a line; with -o name, the replica that wrote each.
+    Output that is lost or can't be read is named on standard error, and the exit code is 3.
 
     Examples:
         zlayerd service logs web --follow --since 10m
@@ -53,29 +57,54 @@ def logs(
         query["slot"] = replica
     if previous:
         query["previous"] = "true"
-    lines = OutputLines()
+    reader = OutputReader()
     with connect(addr, token_file, ca, timeout) as api:
-        path, reader = f"{path_of(name)}/logs", PatientReader(api)
+        path, patient = f"{path_of(name)}/logs", PatientReader(api)
         part: dict[str, Any] | None = api.get(path, query)
-        while True:
-            if part is not None:
-                for line in lines.take(part["items"], part["errors"]):
-                    _print(form, line)
-                query["cursors"] = part["cursors"]
-            if part is None or not part["items"]:
-                if not do_follow:
+        try:
+            while True:
+                if part is not None:
+                    _print(form, reader.take(cast("Output", part)))
+                    query["cursors"] = reader.cursors
+                if not do_follow and reader.is_at_end:
                     break
-                time.sleep(_PERIOD_SECS)
-            part = reader.get(path, query) if do_follow else api.get(path, query)
-    for line in lines.end():
-        _print(form, line)
+                if do_follow and (part is None or not part["items"]):
+                    time.sleep(_PERIOD_SECS)
+                part = patient.get(path, query) if do_follow else api.get(path, query)
+        except ApiError as error:
+            if error.code == "service_not_found":
+                _print(form, _last_blocks(api, path, query, reader))
+            raise
+        finally:
+            _print(form, reader.end())
+    if not reader.is_complete:
+        raise typer.Exit(exits.DEGRADED)
 
 
-def _print(form: Format, line: Piece) -> None:
-    """Print a line with the name of its replica; on standard error, what is missing."""
-    if line["stream"] == MISSING:
-        output.note(f"{line['replica']}: {line['text']}")
-        return
-    mark = "*" if line["stream"] == "guard" else "|"
-    told = f"{line['replica']} {mark} {text.plain(line['text'])}"
-    output.item(form, line, line["replica"], lambda: output.plain_line(told))
+def _last_blocks(
+    api: Api, path: str, query: dict[str, str | int], reader: OutputReader
+) -> Iterator[Piece]:
+    """Yield what the replicas of a service that was removed wrote last."""
+    for replica in reader.unfinished():
+        place = {"node_id": replica["node_id"], "slot": replica["slot"], "fence": replica["fence"]}
+        cursors, has_more = reader.cursors, True
+        while has_more:
+            part = cast("Output", api.get(path, {**query, **place, "cursors": cursors}))
+            yield from reader.take_last(replica, part)
+            cursors, has_more = part["cursors"], part["cursors"] != cursors
+
+
+def _print(form: Format, blocks: Iterable[Piece]) -> None:
+    """Print lines with the name of their replica; on standard error, what is missing."""
+    for block in blocks:
+        replica = block["replica"]
+        if block["stream"] == MISSING:
+            output.note(f"{replica}: {block['text']}")
+        elif output.is_document(form):
+            for line in lines_of(block):
+                output.line(form, line)
+        elif form is Format.NAME:
+            output.names(replica for _ in lines_of(block))
+        else:
+            mark = "*" if block["stream"] == "guard" else "|"
+            output.plain_lines(f"{replica} {mark} ", block["text"])

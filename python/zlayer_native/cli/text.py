@@ -9,6 +9,7 @@ from collections.abc import Mapping
 #: Control, format (direction marks, zero width), surrogate, private, and line ends: a terminal may
 #: act on them, or hide what is there.
 _HIDDEN = frozenset({"Cc", "Cf", "Cs", "Co", "Cn", "Zl", "Zp"})
+_SHOWN_ASCII = b"\n" + bytes(range(0x20, 0x7F))
 _NONE = "-"
 
 
@@ -18,6 +19,18 @@ def plain(value: object) -> str:
     if text.isascii() and text.isprintable():
         return text
     return "".join(_escaped(char) if _is_hidden(char) else char for char in text)
+
+
+def plain_lines(lines: str) -> str:
+    """Escape as `plain` does, but keep the line ends. Fast enough for megabytes."""
+    if lines.isascii():
+        others = lines.encode().translate(None, _SHOWN_ASCII).decode()
+    else:
+        others = "" if lines.replace("\n", "").isprintable() else lines
+    for char in set(others) - {"\n"}:
+        if _is_hidden(char):
+            lines = lines.replace(char, _escaped(char))
+    return lines
 
 
 def _is_hidden(char: str) -> bool:

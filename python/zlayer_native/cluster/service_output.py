@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator
 from dataclasses import dataclass
 
 from zlayer_native._bridge.server import Server
 from zlayer_native._process_bound import short_traceback
 from zlayer_native._public import public
 from zlayer_native.cluster.lock import Duration, seconds
-from zlayer_native.errors import PASSING
-from zlayer_native.services.lines import OutputLines, Piece
-from zlayer_native.services.output import read_output
+from zlayer_native.errors import PASSING, ServiceNotFound
+from zlayer_native.services.lines import Piece, lines_of
+from zlayer_native.services.output import read_last_output, read_output
+from zlayer_native.services.output_reader import OutputReader
 
 #: Seconds between two looks for more output. Chosen: people read no faster.
 _PERIOD_SECS = 0.2
@@ -26,10 +27,10 @@ class OutputLine:
     Attributes:
         replica: service and slot, such as `web.3`.
         node: name of the replica's node.
-        stream: `stdout`, `stderr`, `guard` for what the node says of the replica, or `missing`: the
-            replica's output can't be read, and the text says why.
+        stream: `stdout`, `stderr`, `guard` for what the node says of the replica, or `missing`:
+            output is lost here or can't be read, and the text says why.
         text: the line without its end.
-        at_ms: when it was written, in Unix milliseconds of the node's clock; 0 of `missing`.
+        at_ms: when it was written, in Unix milliseconds of the node's clock; 0 if not known.
     """
 
     replica: str
@@ -59,24 +60,42 @@ async def read_lines(
     since_ms = 0
     if since is not None:
         since_ms = int((core.cluster_time_s() - seconds(since, "since")) * 1000)
-    lines = OutputLines()
-    cursors: Mapping[int, int] = {}
-    while True:
+    reader = OutputReader()
+    while follow or not reader.is_at_end:
         try:
             part = await read_output(
-                core, name, cursors, slot=slot, since_ms=since_ms, previous=previous
+                core, name, reader.cursors, slot=slot, since_ms=since_ms, previous=previous
             )
         except PASSING:
             if not follow:
                 raise
-        else:
-            cursors = part.cursors
-            for line in lines.take(part.items, part.errors):
+            await asyncio.sleep(_PERIOD_SECS)
+            continue
+        except ServiceNotFound:
+            async for line in _last_lines(core, name, reader, since_ms):
                 yield OutputLine.of(line)
-            if part.items:
-                continue
-            if not follow:
-                break
-        await asyncio.sleep(_PERIOD_SECS)
-    for line in lines.end():
+            raise
+        for block in reader.take(part):
+            for line in lines_of(block):
+                yield OutputLine.of(line)
+        if follow and not part["items"]:
+            await asyncio.sleep(_PERIOD_SECS)
+    for line in reader.end():
         yield OutputLine.of(line)
+
+
+async def _last_lines(
+    core: Server, name: str, reader: OutputReader, since_ms: int
+) -> AsyncIterator[Piece]:
+    """Yield what the replicas of a service that was removed wrote last."""
+    for replica in reader.unfinished():
+        place = {"node_id": replica["node_id"], "slot": replica["slot"], "fence": replica["fence"]}
+        cursors, has_more = reader.cursors, True
+        while has_more:
+            part = await read_last_output(core, name, cursors, since_ms=since_ms, **place)
+            for block in reader.take_last(replica, part):
+                for line in lines_of(block):
+                    yield line
+            cursors, has_more = part["cursors"], part["cursors"] != cursors
+    for line in reader.end():
+        yield line

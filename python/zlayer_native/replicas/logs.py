@@ -2,10 +2,15 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from zlayer_native._bridge.session import LogsAnswer, LogsAsked
 from zlayer_native.errors import ZLayerError
 from zlayer_native.replicas.driver import no_logs
-from zlayer_native.replicas.guard import GuardClient
+from zlayer_native.replicas.guard import GuardClient, GuardRefused, LogRecord
+
+#: Bytes of output in one answer. Chosen: with its records it stays below the limit of a message.
+_ANSWER_BYTES = 192 << 10
 
 
 async def read_logs(guard: GuardClient | None, asked: LogsAsked) -> tuple[LogsAnswer, bytes]:
@@ -25,15 +30,30 @@ async def read_logs(guard: GuardClient | None, asked: LogsAsked) -> tuple[LogsAn
             fence=asked["fence"],
             cursor=asked["cursor"],
             since_unix_ms=asked["since_ms"],
+            max_bytes=_ANSWER_BYTES,
         )
-    except ZLayerError as error:
+    except GuardRefused as error:
         return {**answer, "error": str(error)}, b""
+    except ZLayerError as error:  # The guard is away, and the next read may succeed.
+        return {**answer, "error": str(error), "ended": False}, b""
     found: LogsAnswer = {
         **answer,
         "fence": chunk.fence,
         "next": chunk.next,
         "skipped": chunk.skipped,
         "ended": chunk.ended,
-        "records": [(one.unix_ms, one.stream, len(one.data)) for one in chunk.records],
+        "records": _joined(chunk.records),
     }
     return found, b"".join(one.data for one in chunk.records)
+
+
+def _joined(records: Iterable[LogRecord]) -> list[tuple[int, str, int]]:
+    """Return time, stream and length of the records; neighbours that share both become one."""
+    joined: list[tuple[int, str, int]] = []
+    for one in records:
+        length = len(one.data)
+        # The guard's own notes stay apart: a reader recognises them by their start.
+        if joined and joined[-1][:2] == (one.unix_ms, one.stream) and one.stream != "guard":
+            length += joined.pop()[2]
+        joined.append((one.unix_ms, one.stream, length))
+    return joined

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from typing import TypedDict
+from typing import NotRequired, TypedDict
 
-#: Stream of a line that says why a replica's output can't be read.
+#: Stream of a line that says what is missing of a replica's output, and why.
 MISSING = "missing"
 
 #: Characters of a line that has no end yet; a longer one comes in several. Chosen: more than people
@@ -26,8 +26,40 @@ class Piece(Missing):
     """Output of a replica: a piece as it was read, or a line without its end."""
 
     at_ms: int
-    #: `stdout`, `stderr`, or `guard` for what the guard says of the replica.
+    #: `stdout`, `stderr`, `guard` for what the guard says of the replica, or `missing` for a gap.
     stream: str
+    #: Tells the replicas of a slot apart, such as the old and the new one in an update.
+    fence: NotRequired[int]
+
+
+class Progress(TypedDict):
+    """How far the output of a replica has been read."""
+
+    fence: int
+    #: Where it runs or ran; left out for a replica that the cluster has forgotten.
+    slot: NotRequired[int]
+    node_id: NotRequired[int]
+    node_name: NotRequired[str]
+    #: Position in its log after this part.
+    position: int
+    #: Position of the log's end; null if it was not found out for this part.
+    end: int | None
+    #: The replica has ended, and all of its log has been read.
+    ended: bool
+    #: It can't be read now; `errors` says why. The next part tries again at the same position.
+    failed: bool
+    #: Output that was asked for is lost; an item of the stream `missing` stands in its place.
+    gap: bool
+
+
+class Output(TypedDict):
+    """A part of the output of all replicas, by time."""
+
+    items: list[Piece]
+    errors: list[Missing]
+    #: Where the next part begins, for the parameter of that name.
+    cursors: str
+    replicas: NotRequired[list[Progress]]
 
 
 class OutputLines:
@@ -35,36 +67,59 @@ class OutputLines:
 
     def __init__(self) -> None:
         #: Beginnings of lines that have not ended, by replica and stream.
-        self._begun: dict[tuple[str, str], Piece] = {}
-        self._told: set[tuple[str, str]] = set()
+        self._begun: dict[int | str, dict[str, Piece]] = {}
+        self._told: set[tuple[str, str, str]] = set()
 
     def take(self, items: Iterable[Piece], errors: Iterable[Missing]) -> Iterator[Piece]:
         """Yield the lines that end with a part of the output, and what is missing of it."""
-        for error in errors:
-            what = (error["replica"], error["text"])
-            if what not in self._told:
-                self._told.add(what)
+        for block in self.take_blocks(items, errors):
+            yield from lines_of(block)
+
+    def take_blocks(self, items: Iterable[Piece], errors: Iterable[Missing]) -> Iterator[Piece]:
+        """As `take`, but the lines of one piece stay together, with line ends between them."""
+        failing = {(one["replica"], one["node_name"], one["text"]): one for one in errors}
+        told, self._told = self._told, set(failing)
+        for what, error in failing.items():
+            if what not in told:
                 yield {**error, "at_ms": 0, "stream": MISSING}
         for piece in items:
-            yield from self._join(piece)
+            replica = piece.get("fence", piece["replica"])
+            if piece["stream"] == MISSING:
+                # What stands before a gap and what follows it are not one line.
+                yield from self.end_replica(replica)
+            yield from _join(self._begun.setdefault(replica, {}), piece)
+
+    def end_replica(self, replica: int | str) -> Iterator[Piece]:
+        """Yield what has no end of line of one replica, which is named by its fence."""
+        yield from self._begun.pop(replica, {}).values()
 
     def end(self) -> Iterator[Piece]:
         """Yield what has no end of line."""
-        yield from self._begun.values()
+        rest = [piece for begun in self._begun.values() for piece in begun.values()]
         self._begun.clear()
+        yield from sorted(rest, key=lambda piece: piece["at_ms"])
 
-    def _join(self, piece: Piece) -> Iterator[Piece]:
-        source = (piece["replica"], piece["stream"])
-        *lines, rest = piece["text"].split("\n")
-        begun = self._begun.pop(source, None)
-        for text in lines:
-            yield _longer(begun, {**piece, "text": text})
-            begun = None
-        last = _longer(begun, {**piece, "text": rest})
-        if len(last["text"]) > _BEGUN_MAX:
-            yield last
-        elif last["text"]:
-            self._begun[source] = last
+
+def lines_of(block: Piece) -> Iterator[Piece]:
+    """Yield each line of a block."""
+    for text in block["text"].split("\n"):
+        yield {**block, "text": text}
+
+
+def _join(begun_by_stream: dict[str, Piece], piece: Piece) -> Iterator[Piece]:
+    text, begun = piece["text"], begun_by_stream.pop(piece["stream"], None)
+    if begun is not None and "\n" in text:
+        first, _, text = text.partition("\n")
+        yield _longer(begun, {**piece, "text": first})
+        begun = None
+    whole, line_end, rest = text.rpartition("\n")
+    if line_end:
+        yield {**piece, "text": whole}
+    last = _longer(begun, {**piece, "text": rest})
+    if len(last["text"]) > _BEGUN_MAX:
+        yield last
+    elif last["text"]:
+        begun_by_stream[piece["stream"]] = last
 
 
 def _longer(begun: Piece | None, piece: Piece) -> Piece:

@@ -3,52 +3,56 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+import heapq
+import random
+from collections import defaultdict
+from collections.abc import Sequence
+from operator import itemgetter
 from typing import TYPE_CHECKING
 
 from zlayer_native.errors import InvalidRequest
-from zlayer_native.services.lines import Missing, Piece
+from zlayer_native.services.cursors import Cursor, Cursors
+from zlayer_native.services.lines import MISSING, Output
+from zlayer_native.services.replica_output import ReplicaOutput
 
 if TYPE_CHECKING:
     from zlayer_native._bridge.admin import Administers
-    from zlayer_native._bridge.services import FormerReplica, LogsPart, ReplicaView
+    from zlayer_native._bridge.services import FormerReplica, ReplicaView
 
 #: Most replicas whose output is read at once. Chosen: what a person can follow, and some more.
 _REPLICAS_MAX = 100
 
+#: Characters after which a part is full. Chosen: even escaped as JSON it stays below 16 MiB.
+_PART_CHARACTERS = 2 << 20
 
-@dataclass(frozen=True)
-class OutputPart:
-    """A part of a service's output.
+#: What a piece counts for without its text.
+_PIECE_CHARACTERS = 64
 
-    Attributes:
-        items: pieces of output, by time.
-        errors: replicas whose output can't be read, and why.
-        cursors: where the output of each replica was read to, by fence; for the next part.
-    """
-
-    items: list[Piece]
-    errors: list[Missing]
-    cursors: dict[int, int]
+#: Reads under way for one part: in all, and of one node. Chosen: little is read in vain when the
+#: part is full, and a slow link answers each read in time.
+_READS_MAX, _READS_PER_NODE_MAX = 12, 4
 
 
 async def read_output(
     core: Administers,
     name: str,
-    cursors: Mapping[int, int],
+    cursors: str,
     *,
     slot: int | None = None,
+    fence: int | None = None,
     since_ms: int = 0,
     previous: bool = False,
-) -> OutputPart:
+) -> Output:
     """Read the next part of what a service's replicas write.
+
+    A replica that was there at any time since the first part is read to its end.
 
     Args:
         core: a server's core.
         name: name of the service.
-        cursors: those of the part before; none for the first one.
-        slot: read one replica alone, by its slot.
+        cursors: those of the part before; empty for the first one.
+        slot: read the replicas of one slot alone.
+        fence: read one replica alone, whether it has ended or not.
         since_ms: only output from this time on, Unix milliseconds.
         previous: read the last replica of each slot that has ended.
 
@@ -57,48 +61,138 @@ async def read_output(
         InvalidRequest: it has too many replicas.
     """
     found = await core.admin_request({"service": {"name": name, "why": False}})
-    there: Sequence[ReplicaView | FormerReplica] = found["former" if previous else "replicas"]
-    replicas = [one for one in there if slot in (None, one["slot"])]
-    if len(replicas) > _REPLICAS_MAX:
+    before = Cursors.parse(cursors)
+    known: list[ReplicaView | FormerReplica] = [*found["former"], *found["replicas"]]
+    if fence is not None:
+        wanted = [one for one in known if one["fence"] == fence]
+    elif previous:
+        wanted = [*found["former"]]
+    else:
+        wanted = [*(one for one in found["former"] if _is_read(one, before)), *found["replicas"]]
+    wanted = [one for one in wanted if slot in (None, one["slot"])]
+    _check_count(name, len({one["slot"] for one in wanted if "state" in one}))
+
+    after = Cursors(newest=max([before.newest or 0, *(one["fence"] for one in known)]))
+    outputs = []
+    for one in wanted:
+        cursor = after.by_fence[one["fence"]] = before.by_fence.pop(one["fence"], Cursor())
+        outputs.append(ReplicaOutput(core, name, one, cursor, since_ms))
+    await _PartReader().read(outputs)
+    part = _merged(outputs, after)
+    for forgotten, cursor in before.by_fence.items():
+        if fence in (None, forgotten) and not cursor.is_done:
+            _tell_forgotten(part, name, forgotten, cursor)
+    return part
+
+
+async def read_last_output(
+    core: Administers,
+    name: str,
+    cursors: str,
+    *,
+    node_id: int,
+    slot: int,
+    fence: int,
+    since_ms: int = 0,
+) -> Output:
+    """Read the next part of one replica's output from its node; its service may be removed."""
+    replica: FormerReplica = {
+        "name": f"{name}.{slot}",
+        "slot": slot,
+        "fence": fence,
+        "version": 0,
+        "node_id": node_id,
+        "node_name": "",
+    }
+    cursor = Cursors.parse(cursors).by_fence.get(fence, Cursor())
+    outputs = [ReplicaOutput(core, name, replica, cursor, since_ms)]
+    await _PartReader().read(outputs)
+    return _merged(outputs, Cursors({fence: cursor}))
+
+
+def _is_read(former: FormerReplica, cursors: Cursors) -> bool:
+    """Whether a replica that is gone was there at some time since the first part."""
+    is_new = cursors.newest is not None and former["fence"] > cursors.newest
+    return is_new or former["fence"] in cursors.by_fence
+
+
+def _check_count(name: str, slots: int) -> None:
+    if slots > _REPLICAS_MAX:
         raise InvalidRequest(
-            f"{name} has {len(replicas)} replicas, and at most {_REPLICAS_MAX} are read at once:"
+            f"{name} has {slots} replicas, and at most {_REPLICAS_MAX} are read at once:"
             " choose one by its slot",
             code="too_many_replicas",
         )
 
-    async def read(replica: ReplicaView | FormerReplica) -> LogsPart | None:
-        return await core.admin_request(
+
+class _PartReader:
+    """Reads replicas in turns until each is at its end or the part is full."""
+
+    def __init__(self) -> None:
+        self._room = _PART_CHARACTERS
+        self._reads = asyncio.Semaphore(_READS_MAX)
+        self._reads_of_node: dict[int, asyncio.Semaphore] = defaultdict(
+            lambda: asyncio.Semaphore(_READS_PER_NODE_MAX)
+        )
+        #: Why a node gave no answer. It is not waited for once more for each of its replicas.
+        self._silent: dict[int, str] = {}
+
+    async def read(self, outputs: Sequence[ReplicaOutput]) -> None:
+        # In random order, so that the same replicas do not fill every part.
+        await asyncio.gather(*map(self._read_one, random.sample(outputs, len(outputs))))
+
+    async def _read_one(self, output: ReplicaOutput) -> None:
+        node = output.replica["node_id"]
+        while output.has_more and self._room > 0:
+            async with self._reads_of_node[node], self._reads:
+                if node in self._silent:
+                    output.error = self._silent[node]
+                elif self._room > 0:
+                    await self._read_next(output)
+
+    async def _read_next(self, output: ReplicaOutput) -> None:
+        part = await output.fetch()
+        records = part["records"] if part else []
+        if records and self._room <= 0:
+            return  # Others have filled the part meanwhile; the next one reads this again.
+        self._room -= sum(_PIECE_CHARACTERS + len(record["text"]) for record in records)
+        output.take(part)
+        if part is None or (part["error"] and not part["ended"]):
+            self._silent[output.replica["node_id"]] = output.error
+
+
+def _merged(outputs: Sequence[ReplicaOutput], cursors: Cursors) -> Output:
+    return {
+        # Not sorted: the pieces of a replica keep their order when its node's clock goes back.
+        "items": [*heapq.merge(*(one.pieces for one in outputs), key=itemgetter("at_ms"))],
+        "errors": [
             {
-                "read_logs": {
-                    "node_id": replica["node_id"],
-                    "service": name,
-                    "slot": replica["slot"],
-                    "fence": replica["fence"],
-                    "cursor": cursors.get(replica["fence"], 0),
-                    "since_ms": since_ms,
-                }
+                "replica": one.replica["name"],
+                "node_name": one.replica["node_name"],
+                "text": one.error,
             }
-        )
+            for one in outputs
+            if one.error
+        ],
+        "cursors": str(cursors),
+        "replicas": [one.progress() for one in outputs],
+    }
 
-    return _merged(replicas, await asyncio.gather(*map(read, replicas)), cursors)
 
-
-def _merged(
-    replicas: Sequence[ReplicaView | FormerReplica],
-    parts: list[LogsPart | None],
-    cursors: Mapping[int, int],
-) -> OutputPart:
-    merged = OutputPart([], [], {})
-    for replica, part in zip(replicas, parts, strict=True):
-        name, node_name = replica["name"], replica["node_name"]
-        fence = replica["fence"]
-        merged.cursors[fence] = part["next"] if part else cursors.get(fence, 0)
-        if part is None or part["error"]:
-            why = part["error"] if part else "its worker has no session"
-            merged.errors.append({"replica": name, "node_name": node_name, "text": why})
-            continue
-        merged.items.extend(
-            {"replica": name, "node_name": node_name, **record} for record in part["records"]
-        )
-    merged.items.sort(key=lambda item: item["at_ms"])
-    return merged
+def _tell_forgotten(part: Output, name: str, fence: int, cursor: Cursor) -> None:
+    """Add the gap of a replica that the cluster has forgotten: it knows one former per slot."""
+    text = f"the replica with fence {fence} was replaced before it was read to its end\n"
+    part["items"].append(
+        {
+            "replica": name,
+            "node_name": "",
+            "fence": fence,
+            "at_ms": 0,
+            "stream": MISSING,
+            "text": text,
+        }
+    )
+    end = cursor.position
+    part["replicas"].append(
+        {"fence": fence, "position": end, "end": end, "ended": True, "failed": False, "gap": True}
+    )

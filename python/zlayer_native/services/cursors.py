@@ -1,0 +1,69 @@
+"""How far the output of a service's replicas has been read, and its form as text."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+
+#: Streams whose pieces may end inside a character.
+STREAMS = ("stdout", "stderr")
+
+_BYTES = "(?:[0-9a-f]{2}){0,3}"
+_ONE = f"[0-9]{{1,19}}:[0-9]{{1,19}}(?::end|:{_BYTES}-{_BYTES})?"
+
+#: Cursors as text, such as `17:4096,18:0`: fence, position, and maybe `end` or unfinished bytes.
+PATTERN = f"^(?:{_ONE}(?:,{_ONE})*)?$"
+
+
+@dataclass
+class Cursor:
+    """How far the output of one replica has been read.
+
+    Attributes:
+        position: position in its log.
+        unfinished: by stream, the first bytes of a character whose rest has not been read.
+        is_done: the replica is gone, and all of its output has been read.
+    """
+
+    position: int = 0
+    unfinished: dict[str, bytes] = field(default_factory=dict)
+    is_done: bool = False
+
+    def __str__(self) -> str:
+        if self.is_done:
+            return f"{self.position}:end"
+        begun = [self.unfinished.get(stream, b"").hex() for stream in STREAMS]
+        return f"{self.position}:{'-'.join(begun)}" if any(begun) else str(self.position)
+
+
+@dataclass
+class Cursors:
+    """The cursors of a reader.
+
+    Attributes:
+        by_fence: those of the replicas that it reads.
+        newest: highest fence that it has seen; None before the first part. A replica above it is
+            read even if it is gone already.
+    """
+
+    by_fence: dict[int, Cursor] = field(default_factory=dict)
+    newest: int | None = None
+
+    @classmethod
+    def parse(cls, text: str) -> Cursors:
+        """Read a text that matches `PATTERN`."""
+        by_fence: dict[int, Cursor] = {}
+        for entry in filter(None, text.split(",")):
+            fence, position, *rest = entry.split(":")
+            cursor = by_fence[int(fence)] = Cursor(int(position), is_done=rest == ["end"])
+            if rest and not cursor.is_done:
+                begun = map(bytes.fromhex, rest[0].split("-"))
+                cursor.unfinished = dict(zip(STREAMS, begun, strict=True))
+        # No replica has fence 0: that entry holds the highest fence where no other one does.
+        newest = by_fence.pop(0, Cursor()).position
+        return cls(by_fence, max([newest, *by_fence]) if text else None)
+
+    def __str__(self) -> str:
+        entries = [f"{fence}:{cursor}" for fence, cursor in self.by_fence.items()]
+        if self.newest is not None and self.newest not in self.by_fence:
+            entries.append(f"0:{self.newest}")
+        return ",".join(entries)

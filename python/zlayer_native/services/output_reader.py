@@ -1,0 +1,70 @@
+"""A reader's way through the parts of a service's output."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from zlayer_native.services.lines import Output, OutputLines, Piece, Progress
+
+
+class OutputReader:
+    """Turns parts into blocks of whole lines, and knows when it has all that was written so far.
+
+    Attributes:
+        cursors: where the next part begins.
+        is_at_end: each replica has been read up to where its log first ended, or can't be read.
+    """
+
+    def __init__(self) -> None:
+        self.cursors = ""
+        self.is_at_end = False
+        self._lines = OutputLines()
+        #: Where each log ended when it was first read, by fence: a busy one has no other end.
+        self._ends: dict[int, int] = {}
+        self._replicas: list[Progress] = []
+        self._has_gap = False
+        self._has_failed = False
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether nothing that was asked for is missing."""
+        return not (self._has_gap or self._has_failed)
+
+    def take(self, part: Output) -> Iterator[Piece]:
+        """Yield the blocks of lines that end with a part; see `OutputLines.take_blocks`."""
+        self.cursors = part["cursors"]
+        yield from self._lines.take_blocks(part["items"], part["errors"])
+        if "replicas" not in part:  # A server of release 274068e.
+            self.is_at_end, self._has_failed = not part["items"], bool(part["errors"])
+            return
+        replicas = self._replicas = part["replicas"]
+        self._ends = {
+            one["fence"]: end
+            for one in replicas
+            if (end := self._ends.get(one["fence"], one["end"])) is not None
+        }
+        behind = [one for one in replicas if self._is_behind(one)]
+        self.is_at_end = all(one["failed"] for one in behind)
+        self._has_failed = any(one["failed"] for one in behind)
+        self._has_gap |= any(one["gap"] for one in replicas)
+        for one in replicas:
+            if one["ended"]:
+                yield from self._lines.end_replica(one["fence"])
+
+    def unfinished(self) -> list[Progress]:
+        """Return the replicas that have not been read to their end, for `take_last`."""
+        return [one for one in self._replicas if not one["ended"]]
+
+    def take_last(self, replica: Progress, part: Output) -> Iterator[Piece]:
+        """As `take`, for a part that was read from one replica after its service was removed."""
+        for one in (*part["items"], *part["errors"]):
+            one["node_name"] = replica["node_name"]
+        return self._lines.take_blocks(part["items"], part["errors"])
+
+    def end(self) -> Iterator[Piece]:
+        """Yield what has no end of line."""
+        return self._lines.end()
+
+    def _is_behind(self, replica: Progress) -> bool:
+        end, position = self._ends.get(replica["fence"]), replica["position"]
+        return end is None or (position < end and position != replica["end"])

@@ -1,0 +1,168 @@
+"""The output of one replica within a part: its pieces, its gaps, and how far it has been read."""
+
+from __future__ import annotations
+
+import codecs
+import re
+from typing import TYPE_CHECKING
+
+from zlayer_native.services.cursors import Cursor
+from zlayer_native.services.lines import MISSING, Piece, Progress
+
+if TYPE_CHECKING:
+    from zlayer_native._bridge.admin import Administers
+    from zlayer_native._bridge.services import FormerReplica, LogLine, LogsPart, ReplicaView
+
+#: A position beyond every log. A read there is answered with the position of the log's end.
+_BEYOND = (1 << 63) - 1
+
+#: The guard's note on output that the disk did not take.
+_DROPPED = re.compile(r"[0-9]+ bytes of output were dropped")
+
+
+class ReplicaOutput:
+    """Collects the next pieces of a replica's output, and moves its cursor past them.
+
+    Args:
+        core: a server's core.
+        service: name of the service.
+        replica: the replica, present or former.
+        cursor: where to begin; it is changed.
+        since_ms: only output from this time on, Unix milliseconds.
+    """
+
+    def __init__(
+        self,
+        core: Administers,
+        service: str,
+        replica: ReplicaView | FormerReplica,
+        cursor: Cursor,
+        since_ms: int,
+    ) -> None:
+        self._core, self._service, self._since_ms = core, service, since_ms
+        self.replica, self.cursor = replica, cursor
+        self.pieces: list[Piece] = []
+        #: Why it can't be read now; empty if it can.
+        self.error = ""
+        self._end = cursor.position if cursor.is_done else None
+        self._has_ended = cursor.is_done
+        self._has_gap = False
+
+    @property
+    def has_more(self) -> bool:
+        """Whether it has not been read up to where its log ended when this part began."""
+        return not self.error and (self._end is None or self.cursor.position < self._end)
+
+    def progress(self) -> Progress:
+        """Return how far it has been read."""
+        return {
+            "fence": self.replica["fence"],
+            "slot": self.replica["slot"],
+            "node_id": self.replica["node_id"],
+            "node_name": self.replica["node_name"],
+            "position": self.cursor.position,
+            "end": self._end,
+            "ended": self._has_ended,
+            "failed": bool(self.error),
+            "gap": self._has_gap,
+        }
+
+    async def fetch(self) -> LogsPart | None:
+        """Ask for what follows the cursor; None if its worker has no session."""
+        part = await self._ask(self.cursor.position, self._since_ms)
+        if part is None or part["error"]:
+            return part
+        if part["records"] and self._end is None:
+            last = await self._ask(_BEYOND, self._since_ms)
+            if last is not None and not last["error"]:
+                self._end = last["next"]
+        if part["skipped"] and self._since_ms:
+            # What is gone was not asked for if even the oldest record that is kept is too old.
+            oldest = await self._ask(0, 0)
+            if oldest and oldest["records"] and oldest["records"][0]["at_ms"] < self._since_ms:
+                part["skipped"] = 0
+        return part
+
+    def take(self, part: LogsPart | None) -> None:
+        """Take what `fetch` returned. After a failure the cursor stays where it was."""
+        if part is None:
+            self.error = "its worker has no session"
+        elif not part["error"]:
+            self._take_records(part)
+        elif part["ended"] and not self.cursor.position and self.replica.get("state") == "starting":
+            self._end = 0  # It has no log yet.
+        else:
+            self.error = part["error"]
+
+    def _take_records(self, part: LogsPart) -> None:
+        records, position = part["records"], self.cursor.position
+        at_ms = records[0]["at_ms"] if records else 0
+        if part["skipped"]:
+            self._tell_gap(at_ms, f"{part['skipped']} bytes of its log were rotated away")
+            # A reader that names no time asks for what is kept, so its start is not a gap.
+            self._has_gap |= bool(position or self._since_ms)
+        elif part["next"] < position:
+            self._tell_gap(at_ms, "its log was deleted while it was read")
+            self._has_gap = True
+        for record in records:
+            if record["stream"] == "guard" and _DROPPED.match(record["text"]):
+                self._tell_gap(record["at_ms"], record["text"].rstrip("\n"))
+                self._has_gap = True
+            else:
+                self._add(record["at_ms"], record["stream"], self._text_of(record))
+        self.cursor.position = part["next"]
+        if not records:
+            self._end = part["next"]
+        if part["ended"]:
+            self._finish_characters()
+            self._has_ended = True
+            self.cursor.is_done = "state" not in self.replica  # A present one may start again.
+
+    def _text_of(self, record: LogLine) -> str:
+        """Return the text of a record, with the character that was cut before it made whole."""
+        unfinished, stream, text = self.cursor.unfinished, record["stream"], record["text"]
+        head, tail = bytes(record.get("head", ())), bytes(record.get("tail", ()))
+        if not (head or tail or unfinished.get(stream)):
+            return text
+        text = text[len(head) : len(text) - bool(tail)]
+        begun = unfinished.get(stream, b"") + head
+        joined, used = codecs.utf_8_decode(begun, "replace", bool(text or tail))
+        unfinished[stream] = begun[used:] + tail
+        return joined + text
+
+    def _finish_characters(self) -> None:
+        at_ms = self.pieces[-1]["at_ms"] if self.pieces else 0
+        for stream, begun in self.cursor.unfinished.items():
+            self._add(at_ms, stream, begun.decode(errors="replace"))
+        self.cursor.unfinished.clear()
+
+    def _tell_gap(self, at_ms: int, text: str) -> None:
+        self._finish_characters()
+        self._add(at_ms, MISSING, f"{text}\n")
+
+    def _add(self, at_ms: int, stream: str, text: str) -> None:
+        if text:
+            self.pieces.append(
+                {
+                    "replica": self.replica["name"],
+                    "node_name": self.replica["node_name"],
+                    "fence": self.replica["fence"],
+                    "at_ms": at_ms,
+                    "stream": stream,
+                    "text": text,
+                }
+            )
+
+    async def _ask(self, position: int, since_ms: int) -> LogsPart | None:
+        return await self._core.admin_request(
+            {
+                "read_logs": {
+                    "node_id": self.replica["node_id"],
+                    "service": self._service,
+                    "slot": self.replica["slot"],
+                    "fence": self.replica["fence"],
+                    "cursor": position,
+                    "since_ms": since_ms,
+                }
+            }
+        )
