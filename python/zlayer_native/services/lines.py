@@ -77,11 +77,14 @@ class OutputLines:
 
     def take_blocks(self, items: Iterable[Piece], errors: Iterable[Missing]) -> Iterator[Piece]:
         """As `take`, but the lines of one piece stay together, with line ends between them."""
-        failing = {(one["replica"], one["node_name"], one["text"]): one for one in errors}
+        failing = dict.fromkeys((one["replica"], one["node_name"], one["text"]) for one in errors)
         told, self._told = self._told, set(failing)
-        for what, error in failing.items():
+        for what in failing:
             if what not in told:
-                yield {**error, "at_ms": 0, "stream": MISSING}
+                replica_name, node_name, text = what
+                yield Piece(
+                    replica=replica_name, node_name=node_name, text=text, at_ms=0, stream=MISSING
+                )
         for piece in items:
             replica = piece.get("fence", piece["replica"])
             if piece["stream"] == MISSING:
