@@ -163,6 +163,7 @@ test-slow: system-packages test-programs-setup build-release ## The tests that t
 	$(CARGO) run --quiet --release --locked -p zlayer-sim -- --seed 1 --workers 10000 --hours 24
 	$(CARGO) run --quiet --release --locked -p zlayer-sim -- --services --seeds 1..5000
 	$(CARGO) run --quiet --release --locked -p zlayer-sim -- --static --seeds 1..1000
+	$(CARGO) run --quiet --release --locked -p zlayer-sim -- --tight --seeds 1..10000
 
 .PHONY: bench
 bench: build-release ## pytest-benchmark and criterion suites

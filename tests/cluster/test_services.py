@@ -166,6 +166,34 @@ def test_a_version_that_does_not_serve_is_rolled_back(fleet: Fleet):
     assert not any(map(answers, before))
 
 
+def test_updates_and_moves_keep_the_spread_without_room_to_spare(fleet: Fleet):
+    zlayerd = fleet.cluster.cli
+
+    def apply(number: int, **keys: Any) -> str:
+        path = fleet.declare(exec=["sleep", "1000"], health=None, env={"N": str(number)}, **keys)
+        done = fleet.cluster.cli_result("service", "apply", "-f", str(path), "--wait")
+        assert done.returncode == 0, done
+        return done.stderr
+
+    def nodes() -> list[str]:
+        return [one["node_name"] for one in fleet.replicas()]
+
+    apply(1)
+    before = nodes()
+    assert "stop_first" not in apply(2)
+    assert nodes() == before
+    said = apply(3, place={"max_per_node": 1})
+    assert "order: stop_first, because there is no room for a new replica beside web.0" in said
+    assert nodes() == before
+
+    apply(4, update={"healthy_for": "2s", "parallel": 3})
+    zlayerd("node", "drain", "c", "--force")
+    zlayerd("node", "undrain", "c")
+    fleet.wait_healthy(3, apart_from="c")
+    assert "1 to move" in zlayerd("service", "rebalance", "web", "--wait")
+    assert sorted(nodes()) == list(WORKERS)
+
+
 def test_one_on_each_node_follows_labels_and_drains(fleet: Fleet):
     zlayerd = fleet.cluster.cli
     agent = fleet.declare(kind="per_node", replicas=None, select="zone in (a,b,c)", place={})

@@ -11,6 +11,7 @@ usage: zlayer-sim [--seed N | --seeds A..B] [--workers N] [--hours N | --minutes
                   [--scenario NAME] [--bug NAME] [--facts N]
        zlayer-sim --services [--seed N | --seeds A..B]
        zlayer-sim --static [--seed N | --seeds A..B]
+       zlayer-sim --tight [--seed N | --seeds A..B]
 
 Runs one simulated world for each seed and prints a line for it. Exit code 0: every invariant held; 1: one was
 broken, and the report says which, when, and how to reproduce it; 2: the arguments are wrong.
@@ -24,7 +25,8 @@ broken, and the report says which, when, and how to reproduce it; 2: the argumen
   --bug NAME       plants a bug; those of the core need --features planted-bugs
   --facts N        number of last facts in the report of a failure (default 25)
   --services       worlds of another kind: services on eight workers, for 20 minutes of simulated time
-  --static         the same on three to five nodes of mode static, which have no vote";
+  --static         the same on three to five nodes of mode static, which have no vote
+  --tight          updates, restarts and drains of one service on a fleet with no room to spare";
 
 /// Most workers at the start. Half of the control state's limit, so that more can enrol.
 const WORKERS_MAX: u32 = 50_000;
@@ -52,6 +54,8 @@ pub(crate) enum Kind {
     Services,
     /// Services on nodes without a vote.
     Static,
+    /// Updates and drains on a fleet with no room to spare.
+    Tight,
 }
 
 /// Why the arguments are refused, in one line.
@@ -87,6 +91,7 @@ impl Args {
             let kind = match name.as_str() {
                 "--services" => Some(Kind::Services),
                 "--static" => Some(Kind::Static),
+                "--tight" => Some(Kind::Tight),
                 _ => None,
             };
             if let Some(kind) = kind {

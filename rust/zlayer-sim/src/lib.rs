@@ -84,7 +84,8 @@ pub use planted_bug::PlantedBug;
 pub use report::{Failure, Summary, Violation};
 pub use scenario::{Fault, SCENARIOS, Scenario};
 pub use services::{
-    ServiceBug, ServiceFailure, ServiceSummary, ServiceWorld, StaticBug, StaticSummary, StaticWorld,
+    ServiceBug, ServiceFailure, ServiceSummary, ServiceWorld, StaticBug, StaticSummary,
+    StaticWorld, TightSummary, TightWorld,
 };
 pub use settings::Settings;
 pub use time::Ms;

@@ -8,7 +8,7 @@ use std::io::Write;
 use std::process::ExitCode;
 
 use args::{Args, Kind, USAGE};
-use zlayer_sim::{ServiceWorld, StaticWorld, World};
+use zlayer_sim::{ServiceWorld, StaticWorld, TightWorld, World};
 
 fn main() -> ExitCode {
     let args = match Args::read(std::env::args().skip(1)) {
@@ -28,6 +28,7 @@ fn main() -> ExitCode {
             Kind::Workers => run(&args, seed),
             Kind::Services => run_services(seed),
             Kind::Static => run_static(seed),
+            Kind::Tight => run_tight(seed),
         };
         failed |= result.is_err();
         print_line(result.unwrap_or_else(|failure| failure));
@@ -53,6 +54,12 @@ fn run_services(seed: u64) -> Result<String, String> {
 fn run_static(seed: u64) -> Result<String, String> {
     let summary = StaticWorld::new(seed).run().map_err(|failure| failure.to_string())?;
     Ok(format!("seed {seed}, static: {summary}"))
+}
+
+/// Run a world of a tight fleet; return a line about it, or the report of a failure.
+fn run_tight(seed: u64) -> Result<String, String> {
+    let summary = TightWorld::new(seed).run().map_err(|failure| failure.to_string())?;
+    Ok(format!("seed {seed}, tight: {summary}"))
 }
 
 fn print_line(line: impl Display) {

@@ -1,6 +1,7 @@
 //! Services on simulated fleets: every invariant holds, and every planted bug is detected.
 
-use zlayer_sim::{ServiceBug, ServiceSummary, ServiceWorld};
+use zlayer_core::reconcile::PlanBug;
+use zlayer_sim::{ServiceBug, ServiceSummary, ServiceWorld, TightSummary, TightWorld};
 
 fn run(seed: u64) -> ServiceSummary {
     ServiceWorld::new(seed).run().unwrap_or_else(|failure| panic!("{failure}"))
@@ -49,5 +50,33 @@ fn every_planted_bug_is_detected() {
         let found = worlds.find_map(Result::err);
         let failure = found.unwrap_or_else(|| panic!("{bug:?} was not seen"));
         assert!(invariants.contains(&failure.invariant), "{bug:?}: {failure}");
+    }
+}
+
+/// Worlds with a new leader while slots are down, or with several successors that compete for room.
+const HARD_SEEDS: [u64; 8] = [407, 503, 640, 683, 738, 912, 972, 1_254];
+
+#[test]
+fn every_invariant_holds_on_tight_fleets() {
+    let run = |seed| TightWorld::new(seed).run().unwrap_or_else(|failure| panic!("{failure}"));
+    let all: Vec<_> = (1..=300).chain(HARD_SEEDS).map(run).collect();
+    let sum = |of: fn(&TightSummary) -> u64| all.iter().map(of).sum::<u64>();
+    assert!(sum(|world| world.updates) > 1_000);
+    assert!(sum(|world| world.drains) > 300);
+    assert!(sum(|world| world.compared) > 1_000);
+}
+
+#[test]
+fn every_planted_bug_is_detected_on_tight_fleets() {
+    for (bug, invariant) in [
+        (PlanBug::OutgoingCounted, "spread"),
+        (PlanBug::PredecessorKept, "blame"),
+        (PlanBug::PredecessorStoppedEarly, "serving"),
+        (PlanBug::UnhealthyMoveAwaited, "progress"),
+        (PlanBug::VersionBlamed, "blame"),
+    ] {
+        let worlds = (1..=60).map(|seed| TightWorld::new(seed).with_bug(bug).run());
+        let mut failures = worlds.filter_map(Result::err);
+        assert!(failures.any(|failure| failure.invariant == invariant), "{bug:?} was not seen");
     }
 }

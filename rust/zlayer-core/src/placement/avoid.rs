@@ -11,6 +11,9 @@ pub const FAILURE_WINDOW_MS: u64 = 300_000;
 /// Failures within the window after which a node is excluded for a while. Chosen, as swarmkit's.
 pub const FAILURES_BEFORE_EXCLUSION: u32 = 5;
 
+/// Taken ports on a node that count as one failure. Chosen: a range that is all taken must not fill the log.
+const COLLISIONS_PER_FAILURE: usize = 10;
+
 /// First exclusion; it doubles with each further one. Chosen.
 const EXCLUSION_MS: u64 = 60_000;
 
@@ -26,6 +29,7 @@ pub struct Failures {
 #[derive(Debug, Clone, Default)]
 struct History {
     recent: VecDeque<MonoMs>,
+    collisions: VecDeque<MonoMs>,
     exclusions: u32,
     excluded_until: Option<MonoMs>,
 }
@@ -55,6 +59,28 @@ impl Failures {
         }
     }
 
+    /// Record that a port of a node's range was taken. The node is as good as before, unless that keeps happening.
+    pub fn record_collision(&mut self, node: NodeId, now: MonoMs) {
+        let collisions = &mut self.nodes.entry(node).or_default().collisions;
+        collisions.push_back(now);
+        if collisions.len() >= COLLISIONS_PER_FAILURE {
+            collisions.clear();
+            self.record(node, now);
+        }
+    }
+
+    /// Put a node after all others, without bringing it closer to its exclusion.
+    pub fn put_last(&mut self, node: NodeId, now: MonoMs) {
+        let recent = &mut self.nodes.entry(node).or_default().recent;
+        recent.pop_back();
+        recent.push_back(now);
+    }
+
+    /// Whether a failure on a node is remembered.
+    pub fn has_failed(&self, node: NodeId) -> bool {
+        self.nodes.get(&node).is_some_and(|history| !history.recent.is_empty())
+    }
+
     /// Record that a replica ran well on a node: what was before does not count any more.
     pub fn forgive(&mut self, node: NodeId) {
         self.nodes.remove(&node);
@@ -63,7 +89,9 @@ impl Failures {
     /// Forget what does not count any more.
     pub fn forget(&mut self, now: MonoMs) {
         self.nodes.values_mut().for_each(|history| history.forget(now));
-        self.nodes.retain(|_, history| !history.recent.is_empty() || history.is_excluded(now));
+        self.nodes.retain(|_, history| {
+            !history.recent.is_empty() || !history.collisions.is_empty() || history.is_excluded(now)
+        });
     }
 
     /// Which nodes are avoided at this time, and how.
@@ -81,8 +109,8 @@ impl Failures {
 
 impl History {
     fn forget(&mut self, now: MonoMs) {
-        while self.recent.front().is_some_and(|at| now.since(*at) > FAILURE_WINDOW_MS) {
-            self.recent.pop_front();
+        for times in [&mut self.recent, &mut self.collisions] {
+            times.retain(|at| now.since(*at) <= FAILURE_WINDOW_MS);
         }
     }
 
@@ -105,6 +133,17 @@ mod tests {
         let avoided = failures.avoided(MonoMs(1_000 + FAILURE_WINDOW_MS));
         assert_eq!(avoided[&7], Avoid { failures: 1, retry_in_ms: 0 });
         assert!(failures.avoided(MonoMs(1_001 + FAILURE_WINDOW_MS)).is_empty());
+    }
+
+    #[test]
+    fn taken_ports_count_only_when_there_are_many_and_waits_exclude_nothing() {
+        let (mut failures, now) = (Failures::default(), MonoMs(1_000));
+        (0..9).for_each(|_| failures.record_collision(7, now));
+        failures.forget(now);
+        assert!(failures.avoided(now).is_empty());
+        failures.record_collision(7, now);
+        (0..9).for_each(|_| failures.put_last(7, now));
+        assert_eq!(failures.avoided(now)[&7], Avoid { failures: 1, retry_in_ms: 0 });
     }
 
     #[test]

@@ -17,6 +17,8 @@ pub(super) struct Rank {
     pub(super) in_zone: u32,
     /// Replicas of the service on the node.
     pub(super) on_node: u32,
+    /// False on a node that a replica which is replaced runs on: its slot's folder is there.
+    pub(super) is_elsewhere: bool,
     pub(super) load: u64,
     pub(super) id: NodeId,
 }
@@ -37,11 +39,16 @@ pub(super) type Queue = BinaryHeap<Reverse<(Rank, Candidate)>>;
 pub(super) struct Scratch {
     /// Replicas of the service by node; all 0 between searches.
     pub(super) counts: Vec<u32>,
+    /// Those of `counts` that are on their way out: they count towards limits, but not for the spread.
+    pub(super) going: Vec<u32>,
+    /// Successors by node that would rather be there; all 0 between searches.
+    pub(super) homes: Vec<u32>,
     /// Zone by class; all `NO_ZONE` between searches.
     pub(super) zone_of: Vec<u32>,
     /// Members by class that have replicas of the service; all 0 between searches.
     pub(super) occupied: Vec<u32>,
     pub(super) in_zone: Vec<u32>,
+    pub(super) going_in_zone: Vec<u32>,
     pub(super) queues: Vec<Queue>,
     pub(super) zones: BinaryHeap<Reverse<(Rank, u32)>>,
     /// Classes and places of their trees that a descent went by.
@@ -52,6 +59,10 @@ impl Scratch {
     /// Make room for a search.
     pub(super) fn fit(&mut self, slots: usize, classes: usize, zones: usize) {
         self.counts.resize(slots, 0);
+        self.going.resize(slots, 0);
+        self.homes.resize(slots, 0);
+        self.going_in_zone.clear();
+        self.going_in_zone.resize(zones, 0);
         self.zone_of.resize(classes, NO_ZONE);
         self.occupied.resize(classes, 0);
         self.in_zone.clear();
@@ -59,7 +70,7 @@ impl Scratch {
         self.queues.resize_with(zones.max(self.queues.len()), Queue::new);
     }
 
-    /// Make it as new; `touched` are nodes with replicas of the service, each with its class.
+    /// Make it as new; `touched` are nodes that the service has or prefers, each with its class.
     pub(super) fn reset(
         &mut self,
         touched: impl Iterator<Item = (u32, u32)>,
@@ -67,6 +78,8 @@ impl Scratch {
     ) {
         for (index, class) in touched {
             self.counts[index as usize] = 0;
+            self.going[index as usize] = 0;
+            self.homes[index as usize] = 0;
             self.occupied[class as usize] = 0;
         }
         for class in classes {

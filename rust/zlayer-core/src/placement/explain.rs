@@ -66,19 +66,33 @@ impl Fleet {
         node: NodeId,
         avoid: &BTreeMap<NodeId, Avoid>,
     ) -> Result<Allocation, PlacementReason> {
-        let Some(index) = self.index(node) else {
-            return Err(PlacementReason::Pinned { to: node });
-        };
-        let of_class = self.classes[self.slots[index as usize].class as usize].key.lacks(demand);
-        let question = self.question(service, demand, None, avoid);
-        match self.reason(index, of_class.as_ref(), &question) {
-            PlacementReason::NotChosen => {}
-            reason => return Err(reason),
-        }
+        let index = self.check_on(service, demand, node, avoid)?;
         let grant = self.slots[index as usize].room.take(node, demand);
         self.count_in(service, index);
         self.refresh(index);
         Ok(grant)
+    }
+
+    /// Return the index of a node if it takes one more replica, or the reason that it does not.
+    pub(super) fn check_on(
+        &self,
+        service: ServiceId,
+        demand: &Demand,
+        node: NodeId,
+        avoid: &BTreeMap<NodeId, Avoid>,
+    ) -> Result<u32, PlacementReason> {
+        let index = self.index(node).ok_or(PlacementReason::Pinned { to: node })?;
+        let of_class = self.classes[self.slots[index as usize].class as usize].key.lacks(demand);
+        let question = self.question(service, demand, None, avoid);
+        match self.reason(index, of_class.as_ref(), &question) {
+            PlacementReason::NotChosen => Ok(index),
+            reason => Err(reason),
+        }
+    }
+
+    /// The zone that a node is in for a service; none if the node is not known.
+    pub fn zone_of(&self, node: NodeId, demand: &Demand) -> Option<&str> {
+        self.index(node).map(|index| self.zone(index, demand))
     }
 
     /// Replicas of a service in the zone of each node that has some, and on the node itself.

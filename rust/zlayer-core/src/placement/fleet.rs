@@ -140,6 +140,12 @@ impl Fleet {
         self.services.get(&service).and_then(|nodes| nodes.get(index)).copied().unwrap_or(0)
     }
 
+    /// Whether anything new is placed on a node.
+    pub fn is_available(&self, id: NodeId) -> bool {
+        let slot = self.index(id).map(|index| &self.slots[index as usize]);
+        slot.is_some_and(|slot| slot.availability == Availability::Available)
+    }
+
     /// Whether there are no nodes.
     pub fn is_empty(&self) -> bool {
         self.by_id.is_empty()

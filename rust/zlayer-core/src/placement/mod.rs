@@ -5,8 +5,11 @@
 //!
 //! 1. nodes on which the service has not failed lately,
 //! 2. `spread`: the zone with the fewest replicas of the service, then the node with the fewest,
-//! 3. `spread`: the least loaded node; `pack`: the most loaded one,
-//! 4. the lowest id.
+//! 3. `spread`: the node of the replica that is replaced,
+//! 4. `spread`: the least loaded node; `pack`: the most loaded one,
+//! 5. the lowest id.
+//!
+//! Replicas that are on their way out do not count in 2: see [`Fleet::place_successors`].
 //!
 //! Load is the largest share in use of cpu, memory and devices, in thousandths, then the number of replicas. Nodes of equal
 //! operating system, architecture and labels are one class: what is decided by those is decided once for the class, and a
@@ -27,12 +30,14 @@ mod node;
 mod reason;
 mod room;
 mod search;
+mod succession;
 
 pub use allocation::{Allocation, DeviceGrant};
 pub use avoid::{Avoid, FAILURE_WINDOW_MS, FAILURES_BEFORE_EXCLUSION, Failures};
 pub use demand::{Affinity, Demand, DemandError, DeviceDemand, PortDemand, WHOLE_DEVICE};
 pub use fleet::{Fleet, ServiceId};
 pub use node::{Availability, Node};
+pub use succession::{Departure, Outgoing, Succession};
 
 pub use crate::record::{Device, PortRange};
 pub use reason::{PlacementReason, ReasonKind};

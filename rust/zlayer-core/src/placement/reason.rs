@@ -151,6 +151,15 @@ impl PlacementReason {
         )
     }
 
+    /// Whether other replicas hold what is missing.
+    pub fn is_lack_of_room(&self) -> bool {
+        match self {
+            Self::RecentlyFailed { .. } => false,
+            Self::MaxPerNode { .. } | Self::MaxPerZone { .. } => true,
+            other => other.is_passing(),
+        }
+    }
+
     /// Kind of the reason.
     pub fn kind(&self) -> ReasonKind {
         match self {

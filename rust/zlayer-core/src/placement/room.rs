@@ -237,6 +237,16 @@ impl Room {
         port
     }
 
+    /// Where the search for a free port begins.
+    pub(super) fn next_port(&self) -> u16 {
+        self.next_port
+    }
+
+    /// Begin the search for a free port where it began before a trial.
+    pub(super) fn rewind_ports(&mut self, next_port: u16) {
+        self.next_port = next_port;
+    }
+
     fn use_port(&mut self, port: u16) {
         let at = self.ports_used.partition_point(|used| *used < port);
         self.ports_used.insert(at, port);

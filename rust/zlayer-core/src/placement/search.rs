@@ -14,6 +14,16 @@ use super::fleet::{Fleet, ServiceId, Slot};
 use super::load_tree::{Bound, LoadTree};
 use super::node::Availability;
 
+/// A place that a search has granted.
+pub(super) struct Found {
+    pub(super) grant: Allocation,
+    /// How good it is for the spread, the lowest first: recent failures, replicas in its zone, replicas on its node.
+    pub(super) spread: (u32, u32, u32),
+    pub(super) index: u32,
+    /// Where the node's search for a free port began before.
+    pub(super) next_port: u16,
+}
+
 impl Fleet {
     /// Grant places for up to `wanted` more replicas of a service, as many as there is room for.
     ///
@@ -26,7 +36,27 @@ impl Fleet {
         wanted: u32,
         avoid: &BTreeMap<NodeId, Avoid>,
     ) -> Vec<Allocation> {
+        let found = self.search(service, demand, wanted, avoid, &[], &[]);
+        found.into_iter().map(|found| found.grant).collect()
+    }
+
+    /// Grant places, the best first.
+    ///
+    /// # Arguments
+    /// * `going` - the node of each replica that is held, but does not count for the spread.
+    /// * `homes` - for each new replica, a node that comes before others which are as good for the spread.
+    pub(super) fn search(
+        &mut self,
+        service: ServiceId,
+        demand: &Demand,
+        wanted: u32,
+        avoid: &BTreeMap<NodeId, Avoid>,
+        going: &[NodeId],
+        homes: &[NodeId],
+    ) -> Vec<Found> {
         self.build_trees();
+        let going: Vec<u32> = going.iter().filter_map(|node| self.index(*node)).collect();
+        let homes: Vec<u32> = homes.iter().filter_map(|node| self.index(*node)).collect();
         let held: Vec<(u32, u32)> = self.held(service).collect();
         let filter = self.filters.get(&self.classes, demand);
         let mut scratch = std::mem::take(&mut self.scratch);
@@ -45,27 +75,34 @@ impl Fleet {
             let class = &search.classes[search.slots[*index as usize].class as usize];
             search.count(*index, *count, filter.zone(class.key.zone(&demand.over)));
         }
+        for index in going {
+            let class = &search.classes[search.slots[index as usize].class as usize];
+            search.discount(index, filter.zone(class.key.zone(&demand.over)));
+        }
+        for index in &homes {
+            search.prefer(*index);
+        }
         for (class, zone) in &filter.classes {
             search.begin(*class, *zone);
         }
         for (index, _) in &held {
             search.queue_node(*index);
         }
-        let (grants, taken) = search.run(wanted);
-        let touched = held.iter().map(|(index, _)| index).chain(&taken);
+        let found = search.run(wanted);
+        let mut changed: Vec<u32> = found.iter().map(|found| found.index).collect();
+        let touched = held.iter().map(|(index, _)| index).chain(&changed).chain(&homes);
         let touched = touched.map(|index| (*index, self.slots[*index as usize].class));
         scratch.reset(touched, filter.classes.iter().map(|(class, _)| *class));
         self.scratch = scratch;
-        let mut changed = taken.clone();
+        for index in &changed {
+            self.count_in(service, *index);
+        }
         changed.sort_unstable();
         changed.dedup();
-        for index in taken {
-            self.count_in(service, index);
-        }
         for index in changed {
             self.refresh(index);
         }
-        grants
+        found
     }
 }
 
@@ -87,6 +124,26 @@ impl Search<'_> {
         }
     }
 
+    /// Note that one of a node's replicas is on its way out.
+    fn discount(&mut self, index: u32, zone: Option<usize>) {
+        let going = &mut self.scratch.going[index as usize];
+        if *going < self.scratch.counts[index as usize] {
+            *going += 1;
+            if let Some(zone) = zone {
+                self.scratch.going_in_zone[zone] += 1;
+            }
+        }
+    }
+
+    /// Note that one more replica would rather be on this node. One without replicas is queued here, not found in its tree.
+    fn prefer(&mut self, index: u32) {
+        let at = index as usize;
+        self.scratch.homes[at] += 1;
+        if self.scratch.homes[at] == 1 && self.scratch.counts[at] == 0 {
+            self.queue_node(index);
+        }
+    }
+
     /// Queue all members of a class, but for those with replicas of the service.
     fn begin(&mut self, class: u32, zone: u32) {
         let members = self.classes[class as usize].members.len();
@@ -95,14 +152,16 @@ impl Search<'_> {
         }
     }
 
-    /// Take the best candidates until enough replicas have a place; return the grants and the indexes of their nodes.
-    fn run(mut self, wanted: u32) -> (Vec<Allocation>, Vec<u32>) {
-        let (mut grants, mut taken) = (Vec::new(), Vec::new());
+    /// Take the best candidates until enough replicas have a place.
+    fn run(mut self, wanted: u32) -> Vec<Found> {
+        let mut grants = Vec::new();
         for zone in 0..self.scratch.in_zone.len() as u32 {
             self.queue_zone(zone);
         }
         while grants.len() < wanted as usize {
-            let Some(Reverse((_, zone))) = self.scratch.zones.pop() else { break };
+            let Some(Reverse((Rank { in_zone, .. }, zone))) = self.scratch.zones.pop() else {
+                break;
+            };
             let Some(Reverse((rank, candidate))) = self.scratch.queues[zone as usize].pop() else {
                 continue;
             };
@@ -114,8 +173,12 @@ impl Search<'_> {
             };
             if let Some(index) = found {
                 let slot = &mut self.slots[index as usize];
-                grants.push(slot.room.take(slot.id, self.demand));
-                taken.push(index);
+                let next_port = slot.room.next_port();
+                let grant = slot.room.take(slot.id, self.demand);
+                let spread = (rank.penalty, in_zone, rank.on_node);
+                grants.push(Found { grant, spread, index, next_port });
+                let homes = &mut self.scratch.homes[index as usize];
+                *homes = homes.saturating_sub(1);
                 self.scratch.counts[index as usize] += 1;
                 self.scratch.in_zone[zone as usize] += 1;
                 self.queue_node(index);
@@ -126,7 +189,7 @@ impl Search<'_> {
             }
         }
         self.scratch.siblings.clear();
-        (grants, taken)
+        grants
     }
 
     /// Go down to the member that the rank of a place is taken from, and leave all others below for later. Returns the
@@ -146,7 +209,7 @@ impl Search<'_> {
             }
         };
         let (_, index) = members[member];
-        if self.scratch.counts[index as usize] != 0 {
+        if self.scratch.counts[index as usize] != 0 || self.scratch.homes[index as usize] != 0 {
             return None;
         }
         // Queued at its own rank, it comes at once unless it failed lately.
@@ -201,9 +264,10 @@ impl Search<'_> {
             Some(_) => 1,
             None => 0,
         };
-        let on_node = if self.packs() { 0 } else { count };
+        let on_node = if self.packs() { 0 } else { count - self.scratch.going[index as usize] };
         let rank = self.rank(penalty, on_node, &slot.room.bound(slot.id));
-        Some((rank, Candidate::Node(index)))
+        let is_elsewhere = self.packs() || self.scratch.homes[index as usize] == 0;
+        Some((Rank { is_elsewhere, ..rank }, Candidate::Node(index)))
     }
 
     /// Queue a zone by its best candidate, unless it is full.
@@ -214,7 +278,8 @@ impl Search<'_> {
             return;
         }
         if let Some(Reverse((rank, _))) = self.scratch.queues[zone as usize].peek() {
-            let in_zone = if self.packs() { 0 } else { count };
+            let staying = count - self.scratch.going_in_zone[zone as usize];
+            let in_zone = if self.packs() { 0 } else { staying };
             self.scratch.zones.push(Reverse((Rank { in_zone, ..*rank }, zone)));
         }
     }
@@ -226,6 +291,6 @@ impl Search<'_> {
     /// Rank of the first one within bounds.
     fn rank(&self, penalty: u32, on_node: u32, bound: &Bound) -> Rank {
         let (load, id) = if self.packs() { (!bound.most.0, bound.most.1) } else { bound.least };
-        Rank { penalty, in_zone: 0, on_node, load, id }
+        Rank { penalty, in_zone: 0, on_node, is_elsewhere: true, load, id }
     }
 }

@@ -24,6 +24,8 @@ pub struct Change {
     pub lost: BTreeMap<NodeId, u64>,
     /// Slots that want a replica for which no node has room, or the slot itself has none yet.
     pub pending: Vec<u32>,
+    /// Nodes on which a replica is stopped that did not become healthy in time.
+    pub timed_out: Vec<NodeId>,
     /// The rollout as it stands then.
     pub rollout: Rollout,
     /// What is waited for.

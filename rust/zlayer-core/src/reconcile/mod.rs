@@ -6,17 +6,25 @@
 //!
 //! * A lost replica is given up once its node's lease ended `lost_after` ago: whoever returns gets what is wanted then, and
 //!   stops the rest. One of a singleton is given up only when its worker has stopped it by itself for certain.
-//! * What runs on a draining node moves by the rules of an update.
+//! * What serves on a draining node is replaced in the order and at the pace of an update; what does not serve stops at once.
+//! * A successor goes where a fresh placement would put it. If it needs what its predecessor holds there, that one goes first.
 //! * Nothing else that runs is moved.
 
 mod change;
+mod departures;
 mod observed;
+mod places;
 mod plan;
+mod planted_bug;
 mod rebalance;
+mod slots;
 
 pub use change::Change;
 pub use observed::{Loss, Observed, View};
-pub use plan::{STARTS_MAX, reconcile};
+pub use places::STARTS_MAX;
+pub use plan::reconcile;
+#[cfg(feature = "planted-bugs")]
+pub use planted_bug::PlanBug;
 pub use rebalance::rebalance;
 
 #[cfg(test)]

@@ -4,8 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::placement::Avoid;
 use crate::record::NodeId;
-use crate::rollout::Stage;
+use crate::rollout::{Cause, Stage};
 use crate::time::MonoMs;
+
+use super::planted_bug::PlantedBug;
 
 /// What the leader has seen of a replica.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -32,6 +34,8 @@ pub struct View {
     pub replicas: BTreeMap<u64, Observed>,
     /// Fences of replicas of which no process is left, and none will be started.
     pub ended: BTreeSet<u64>,
+    /// Replicas that do not run through no fault of their version, by fence.
+    pub causes: BTreeMap<u64, Cause>,
     /// Nodes whose replicas can't be counted on.
     pub not_ready: BTreeSet<NodeId>,
     /// Nodes without a lease, since it ended. The brake on expiries holds these back as well.
@@ -42,4 +46,5 @@ pub struct View {
     pub forced: BTreeSet<NodeId>,
     /// Nodes on which this version of the service failed lately.
     pub avoid: BTreeMap<NodeId, Avoid>,
+    pub(crate) planted: PlantedBug,
 }

@@ -12,6 +12,9 @@ use crate::rollout::{Phase, Stage, UpdatePolicy};
 use crate::service::{Disconnect, Kind, NewReplica, Run, ServiceRecord, Spec, VersionRecord};
 use crate::time::{MonoMs, UnixMs};
 
+mod moves;
+mod tight;
+
 /// A service on a fleet, where everything that is started is healthy a second later and what is stopped ends at once.
 struct World {
     service: ServiceRecord,
@@ -105,6 +108,20 @@ impl World {
         panic!("it does not settle: {:?}", self.service);
     }
 
+    /// Roll out the same declaration with another environment.
+    fn update(&mut self) {
+        let env = BTreeMap::from([("N".to_owned(), self.service.newest().to_string())]);
+        let spec = self.service.spec(self.service.newest()).unwrap().clone();
+        self.service.update(version(Spec { env, ..spec })).unwrap();
+    }
+
+    /// Say how the newest replica of a slot is; return its fence.
+    fn observe(&mut self, slot: u32, stage: Stage) -> u64 {
+        let fence = self.service.slots[&slot].replicas.last().unwrap().fence;
+        self.view.replicas.get_mut(&fence).unwrap().stage = stage;
+        fence
+    }
+
     fn nodes(&self) -> Vec<NodeId> {
         let replicas = self.service.slots.values().flat_map(|slot| &slot.replicas);
         replicas.map(|replica| replica.grant.node).collect()
@@ -179,7 +196,12 @@ fn lost_replicas_move_after_their_time_and_no_others() {
     world.settle();
     world.now = world.now.plus(600_000);
     world.lose(1_001);
-    assert!(world.step().start.is_empty(), "not before its time");
+    let change = world.step();
+    assert!(change.start.is_empty(), "not before its time");
+    assert_eq!(
+        change.waits[0].describe("web", world.now),
+        "the return of node 1001, which is lost with web.1, 1 s of 5 s"
+    );
     assert_eq!(world.settle(), 2);
     assert!(!world.nodes().contains(&1_001));
 }

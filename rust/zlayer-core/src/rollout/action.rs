@@ -1,5 +1,7 @@
 //! What a step asks for.
 
+use crate::record::NodeId;
+
 use super::wait::Wait;
 
 /// What is to be done, in this order.
@@ -35,4 +37,8 @@ pub struct Step {
     pub actions: Vec<Action>,
     /// What is waited for.
     pub waits: Vec<Wait>,
+    /// Nodes on which a replica is given up that did not become healthy in time.
+    pub timed_out: Vec<NodeId>,
+    /// Healthy replicas that may be stopped before their successors start, where these have no room otherwise.
+    pub spare: u32,
 }

@@ -5,6 +5,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::record::NodeId;
 use crate::time::MonoMs;
 
 use super::slot::{ReplicaView, Stage};
@@ -39,6 +40,14 @@ pub(super) struct Memory {
     pub(super) settled: BTreeSet<u64>,
     /// Fences that were told to be killed.
     pub(super) killed: BTreeSet<u64>,
+    /// Slots whose healthy replica was stopped before its successor started, until that one has settled.
+    pub(super) interrupted: BTreeSet<u32>,
+    /// Slots whose last replica failed through no fault of the version, until one has settled.
+    pub(super) unlucky: BTreeSet<u32>,
+    /// The first node that was lost in this phase soon after it got the target.
+    pub(super) first_lost: Option<NodeId>,
+    /// Since when the fleet has had no room for some slots.
+    pub(super) short_since: Option<MonoMs>,
     /// Since when this phase is stepped.
     pub(super) phase_since: Option<MonoMs>,
     /// Since when too few slots are healthy to stop one more.
@@ -175,12 +184,46 @@ impl Rollout {
         self.failures = 0;
         self.memory.begun.clear();
         self.memory.settled.clear();
+        self.memory.interrupted.clear();
+        self.memory.unlucky.clear();
+        self.memory.first_lost = None;
         self.memory.phase_since = None;
         self.memory.floor_since = None;
     }
 
+    /// Whether a slot's turn has come, and it has no replica of the target yet.
+    pub(crate) fn is_begun(&self, slot: u32) -> bool {
+        self.memory.begun.contains_key(&slot)
+    }
+
+    /// Whether a slot that is empty is so because of an update or a move.
+    pub(crate) fn has_emptied(&self, slot: u32) -> bool {
+        self.is_updating() && self.is_begun(slot) || self.memory.interrupted.contains(&slot)
+    }
+
+    /// Note that a slot's place is there once a replica has ended: its time for a place begins then.
+    pub(crate) fn defer(&mut self, slot: u32, now: MonoMs) {
+        self.memory.begun.entry(slot).and_modify(|since| *since = now);
+    }
+
+    /// Note that a slot's healthy replica is stopped before its successor starts.
+    pub(crate) fn interrupt(&mut self, slot: u32) {
+        self.memory.interrupted.insert(slot);
+    }
+
+    /// Note whether the fleet lacks room for some slots; return since when.
+    pub(crate) fn note_shortage(&mut self, is_short: bool, now: MonoMs) -> MonoMs {
+        self.memory.short_since = is_short.then(|| self.memory.short_since.unwrap_or(now));
+        self.memory.short_since.unwrap_or(now)
+    }
+
+    /// Whether an update or its rollback is under way.
+    pub(crate) fn is_updating(&self) -> bool {
+        matches!(self.phase, Phase::Rolling | Phase::RollingBack)
+    }
+
     /// Whether slots are being brought to the target.
-    pub(super) fn is_active(&self) -> bool {
+    pub(crate) fn is_active(&self) -> bool {
         !matches!(self.phase, Phase::Held(_))
     }
 

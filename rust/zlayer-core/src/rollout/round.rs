@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use crate::time::MonoMs;
 
 use super::action::{Action, Step};
+use super::parts::Parts;
 use super::policy::{Order, UpdatePolicy};
 use super::record::{HoldReason, Phase, Rollout};
 use super::slot::{ReplicaView, SlotView, Stage};
@@ -13,23 +14,7 @@ use super::wait::{Wait, WaitFor};
 
 /// Time in which a killed replica has to be gone, milliseconds. Chosen: a kernel ends it in milliseconds, unless it hangs in
 /// a driver.
-const KILLED_WITHIN_MS: u64 = 30_000;
-
-/// A slot's replicas by their part in the rollout.
-struct Parts<'a> {
-    slot: u32,
-    target: Option<&'a ReplicaView>,
-    /// Of other versions, and of the target below the highest fence.
-    others: Vec<&'a ReplicaView>,
-    ending: Vec<&'a ReplicaView>,
-}
-
-impl Parts<'_> {
-    fn is_healthy(&self) -> bool {
-        self.target.is_some_and(ReplicaView::is_healthy)
-            || self.others.iter().any(|other| other.is_healthy())
-    }
-}
+pub(crate) const KILLED_WITHIN_MS: u64 = 30_000;
 
 /// All slots in one step.
 pub(super) struct Round<'a> {
@@ -42,6 +27,10 @@ pub(super) struct Round<'a> {
     in_flight: u32,
     healthy: u32,
     floor: u32,
+    /// Slots that are being moved while the rollout is paused or held.
+    relocating: u32,
+    /// Nothing is updated: what changes is moved, or replaced after its failure.
+    is_move: bool,
     is_complete: bool,
 }
 
@@ -56,16 +45,19 @@ impl<'a> Round<'a> {
     ) -> Self {
         let version = rollout.target();
         let parts = slots.iter().map(|view| Parts::of(view, version, failed)).collect();
-        let (in_flight, healthy, floor) = (0, 0, 0);
+        let mut replicas = slots.iter().flat_map(|view| &view.replicas);
+        let is_move = !rollout.is_updating() && replicas.all(|one| one.version == version);
         let mut round = Self {
             rollout,
             now,
             policy,
             parts,
             step,
-            in_flight,
-            healthy,
-            floor,
+            in_flight: 0,
+            healthy: 0,
+            floor: 0,
+            relocating: 0,
+            is_move,
             is_complete: true,
         };
         round.count();
@@ -77,20 +69,32 @@ impl<'a> Round<'a> {
         let parts = std::mem::take(&mut self.parts);
         // A set: a new service has begun all of its slots, up to 100,000.
         let lacks_target =
-            |parts: &&Parts<'_>| parts.target.is_none() && !is_away(self.policy, parts);
+            |parts: &&Parts<'_>| parts.target.is_none() && !parts.is_away(self.policy.order);
         let lacking: BTreeSet<u32> =
             parts.iter().filter(lacks_target).map(|parts| parts.slot).collect();
         self.rollout.memory.begun.retain(|slot, _| lacking.contains(slot));
-        let mut reachable = 0;
+        let (mut reachable, mut down) = (0, 0);
         for parts in &parts {
-            reachable += u32::from(!is_away(self.policy, parts));
+            let is_aside = self.is_aside(parts);
+            let is_down_by_itself = is_aside && !parts.is_healthy();
+            reachable += u32::from(!parts.is_away(self.policy.order) && !is_down_by_itself);
             self.healthy += u32::from(parts.is_healthy());
-            let is_begun = self.rollout.memory.begun.contains_key(&parts.slot);
+            // A move that has found no room keeps no update waiting.
+            let is_stuck = self.rollout.is_updating() && parts.leaver().is_some();
+            let is_begun = self.rollout.is_begun(parts.slot) && !is_stuck;
             let is_open = parts.target.is_some_and(|target| {
                 target.node_ready && (!self.is_settled(target) || !parts.others.is_empty())
             });
-            self.in_flight += u32::from(is_begun || is_open);
+            let is_changed = is_begun || is_open;
+            self.in_flight += u32::from(is_changed && !is_aside);
+            let is_empty = parts.target.is_none() && parts.others.is_empty();
+            let is_due = is_empty && !parts.is_away(self.policy.order)
+                || is_changed && (!is_aside || self.comes_up(parts));
+            down += u32::from(is_due && !parts.is_healthy());
+            let has_two = parts.target.is_some() || parts.others.len() > 1;
+            self.relocating += u32::from(parts.leaver().is_some() && has_two);
         }
+        self.step.spare = self.policy.parallel.max(1).saturating_sub(down);
         self.floor = match self.policy.order {
             Order::StartFirst => reachable,
             Order::StopFirst => reachable.saturating_sub(self.policy.parallel.max(1)),
@@ -98,12 +102,32 @@ impl<'a> Round<'a> {
         self.parts = parts;
     }
 
+    /// Whether a slot has no part in the moves that are under way, so that they do not wait for it.
+    fn is_aside(&self, parts: &Parts<'_>) -> bool {
+        let is_unseen = parts.target.is_none() && !self.rollout.is_begun(parts.slot);
+        self.is_move
+            && parts.others.is_empty()
+            && !self.rollout.memory.interrupted.contains(&parts.slot)
+            && !parts.ending.iter().any(|ending| ending.leaves && ending.node_ready)
+            && !(self.policy.order == Order::StopFirst && (is_unseen || self.comes_up(parts)))
+    }
+
+    /// Whether a slot's replica is new and has not failed. It may be the successor of one that was stopped first: a new
+    /// leader does not know.
+    fn comes_up(&self, parts: &Parts<'_>) -> bool {
+        parts.target.is_some_and(|target| {
+            !matches!(target.stage, Stage::Unhealthy { .. })
+                && self.now.since(target.placed) <= self.policy.healthy_within_ms
+        })
+    }
+
     /// Go through all slots; return what follows, and whether all that can be reached is as the target wants it.
     pub(super) fn run(mut self) -> (Step, bool) {
         let mut parts = std::mem::take(&mut self.parts);
         let blocked_since = self.rollout.memory.floor_since.take();
-        // Slots that serve nothing lose nothing.
-        parts.sort_by_key(|parts| (parts.is_healthy(), parts.slot));
+        // Slots that serve nothing lose nothing. Those that met a node's fault keep no other one waiting.
+        let unlucky = &self.rollout.memory.unlucky;
+        parts.sort_by_key(|parts| (parts.is_healthy(), unlucky.contains(&parts.slot), parts.slot));
         for parts in &parts {
             self.end(parts);
             match parts.target {
@@ -164,13 +188,15 @@ impl<'a> Round<'a> {
         }
         if self.is_settled(target) {
             self.rollout.memory.settled.insert(target.fence);
+            self.rollout.memory.interrupted.remove(&slot);
+            self.rollout.memory.unlucky.remove(&slot);
             if self.policy.order == Order::StopFirst {
                 return;
             }
             for other in &parts.others {
                 self.is_complete = false;
-                // A hold leaves all as it is.
-                if self.rollout.is_active() {
+                // A hold leaves all as it is, except what has to leave its node.
+                if self.rollout.is_active() || other.leaves {
                     self.stop(slot, other);
                 }
             }
@@ -192,14 +218,14 @@ impl<'a> Round<'a> {
 
     /// A slot has replicas, and none of the target.
     fn begin(&mut self, parts: &Parts<'_>, blocked_since: Option<MonoMs>) {
-        if is_away(self.policy, parts) {
+        if parts.is_away(self.policy.order) {
             return;
         }
         self.is_complete = false;
-        if !self.rollout.is_active() {
-            return;
+        let is_begun = self.rollout.is_begun(parts.slot);
+        if !self.rollout.is_active() || self.rollout.paused && !is_begun {
+            return self.relocate(parts);
         }
-        let is_begun = self.rollout.memory.begun.contains_key(&parts.slot);
         if !is_begun && !self.may_begin() {
             return;
         }
@@ -216,10 +242,39 @@ impl<'a> Round<'a> {
                 return self.wait(what, since, since.plus(self.policy.healthy_within_ms));
             }
             self.healthy -= 1;
+            self.rollout.interrupt(parts.slot);
         }
         self.mark_begun(parts.slot);
         for other in &parts.others {
             self.stop(parts.slot, other);
+        }
+    }
+
+    /// Move a replica in the version that it has, while the rollout is paused or held.
+    fn relocate(&mut self, parts: &Parts<'_>) {
+        let slot = parts.slot;
+        // What is stopped first could come back in a version that nobody has decided on.
+        let leaver = parts.leaver().filter(|_| self.policy.order == Order::StartFirst);
+        let Some(leaver) = leaver else { return };
+        let Some(next) = parts.others.iter().find(|other| other.fence != leaver.fence) else {
+            if self.relocating < self.policy.parallel.max(1) {
+                self.relocating += 1;
+                self.step.actions.push(Action::Start { slot, version: leaver.version });
+            }
+            return;
+        };
+        let (node, deadline) = (next.node, next.placed.plus(self.policy.healthy_within_ms));
+        match next.stage {
+            _ if !next.node_ready => {}
+            _ if next.leaves => self.stop(slot, next),
+            _ if self.is_settled(next) => self.stop(slot, leaver),
+            Stage::Healthy { since } => {
+                let deadline = since.plus(self.policy.healthy_for_ms);
+                self.wait(WaitFor::Settled { slot, node }, since, deadline);
+            }
+            Stage::Failed => self.stop(slot, next),
+            _ if self.now > deadline => self.stop(slot, next),
+            _ => self.wait(WaitFor::Health { slot, node }, next.placed, deadline),
         }
     }
 
@@ -229,7 +284,7 @@ impl<'a> Round<'a> {
     fn stop_superseded(&mut self, parts: &Parts<'_>) {
         let former = self.rollout.from;
         let best = parts.others.iter().max_by_key(|other| {
-            (other.is_healthy(), Some(other.version) == former, Reverse(other.fence))
+            (other.is_healthy(), !other.leaves, Some(other.version) == former, Reverse(other.fence))
         });
         let best = best.map(|best| best.fence);
         for other in parts.others.iter().filter(|other| Some(other.fence) != best) {
@@ -241,16 +296,18 @@ impl<'a> Round<'a> {
     fn fill(&mut self, parts: &Parts<'_>) {
         // Two replicas of one slot may not run together.
         let must_wait = self.policy.order == Order::StopFirst && !parts.ending.is_empty();
-        if is_away(self.policy, parts) {
+        if parts.is_away(self.policy.order) {
             return;
         }
         self.is_complete = false;
         if must_wait {
-            // The time for a place begins with the end of what was there.
-            self.rollout.memory.begun.entry(parts.slot).and_modify(|since| *since = self.now);
-            return;
+            return self.rollout.defer(parts.slot, self.now);
         }
-        let is_begun = self.rollout.memory.begun.contains_key(&parts.slot);
+        let is_begun = self.rollout.is_begun(parts.slot);
+        if self.is_aside(parts) {
+            // It takes no move's turn.
+            self.rollout.memory.begun.entry(parts.slot).or_insert(self.now);
+        }
         let unproven = match self.rollout.phase {
             Phase::Held(_) => !self.rollout.goes_back,
             Phase::Rolling => !is_begun && !self.may_begin(),
@@ -306,29 +363,5 @@ impl<'a> Round<'a> {
             }
             _ => false,
         }
-    }
-}
-
-/// Whether all that the slot has is on nodes that are not ready: it is passed over until they are.
-fn is_away(policy: &UpdatePolicy, parts: &Parts<'_>) -> bool {
-    match parts.target {
-        Some(target) => !target.node_ready,
-        None if !parts.others.is_empty() => parts.others.iter().all(|other| !other.node_ready),
-        None => {
-            policy.order == Order::StopFirst && parts.ending.iter().any(|ending| !ending.node_ready)
-        }
-    }
-}
-
-impl<'a> Parts<'a> {
-    fn of(view: &'a SlotView, version: u64, failed: &[u64]) -> Self {
-        let (ending, live): (Vec<_>, Vec<_>) = view.replicas.iter().partition(|replica| {
-            replica.stopping_since().is_some() || failed.contains(&replica.fence)
-        });
-        let target = live.iter().copied().filter(|replica| replica.version == version);
-        let target = target.max_by_key(|replica| replica.fence);
-        let others =
-            live.into_iter().filter(|replica| Some(replica.fence) != target.map(|t| t.fence));
-        Self { slot: view.slot, target, others: others.collect(), ending }
     }
 }

@@ -27,6 +27,22 @@ pub struct ReplicaView {
     pub placed: MonoMs,
     /// Where it is in its life.
     pub stage: Stage,
+    /// It has to leave its node, whatever version it runs.
+    pub leaves: bool,
+    /// What is to blame if it does not run.
+    pub cause: Cause,
+}
+
+/// What is to blame for a replica that does not run.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Cause {
+    /// Its version: it counts towards `max_failures`.
+    #[default]
+    Version,
+    /// Its node: it is tried again there for a while, and then elsewhere.
+    Node,
+    /// Neither, as with a taken port of the range: it is tried again at once.
+    Passing,
 }
 
 /// Where a replica is in its life.

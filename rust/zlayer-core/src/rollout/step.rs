@@ -1,12 +1,17 @@
 //! One step of a rollout.
 
+use std::collections::BTreeSet;
+
 use crate::time::MonoMs;
 
 use super::action::{Action, Step};
 use super::policy::{OnFailure, UpdatePolicy};
 use super::record::{HoldReason, Phase, Rollout};
 use super::round::Round;
-use super::slot::{SlotView, Stage};
+use super::slot::{Cause, ReplicaView, SlotView, Stage};
+
+/// Time for which a worker may wait for a passing fault before another node is tried, milliseconds. Chosen.
+const PATIENCE_MS: u64 = 30_000;
 
 impl Rollout {
     /// Decide what follows from the slots as they are. The next step is taken on the slots as the actions of this one left them.
@@ -38,40 +43,79 @@ impl Rollout {
         let target = self.target();
         for SlotView { slot, replicas } in slots {
             // What is replaced where nothing is updated has failed by itself: its node avoids it for a while.
-            let is_update = self.moves() || replicas.iter().any(|other| other.version != target);
-            for replica in replicas.iter().filter(|replica| replica.version == target) {
+            let is_update =
+                self.is_updating() || replicas.iter().any(|other| other.version != target);
+            let is_awaited = is_update
+                || self.memory.interrupted.contains(slot)
+                || replicas.iter().any(|other| other.leaves);
+            for replica in replicas.iter().filter(|one| one.version == target && !one.leaves) {
                 let is_young = now.since(replica.placed) <= policy.healthy_within_ms;
-                let has_failed = match replica.stage {
-                    Stage::Stopping { .. } => false,
-                    Stage::Failed => true,
-                    // Lost soon after it got the version: the version may be the cause.
-                    _ if !replica.node_ready => is_young && is_update && self.from.is_some(),
-                    Stage::Healthy { .. } => false,
-                    Stage::Starting | Stage::Unhealthy { .. } => {
-                        let since = self.unhealthy_since(replica);
-                        is_update && now.since(since) > policy.healthy_within_ms
+                let cause = match replica.stage {
+                    Stage::Failed => replica.cause,
+                    Stage::Stopping { .. } => continue,
+                    _ if !replica.node_ready && is_young && is_update && self.from.is_some() => {
+                        self.cause_of_loss(replica)
                     }
+                    Stage::Starting | Stage::Unhealthy { .. }
+                        if replica.node_ready && self.is_late(now, policy, replica, is_awaited) =>
+                    {
+                        step.timed_out.push(replica.node);
+                        replica.cause
+                    }
+                    _ => continue,
                 };
-                if has_failed {
-                    failed.push(replica.fence);
-                    step.actions.push(Action::Stop { slot: *slot, fence: replica.fence });
-                    // What had failed before somebody resumed is replaced, and counts no more.
-                    let is_of_phase = self.memory.phase_since.is_none_or(|at| replica.placed >= at);
+                failed.push(replica.fence);
+                step.actions.push(Action::Stop { slot: *slot, fence: replica.fence });
+                // What had failed before somebody resumed is replaced, and counts no more.
+                let is_of_phase = self.memory.phase_since.is_none_or(|at| replica.placed >= at);
+                if cause == Cause::Version {
                     self.failures += u32::from(is_update && is_of_phase);
+                } else {
+                    self.memory.unlucky.insert(*slot);
                 }
             }
         }
-        let overdue = |since: &MonoMs| now.since(*since) > policy.healthy_within_ms;
-        let unplaced = self.memory.begun.values_mut().filter(|since| overdue(since));
-        let unplaced = unplaced.map(|since| *since = now).count();
-        let floor = self.memory.floor_since.take_if(|since| overdue(since)).iter().count();
-        self.failures += (unplaced + floor) as u32;
+        self.count_overdue(now, policy, slots);
         failed
     }
 
-    /// Whether slots are under way to the target.
-    fn moves(&self) -> bool {
-        matches!(self.phase, Phase::Rolling | Phase::RollingBack)
+    /// Whether a replica that is not healthy has had its time.
+    fn is_late(
+        &self,
+        now: MonoMs,
+        policy: &UpdatePolicy,
+        replica: &ReplicaView,
+        is_awaited: bool,
+    ) -> bool {
+        let waited = now.since(self.unhealthy_since(replica));
+        match replica.cause {
+            Cause::Version => is_awaited && waited > policy.healthy_within_ms,
+            Cause::Node | Cause::Passing => waited > PATIENCE_MS.min(policy.healthy_within_ms),
+        }
+    }
+
+    /// Judge a node that was lost soon after it got the version. One is chance; from the second on the version may be
+    /// what takes machines down.
+    fn cause_of_loss(&mut self, replica: &ReplicaView) -> Cause {
+        let first = *self.memory.first_lost.get_or_insert(replica.node);
+        if first == replica.node { Cause::Node } else { Cause::Version }
+    }
+
+    /// Count the slots of an update that found no place in time, or too few healthy others.
+    fn count_overdue(&mut self, now: MonoMs, policy: &UpdatePolicy, slots: &[SlotView]) {
+        let overdue = |since: &MonoMs| now.since(*since) > policy.healthy_within_ms;
+        let is_moved = |view: &&SlotView| view.replicas.iter().any(|replica| replica.leaves);
+        let moved: BTreeSet<u32> = slots.iter().filter(is_moved).map(|view| view.slot).collect();
+        let mut unplaced = 0;
+        for (slot, since) in self.memory.begun.iter_mut().filter(|(_, since)| overdue(since)) {
+            *since = now;
+            unplaced += u32::from(!moved.contains(slot) && !self.memory.unlucky.contains(slot));
+        }
+        let is_blocked = self.memory.floor_since.take_if(|since| overdue(since)).is_some();
+        // Without a version to return to, a lack of room is waited out.
+        if self.is_updating() && self.from.is_some() {
+            self.failures += unplaced + u32::from(is_blocked);
+        }
     }
 
     fn give_up(&mut self, policy: &UpdatePolicy) {

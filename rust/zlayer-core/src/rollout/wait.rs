@@ -14,7 +14,7 @@ pub struct Wait {
     pub what: WaitFor,
     /// Since when.
     pub since: MonoMs,
-    /// When it ends in any case; none for a person's decision.
+    /// When it ends in any case; none if only a person or a new node can end it.
     pub deadline: Option<MonoMs>,
 }
 
@@ -53,6 +53,13 @@ pub enum WaitFor {
         healthy: u32,
         /// Slots that have to stay healthy.
         floor: u32,
+    },
+    /// The return of a lost node. At the deadline its replica is given up.
+    Node {
+        /// Slot of the replica.
+        slot: u32,
+        /// The node.
+        node: NodeId,
     },
     /// A person paused the rollout.
     Resume,
@@ -95,6 +102,9 @@ impl fmt::Display for Named<'_> {
                 f,
                 "health of other replicas of {service}: {healthy} are healthy, {floor} have to stay so"
             ),
+            WaitFor::Node { slot, node } => {
+                write!(f, "the return of node {node}, which is lost with {service}.{slot}")
+            }
             WaitFor::Resume => write!(f, "a person to resume {service}"),
             WaitFor::Decision(why) => write!(f, "a person to decide about {service}: {why}"),
         }

@@ -7,11 +7,12 @@ use crate::event_record::{EventKind, EventRecord};
 use crate::placement::{Fleet, Node, ServiceId};
 use crate::reconcile::{Loss, Observed, View};
 use crate::record::{Liveness, NodeId};
-use crate::rollout::Stage;
-use crate::service::{ReplicaRecord, ServiceRecord};
+use crate::rollout::{Cause, Stage};
+use crate::service::{ReplicaRecord, ServiceRecord, Spec};
 use crate::state::State;
 use crate::time::MonoMs;
 
+use super::cause::cause_of;
 use super::report::{NodeReport, ReplicaState, ReplicaStatus};
 
 /// Events read from the control state at once. Chosen.
@@ -82,6 +83,7 @@ impl FleetState {
         }
         self.view.replicas.retain(|fence, _| fences.contains(fence));
         self.view.ended.retain(|fence| fences.contains(fence));
+        self.view.causes.retain(|fence, _| fences.contains(fence));
         self.statuses.retain(|fence, _| fences.contains(fence));
     }
 
@@ -217,6 +219,9 @@ impl FleetState {
                 }
                 Some(_) => false,
             };
+            if !self.view.ended.contains(&item.fence) {
+                self.note_cause(state, item, status, has_ended);
+            }
             if has_ended && self.view.ended.insert(item.fence) && !item.stopping {
                 failed.push(Failed { service: item.service, fence: item.fence, node });
             }
@@ -225,6 +230,28 @@ impl FleetState {
             }
         }
         (services_on(state, node), failed)
+    }
+
+    /// Note what is to blame if a replica does not run.
+    fn note_cause(
+        &mut self,
+        state: &State,
+        item: &Assignment,
+        status: Option<&ReplicaStatus>,
+        has_ended: bool,
+    ) {
+        let cause = match status {
+            // It went with its guard or its machine.
+            None if has_ended => Cause::Node,
+            Some(status) if !status.detail.is_empty() => spec_of(state, item)
+                .map_or(Cause::Version, |spec| cause_of(&status.detail, &spec.place)),
+            _ => Cause::Version,
+        };
+        if cause == Cause::Version {
+            self.view.causes.remove(&item.fence);
+        } else {
+            self.view.causes.insert(item.fence, cause);
+        }
     }
 
     /// Take what a worker says of a replica, which was told to stop or not.
@@ -309,6 +336,7 @@ impl FleetState {
         for fence in fences {
             self.view.replicas.remove(fence);
             self.view.ended.remove(fence);
+            self.view.causes.remove(fence);
             self.statuses.remove(fence);
             let Some((_, replica)) = service.replica(*fence) else { continue };
             if let Ok(spec) = service.spec(replica.version) {
@@ -319,8 +347,11 @@ impl FleetState {
 }
 
 fn is_singleton(state: &State, item: &Assignment) -> bool {
-    let service = state.service_by_id(item.service);
-    service.and_then(|service| service.spec(item.version).ok()).is_some_and(|spec| spec.singleton)
+    spec_of(state, item).is_some_and(|spec| spec.singleton)
+}
+
+fn spec_of<'a>(state: &'a State, item: &Assignment) -> Option<&'a Spec> {
+    state.service_by_id(item.service)?.spec(item.version).ok()
 }
 
 /// Names of the services that have replicas on a node.

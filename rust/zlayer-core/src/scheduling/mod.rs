@@ -11,6 +11,7 @@
 //! A [`Planner`] lasts as long as one leadership. [`crate::reconcile`] decides about one service; this module knows which
 //! services to look at, and remembers what no entry has: since when a replica is healthy, what failed where.
 
+mod cause;
 mod decision;
 mod fleet_state;
 mod memory;

@@ -3,15 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::cause::may_be_versions;
 use super::decision::{Decision, Draft, ServiceRequest, Undecided};
-use super::fleet_state::FleetState;
+use super::fleet_state::{Failed, FleetState};
 use super::memory::ServiceMemory;
 use super::report::NodeReport;
 use crate::command::{Command, Refusal};
 use crate::placement::Failures;
 use crate::reconcile::{rebalance, reconcile};
 use crate::record::NodeId;
-use crate::rollout::Phase;
+use crate::rollout::{Cause, Phase};
 use crate::service::{Intent, ServiceRecord, ServiceVerb};
 use crate::state::{State, service_refusal};
 use crate::time::MonoMs;
@@ -110,13 +111,39 @@ impl Planner {
             self.touch(names);
             for failure in failed {
                 if let Some(service) = state.service_by_id(failure.service) {
-                    let what = self.describe(service, failure.fence);
-                    let memory = self.services.entry(service.name.clone()).or_default();
-                    memory.failures.record(failure.node, now);
-                    memory.last_failure = what.or(memory.last_failure.take());
+                    self.note_failure(service, &failure, now);
                 }
             }
         }
+    }
+
+    /// Remember where a replica has failed, and settle what is to blame.
+    fn note_failure(&mut self, service: &ServiceRecord, failure: &Failed, now: MonoMs) {
+        let Failed { fence, node, .. } = *failure;
+        let what = self.describe(service, fence);
+        let memory = self.services.entry(service.name.clone()).or_default();
+        memory.last_failure = what.or(memory.last_failure.take());
+        let FleetState { view, statuses, .. } = &mut self.fleet;
+        if view.causes.get(&fence) == Some(&Cause::Passing) {
+            return memory.failures.record_collision(node, now);
+        }
+        // A node is tried again only when no other one is left.
+        let is_everywhere = memory.failures.has_failed(node)
+            && service.replicas().all(|(_, other)| {
+                other.version != service.rollout.target() || view.ended.contains(&other.fence)
+            });
+        let former = service.rollout.former().and_then(|former| service.spec(former).ok());
+        let detail = statuses.get(&fence).map_or("", |status| status.detail.as_str());
+        if is_everywhere && may_be_versions(detail, former.map(|spec| &spec.place)) {
+            view.causes.remove(&fence);
+        }
+        memory.failures.record(node, now);
+    }
+
+    /// Plant a bug.
+    #[cfg(feature = "planted-bugs")]
+    pub fn plant(&mut self, bug: Option<crate::reconcile::PlanBug>) {
+        self.fleet.view.planted.bug = bug;
     }
 
     /// Return the services that have to be looked at, but for those with a decision on its way, or with workers that have yet
@@ -267,6 +294,9 @@ impl Planner {
         let memory = self.services.entry(service.name.clone()).or_default();
         memory.in_flight = false;
         memory.rollout = Some(change.rollout.clone());
+        for node in &change.timed_out {
+            memory.failures.put_last(*node, now);
+        }
         self.touch([service.name.clone()]);
         // Two new services may have been decided on with one id.
         let id = state.service(&service.name).map(|service| service.id);

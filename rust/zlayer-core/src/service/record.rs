@@ -429,6 +429,14 @@ impl ServiceRecord {
         slots.flat_map(|(slot, record)| record.replicas.iter().map(|replica| (*slot, replica)))
     }
 
+    /// The node of a slot's newest replica, or of its last one as far as that is remembered.
+    pub fn last_node(&self, slot: u32) -> Option<NodeId> {
+        match self.slots.get(&slot) {
+            Some(record) => record.replicas.last().map(|replica| replica.grant.node),
+            None => self.former.iter().find(|former| former.slot == slot).map(|former| former.node),
+        }
+    }
+
     /// Find a replica by its fence.
     pub fn replica(&self, fence: u64) -> Option<(u32, &ReplicaRecord)> {
         self.replicas().find(|(_, replica)| replica.fence == fence)

@@ -29,7 +29,7 @@ pub struct ServiceFailure {
     pub(super) world: &'static str,
     /// Seed of the world.
     pub seed: u64,
-    /// Name of the invariant: a file in an `invariants` folder of `services`, or `replay`.
+    /// Name of the invariant: one of an `invariants` module of `services`, `progress` or `replay`.
     pub invariant: &'static str,
     /// Simulated time.
     pub at: Ms,

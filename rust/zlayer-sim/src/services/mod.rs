@@ -13,7 +13,7 @@
 //! The model of a worker follows `zlayer_native/replicas/runner.py`. Not modelled: the guard's restarts and probes, which
 //! have tests with real processes, and liveness, which has the other world of this crate.
 //!
-//! `static_cluster` has the same services on nodes without a vote.
+//! `static_cluster` has the same services on nodes without a vote. `tight` has updates and drains on fleets with no room to spare.
 
 mod bug;
 mod daemon;
@@ -26,9 +26,11 @@ mod leader;
 mod operator;
 mod specs;
 mod static_cluster;
+mod tight;
 mod world;
 
 pub use bug::ServiceBug;
 pub use failure::{ServiceFailure, ServiceSummary};
 pub use static_cluster::{StaticBug, StaticSummary, StaticWorld};
+pub use tight::{TightSummary, TightWorld};
 pub use world::ServiceWorld;

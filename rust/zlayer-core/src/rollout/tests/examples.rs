@@ -1,8 +1,8 @@
 //! Rules one by one.
 
 use super::super::{
-    Action, HoldReason, OnFailure, Order, Phase, ReplicaView, Rollout, SlotView, Stage, Step,
-    UpdatePolicy, Wait, WaitFor,
+    Action, Cause, HoldReason, OnFailure, Order, Phase, ReplicaView, Rollout, SlotView, Stage,
+    Step, UpdatePolicy, Wait, WaitFor,
 };
 use crate::time::MonoMs;
 
@@ -14,7 +14,8 @@ fn policy(order: Order) -> UpdatePolicy {
 
 fn replica(fence: u64, version: u64, stage: Stage) -> ReplicaView {
     let placed = if version == 1 { MonoMs(0) } else { NOW };
-    ReplicaView { fence, version, node: 1_000 + fence, node_ready: true, placed, stage }
+    let (node, cause) = (1_000 + fence, Cause::Version);
+    ReplicaView { fence, version, node, node_ready: true, placed, stage, leaves: false, cause }
 }
 
 fn old(fence: u64) -> ReplicaView {
@@ -40,7 +41,7 @@ fn start_first_stops_the_old_replica_once_the_new_one_has_been_healthy_for_long_
         |now, new| rollout.step(now, &policy, &slots(vec![vec![old(1), new], vec![old(2)]]));
     assert_eq!(step(NOW, replica(3, 2, Stage::Starting)).actions, []);
     let healthy = replica(3, 2, Stage::Healthy { since: NOW });
-    let Step { actions, waits } = step(NOW.plus(9_999), healthy.clone());
+    let Step { actions, waits, .. } = step(NOW.plus(9_999), healthy.clone());
     assert_eq!(actions, []);
     assert_eq!(
         waits[0].describe("web", NOW.plus(9_999)),
@@ -70,7 +71,7 @@ fn a_failed_version_is_rolled_back_and_what_is_healthy_is_not_touched() {
     let step = rollout.step(NOW, &policy, &slots(vec![vec![old(1), failed], vec![old(2)]]));
     assert_eq!(step.actions, [stop(0, 3)]);
     let gone = slots(vec![vec![old(1)], vec![old(2)]]);
-    assert_eq!(rollout.step(NOW, &policy, &gone), Step::default());
+    assert_eq!(rollout.step(NOW, &policy, &gone), Step { spare: 1, ..Step::default() });
     assert_eq!(rollout.phase, Phase::RolledBack);
     assert_eq!(rollout.target(), 1);
 }
@@ -118,7 +119,8 @@ fn a_replica_that_never_gets_healthy_fails_at_its_deadline() {
 }
 
 #[test]
-fn a_node_lost_soon_after_it_got_the_version_is_a_failure_and_one_lost_before_is_passed_over() {
+fn the_second_node_lost_soon_after_it_got_the_version_is_a_failure_and_one_lost_before_is_passed_over()
+ {
     let (mut rollout, policy) = (Rollout::new(Some(1), 2), policy(Order::StartFirst));
     let mut away = old(1);
     away.node_ready = false;
@@ -133,8 +135,11 @@ fn a_node_lost_soon_after_it_got_the_version_is_a_failure_and_one_lost_before_is
     let mut rollout = Rollout::new(Some(1), 2);
     let mut lost = updated;
     lost.node_ready = false;
-    let step = rollout.step(NOW, &policy, &slots(vec![vec![old(1), lost]]));
-    assert_eq!(step.actions, [stop(0, 3)]);
+    let step = rollout.step(NOW, &policy, &slots(vec![vec![old(1), lost.clone()]]));
+    assert_eq!(step.actions, [stop(0, 3), start(0, 2)], "one lost node is not the version's fault");
+    let second = ReplicaView { fence: 4, node: 1_004, ..lost };
+    let step = rollout.step(NOW, &policy, &slots(vec![vec![old(1), second]]));
+    assert_eq!(step.actions, [stop(0, 4)]);
     assert_eq!(rollout.phase, Phase::RolledBack);
 }
 

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use super::super::{
-    Action, OnFailure, Order, Phase, ReplicaView, Rollout, SlotView, Stage, Step, UpdatePolicy,
-    WaitFor,
+    Action, Cause, OnFailure, Order, Phase, ReplicaView, Rollout, SlotView, Stage, Step,
+    UpdatePolicy, WaitFor,
 };
 use crate::record::NodeId;
 use crate::time::MonoMs;
@@ -136,6 +136,8 @@ impl World {
             node_ready: true,
             placed: self.now,
             stage: Stage::Starting,
+            leaves: false,
+            cause: Cause::Version,
         };
         self.slots[slot as usize].push(Replica { view, fate, stops_within_ms });
     }

@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
-use zlayer_core::placement::{Avoid, PlacementReason, ReasonKind};
+use zlayer_core::placement::{Affinity, Avoid, PlacementReason, ReasonKind};
 use zlayer_core::reconcile::Change;
 use zlayer_core::record::NodeId;
 use zlayer_core::rollout::{Order, Phase, Stage};
 use zlayer_core::scheduling::{Decision, FleetState, ServiceMemory};
-use zlayer_core::service::{Kind, ReplicaRecord, ServiceRecord, Spec};
+use zlayer_core::service::{Intent, Kind, ReplicaRecord, ServiceRecord, Spec};
 use zlayer_core::time::MonoMs;
 
 use super::table::{Item, ReplicaSummary, ServiceItems, ServiceSummary};
@@ -35,7 +35,7 @@ pub(super) fn change(fleet: &FleetState, decision: &Decision) -> Value {
         "move": change.leave.len(),
         "pending": change.pending.len(),
         "reasons": reasons,
-        "notes": spec.map(notes).unwrap_or_default(),
+        "notes": spec.map(|spec| notes(fleet, decision, spec)).unwrap_or_default(),
     })
 }
 
@@ -54,15 +54,49 @@ fn is_counted(service: &ServiceRecord) -> bool {
 }
 
 /// What is done in another way than it was declared.
-fn notes(spec: &Spec) -> Vec<String> {
+fn notes(fleet: &FleetState, decision: &Decision, spec: &Spec) -> Vec<String> {
     let mut notes = Vec::new();
-    if let (Order::StopFirst, Some(why)) = spec.order() {
-        notes.push(format!("order: stop_first, because {why}"));
+    match spec.order() {
+        (Order::StopFirst, Some(why)) => notes.push(format!("order: stop_first, because {why}")),
+        (Order::StopFirst, None) => {}
+        (Order::StartFirst, _) => notes.extend(lack_of_room(fleet, decision, spec)),
     }
     if stays_when_lost(spec) && spec.disconnect.replace {
         notes.push(format!("it stays on a node that is lost: {STAYS}"));
     }
     notes
+}
+
+/// Say that old replicas stop first, if one of them leaves no room for its successor.
+fn lack_of_room(fleet: &FleetState, decision: &Decision, spec: &Spec) -> Option<String> {
+    let Decision { service, change, .. } = decision;
+    let started: BTreeSet<u32> = change.start.iter().map(|replica| replica.slot).collect();
+    let is_next = |(slot, replica): &(u32, &ReplicaRecord)| {
+        let is_kept = !is_counted(service) || *slot < service.wanted;
+        let is_old = replica.version != service.rollout.target() && !replica.stopping;
+        is_old && is_kept && !started.contains(slot)
+    };
+    let old: Vec<(u32, &ReplicaRecord)> = service.replicas().filter(is_next).collect();
+    if old.is_empty() || service.intent != Intent::Run {
+        return None;
+    }
+    let mut full: BTreeMap<NodeId, PlacementReason> =
+        explain(fleet, service, spec, &fleet.view.avoid).into_iter().collect();
+    full.retain(|_, reason| reason.is_lack_of_room());
+    let stopped: BTreeSet<u64> = change.stop.iter().copied().collect();
+    let tight = old.iter().filter(|(_, replica)| full.contains_key(&replica.grant.node));
+    let (slot, replica) = tight.min_by_key(|(_, replica)| !stopped.contains(&replica.fence))?;
+    let is_certain = stopped.contains(&replica.fence);
+    // Nothing is stopped for a version that has no room even then.
+    if !is_certain && change.start.is_empty() {
+        return None;
+    }
+    let scope = if is_certain { "" } else { " where no other node is as good" };
+    let (name, node) = (&service.name, replica.grant.node);
+    Some(format!(
+        "order: stop_first{scope}, because there is no room for a new replica beside {name}.{slot} on node {node}: {}",
+        full.get(&node)?
+    ))
 }
 
 pub(super) fn page(items: &[Value], revision: u64) -> Value {
@@ -87,6 +121,7 @@ pub(super) fn summary(
         "ready": ready(fleet, service),
         "running": service.replicas().filter(|(_, r)| !fleet.view.ended.contains(&r.fence)).count(),
         "pending": memory.pending,
+        "moving": service.replicas().filter(|(_, r)| r.leaving && is_reachable(fleet, r)).count(),
         "version": version,
         "phase": phase(service.rollout.phase),
         "paused": service.rollout.paused,
@@ -94,6 +129,10 @@ pub(super) fn summary(
         "revision": service.revision,
         "message": message,
     })
+}
+
+fn is_reachable(fleet: &FleetState, replica: &ReplicaRecord) -> bool {
+    !fleet.view.not_ready.contains(&replica.grant.node)
 }
 
 /// Replicas that are wanted now: of a service of one replica on each node, as many as there are slots.
@@ -147,7 +186,11 @@ fn message(
 ) -> Option<String> {
     let awaited = memory.waits.first().map(|wait| wait.describe(&service.name, now));
     let failure = match service.rollout.phase {
-        Phase::Rolling | Phase::Done => None,
+        // Slots may wait because their nodes have failed them.
+        Phase::Rolling | Phase::Done => memory.last_failure.clone().filter(|_| {
+            let is_excluded = |avoid: &Avoid| avoid.retry_in_ms > 0;
+            memory.pending > 0 && memory.failures.avoided(now).values().any(is_excluded)
+        }),
         Phase::RollingBack | Phase::RolledBack | Phase::Held(_) => memory.last_failure.clone(),
     };
     let stays = service.replicas().find(|(_, replica)| {
@@ -280,7 +323,13 @@ fn explain(
     spec: &Spec,
     avoid: &BTreeMap<NodeId, Avoid>,
 ) -> Vec<(NodeId, PlacementReason)> {
-    fleet.fleet.explain(service.id, &spec.place, None, avoid)
+    // A pinned slot that is empty waits for one node.
+    let is_pinned = is_counted(service) && spec.place.affinity == Affinity::Pin;
+    let waiting = service.former.iter().find(|former| {
+        let is_empty = former.slot < service.wanted && !service.slots.contains_key(&former.slot);
+        is_pinned && is_empty && fleet.fleet.suits(former.node, &spec.place)
+    });
+    fleet.fleet.explain(service.id, &spec.place, waiting.map(|former| former.node), avoid)
 }
 
 /// The reasons with the number of nodes that have each, most frequent first, and one node as an example.

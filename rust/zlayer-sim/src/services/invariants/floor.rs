@@ -1,25 +1,59 @@
 //! No decision stops a replica that serves, unless another one of its slot serves, it is surplus, or the old one has to go
-//! first.
+//! first: by its declaration, or because its node is full.
 
-use zlayer_core::record::{Liveness, NodeRecord};
+use std::collections::BTreeMap;
+
+use zlayer_core::record::{Liveness, NodeId, NodeRecord};
 use zlayer_core::rollout::Order;
 use zlayer_core::service::{Intent, Kind, ReplicaRecord, ServiceRecord, ServiceStep, SlotRecord};
 
 use super::invariant::{CheckResult, Invariant, Moment};
 use crate::Ms;
+use crate::services::host::CPU_MILLICORES;
+use crate::services::specs::LARGE;
 
 /// Time for which a leader may not know what became of a replica: its worker is slow, or cut off and its lease goes on.
 const LAG_MS: Ms = 15_000;
 
-pub(super) struct Floor;
+#[derive(Default)]
+pub(super) struct Floor {
+    /// When each node last had so many thousandths of a core given.
+    given_at: BTreeMap<(NodeId, u32), Ms>,
+}
 
 impl Invariant for Floor {
     fn name(&self) -> &'static str {
         "floor"
     }
 
+    fn look(&mut self, moment: &Moment<'_>) -> CheckResult {
+        for node in moment.hosts.keys() {
+            self.given_at.insert((*node, moment.cpu_given(*node)), moment.now);
+        }
+        Ok(())
+    }
+
     fn decided(
         &mut self,
+        moment: &Moment<'_>,
+        service: &ServiceRecord,
+        step: &ServiceStep,
+    ) -> CheckResult {
+        self.look(moment)?;
+        self.check(moment, service, step)?;
+        // Until the log has a step, the leader holds both what it starts and what it forgets.
+        for new in &step.start {
+            let node = new.grant.node;
+            let held = moment.cpu_given(node) + started_on(step, node) * LARGE;
+            self.given_at.insert((node, held), moment.now);
+        }
+        Ok(())
+    }
+}
+
+impl Floor {
+    fn check(
+        &self,
         moment: &Moment<'_>,
         service: &ServiceRecord,
         step: &ServiceStep,
@@ -31,11 +65,20 @@ impl Invariant for Floor {
         if !is_kept {
             return Ok(());
         }
+        let had_room = |replica: &ReplicaRecord| {
+            let node = replica.grant.node;
+            let started = started_on(step, node);
+            let too_much = (CPU_MILLICORES + 1).saturating_sub((started + 1) * LARGE);
+            let mut full = self.given_at.range((node, too_much)..=(node, u32::MAX));
+            full.all(|(_, at)| moment.now > at + LAG_MS)
+        };
         let slots = service.slots.iter().filter(|(slot, _)| **slot < service.wanted);
         for (slot, SlotRecord { replicas }) in slots {
             let is_stopped = |replica: &&ReplicaRecord| step.stop.contains(&replica.fence);
             let (stopped, kept): (Vec<_>, Vec<_>) = replicas.iter().partition(is_stopped);
-            let loses = stopped.iter().any(|replica| is_known_to_serve(moment, replica));
+            let loses = stopped
+                .iter()
+                .any(|replica| is_known_to_serve(moment, replica) && had_room(replica));
             if loses && !kept.iter().any(|replica| has_served_lately(moment, replica)) {
                 let (name, told) = (&service.name, &step.stop);
                 return Err(format!(
@@ -45,6 +88,10 @@ impl Invariant for Floor {
         }
         Ok(())
     }
+}
+
+fn started_on(step: &ServiceStep, node: NodeId) -> u32 {
+    step.start.iter().filter(|new| new.grant.node == node).count() as u32
 }
 
 /// Whether a replica serves, and has done so for long enough that the leader must know.

@@ -27,6 +27,14 @@ pub(in crate::services) struct Moment<'a> {
 }
 
 impl Moment<'_> {
+    /// Thousandths of a core that are given to the replicas on a node.
+    pub(in crate::services) fn cpu_given(&self, node: NodeId) -> u32 {
+        let items = self.state.assignments(node).into_iter().flat_map(|assigned| assigned.items());
+        let specs = items
+            .filter_map(|item| self.state.service_by_id(item.service)?.spec(item.version).ok());
+        specs.map(|spec| spec.place.cpu_millicores).sum()
+    }
+
     /// Whether a node was lost, and has been back for a moment only.
     pub(in crate::services) fn is_back_lately(&self, node: NodeId) -> bool {
         self.hosts.get(&node).is_some_and(|host| self.now < host.connected_since + BACK_MS)

@@ -16,7 +16,7 @@ pub(super) fn all() -> Vec<Box<dyn Invariant>> {
     vec![
         Box::new(one_owner::OneOwner),
         Box::new(room::Room),
-        Box::new(floor::Floor),
+        Box::new(floor::Floor::default()),
         Box::new(forgotten::Forgotten),
         Box::new(wanted::Wanted),
         Box::new(reasons::Reasons),

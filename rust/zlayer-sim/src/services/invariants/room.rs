@@ -16,15 +16,12 @@ impl Invariant for Room {
         for node in moment.hosts.keys() {
             let Some(assigned) = moment.state.assignments(*node) else { continue };
             let mut ports = BTreeSet::new();
-            let mut cpu = 0;
             for item in assigned.items() {
                 if let Some(port) = item.grant.ports.iter().find(|port| !ports.insert(**port)) {
                     return Err(format!("port {port} of node {node} is given twice"));
                 }
-                let service = moment.state.service_by_id(item.service);
-                let spec = service.and_then(|service| service.spec(item.version).ok());
-                cpu += spec.map_or(0, |spec| spec.place.cpu_millicores);
             }
+            let cpu = moment.cpu_given(*node);
             if cpu > CPU_MILLICORES {
                 return Err(format!("{cpu} thousandths of a core are given on node {node}"));
             }

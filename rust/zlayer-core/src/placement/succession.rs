@@ -1,0 +1,183 @@
+//! Places for replicas while others of their service are on their way out.
+//!
+//! A successor belongs where it would go if those had ended already. It gets a place now only if that is as good for the
+//! spread; otherwise the caller learns what has to end first.
+
+use std::collections::BTreeMap;
+
+use crate::record::NodeId;
+
+use super::allocation::Allocation;
+use super::avoid::Avoid;
+use super::demand::Demand;
+use super::fleet::{Fleet, ServiceId};
+use super::search::Found;
+
+/// When a replica gives back what it holds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Departure {
+    /// Soon, without a further decision.
+    Soon,
+    /// When it is stopped for its successor.
+    OnDemand,
+    /// Not in a time that is worth waiting for.
+    Unknown,
+}
+
+/// A replica that is on its way out.
+#[derive(Debug, Clone, Copy)]
+pub struct Outgoing<'a> {
+    /// What its grant was made for.
+    pub demand: &'a Demand,
+    /// What it holds.
+    pub grant: &'a Allocation,
+    /// When that is free.
+    pub departure: Departure,
+}
+
+/// Places of successors, now and later.
+#[derive(Debug, Default)]
+pub struct Succession {
+    /// Places that are granted.
+    pub grants: Vec<Allocation>,
+    /// Further replicas that have a place once those have ended that go [`Departure::Soon`].
+    pub soon: usize,
+    /// Further ones that have a place only if predecessors are stopped.
+    pub on_demand: usize,
+    /// Nodes that all would go to then. Empty where nothing has to end first.
+    pub best: Vec<NodeId>,
+}
+
+/// What the searches for one succession have in common.
+struct Trial<'a> {
+    service: ServiceId,
+    demand: &'a Demand,
+    avoid: &'a BTreeMap<NodeId, Avoid>,
+    outgoing: &'a [Outgoing<'a>],
+    homes: &'a [NodeId],
+}
+
+impl Fleet {
+    /// Grant places for up to `wanted` replicas that leave the service spread as a fresh placement would.
+    ///
+    /// # Arguments
+    /// * `homes` - nodes of the replicas that are replaced; of equally good nodes these come first.
+    pub fn place_successors(
+        &mut self,
+        service: ServiceId,
+        demand: &Demand,
+        wanted: u32,
+        avoid: &BTreeMap<NodeId, Avoid>,
+        outgoing: &[Outgoing<'_>],
+        homes: &[NodeId],
+    ) -> Succession {
+        let trial = Trial { service, demand, avoid, outgoing, homes };
+        let going: Vec<NodeId> = outgoing.iter().map(|one| one.grant.node).collect();
+        let mut found = self.search(service, demand, wanted, avoid, &going, homes);
+        let mut succession = Succession::default();
+        if outgoing.iter().any(|one| self.is_in_the_way(service, demand, one)) {
+            self.take_back(service, demand, &found);
+            let best = self.try_after(&trial, wanted, Departure::OnDemand);
+            let now = as_good(&found, &best);
+            if now < best.len() {
+                let soon = self.try_after(&trial, wanted, Departure::Soon);
+                succession.soon = as_good(&soon, &best).saturating_sub(now);
+                succession.on_demand = best.len() - now - succession.soon;
+                succession.best = best.iter().map(|found| found.grant.node).collect();
+            }
+            found = self.search(service, demand, now as u32, avoid, &going, homes);
+        }
+        succession.grants = found.into_iter().map(|found| found.grant).collect();
+        succession
+    }
+
+    /// Whether a node would take one more replica once these have ended.
+    pub fn fits_after(
+        &mut self,
+        service: ServiceId,
+        demand: &Demand,
+        node: NodeId,
+        avoid: &BTreeMap<NodeId, Avoid>,
+        gone: &[Outgoing<'_>],
+    ) -> bool {
+        self.without(service, gone, |fleet| fleet.check_on(service, demand, node, avoid).is_ok())
+    }
+
+    /// Count the replicas that there is room for once these have ended, up to `most`; nothing is granted.
+    pub fn room_after(
+        &mut self,
+        service: ServiceId,
+        demand: &Demand,
+        most: u32,
+        gone: &[Outgoing<'_>],
+    ) -> usize {
+        let trial = Trial { service, demand, avoid: &BTreeMap::new(), outgoing: gone, homes: &[] };
+        self.try_after(&trial, most, Departure::Soon).len()
+    }
+
+    /// Whether a node lacks the room for one more replica, or has as many as it may.
+    pub fn is_full(&self, service: ServiceId, demand: &Demand, node: NodeId) -> bool {
+        let Some(index) = self.index(node) else { return false };
+        demand.max_per_node != 0 && self.replicas_on(service, node) >= demand.max_per_node
+            || self.slots[index as usize].room.lacks(demand).is_some()
+    }
+
+    /// Whether the end of a replica may open a place that is closed now.
+    fn is_in_the_way(&self, service: ServiceId, demand: &Demand, one: &Outgoing<'_>) -> bool {
+        one.departure != Departure::Unknown
+            && (demand.max_per_zone != 0 || self.is_full(service, demand, one.grant.node))
+    }
+
+    /// Find the places that there would be after all departures up to `latest`; nothing is granted.
+    fn try_after(&mut self, trial: &Trial<'_>, wanted: u32, latest: Departure) -> Vec<Found> {
+        let Trial { service, demand, avoid, outgoing, homes } = *trial;
+        let (gone, going): (Vec<Outgoing<'_>>, Vec<Outgoing<'_>>) =
+            outgoing.iter().partition(|one| one.departure <= latest);
+        let going: Vec<NodeId> = going.iter().map(|one| one.grant.node).collect();
+        self.without(service, &gone, |fleet| {
+            let found = fleet.search(service, demand, wanted, avoid, &going, homes);
+            fleet.take_back(service, demand, &found);
+            found
+        })
+    }
+
+    /// Look at the fleet as it would be without some replicas.
+    fn without<T>(
+        &mut self,
+        service: ServiceId,
+        gone: &[Outgoing<'_>],
+        look: impl FnOnce(&mut Self) -> T,
+    ) -> T {
+        let released: Vec<_> =
+            gone.iter().filter(|one| self.release(service, one.demand, one.grant)).collect();
+        let seen = look(self);
+        for one in released {
+            self.hold(service, one.demand, one.grant);
+        }
+        seen
+    }
+
+    /// Undo a search, so that the next one gives the same ports.
+    fn take_back(&mut self, service: ServiceId, demand: &Demand, found: &[Found]) {
+        for found in found.iter().rev() {
+            self.release(service, demand, &found.grant);
+            self.slots[found.index as usize].room.rewind_ports(found.next_port);
+        }
+    }
+}
+
+/// Count the first places of `found` that can be taken without a loss against `best`: each is as good as the one at its
+/// position there, or all of them are among those.
+fn as_good(found: &[Found], best: &[Found]) -> usize {
+    let pairs = found.iter().zip(best);
+    let equal = pairs.take_while(|(found, best)| found.spread <= best.spread).count();
+    let mut on_node: BTreeMap<u32, u32> = BTreeMap::new();
+    for best in best {
+        *on_node.entry(best.index).or_default() += 1;
+    }
+    let is_among = |found: &&Found| {
+        let left = on_node.get_mut(&found.index).filter(|left| **left > 0);
+        left.map(|left| *left -= 1).is_some()
+    };
+    equal.max(found.iter().take_while(is_among).count())
+}

@@ -1,0 +1,72 @@
+//! Which replicas of a service are on their way out.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::placement::{Departure, Outgoing};
+use crate::rollout::{KILLED_WITHIN_MS, Stage};
+use crate::service::ReplicaRecord;
+
+use super::change::Change;
+use super::planted_bug::PlanBug;
+use super::slots::Plan;
+
+/// The replicas of a service that are on their way out.
+#[derive(Default)]
+pub(super) struct Departures<'a> {
+    /// What they hold, by slot.
+    pub(super) outgoing: BTreeMap<u32, Vec<Outgoing<'a>>>,
+    /// The replica that runs in each slot that is about to get a new one.
+    pub(super) predecessors: BTreeMap<u32, &'a ReplicaRecord>,
+}
+
+impl<'a> Departures<'a> {
+    /// Find them, with the change as it is so far. `renewed` are the slots that are about to get a new replica.
+    pub(super) fn of(plan: &Plan<'a>, change: &Change, renewed: &[u32]) -> Self {
+        let Plan { service, view, .. } = *plan;
+        let renewed: BTreeSet<u32> = renewed.iter().copied().collect();
+        let started: BTreeSet<u32> = change.start.iter().map(|new| new.slot).collect();
+        let told: BTreeSet<u64> = change.stop.iter().chain(&change.give_up).copied().collect();
+        let ends = |replica: &ReplicaRecord| replica.stopping || told.contains(&replica.fence);
+        let (target, is_active) = (change.rollout.target(), change.rollout.is_active());
+        let mut departures = Self::default();
+        for (slot, record) in &service.slots {
+            let live = record.replicas.iter().filter(|replica| !ends(replica));
+            let kept = live.max_by_key(|one| (!plan.leaves(one), one.version == target, one.fence));
+            let kept = kept.filter(|_| !started.contains(slot)).map(|replica| replica.fence);
+            for replica in &record.replicas {
+                let departure = if ends(replica) {
+                    if is_overdue(plan, replica) { Departure::Unknown } else { Departure::Soon }
+                } else if renewed.contains(slot) {
+                    departures.predecessors.insert(*slot, replica);
+                    if is_active { Departure::OnDemand } else { Departure::Unknown }
+                } else if kept == Some(replica.fence) {
+                    continue;
+                } else if is_active {
+                    Departure::Soon
+                } else {
+                    Departure::Unknown
+                };
+                let is_away = view.not_ready.contains(&replica.grant.node);
+                let departure = if is_away { Departure::Unknown } else { departure };
+                if let Ok(spec) = service.spec(replica.version) {
+                    let one = Outgoing { demand: &spec.place, grant: &replica.grant, departure };
+                    departures.outgoing.entry(*slot).or_default().push(one);
+                }
+            }
+        }
+        if view.planted.is(PlanBug::OutgoingCounted) {
+            departures.outgoing.clear();
+        }
+        departures
+    }
+}
+
+/// Whether a replica that was told to stop has outlived its time for that.
+fn is_overdue(plan: &Plan<'_>, replica: &ReplicaRecord) -> bool {
+    let Some(Stage::Stopping { since }) =
+        plan.view.replicas.get(&replica.fence).map(|one| one.stage)
+    else {
+        return false;
+    };
+    plan.now.since(since) > plan.spec.update.stop_within_ms.saturating_add(KILLED_WITHIN_MS)
+}

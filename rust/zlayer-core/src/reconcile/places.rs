@@ -1,0 +1,248 @@
+//! Places for the replicas that a rollout asks for, and the predecessors that have to go first.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::placement::{Affinity, Allocation, Demand, Departure, Fleet, Outgoing, Succession};
+use crate::record::NodeId;
+use crate::rollout::{SlotView, Stage, Wait, WaitFor};
+use crate::service::{Kind, NewReplica, ReplicaRecord, ServiceRecord, Spec};
+
+use super::change::Change;
+use super::departures::Departures;
+use super::planted_bug::PlanBug;
+use super::slots::Plan;
+
+/// Replicas that one change starts at most; the next one goes on. Chosen: an entry of the log stays below a megabyte.
+pub const STARTS_MAX: usize = 5_000;
+
+/// Finds the places of one change.
+pub(super) struct Places<'a> {
+    pub(super) plan: &'a Plan<'a>,
+    pub(super) fleet: &'a mut Fleet,
+    pub(super) change: &'a mut Change,
+    /// Healthy replicas that may still be stopped to make room.
+    pub(super) spare: u32,
+}
+
+/// A slot that may go to any node.
+struct Seeker<'a> {
+    slot: u32,
+    predecessor: Option<&'a ReplicaRecord>,
+    /// Node that has the slot's folder.
+    home: Option<NodeId>,
+}
+
+impl<'a> Places<'a> {
+    /// Find places for new replicas of one version.
+    pub(super) fn find(&mut self, version: u64, mut slots: Vec<u32>) {
+        let Plan { service, view, .. } = *self.plan;
+        let Ok(spec) = service.spec(version) else { return };
+        slots.truncate(STARTS_MAX.saturating_sub(self.change.start.len()));
+        // What was told to stop fills its slot until its end.
+        let (slots, full): (Vec<u32>, Vec<u32>) =
+            slots.iter().partition(|slot| service.has_room(**slot, spec, &self.change.give_up));
+        self.change.pending.extend(full);
+        if slots.is_empty() {
+            return;
+        }
+        let Departures { outgoing, predecessors } = Departures::of(self.plan, self.change, &slots);
+        let mut seekers = Vec::new();
+        for slot in slots {
+            let (predecessor, home) = (predecessors.get(&slot).copied(), self.home_of(slot));
+            let seeker = Seeker { slot, predecessor, home };
+            match node_of(service, slot, spec, self.fleet) {
+                Some(node) => {
+                    let own = outgoing.get(&slot).map_or(&[][..], Vec::as_slice);
+                    self.find_on(node, version, &spec.place, &seeker, own);
+                }
+                None => seekers.push(seeker),
+            }
+        }
+        if seekers.is_empty() {
+            return;
+        }
+        // Slots that serve nothing come first.
+        seekers.sort_by_key(|seeker| seeker.predecessor.is_some());
+        let outgoing: Vec<Outgoing<'_>> = outgoing.into_values().flatten().collect();
+        let homes: Vec<NodeId> = seekers.iter().filter_map(|seeker| seeker.home).collect();
+        let (id, wanted) = (service.id, seekers.len() as u32);
+        let mut succession =
+            self.fleet.place_successors(id, &spec.place, wanted, &view.avoid, &outgoing, &homes);
+        let left = self.hand_out(version, seekers, std::mem::take(&mut succession.grants));
+        self.make_room(&spec.place, &left, &succession);
+    }
+
+    /// Find a place on the one node that a slot belongs to; `own` is what the slot holds.
+    fn find_on(
+        &mut self,
+        node: NodeId,
+        version: u64,
+        demand: &Demand,
+        seeker: &Seeker<'_>,
+        own: &[Outgoing<'_>],
+    ) {
+        let (id, avoid, slot) = (self.plan.service.id, &self.plan.view.avoid, seeker.slot);
+        if let Ok(grant) = self.fleet.place_on(id, demand, node, avoid) {
+            return self.change.start.push(NewReplica { slot, version, grant });
+        }
+        self.change.pending.push(slot);
+        let may_end = !own.is_empty() && own.iter().all(|one| one.departure != Departure::Unknown);
+        if may_end && self.fleet.fits_after(id, demand, node, avoid, own) {
+            self.go_first(seeker);
+        }
+    }
+
+    /// Give each grant to a slot, if possible to one whose folder is on that node; return the slots that get none.
+    fn hand_out(
+        &mut self,
+        version: u64,
+        seekers: Vec<Seeker<'a>>,
+        grants: Vec<Allocation>,
+    ) -> Vec<Seeker<'a>> {
+        let mut on_node: BTreeMap<NodeId, Vec<usize>> = BTreeMap::new();
+        if seekers.iter().any(|seeker| seeker.home.is_some()) {
+            for (at, grant) in grants.iter().enumerate().rev() {
+                on_node.entry(grant.node).or_default().push(at);
+            }
+        }
+        let mut free = grants.len();
+        let mut grants: Vec<Option<Allocation>> = grants.into_iter().map(Some).collect();
+        let (mut left, mut empty_left) = (Vec::new(), 0);
+        for seeker in seekers {
+            let at_home = seeker.home.filter(|_| seeker.predecessor.is_none() || free > empty_left);
+            let at_home = at_home.and_then(|home| grants[on_node.get_mut(&home)?.pop()?].take());
+            if let Some(grant) = at_home {
+                free -= 1;
+                self.change.start.push(NewReplica { slot: seeker.slot, version, grant });
+            } else {
+                empty_left += usize::from(seeker.predecessor.is_none());
+                left.push(seeker);
+            }
+        }
+        for (Seeker { slot, .. }, grant) in left.drain(..free).zip(grants.into_iter().flatten()) {
+            self.change.start.push(NewReplica { slot, version, grant });
+        }
+        left
+    }
+
+    /// Stop the predecessors that hold the places of their successors; the other slots wait.
+    fn make_room(&mut self, demand: &Demand, left: &[Seeker<'_>], succession: &Succession) {
+        let Succession { soon, mut on_demand, ref best, .. } = *succession;
+        let zone_of = |node: &NodeId| self.fleet.zone_of(*node, demand);
+        let nodes: BTreeSet<NodeId> = best.iter().copied().collect();
+        let zones: BTreeSet<_> = best.iter().map(zone_of).collect();
+        let is_in_the_way = |seeker: &Seeker<'_>| {
+            seeker.predecessor.is_some_and(|replica| {
+                let node = &replica.grant.node;
+                nodes.contains(node) && self.fleet.is_full(self.plan.service.id, demand, *node)
+                    || demand.max_per_zone != 0 && zones.contains(&zone_of(node))
+            })
+        };
+        let in_the_way: Vec<bool> = left.iter().map(is_in_the_way).collect();
+        // Room may also come from the predecessor of a slot that got a place elsewhere.
+        let mut later =
+            soon + on_demand.saturating_sub(in_the_way.iter().filter(|is| **is).count());
+        for (seeker, is_in_the_way) in left.iter().zip(in_the_way) {
+            self.change.pending.push(seeker.slot);
+            if is_in_the_way && on_demand > 0 {
+                on_demand -= 1;
+                self.go_first(seeker);
+            } else if later > 0 {
+                later -= 1;
+                self.change.rollout.defer(seeker.slot, self.plan.now);
+            }
+        }
+    }
+
+    /// Stop a slot's replica so that its successor has room, unless too many slots are down already.
+    fn go_first(&mut self, seeker: &Seeker<'_>) {
+        let Plan { view, now, .. } = *self.plan;
+        // A paused rollout interrupts nothing that it had not begun.
+        if !self.change.rollout.is_begun(seeker.slot) || view.planted.is(PlanBug::PredecessorKept) {
+            return;
+        }
+        self.change.rollout.defer(seeker.slot, now);
+        let Some(replica) = seeker.predecessor else { return };
+        if view.not_ready.contains(&replica.grant.node) {
+            return;
+        }
+        let stage = view.replicas.get(&replica.fence).map(|seen| seen.stage);
+        if matches!(stage, Some(Stage::Healthy { .. })) {
+            let Some(spare) = self.spare.checked_sub(1) else { return };
+            self.spare = spare;
+            self.change.rollout.interrupt(seeker.slot);
+        }
+        self.change.stop.push(replica.fence);
+    }
+
+    /// The node of the replica that a slot has, or had until its turn came; none if it has to leave.
+    fn home_of(&self, slot: u32) -> Option<NodeId> {
+        let service = self.plan.service;
+        let is_wanted = match service.slots.get(&slot) {
+            Some(record) => !record.replicas.iter().any(|replica| self.plan.leaves(replica)),
+            None => service.rollout.is_begun(slot),
+        };
+        is_wanted.then(|| service.last_node(slot)).flatten()
+    }
+}
+
+/// The node that a slot belongs to, if it is bound to one. An empty slot is free once its node is removed or suits no more.
+fn node_of(service: &ServiceRecord, slot: u32, spec: &Spec, fleet: &Fleet) -> Option<NodeId> {
+    match (spec.kind, spec.place.affinity) {
+        (Kind::PerNode, _) => Some(NodeId::from(slot)),
+        (Kind::Service, Affinity::Pin) => service
+            .last_node(slot)
+            .filter(|node| service.slots.contains_key(&slot) || fleet.suits(*node, &spec.place)),
+        (Kind::Service, _) => None,
+    }
+}
+
+/// Take the empty slots out of a rollout that have no room in either version, or wait for their nodes: they hold up no update and no move. Return the
+/// waits for their nodes.
+pub(super) fn set_aside_vacant(
+    plan: &Plan<'_>,
+    slots: &mut Vec<SlotView>,
+    fleet: &mut Fleet,
+    change: &mut Change,
+) -> Vec<Wait> {
+    let (service, rollout) = (plan.service, &plan.service.rollout);
+    let is_empty = |slot: &u32| !service.slots.contains_key(slot);
+    let mut empty: Vec<u32> = slots.iter().map(|view| view.slot).filter(is_empty).collect();
+    let is_replaced =
+        |replica: &ReplicaRecord| replica.version != rollout.target() || plan.leaves(replica);
+    let is_change = rollout.is_updating() && rollout.from.is_some()
+        || service.replicas().any(|(_, replica)| is_replaced(replica));
+    let is_first = rollout.is_updating() && !service.slots.is_empty();
+    let mut vacant = BTreeSet::new();
+    if plan.spec.kind == Kind::Service && (is_change || is_first) && !empty.is_empty() {
+        let is_closed = |node: NodeId| !fleet.is_available(node);
+        let waits = |slot: &u32| node_of(service, *slot, plan.spec, fleet).is_some_and(is_closed);
+        vacant.extend(empty.iter().copied().filter(waits));
+        empty.retain(|slot| !vacant.contains(slot));
+        // Room that ending replicas leave is first for the slots that have no others.
+        let Departures { outgoing, .. } = Departures::of(plan, change, &[]);
+        let is_ending = |(slot, own): (&u32, &Vec<Outgoing<'_>>)| {
+            *slot < service.wanted
+                && service.slots.get(slot).is_some_and(|record| record.replicas.len() == own.len())
+                && own.iter().all(|one| one.departure == Departure::Soon)
+        };
+        let ending = outgoing.iter().filter(|own| is_ending(*own)).count();
+        let outgoing: Vec<Outgoing<'_>> = outgoing.into_values().flatten().collect();
+        // Where nothing is replaced, no slots compete for room: it is enough to know whether there is any.
+        let most = ending + empty.len().min(if is_change { STARTS_MAX } else { 1 });
+        let specs = rollout.from.iter().filter_map(|from| service.spec(*from).ok());
+        let room = |spec: &Spec| fleet.room_after(service.id, &spec.place, most as u32, &outgoing);
+        let room = specs.chain([plan.spec]).map(room).max().unwrap_or(0);
+        if room < most {
+            let is_emptied = |slot: &u32| is_change && rollout.has_emptied(*slot);
+            empty.sort_by_key(|slot| !is_emptied(slot));
+            let without_room = empty.into_iter().skip(room.saturating_sub(ending));
+            vacant.extend(without_room.filter(|slot| !is_emptied(slot)));
+        }
+        slots.retain(|view| !vacant.contains(&view.slot));
+    }
+    let since = change.rollout.note_shortage(!vacant.is_empty(), plan.now);
+    change.pending.extend(&vacant);
+    let wait = |slot| Wait { what: WaitFor::Place { slot }, since, deadline: None };
+    vacant.into_iter().map(wait).collect()
+}

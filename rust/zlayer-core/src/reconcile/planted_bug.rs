@@ -1,0 +1,41 @@
+//! Bugs planted on purpose, to prove that the simulator detects them. Without the cargo feature `planted-bugs` none is
+//! compiled in.
+
+/// One deliberate bug in the decisions about a service.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[cfg_attr(
+    not(feature = "planted-bugs"),
+    expect(unreachable_pub, reason = "public only where the bugs can be planted")
+)]
+pub enum PlanBug {
+    /// Replicas that are on their way out count for the spread.
+    OutgoingCounted,
+    /// A predecessor is never stopped to make room for its successor.
+    PredecessorKept,
+    /// Predecessors are stopped first although there is room.
+    PredecessorStoppedEarly,
+    /// A replica that does not serve stays on a draining node until its successor is healthy.
+    UnhealthyMoveAwaited,
+    /// Every failed start is the version's fault.
+    VersionBlamed,
+}
+
+/// The planted bug, if any.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct PlantedBug {
+    #[cfg(feature = "planted-bugs")]
+    pub(crate) bug: Option<PlanBug>,
+}
+
+impl PlantedBug {
+    #[cfg(feature = "planted-bugs")]
+    pub(super) fn is(self, bug: PlanBug) -> bool {
+        self.bug == Some(bug)
+    }
+
+    #[cfg(not(feature = "planted-bugs"))]
+    #[expect(clippy::unused_self, reason = "same call as with the feature")]
+    pub(super) const fn is(self, _bug: PlanBug) -> bool {
+        false
+    }
+}

@@ -1,0 +1,176 @@
+//! A service's slots as its rollout sees them, and what ends whatever the rollout does.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::placement::{Affinity, Fleet, PlacementReason};
+use crate::record::NodeId;
+use crate::rollout::{Cause, Phase, ReplicaView, SlotView, Stage, Wait, WaitFor};
+use crate::service::{Intent, Kind, ReplicaRecord, ServiceRecord, Spec};
+use crate::time::MonoMs;
+
+use super::change::Change;
+use super::observed::{Loss, View};
+use super::planted_bug::PlanBug;
+
+/// What one decision about a service is made from.
+pub(super) struct Plan<'a> {
+    pub(super) service: &'a ServiceRecord,
+    /// Of the version that slots are brought to.
+    pub(super) spec: &'a Spec,
+    pub(super) view: &'a View,
+    pub(super) now: MonoMs,
+}
+
+impl Plan<'_> {
+    /// Fences of replicas that have ended as they were told to, and of those on nodes that are lost for so long that they are
+    /// given up; with these nodes and their epochs.
+    pub(super) fn given_up(&self) -> (Vec<u64>, BTreeMap<NodeId, u64>) {
+        let (mut given_up, mut lost) = (Vec::new(), BTreeMap::new());
+        for (_, replica) in self.service.replicas() {
+            let node = replica.grant.node;
+            if replica.stopping && self.view.ended.contains(&replica.fence) {
+                given_up.push(replica.fence);
+            } else if let Some(loss) = self.view.lost.get(&node)
+                && self.is_given_up(replica, *loss)
+            {
+                given_up.push(replica.fence);
+                lost.insert(node, loss.epoch);
+            }
+        }
+        (given_up, lost)
+    }
+
+    fn is_given_up(&self, replica: &ReplicaRecord, loss: Loss) -> bool {
+        self.given_up_at(replica, loss).is_some_and(|at| self.now >= at)
+    }
+
+    /// When a replica on a lost node is given up; none if it waits for the node.
+    fn given_up_at(&self, replica: &ReplicaRecord, loss: Loss) -> Option<MonoMs> {
+        let spec = self.service.spec(replica.version).ok()?;
+        let policy = &spec.disconnect;
+        // A singleton may still act, until its worker has stopped it.
+        let stopped_after =
+            if spec.singleton { policy.stop_on_worker_after_ms?.saturating_add(1) } else { 0 };
+        policy.replace.then(|| loss.since.plus(policy.lost_after_ms.max(stopped_after)))
+    }
+
+    /// The waits for lost nodes whose replicas are not given up yet.
+    pub(super) fn waits_for_nodes(&self) -> impl Iterator<Item = Wait> {
+        self.service.replicas().filter_map(|(slot, replica)| {
+            let node = replica.grant.node;
+            let loss = *self.view.lost.get(&node)?;
+            let (what, deadline) = (WaitFor::Node { slot, node }, self.given_up_at(replica, loss));
+            let wait = Wait { what, since: loss.since, deadline };
+            (!self.is_given_up(replica, loss)).then_some(wait)
+        })
+    }
+
+    /// The slots that a rollout has to bring to its target.
+    pub(super) fn slots(&self, fleet: &Fleet, change: &mut Change) -> Vec<SlotView> {
+        let numbers: BTreeSet<u32> = match self.spec.kind {
+            _ if self.service.intent != Intent::Run => BTreeSet::new(),
+            Kind::Service => (0..self.service.wanted).collect(),
+            Kind::PerNode => {
+                let mut slots: BTreeSet<u32> = self.service.slots.keys().copied().collect();
+                let place = &self.spec.place;
+                for (id, why) in fleet.explain(self.service.id, place, None, &self.view.avoid) {
+                    let Ok(slot) = u32::try_from(id) else { continue };
+                    if why == PlacementReason::NotChosen {
+                        slots.insert(slot);
+                    } else if why.is_passing() && !slots.contains(&slot) {
+                        change.pending.push(slot);
+                    }
+                }
+                slots
+            }
+        };
+        let mut slots = Vec::new();
+        for slot in numbers {
+            let replicas = self.service.slots.get(&slot).map_or(&[][..], |slot| &slot.replicas);
+            let replicas = replicas.iter().filter(|r| !change.give_up.contains(&r.fence));
+            let mut views: Vec<ReplicaView> =
+                replicas.map(|replica| self.replica(replica)).collect();
+            if self.spec.kind == Kind::PerNode {
+                let node = NodeId::from(slot);
+                let is_unsuited = !fleet.suits(node, &self.spec.place);
+                if self.view.draining.contains(&node) || is_unsuited && self.may_thin_out(change) {
+                    // There is no other node for it.
+                    let live =
+                        views.iter().filter(|view| !matches!(view.stage, Stage::Stopping { .. }));
+                    change.stop.extend(live.map(|view| view.fence));
+                    continue;
+                }
+                if is_unsuited || views.is_empty() && self.view.not_ready.contains(&node) {
+                    continue;
+                }
+            }
+            for view in views.iter_mut().filter(|view| self.stops_at_once(view)) {
+                change.stop.push(view.fence);
+                view.stage = Stage::Stopping { since: self.now };
+            }
+            views.sort_by_key(|view| view.fence);
+            slots.push(SlotView { slot, replicas: views });
+        }
+        slots
+    }
+
+    /// Whether one more replica may stop that gets no successor: once the version runs wherever it shall, and as few at a
+    /// time as an update changes.
+    fn may_thin_out(&self, change: &Change) -> bool {
+        let is_there =
+            |replica: &&ReplicaRecord| !self.view.not_ready.contains(&replica.grant.node);
+        let replicas = self.service.replicas().map(|(_, replica)| replica);
+        let stopping = replicas.filter(|replica| replica.stopping).filter(is_there).count();
+        matches!(self.service.rollout.phase, Phase::Done | Phase::RolledBack)
+            && stopping + change.stop.len() < self.spec.update.parallel.max(1) as usize
+    }
+
+    fn replica(&self, replica: &ReplicaRecord) -> ReplicaView {
+        let node = replica.grant.node;
+        let seen = self.view.replicas.get(&replica.fence);
+        let placed = seen.map_or(self.now, |seen| seen.placed);
+        let has_ended = self.view.ended.contains(&replica.fence);
+        let stage = match seen.map(|seen| seen.stage) {
+            // One that its worker stopped by itself, which nobody has decided, has failed.
+            Some(stage @ Stage::Stopping { .. }) if replica.stopping || !has_ended => stage,
+            _ if has_ended => Stage::Failed,
+            _ if replica.stopping => Stage::Stopping { since: self.now },
+            stage => stage.unwrap_or(Stage::Starting),
+        };
+        let cause = self.view.causes.get(&replica.fence).copied();
+        let cause = cause.filter(|_| !self.view.planted.is(PlanBug::VersionBlamed));
+        ReplicaView {
+            fence: replica.fence,
+            version: replica.version,
+            node,
+            node_ready: !self.view.not_ready.contains(&node),
+            placed,
+            stage,
+            leaves: self.leaves(replica),
+            cause: cause.unwrap_or(Cause::Version),
+        }
+    }
+
+    /// Whether a replica has to leave its node for another one.
+    pub(super) fn leaves(&self, replica: &ReplicaRecord) -> bool {
+        let is_unwanted = replica.leaving || self.view.draining.contains(&replica.grant.node);
+        is_unwanted && self.spec.kind == Kind::Service
+    }
+
+    /// Whether a replica stops without waiting for a successor.
+    fn stops_at_once(&self, view: &ReplicaView) -> bool {
+        // A pinned slot has no other node to go to.
+        let is_pinned = view.leaves && self.spec.place.affinity == Affinity::Pin;
+        let is_forced = is_pinned || self.view.forced.contains(&view.node);
+        let is_awaited = self.view.planted.is(PlanBug::UnhealthyMoveAwaited);
+        match view.stage {
+            Stage::Stopping { .. } => false,
+            // One that stays is the rollout's to judge.
+            Stage::Failed => view.leaves && !is_awaited,
+            Stage::Healthy { .. } => is_forced,
+            Stage::Starting | Stage::Unhealthy { .. } => {
+                is_forced || view.leaves && view.node_ready && !is_awaited
+            }
+        }
+    }
+}

@@ -1,0 +1,45 @@
+//! A slot's replicas by their part in a rollout.
+
+use super::policy::Order;
+use super::slot::{ReplicaView, SlotView};
+
+/// A slot's replicas by their part in a rollout.
+pub(super) struct Parts<'a> {
+    pub(super) slot: u32,
+    pub(super) target: Option<&'a ReplicaView>,
+    /// Of other versions, of the target below the highest fence, and those that have to leave their nodes.
+    pub(super) others: Vec<&'a ReplicaView>,
+    pub(super) ending: Vec<&'a ReplicaView>,
+}
+
+impl<'a> Parts<'a> {
+    pub(super) fn of(view: &'a SlotView, version: u64, failed: &[u64]) -> Self {
+        let (ending, live): (Vec<_>, Vec<_>) = view.replicas.iter().partition(|replica| {
+            replica.stopping_since().is_some() || failed.contains(&replica.fence)
+        });
+        let target = live.iter().copied().filter(|one| one.version == version && !one.leaves);
+        let target = target.max_by_key(|replica| replica.fence);
+        let others =
+            live.into_iter().filter(|replica| Some(replica.fence) != target.map(|t| t.fence));
+        Self { slot: view.slot, target, others: others.collect(), ending }
+    }
+
+    pub(super) fn is_healthy(&self) -> bool {
+        self.target.is_some_and(ReplicaView::is_healthy)
+            || self.others.iter().any(|other| other.is_healthy())
+    }
+
+    /// The replica that serves, and has to leave its node.
+    pub(super) fn leaver(&self) -> Option<&'a ReplicaView> {
+        self.others.iter().copied().find(|other| other.leaves && other.is_healthy())
+    }
+
+    /// Whether all that the slot has is on nodes that are not ready: it is passed over until they are.
+    pub(super) fn is_away(&self, order: Order) -> bool {
+        match self.target {
+            Some(target) => !target.node_ready,
+            None if !self.others.is_empty() => self.others.iter().all(|other| !other.node_ready),
+            None => order == Order::StopFirst && self.ending.iter().any(|one| !one.node_ready),
+        }
+    }
+}

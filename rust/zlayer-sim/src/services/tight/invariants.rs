@@ -1,0 +1,72 @@
+//! Promises about updates, restarts and drains. Each function is named as its invariant.
+
+use std::collections::BTreeMap;
+
+use zlayer_core::placement::{Demand, Fleet, Node};
+use zlayer_core::record::NodeId;
+use zlayer_core::rollout::Phase;
+use zlayer_core::service::ServiceRecord;
+use zlayer_core::state::State;
+
+use super::scenario::Scenario;
+use crate::services::invariants::CheckResult;
+
+/// Where a fresh placement would put the replicas, with one node left out.
+pub(super) fn fresh(state: &State, scenario: &Scenario, without: Option<NodeId>) -> Vec<NodeId> {
+    let mut fleet = Fleet::default();
+    for record in state.nodes() {
+        fleet.set_node(&Node::of(record, Some(record.id) == without));
+    }
+    let grants = fleet.place(1, &scenario.spec.place, scenario.replicas, &BTreeMap::new());
+    grants.into_iter().map(|grant| grant.node).collect()
+}
+
+/// After a change no zone and no node has more replicas than a fresh placement would give.
+pub(super) fn spread(
+    state: &State,
+    scenario: &Scenario,
+    service: &ServiceRecord,
+    drained: Option<NodeId>,
+) -> CheckResult {
+    let nodes: Vec<NodeId> = service.replicas().map(|(_, replica)| replica.grant.node).collect();
+    let demand = &scenario.spec.place;
+    let is = counts(state, demand, &nodes);
+    let best = counts(state, demand, &fresh(state, scenario, drained));
+    if is > best {
+        return Err(format!("replicas by zone and by node are {is:?}; fresh ones {best:?}"));
+    }
+    Ok(())
+}
+
+/// Replicas by zone and by node, the fullest first.
+fn counts(state: &State, demand: &Demand, nodes: &[NodeId]) -> [Vec<u32>; 2] {
+    let (mut in_zone, mut on_node) = (BTreeMap::new(), BTreeMap::new());
+    for node in nodes {
+        let zone = state.node(*node).and_then(|record| record.labels.get(&demand.over));
+        *in_zone.entry(zone).or_insert(0) += 1;
+        *on_node.entry(node).or_insert(0) += 1;
+    }
+    let mut counts: [Vec<u32>; 2] =
+        [in_zone.into_values().collect(), on_node.into_values().collect()];
+    for counts in &mut counts {
+        counts.sort_unstable_by(|a, b| b.cmp(a));
+    }
+    counts
+}
+
+/// A version that works is neither rolled back nor held: not for a node's fault, a passing one, a move, or a lack of room.
+pub(super) fn blame(service: &ServiceRecord) -> CheckResult {
+    match service.rollout.phase {
+        Phase::Rolling | Phase::Done if service.rollout.failures == 0 => Ok(()),
+        phase => Err(format!("the rollout is {phase}; {} failures", service.rollout.failures)),
+    }
+}
+
+/// With room to spare every slot serves throughout; without, all but `update.parallel`.
+pub(super) fn serving(scenario: &Scenario, serving: usize) -> CheckResult {
+    let may_pause = if scenario.is_roomy { 0 } else { scenario.spec.update.parallel };
+    if serving < scenario.replicas.saturating_sub(may_pause) as usize {
+        return Err(format!("{serving} of {} slots serve", scenario.replicas));
+    }
+    Ok(())
+}

@@ -1,0 +1,95 @@
+//! A worker that is always in contact, and says why a replica does not start in the words of a real one.
+
+use std::collections::BTreeMap;
+
+use zlayer_core::assignment::Assignment;
+use zlayer_core::record::NodeId;
+use zlayer_core::scheduling::{NodeReport, ReplicaState, ReplicaStatus};
+use zlayer_core::state::State;
+
+use super::scenario::Trouble;
+use crate::Ms;
+use crate::rng::SimRng;
+
+/// A replica on its node.
+#[derive(Debug)]
+struct Process {
+    state: ReplicaState,
+    detail: String,
+    /// When it is healthy, or has ended if it stops.
+    due: Ms,
+}
+
+/// A worker with its replicas, by fence.
+#[derive(Debug, Default)]
+pub(super) struct Worker {
+    processes: BTreeMap<u64, Process>,
+}
+
+impl Worker {
+    /// Carry out what is assigned, and report. A trouble that strikes once is over afterwards.
+    pub(super) fn step(
+        &mut self,
+        now: Ms,
+        node: NodeId,
+        state: &State,
+        trouble: &mut Trouble,
+        rng: &mut SimRng,
+    ) -> NodeReport {
+        let Some(assigned) = state.assignments(node) else {
+            self.processes.clear();
+            return NodeReport::default();
+        };
+        self.processes.retain(|fence, _| assigned.items().any(|item| item.fence == *fence));
+        let mut replicas = Vec::new();
+        for item in assigned.items() {
+            let process = self.processes.entry(item.fence);
+            let process = process.or_insert_with(|| Process::start(now, item, trouble, rng));
+            process.step(now, item.stopping, *trouble, rng);
+            let (state, detail) = (process.state, process.detail.clone());
+            // One that went with its guard is not listed.
+            if state != ReplicaState::Ended || !detail.is_empty() {
+                replicas.push(ReplicaStatus { fence: item.fence, state, restarts: 0, detail });
+            }
+        }
+        NodeReport { revision: assigned.revision(), replicas, draining: false }
+    }
+
+    pub(super) fn serves(&self, fence: u64) -> bool {
+        self.processes.get(&fence).is_some_and(|process| process.state == ReplicaState::Healthy)
+    }
+}
+
+impl Process {
+    fn start(now: Ms, item: &Assignment, trouble: &mut Trouble, rng: &mut SimRng) -> Self {
+        let port = item.grant.ports[0];
+        let (state, detail, due) = match *trouble {
+            Trouble::PortsTaken if port.is_multiple_of(3) => {
+                (ReplicaState::Ended, format!("port {port} is in use by another process"), now)
+            }
+            Trouble::GuardDies => (ReplicaState::Ended, String::new(), now),
+            Trouble::DiskFull => {
+                (ReplicaState::Starting, "node fault: disk full".to_owned(), Ms::MAX)
+            }
+            _ => (ReplicaState::Starting, String::new(), now + rng.between(100, 3_000)),
+        };
+        if matches!(trouble, Trouble::GuardDies | Trouble::DiskFull) {
+            *trouble = Trouble::None;
+        }
+        Self { state, detail, due }
+    }
+
+    fn step(&mut self, now: Ms, is_told_to_stop: bool, trouble: Trouble, rng: &mut SimRng) {
+        self.state = match self.state {
+            ReplicaState::Stopping if now >= self.due => ReplicaState::Ended,
+            state @ (ReplicaState::Stopping | ReplicaState::Ended) => state,
+            _ if is_told_to_stop => {
+                self.due = now + rng.skewed(100, 5_000);
+                ReplicaState::Stopping
+            }
+            _ if now < self.due => ReplicaState::Starting,
+            _ if trouble == Trouble::Unhealthy => ReplicaState::Unhealthy,
+            _ => ReplicaState::Healthy,
+        };
+    }
+}

@@ -1,0 +1,282 @@
+//! The world of a tight fleet: makes one change after the other, and has the invariants look at each.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use zlayer_core::command::{Command, Outcome};
+#[cfg(feature = "planted-bugs")]
+use zlayer_core::reconcile::PlanBug;
+use zlayer_core::record::{Labels, Liveness, NodeId};
+use zlayer_core::rollout::Phase;
+use zlayer_core::scheduling::{Draft, NodeReport, Planner, ServiceRequest};
+use zlayer_core::service::{ReplicaRecord, ServiceRecord, ServiceVerb};
+use zlayer_core::time::MonoMs;
+
+use super::invariants;
+use super::scenario::{Scenario, Trouble, Verb, ZONE};
+use super::worker::Worker;
+use crate::Ms;
+use crate::journal::Journal;
+use crate::rng::{SimRng, Stream};
+use crate::services::failure::ServiceFailure;
+
+/// Length of a step.
+const TICK_MS: Ms = 200;
+/// Changes of a world.
+const CHANGES: u64 = 8;
+/// Time in which a change has to come to its end.
+const CHANGE_MS: Ms = 400_000;
+const NAME: &str = "web";
+
+/// A broken invariant: its name, and what was seen.
+type Checked = Result<(), (&'static str, String)>;
+
+/// Figures of a world in which every invariant held.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct TightSummary {
+    /// Updates and restarts.
+    pub updates: u64,
+    /// Nodes that were drained.
+    pub drains: u64,
+    /// Changes after which the spread was compared with a fresh placement.
+    pub compared: u64,
+}
+
+/// A fleet with little room that runs one service.
+pub struct TightWorld {
+    seed: u64,
+    #[cfg(feature = "planted-bugs")]
+    bug: Option<PlanBug>,
+    scenario: Scenario,
+    now: Ms,
+    journal: Journal,
+    planner: Planner,
+    /// Each with what the leader has heard of it.
+    workers: BTreeMap<NodeId, (Worker, Option<NodeReport>)>,
+    trouble: Trouble,
+    rng: SimRng,
+    /// Since the change began.
+    facts: Vec<(Ms, String)>,
+    summary: TightSummary,
+}
+
+impl TightWorld {
+    /// Make the world of a seed.
+    pub fn new(seed: u64) -> Self {
+        let scenario = Scenario::draw(&mut SimRng::new(seed, Stream::Scenario));
+        let mut journal = Journal::new();
+        journal.apply(0, Command::RaiseFeatureLevel { to: 2 });
+        let (jti, token) = journal.token(scenario.nodes as u32);
+        journal.apply(0, token);
+        let mut workers = BTreeMap::new();
+        for key in 0..scenario.nodes {
+            let Some(node_id) = journal.enrol(0, &jti, key) else { continue };
+            let inventory = Some(scenario.inventory.clone());
+            journal.apply(0, Command::NoteInventory { node_id, inventory });
+            let set = Labels::from([(ZONE.to_owned(), format!("z{}", key % scenario.zones))]);
+            journal.apply(0, Command::SetLabels { node_id, set, unset: Vec::new() });
+            journal.set_liveness(0, node_id, Liveness::Ready);
+            workers.insert(node_id, (Worker::default(), None));
+        }
+        Self {
+            seed,
+            #[cfg(feature = "planted-bugs")]
+            bug: None,
+            scenario,
+            now: 0,
+            journal,
+            planner: Planner::default(),
+            workers,
+            trouble: Trouble::None,
+            rng: SimRng::new(seed, Stream::Faults),
+            facts: Vec::new(),
+            summary: TightSummary::default(),
+        }
+    }
+
+    /// Plant a bug.
+    #[cfg(feature = "planted-bugs")]
+    #[must_use]
+    pub fn with_bug(self, bug: PlanBug) -> Self {
+        Self { bug: Some(bug), ..self }
+    }
+
+    /// Run the world to its end.
+    ///
+    /// # Errors
+    /// The first invariant that is broken, with what led to it.
+    pub fn run(mut self) -> Result<TightSummary, Box<ServiceFailure>> {
+        let Err((invariant, what)) = self.make_changes() else { return Ok(self.summary) };
+        let (seed, at, before) = (self.seed, self.now, self.facts);
+        Err(Box::new(ServiceFailure { world: "--tight", seed, invariant, at, what, before }))
+    }
+
+    fn make_changes(&mut self) -> Checked {
+        self.step()?;
+        self.declare()?;
+        self.settle(None, false)?;
+        // A drain moves nothing but what is on its node: it keeps a spread even, and does not make it so.
+        let mut is_even = true;
+        for _ in 0..CHANGES {
+            let verb = self.draw_verb();
+            self.trouble = Trouble::draw(verb, &mut self.rng);
+            let trouble = self.trouble;
+            let Scenario { replicas, spec, .. } = &self.scenario;
+            let (place, parallel) = (&spec.place, spec.update.parallel);
+            let fact = format!("{verb:?}, {trouble:?}: {replicas} by {parallel} of {place:?}");
+            self.facts = vec![(self.now, fact)];
+            // The leader has heard of the trouble before the change is made.
+            self.step()?;
+            let drained = self.begin(verb)?;
+            self.settle(drained, trouble != Trouble::Unhealthy)?;
+            // A node that has failed comes last for a while.
+            let has_failed = self
+                .planner
+                .memory(NAME)
+                .is_none_or(|memory| !memory.failures.avoided(MonoMs(self.now)).is_empty());
+            is_even = (is_even || drained.is_none())
+                && !has_failed
+                && !matches!(trouble, Trouble::GuardDies | Trouble::DiskFull);
+            if let Some(service) = self.service().filter(|_| is_even) {
+                invariants::spread(self.journal.state(), &self.scenario, service, drained)
+                    .map_err(|what| ("spread", what))?;
+                self.summary.compared += 1;
+            }
+            self.trouble = Trouble::None;
+            if let Some(node) = drained {
+                self.drain(node, false);
+                self.settle(None, false)?;
+                is_even = false;
+            }
+        }
+        Ok(())
+    }
+
+    /// Draw a change. A node is drained only if the others have room.
+    fn draw_verb(&mut self) -> Verb {
+        let at = self.rng.below(self.scenario.nodes) as usize;
+        let node = self.workers.keys().nth(at).copied().filter(|node| {
+            let places = invariants::fresh(self.journal.state(), &self.scenario, Some(*node));
+            places.len() == self.scenario.replicas as usize
+        });
+        match node {
+            Some(node) if self.rng.once_in(2) => Verb::Drain(node),
+            _ if self.rng.once_in(2) => Verb::Restart,
+            _ => Verb::Update,
+        }
+    }
+
+    /// Ask for a change; return the node that it drains.
+    fn begin(&mut self, verb: Verb) -> Result<Option<NodeId>, (&'static str, String)> {
+        match verb {
+            Verb::Update => self.declare()?,
+            Verb::Restart => self.ask(ServiceVerb::Restart)?,
+            Verb::Drain(node) => {
+                self.drain(node, true);
+                self.summary.drains += 1;
+                return Ok(Some(node));
+            }
+        }
+        self.summary.updates += 1;
+        Ok(None)
+    }
+
+    fn declare(&mut self) -> Checked {
+        let mut spec = Box::new(self.scenario.spec.clone());
+        spec.env.insert("NUMBER".to_owned(), self.now.to_string());
+        self.ask(ServiceVerb::Apply { replicas: Some(self.scenario.replicas), spec })
+    }
+
+    fn drain(&mut self, node_id: NodeId, draining: bool) {
+        let command =
+            Command::SetDraining { node_id, draining, force: false, reason: String::new() };
+        self.journal.apply(self.now, command);
+    }
+
+    fn ask(&mut self, verb: ServiceVerb) -> Checked {
+        let (name, actor) = (NAME.to_owned(), String::new());
+        let request = ServiceRequest { name, verb, actor, dry_run: false, if_revision: None };
+        let draft = self.planner.draft(self.journal.state(), &request, MonoMs(self.now));
+        self.decide(draft.map_err(|why| ("progress", format!("not decided: {why:?}")))?)
+    }
+
+    /// Step until the change is complete: the invariant `progress`.
+    fn settle(&mut self, drained: Option<NodeId>, must_serve: bool) -> Checked {
+        let deadline = self.now + CHANGE_MS;
+        while self.now < deadline {
+            self.step()?;
+            let Some(service) = self.service() else { continue };
+            invariants::blame(service).map_err(|what| ("blame", what))?;
+            let serves = |replica: &ReplicaRecord| {
+                let worker = self.workers.get(&replica.grant.node);
+                worker.is_some_and(|(worker, _)| worker.serves(replica.fence))
+            };
+            let slots = service.slots.values();
+            let serving = slots.filter(|slot| slot.replicas.iter().any(serves)).count();
+            if must_serve {
+                invariants::serving(&self.scenario, serving).map_err(|what| ("serving", what))?;
+            }
+            let wanted = self.scenario.replicas as usize;
+            let stays =
+                |replica: &ReplicaRecord| !replica.stopping && Some(replica.grant.node) != drained;
+            if service.rollout.phase == Phase::Done
+                && (serving == wanted || self.trouble == Trouble::Unhealthy)
+                && service.replicas().count() == wanted
+                && service.replicas().all(|(_, replica)| stays(replica))
+            {
+                return Ok(());
+            }
+        }
+        let waits = self.planner.memory(NAME).map(|memory| &memory.waits);
+        Err(("progress", format!("the change does not end; it waits for {waits:?}")))
+    }
+
+    fn step(&mut self) -> Checked {
+        self.now += TICK_MS;
+        if self.rng.once_in(300) {
+            self.planner = Planner::default();
+            self.workers.values_mut().for_each(|(_, heard)| *heard = None);
+            self.facts.push((self.now, "another server leads".to_owned()));
+        }
+        #[cfg(feature = "planted-bugs")]
+        self.planner.plant(self.bug);
+        let (state, now) = (self.journal.state(), MonoMs(self.now));
+        let mut reports = Vec::new();
+        for (node, (worker, heard)) in &mut self.workers {
+            let report = worker.step(self.now, *node, state, &mut self.trouble, &mut self.rng);
+            if heard.as_ref() != Some(&report) {
+                reports.push((*node, heard.insert(report).clone()));
+            }
+        }
+        self.planner.take_reports(state, now, &reports);
+        self.planner.take_due(state, now).into_iter().try_for_each(|draft| self.decide(draft))
+    }
+
+    fn decide(&mut self, draft: Draft) -> Checked {
+        let now = MonoMs(self.now);
+        let Some(decision) = self.planner.decide(draft, now) else { return Ok(()) };
+        let (service, change) = (&decision.service, &decision.change);
+        let place = |fence: &u64| service.replica(*fence).map(|(slot, r)| (slot, r.grant.node));
+        let start: Vec<_> = change.start.iter().map(|new| (new.slot, new.grant.node)).collect();
+        let stop: Vec<_> = change.stop.iter().filter_map(place).collect();
+        let ended: Vec<_> = change.give_up.iter().filter_map(place).collect();
+        self.facts.push((self.now, format!("start {start:?}, stop {stop:?}, ended {ended:?}")));
+        match self.journal.apply(self.now, decision.command.clone()) {
+            Outcome::Written { .. } => {}
+            outcome => return Err(("progress", format!("the log refuses: {outcome:?}"))),
+        }
+        self.planner.committed(&decision, self.journal.state(), now);
+        Ok(())
+    }
+
+    fn service(&self) -> Option<&ServiceRecord> {
+        self.journal.state().service(NAME).map(AsRef::as_ref)
+    }
+}
+
+impl fmt::Display for TightSummary {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { updates, drains, compared } = self;
+        write!(f, "{updates} updates, {drains} drains, {compared} spreads compared")
+    }
+}
