@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import functools
+import re
 from collections.abc import Callable
 from http import HTTPStatus
 from typing import Any, get_type_hints
@@ -56,6 +57,8 @@ class ApiRoute(Route):
         self.is_audited = is_audited or (needed is not None and needed > Scope.READ)
         self.grant = grant
         super().__init__(path, self._answer, methods=[method])
+        # Else a line end after a key would be dropped, and the request would act on another key.
+        self.path_regex = re.compile(self.path_regex.pattern, re.DOTALL)
 
     @property
     def is_conditional(self) -> bool:

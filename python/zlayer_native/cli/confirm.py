@@ -8,6 +8,9 @@ import typer
 
 from zlayer_native.cli import exits, output, text
 
+#: A terminal's longest line.
+_ANSWER_CHARACTERS_MAX = 4096
+
 
 def check_can_ask(yes: bool) -> None:
     """Refuse a command that would ask where nobody can answer.
@@ -27,6 +30,6 @@ def confirm(question: str, *, refused: str = "nothing was removed") -> None:
         refused: what is said after another answer.
     """
     print(text.plain(f"{question} [y/N]: "), end="", file=sys.stderr, flush=True)
-    if sys.stdin.readline().strip().lower() not in ("y", "yes"):
+    if sys.stdin.readline(_ANSWER_CHARACTERS_MAX).strip().lower() not in ("y", "yes"):
         output.note(refused)
         raise typer.Exit(exits.ERROR)

@@ -14,8 +14,11 @@ from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
+from zlayer_native.cli.limited_input import read_limited
 from zlayer_native.errors import ConfigError
 
+#: Bytes of the file. Chosen: a context has less than a KiB.
+_BYTES_MAX = 16 * 1024 * 1024
 #: The context that is always there: this machine's own server, and its API.
 LOCAL, LOCAL_ADDR = "local", "http://127.0.0.1:3669"
 _PRIVATE_BITS = stat.S_IRWXG | stat.S_IRWXO
@@ -87,9 +90,8 @@ def load() -> Contexts:
     """
     file = path()
     try:
-        with file.open("rb") as opened:
-            mode = stat.S_IMODE(os.fstat(opened.fileno()).st_mode)
-            content = opened.read()
+        mode = stat.S_IMODE(file.stat().st_mode)
+        content = read_limited(file, _BYTES_MAX)
     except FileNotFoundError:
         return Contexts()
     except OSError as error:

@@ -11,7 +11,6 @@ import os
 import platform
 import resource
 import stat
-import sys
 import tarfile
 import time
 from collections.abc import Callable
@@ -20,6 +19,7 @@ from typing import Any
 
 from zlayer_native.cli.client import Api, connect
 from zlayer_native.cli.events import EventFilter, newest
+from zlayer_native.cli.limited_input import opened, too_large
 from zlayer_native.cli.node_lookup import list_clients, list_nodes
 from zlayer_native.cli.service_lookup import list_services, path_of
 from zlayer_native.cli.token_lookup import list_tokens
@@ -33,6 +33,8 @@ _FOLDER = "zlayerd-debug"
 _EVENTS_MAX = 5000
 #: Bytes of a log that are kept, from its end. Chosen: a day at level info.
 _LOG_BYTES_MAX = 16 * 1024 * 1024
+#: Bytes of a log that are read from a pipe, to find its end.
+_STREAM_BYTES_MAX = 1024 * 1024 * 1024
 #: Files of a data folder that are listed.
 _LISTED_MAX = 10_000
 _HIDDEN = "(left out)"
@@ -175,13 +177,18 @@ def _listing(config: Path | None) -> str:
 
 
 def _end_of(file: str) -> str:
-    if file == "-":
-        content = sys.stdin.buffer.read()[-_LOG_BYTES_MAX:]
-    else:
-        with Path(file).open("rb") as log:
-            start = max(0, os.fstat(log.fileno()).st_size - _LOG_BYTES_MAX)
-            log.seek(start)
-            if start:
-                log.readline()  # A secret that is cut in two would not be known as one.
-            content = log.read(_LOG_BYTES_MAX)
+    """Read the end of a log: a file, a pipe or standard input."""
+    with opened(Path(file)) as log:
+        skipped = 0
+        if log.seekable():
+            skipped = max(0, os.fstat(log.fileno()).st_size - _LOG_BYTES_MAX - log.tell())
+            log.seek(skipped, os.SEEK_CUR)
+        before, last, size = b"", b"", 0
+        while piece := log.read(_LOG_BYTES_MAX):
+            before, last, size = last, piece, size + len(piece)
+            if size > _STREAM_BYTES_MAX:
+                raise too_large(Path(file), _STREAM_BYTES_MAX)
+    content = (before + last)[-_LOG_BYTES_MAX:]
+    if skipped or size > len(content):
+        content = content.partition(b"\n")[2]  # A secret that is cut in two would not be known.
     return content.decode(errors="backslashreplace")

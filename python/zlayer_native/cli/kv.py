@@ -100,7 +100,7 @@ def put(
 
 
 def _read_value(file: Path) -> bytes:
-    VALUE_BYTES_MAX = 65536
+    from zlayer_native._bridge.limits import VALUE_BYTES_MAX  # Loads the core.
 
     try:
         return read_limited(file, VALUE_BYTES_MAX)

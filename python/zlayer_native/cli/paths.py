@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from urllib.parse import quote
 
 SERVICES = "/api/v1/services"
@@ -12,14 +13,19 @@ LOCKS = "/api/v1/locks"
 
 def value_path(key: str) -> str:
     """Return the path of a key."""
-    return f"{VALUES}/{quote(key, safe='')}"
+    return f"{VALUES}/{_segment(key)}"
 
 
 def lock_path(name: str) -> str:
     """Return the path of a lock."""
-    return f"{LOCKS}/{quote(name, safe='')}"
+    return f"{LOCKS}/{_segment(name)}"
 
 
 def api_token_path(name: str) -> str:
     """Return the path of an API token."""
-    return f"{API_TOKENS}/{quote(name, safe='')}"
+    return f"{API_TOKENS}/{_segment(name)}"
+
+
+def _segment(name: str) -> str:
+    """Make one part of a path out of any text. HTTP clients would resolve a plain `.` or `..`."""
+    return name.replace(".", "%2E") if name in (".", "..") else quote(os.fsencode(name), safe="")

@@ -14,6 +14,7 @@ import typer
 
 from zlayer_native.cli import options, output, text
 from zlayer_native.cli.client import connect
+from zlayer_native.cli.limited_input import opened
 from zlayer_native.cli.output import Cell, Format
 from zlayer_native.cli.stopped_server import StoppedServer
 from zlayer_native.errors import ConfigError
@@ -25,6 +26,10 @@ app = options.new_app("Save a backup, look into one, start a new cluster with on
 
 _BACKUP = "/api/v1/raft/snapshot"
 _STANDARD_OUTPUT = ("-", "/dev/stdout")
+#: First bytes of a backup.
+_MAGIC = b"ZLBACK\r"
+#: Bytes of a backup that are copied from a pipe: at a time, and in all.
+_PIECE_BYTES, _STREAM_BYTES_MAX = 1 << 20, 16 << 30
 
 _File = Annotated[
     Path, typer.Argument(metavar="FILE", help="The backup; - for standard input, or a pipe.")
@@ -102,11 +107,17 @@ def _plain_file(file: Path) -> Iterator[Path]:
         return
     with tempfile.TemporaryDirectory(prefix="zlayerd-") as folder:
         copy = Path(folder) / ("standard-input" if is_input else "pipe")
-        with (
-            contextlib.nullcontext(sys.stdin.buffer) if is_input else file.open("rb") as content,
-            copy.open("wb") as target,
-        ):
-            shutil.copyfileobj(content, target)
+        with opened(file) as content, copy.open("wb") as target:
+            start = content.read(len(_MAGIC))
+            target.write(start)
+            # What begins otherwise is refused by the core, and may be endless.
+            while start == _MAGIC and (piece := content.read(_PIECE_BYTES)):
+                if target.tell() + len(piece) > _STREAM_BYTES_MAX:
+                    raise ConfigError(
+                        f"{file}: a pipe may bring {_STREAM_BYTES_MAX >> 30} GiB at most:"
+                        " name the backup's file"
+                    )
+                target.write(piece)
         yield copy
 
 

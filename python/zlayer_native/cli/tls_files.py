@@ -9,6 +9,7 @@ from pathlib import Path
 
 from cryptography import x509
 
+from zlayer_native.cli.limited_input import PEM_BYTES_MAX, check_size, read_limited
 from zlayer_native.errors import ConfigError, IdentityError
 from zlayer_native.identity.certificate import parse_pem
 from zlayer_native.log import get_logger
@@ -73,7 +74,8 @@ def _not_after(cert_file: Path) -> datetime:
         ConfigError: the file can't be read.
     """
     try:
-        return x509.load_pem_x509_certificates(cert_file.read_bytes())[0].not_valid_after_utc
+        content = read_limited(cert_file.absolute(), PEM_BYTES_MAX)
+        return x509.load_pem_x509_certificates(content)[0].not_valid_after_utc
     except (OSError, ValueError) as error:
         raise ConfigError(f"http.cert_file {cert_file}: {error}") from error
 
@@ -94,6 +96,8 @@ def tls_context(cert_file: Path, key_file: Path) -> ssl.SSLContext:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     try:
+        check_size(cert_file, PEM_BYTES_MAX)
+        check_size(key_file, PEM_BYTES_MAX)
         context.load_cert_chain(cert_file, key_file, refuse_passphrase)
     except (OSError, ssl.SSLError) as error:
         raise ConfigError(_why_unusable(cert_file, key_file, error)) from error
@@ -105,7 +109,7 @@ def _why_unusable(cert_file: Path, key_file: Path, error: Exception) -> str:
     cert, key = f"http.cert_file {cert_file}", f"http.key_file {key_file}"
     for what, file in ((cert, cert_file), (key, key_file)):
         try:
-            content = file.read_bytes()
+            content = read_limited(file.absolute(), PEM_BYTES_MAX)
             if file == cert_file:
                 parse_pem(content, what)
         except OSError as unread:

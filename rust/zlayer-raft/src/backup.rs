@@ -178,7 +178,11 @@ fn write_new(path: &Path, bytes: &[u8]) -> Result<(), BackupError> {
 pub fn read(path: &Path) -> Result<(BackupHeader, State), BackupError> {
     let mut bytes = Vec::new();
     File::open(path)
-        .and_then(|mut file| file.read_to_end(&mut bytes))
+        .and_then(|mut file| {
+            // Another kind of file may be huge or endless: its first bytes are enough to refuse it.
+            Read::take(&mut file, MAGIC.len() as u64).read_to_end(&mut bytes)?;
+            if bytes == MAGIC { file.read_to_end(&mut bytes) } else { Ok(0) }
+        })
         .map_err(|error| BackupError::io("read", path, error))?;
     decode(&bytes).map_err(|why| BackupError::unreadable(path, why))
 }
