@@ -6,6 +6,7 @@ import contextlib
 import secrets
 import threading
 import time
+from typing import NamedTuple
 
 from zlayer_native.cli.client import Api, is_passing
 from zlayer_native.cli.paths import lock_path
@@ -19,12 +20,24 @@ _LOST_SHARE = 0.6
 _END_SHARE = 0.9
 #: One request waits for the turn for this share of the TTL, and these seconds at most.
 _WAIT_SHARE, _WAIT_MAX = 1 / 6, 5.0
+#: A renewal goes on to the next server after this share of the TTL: two are tried in time.
+_ANSWER_SHARE = 0.1
 #: Seconds between two tries while no server answers.
 _RETRY_SECS = 0.2
+_NOT_RENEWED = "it was not renewed in time: this process was suspended, or no server answered"
 
 
 class LockTaken(Exception):
     """Another process held the lock all the time."""
+
+
+class Lease(NamedTuple):
+    """How long a lock is safe without another renewal, in milliseconds of `CLOCK_BOOTTIME`."""
+
+    #: It counts as lost: time to stop.
+    stop_at: int
+    #: Another process may hold it soon.
+    kill_at: int
 
 
 def _now() -> float:
@@ -39,7 +52,7 @@ class HeldLock:
         self.name = name
         self.fence = fence
         #: Why it was lost.
-        self.why = ""
+        self.why = _NOT_RENEWED
         self._api = api
         self._ttl = ttl
         self._renewed = sent
@@ -49,26 +62,36 @@ class HeldLock:
         self._thread.start()
 
     def _renew(self) -> None:
-        pause = self._ttl * _RENEW_SHARE
+        pause = self._until_renewal()
         while not self._ended.wait(pause):
-            sent, pause = _now(), self._ttl * _RENEW_SHARE
+            sent = _now()
             try:
-                answer = self._api.put(lock_path(self.name), {"fence": self.fence})
+                answer = self._api.put_repeatable(
+                    lock_path(self.name), {"fence": self.fence}, patience=self._ttl * _ANSWER_SHARE
+                )
             except ApiError as error:
                 self.why, pause = str(error), _RETRY_SECS
                 continue
             if answer["claim"] != "held":
-                self.why, self._is_gone = "the cluster let go of it", True
+                if _now() < self._renewed + self._ttl:
+                    self.why = "the cluster let go of it"
+                self._is_gone = True
                 return
-            self._renewed = sent
+            self._renewed, self.why = sent, _NOT_RENEWED
+            pause = self._until_renewal()
 
-    def keep(self) -> bool:
-        """Return whether it is held for some time yet."""
-        return not self._is_gone and _now() < self._renewed + self._ttl * _LOST_SHARE
+    def _until_renewal(self) -> float:
+        return max(0.0, self._renewed + self._ttl * _RENEW_SHARE - _now())
 
-    def has_time(self) -> bool:
-        """Return whether nobody else can hold it yet."""
-        return not self._is_gone and _now() < self._renewed + self._ttl * _END_SHARE
+    def lease(self) -> Lease:
+        """Return how long it is safe now."""
+        if self._is_gone:
+            return Lease(0, 0)
+        renewed = self._renewed
+        return Lease(
+            stop_at=int((renewed + self._ttl * _LOST_SHARE) * 1000),
+            kill_at=int((renewed + self._ttl * _END_SHARE) * 1000),
+        )
 
     def release(self) -> None:
         """Release it; without a server it ends with its TTL."""
@@ -111,14 +134,16 @@ def acquire(api: Api, name: str, ttl: int, wait: float | None) -> HeldLock:
         with contextlib.suppress(ApiError):
             _leave(api, name, api.post(lock_path(name), body)["fence"])
         raise
-    renewal = {"fence": found["fence"], "wait_ms": round(min(ttl * _WAIT_SHARE, _WAIT_MAX) * 1000)}
+    fence = found["fence"]
     try:
         while found["claim"] == "waiting":
-            if end is not None and time.monotonic() >= end:
+            remaining = _WAIT_MAX if end is None else end - time.monotonic()
+            if remaining <= 0:
                 raise LockTaken(f"lock {name} was held by others all the time")
+            wait_ms = round(min(ttl * _WAIT_SHARE, _WAIT_MAX, remaining) * 1000)
             asked = _now()
             try:
-                found = api.put(lock_path(name), renewal)
+                found = api.put_repeatable(lock_path(name), {"fence": fence, "wait_ms": wait_ms})
                 sent = asked
             except ApiError as error:
                 if not is_passing(error):
@@ -127,9 +152,9 @@ def acquire(api: Api, name: str, ttl: int, wait: float | None) -> HeldLock:
     except BaseException:
         # Also when this process is told to end: its place would be granted, and hold up the others.
         with contextlib.suppress(ApiError):
-            _leave(api, name, renewal["fence"])
+            _leave(api, name, fence)
         raise
     if found["claim"] == "gone":  # No server answered for longer than the TTL.
         left = None if end is None else max(0.0, end - time.monotonic())
         return acquire(api, name, ttl, left)
-    return HeldLock(api, name, renewal["fence"], ttl, sent)
+    return HeldLock(api, name, fence, ttl, sent)

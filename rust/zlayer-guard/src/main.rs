@@ -4,6 +4,7 @@
 //! decides is in `policy`, which knows no clock and no kernel.
 
 mod guard;
+mod hold;
 mod logs;
 mod policy;
 mod start;
@@ -24,14 +25,20 @@ zlayer-guard: runs the replicas of a zlayer worker
       starts the guard in the background, with its socket at DIR/guard.sock
   zlayer-guard cat FILE...
       prints what replicas wrote to these log files
+  zlayer-guard hold DESCRIPTOR STOP-TIMEOUT-MS STOP-AT-MS KILL-AT-MS COMMAND...
+      runs the command of `zlayerd lock`
   zlayer-guard version
   zlayer-guard accepts STATE-VERSION
       exits with 0 when an upgrade from a guard with this version of state is possible
 ";
 
 fn main() -> ExitCode {
-    let arguments: Vec<String> = std::env::args().skip(1).collect();
-    match run(&arguments) {
+    let arguments: Vec<_> = std::env::args_os().skip(1).collect();
+    let outcome = match arguments.split_first() {
+        Some((verb, rest)) if verb == "hold" => hold::run(rest),
+        _ => run(&std::env::args().skip(1).collect::<Vec<_>>()),
+    };
+    match outcome {
         Ok(code) => ExitCode::from(code),
         Err(text) => {
             // Where nobody reads it, nobody misses it.
@@ -53,7 +60,10 @@ fn run(arguments: &[String]) -> Result<u8, String> {
                 .map_err(|error| format!("the state left by an upgrade: {error}"))?;
             guard.run().map(|()| 0).map_err(|error| error.to_string())
         }
-        ("accepts", [version]) => Ok(u8::from(*version != STATE_VERSION.to_string())),
+        ("accepts", [version]) => {
+            let is_known = version.parse().is_ok_and(|one| (1..=STATE_VERSION).contains(&one));
+            Ok(u8::from(!is_known))
+        }
         ("cat", files) => cat(files).map(|()| 0),
         ("version", []) => print(env!("CARGO_PKG_VERSION")).map(|()| 0),
         _ => Err(USAGE.into()),

@@ -24,7 +24,7 @@ class Queue:
             raise SystemExit(143)
         return {"claim": "waiting", "fence": fence}
 
-    def put(self, path: str, body: dict[str, Any]) -> dict[str, Any]:
+    def put_repeatable(self, path: str, body: dict[str, Any]) -> dict[str, Any]:
         raise SystemExit(143)
 
     def delete(self, path: str, body: dict[str, Any]) -> None:

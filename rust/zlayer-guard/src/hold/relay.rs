@@ -1,0 +1,66 @@
+//! The relay: passes the holder's requests to the supervisor, and kills the tree if the supervisor is killed.
+//!
+//! It is in the holder's process group. A signal that it got too went to the whole group, as Ctrl-C and `kill %1` do: the
+//! command has that one already, and must not get it twice.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::channel::{Channel, Report, Request};
+use super::kernel::{self, Signals};
+use super::stop::ENDING;
+use super::tree;
+
+/// Time for the group's signal to follow the holder's: timeout(1) sends one and then the other.
+const GROUP_DELAY: Duration = Duration::from_millis(20);
+/// Milliseconds between two looks while nothing happens.
+const IDLE_MS: u64 = 200;
+/// Milliseconds between two rounds of SIGKILL.
+pub(super) const KILL_INTERVAL_MS: u64 = 20;
+
+/// Runs until the supervisor and all below it have ended.
+pub(super) fn run(mut signals: Signals, holder: &Channel, lower: Channel, supervisor: i32) {
+    let mut lower = Some(lower);
+    // Signals that were passed on before the holder told of them.
+    let mut early = BTreeSet::new();
+    let code = loop {
+        signals.wait(&[lower.as_ref().map(|_| holder), lower.as_ref()], IDLE_MS);
+        if let (Some(code), _) = kernel::reap(supervisor) {
+            break code;
+        }
+        // A supervisor that is stopped could not act when the lease ends.
+        kernel::signal(supervisor, libc::SIGCONT);
+        let Some(channel) = &lower else { continue };
+        let (requests, holder_lives) = holder.receive();
+        for request in requests {
+            match request {
+                Request::Signal(signal) if early.remove(&signal) => {}
+                Request::Signal(signal) => channel.send(&classify(signal, &mut signals)),
+                other => channel.send(&other),
+            }
+        }
+        let (flushes, supervisor_lives) = channel.receive();
+        if !flushes.is_empty() {
+            for signal in ENDING.into_iter().filter(|&signal| signals.take(signal)) {
+                early.insert(signal);
+                channel.send(&Request::GroupSignal(signal));
+            }
+            channel.send(&Request::Flush);
+        }
+        if !(holder_lives && supervisor_lives) {
+            lower = None;
+        }
+    };
+    while kernel::reap(supervisor).1 {
+        tree::kill();
+        signals.wait(&[], KILL_INTERVAL_MS);
+    }
+    if code != 0 {
+        holder.send(&Report::SupervisorKilled);
+    }
+}
+
+fn classify(signal: i32, signals: &mut Signals) -> Request {
+    std::thread::sleep(GROUP_DELAY);
+    if signals.take(signal) { Request::GroupSignal(signal) } else { Request::Signal(signal) }
+}
