@@ -9,7 +9,7 @@ from typing import Annotated, Any, cast
 import typer
 
 from zlayer_native.cli import exits, options, output
-from zlayer_native.cli.client import Api, connect
+from zlayer_native.cli.client import Api, Query, connect
 from zlayer_native.cli.output import Format
 from zlayer_native.cli.patient_reader import PatientReader
 from zlayer_native.cli.service_lookup import Name, path_of
@@ -59,18 +59,9 @@ def logs(
         query["previous"] = "true"
     reader = OutputReader()
     with connect(addr, token_file, ca, timeout) as api:
-        path, patient = f"{path_of(name)}/logs", PatientReader(api)
-        part: dict[str, Any] | None = api.get(path, query)
+        path = f"{path_of(name)}/logs"
         try:
-            while True:
-                if part is not None:
-                    _print(form, reader.take(cast("Output", part)))
-                    query["cursors"] = reader.cursors
-                if not do_follow and reader.is_at_end:
-                    break
-                if do_follow and (part is None or not part["items"]):
-                    time.sleep(_PERIOD_SECS)
-                part = patient.get(path, query) if do_follow else api.get(path, query)
+            (_follow if do_follow else _read_to_end)(api, path, query, reader, form)
         except ApiError as error:
             if error.code == "service_not_found":
                 _print(form, _last_blocks(api, path, query, reader))
@@ -81,9 +72,32 @@ def logs(
         raise typer.Exit(exits.DEGRADED)
 
 
-def _last_blocks(
-    api: Api, path: str, query: dict[str, str | int], reader: OutputReader
-) -> Iterator[Piece]:
+def _read_to_end(api: Api, path: str, query: Query, reader: OutputReader, form: Format) -> None:
+    """Print what has been written so far. The next part is fetched while one is printed."""
+    from concurrent.futures import ThreadPoolExecutor
+
+    blocks = [*reader.take(cast("Output", api.get(path, query)))]
+    with ThreadPoolExecutor(1) as fetcher:
+        while not reader.is_at_end:
+            fetching = fetcher.submit(api.get, path, {**query, "cursors": reader.cursors})
+            _print(form, blocks)
+            blocks = [*reader.take(cast("Output", fetching.result()))]
+    _print(form, blocks)
+
+
+def _follow(api: Api, path: str, query: Query, reader: OutputReader, form: Format) -> None:
+    """Print what is written until the service is removed, also while servers are away."""
+    patient = PatientReader(api)
+    part: dict[str, Any] | None = api.get(path, query)
+    while True:
+        if part is not None:
+            _print(form, reader.take(cast("Output", part)))
+        if part is None or not part["items"]:
+            time.sleep(_PERIOD_SECS)
+        part = patient.get(path, {**query, "cursors": reader.cursors})
+
+
+def _last_blocks(api: Api, path: str, query: Query, reader: OutputReader) -> Iterator[Piece]:
     """Yield what the replicas of a service that was removed wrote last."""
     for replica in reader.unfinished():
         place = {"node_id": replica["node_id"], "slot": replica["slot"], "fence": replica["fence"]}
