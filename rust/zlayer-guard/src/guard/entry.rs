@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::os::fd::OwnedFd;
 
 use crate::logs::writer::LogWriter;
+use crate::policy::health::Verdict;
 use crate::policy::phase::Phase;
 use crate::policy::replica::Replica;
 use crate::sys::poller::Token;
@@ -63,6 +64,12 @@ impl Entry {
             limits_missing: Vec::new(),
             due: None,
         }
+    }
+
+    /// What watchers are told of when it changes: the phase, the verdict, and what the last probe found.
+    pub(super) fn outline(&self) -> (Phase, Option<Verdict>, Option<String>) {
+        let found = self.replica.health.as_ref().and_then(|health| health.detail.clone());
+        (self.replica.phase.clone(), self.replica.verdict(), found)
     }
 
     pub(super) fn status(&mut self) -> Status {

@@ -21,10 +21,10 @@ impl Guard {
         while let Some(event) = events.pop() {
             let Some(entry) = self.replicas.get_mut(name) else { return };
             let live = entry.replica.is_live();
-            let (before, verdict) = (entry.replica.phase.clone(), entry.replica.verdict());
+            let before = entry.outline();
             let mut actions = Vec::new();
             entry.replica.handle(now, self.lease, event, &mut self.chance, &mut actions);
-            let changed = before != entry.replica.phase || verdict != entry.replica.verdict();
+            let changed = before != entry.outline();
             if live && !entry.replica.is_live() {
                 self.finish_run(now, name);
             }

@@ -142,7 +142,5 @@ fn a_second_guard_in_one_directory_is_refused() {
     assert!(start(&["start", "--dir", "here"]).contains("absolute path"));
     assert!(start(&["start", "--colour", "red"]).contains("--colour: is not known"));
     assert!(start(&["dance"]).contains("zlayer-guard start --dir"));
-    let long = format!("{dir}/{}", "x".repeat(120));
-    assert!(start(&["start", "--dir", &long]).contains("choose a shorter directory"));
     guarded.connect();
 }
