@@ -91,9 +91,7 @@ class GuardClient:
         return client
 
     @classmethod
-    async def open(
-        cls, folder: Path, *, cgroup: str = "auto", logs_cap: int | None = None
-    ) -> GuardClient:
+    async def open(cls, folder: Path, *, cgroup: str = "auto") -> GuardClient:
         """Connect to the guard of a folder; start one if none listens.
 
         Raises:
@@ -101,7 +99,7 @@ class GuardClient:
         """
         with contextlib.suppress(FileNotFoundError, ConnectionRefusedError):
             return await cls.connect(folder)
-        await start_guard(folder, cgroup=cgroup, logs_cap=logs_cap)
+        await start_guard(folder, cgroup=cgroup)
         return await cls.connect(folder)
 
     @property

@@ -38,7 +38,7 @@ def is_run_by(pid: int, program: Path) -> bool:
         return False
 
 
-async def start_guard(folder: Path, *, cgroup: str = "auto", logs_cap: int | None = None) -> None:
+async def start_guard(folder: Path, *, cgroup: str = "auto") -> None:
     """Start a guard in the background; it outlives this process. Returns when it listens.
 
     Raises:
@@ -46,7 +46,7 @@ async def start_guard(folder: Path, *, cgroup: str = "auto", logs_cap: int | Non
     """
     limits = ",".join(f"{name}={soft}" for name, soft in soft_limits.at_start().items())
     child = await asyncio.create_subprocess_exec(
-        *_command(folder, cgroup, logs_cap),
+        *(find_guard(), "start", "--dir", folder.absolute(), "--cgroup", cgroup),
         env={**os.environ, "ZLAYER_GUARD_SOFT_LIMITS": limits},
         stdin=asyncio.subprocess.DEVNULL,
         stdout=asyncio.subprocess.DEVNULL,
@@ -56,8 +56,3 @@ async def start_guard(folder: Path, *, cgroup: str = "auto", logs_cap: int | Non
     if child.returncode != 0:
         text = said.decode(errors="replace").strip().removeprefix("zlayer-guard: ")
         raise ZLayerError(f"the guard did not start: {text}")
-
-
-def _command(folder: Path, cgroup: str, logs_cap: int | None) -> list[str]:
-    command = [str(find_guard()), "start", "--dir", str(folder.absolute()), "--cgroup", cgroup]
-    return command if logs_cap is None else [*command, "--logs-cap", str(logs_cap)]

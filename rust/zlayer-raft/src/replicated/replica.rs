@@ -21,9 +21,9 @@ use crate::replicated::engine::{Engine, EngineRuntime};
 use crate::replicated::membership::error::MembershipError;
 use crate::replicated::membership::view::Members;
 use crate::replicated::propose::answered;
-use crate::replicated::rpc::envelope::{Envelope, refuse};
+use crate::replicated::rpc::envelope::refuse;
 use crate::replicated::rpc::refusal::PeerRefusal;
-use crate::replicated::rpc::transport::{AppendRequests, RequestKind};
+use crate::replicated::rpc::transport::AppendRequests;
 use crate::state_view::StateView;
 
 /// Future of a membership change. Dropping it does not withdraw the change.
@@ -69,11 +69,6 @@ impl Replicated {
         requests: AppendRequests,
     ) -> Pin<Box<dyn Stream<Item = Bytes> + Send>> {
         Box::pin(Arc::clone(&self.engine.rpc_server).answers(from, requests))
-    }
-
-    /// Returns the kind of a request, for counters and limits; `None` if the request can't be read.
-    pub fn kind_of(request: &Bytes) -> Option<RequestKind> {
-        Envelope::open(request.clone()).ok().map(|(envelope, _)| envelope.kind)
     }
 
     /// Forms a cluster of these servers, this one among them: `raft_addr` and `api_addr` by node id. All others must be
