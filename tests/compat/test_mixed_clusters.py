@@ -17,6 +17,7 @@ from tests.cluster.servers import PATIENCE, OneServer, Servers
 from tests.cluster.write_load import WriteLoad
 from tests.compat.builds import RELEASES, TODAY, Build, release
 from tests.ports import free_ports_for_replicas
+from zlayer_native.replicas.guard_program import find_guard, is_run_by
 
 pytestmark = [pytest.mark.slow, pytest.mark.cluster, pytest.mark.timeout(3600)]
 
@@ -97,6 +98,11 @@ def test_a_rolling_upgrade_loses_no_write_and_keeps_the_replica(commit: str, tmp
         assert eventually(replicas, within=PATIENCE, what="the replica is reported") == before
         assert process.is_running()
         assert pids.read_text() == f"{process.pid}\n"
+        eventually(
+            lambda: is_run_by(process.ppid(), find_guard()),
+            within=PATIENCE,
+            what="the guard is upgraded",
+        )
         running.settle()
         check_trails(trails, load.ledger)
         check_tokens(running.all, load.ledger)

@@ -1,0 +1,140 @@
+"""The runner and the real guard on a machine that changes, or lacks something."""
+
+import asyncio
+import resource
+import shutil
+import subprocess
+import sys
+
+import pytest
+
+from tests.unit.replicas import fake_session
+from tests.unit.replicas.fake_session import Session
+from tests.unit.replicas.test_runner import Run, replica
+from zlayer_native.machine import soft_limits
+from zlayer_native.replicas.guard import GuardClient, end_guard
+from zlayer_native.replicas.guard_program import VARIABLE, find_guard, is_run_by
+from zlayer_native.replicas.settings import ServiceSettings, runnable
+
+_TLS_SERVER = """
+import http.server, os, ssl
+address = ("127.0.0.3", int(os.environ["PORT_HTTP"]))
+server = http.server.HTTPServer(address, http.server.SimpleHTTPRequestHandler)
+context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+context.load_cert_chain("cert.pem", "key.pem")
+server.socket = context.wrap_socket(server.socket, server_side=True)
+server.serve_forever()
+"""
+
+
+@pytest.fixture
+def folder(tmp_path):
+    """A folder whose path is too long for the address of a socket."""
+    return tmp_path / ("long" * 30)
+
+
+@pytest.fixture
+async def runs(folder):
+    run = Run(folder)
+    yield run
+    await run.end_all()
+    await end_guard(folder)
+
+
+def details(session):
+    return [one["detail"] for one in session.reports[-1]["replicas"]]
+
+
+async def test_the_next_daemon_upgrades_the_guard_under_its_replicas(
+    runs, folder, tmp_path, monkeypatch
+):
+    installed, program = find_guard(), tmp_path / "zlayer-guard"
+    shutil.copy(installed, program)
+    monkeypatch.setenv(VARIABLE, str(program))
+    seen = []
+    for is_new_package in (False, True, False):
+        if is_new_package:
+            program.unlink()
+            shutil.copy(installed, program)
+        session = Session()
+        session.assign(replica(1, "exec sleep 1000"))
+        runs(session)
+        await session.until(lambda states: states == {1: "healthy"})
+        await runs.end_all()
+        guard = await GuardClient.connect(folder)
+        assert is_run_by(guard.hello["pid"], program)
+        seen.append((guard.hello["upgrades"], (await guard.list())[0]["pid"]))
+        await guard.close()
+    assert seen == [(upgrades, seen[0][1]) for upgrades in (0, 1, 1)]
+
+
+async def test_a_folder_that_can_not_be_made_is_tried_again(runs, folder):
+    folder.mkdir()
+    (folder / "work").touch()
+    session = Session()
+    session.assign(replica(1, "exec sleep 1000"))
+    runs(session)
+    await session.until(lambda states: states == {1: "starting"})
+    assert details(session)[0].startswith("node fault: ")
+    (folder / "work").unlink()
+    await session.until(lambda states: states == {1: "healthy"})
+
+
+async def test_a_program_that_is_being_written_is_tried_again(runs, tmp_path):
+    program = shutil.copy("/bin/sh", tmp_path)
+    session = Session()
+    words = [program, "-c", "exec sleep 1000"]
+    session.assign(fake_session.replica(1, exec=words, restart={"on": "never"}))
+    with open(program, "ab"):  # noqa: ASYNC230, PTH123
+        runs(session)
+        await session.until(lambda states: states == {1: "starting"})
+        assert details(session)[0].startswith(f"node fault: {program}: Text file busy")
+    report = await session.until(lambda states: states == {1: "healthy"})
+    assert report["replicas"][0]["restarts"] == 0
+
+
+async def test_a_replica_gets_the_limits_that_the_daemon_was_started_with(runs, monkeypatch):
+    assert resource.getrlimit(resource.RLIMIT_NOFILE)[0] != 200
+    monkeypatch.setattr(soft_limits, "_at_start", {"nofile": 200})
+    session = Session()
+    session.assign(replica(1, "exit $(ulimit -n)", restart={"on": "never"}))
+    runs(session)
+    await session.until(lambda states: states == {1: "ended"})
+    assert details(session) == ["exit code 200"]
+
+
+async def test_a_hard_limit_that_is_not_enforced_is_reported(runs, folder):
+    await (await GuardClient.open(folder, cgroup="none")).close()
+    session = Session()
+    session.assign(replica(1, "exec sleep 1000", resources={"memory": "32MiB", "limit": "hard"}))
+    runs(session)
+    await session.until(lambda states: states == {1: "healthy"})
+    assert details(session)[0].startswith("hard limit not enforced (memory)")
+
+
+async def test_a_program_that_goes_into_the_background_is_told_so(runs):
+    session = Session()
+    session.assign(replica(1, "sleep 1000 &", restart={"on": "never"}))
+    runs(session)
+    await session.until(lambda states: states == {1: "ended"})
+    assert "keep the program in the foreground" in details(session)[0]
+
+
+async def test_https_is_probed_where_the_program_listens(runs, tmp_path):
+    made = "req -x509 -newkey ed25519 -nodes -subj /CN=web -keyout key.pem -out cert.pem"
+    command = ["openssl", *made.split()]
+    await asyncio.to_thread(subprocess.run, command, cwd=tmp_path, check=True, capture_output=True)
+    health = {"https": "/ready", "every": "2s", "timeout": "1m"}
+    keys = {"workdir": str(tmp_path), "ports": {"http": "auto"}, "health": health}
+    session = Session()
+    session.assign(fake_session.replica(77, exec=[sys.executable, "-c", _TLS_SERVER], **keys))
+    runs(session)
+    await session.until(lambda states: states == {77: "starting"} and "404" in details(session)[0])
+    (tmp_path / "ready").touch()
+    await session.until(lambda states: states == {77: "healthy"})
+
+
+def test_a_node_without_a_guard_says_so_at_its_start(monkeypatch, tmp_path, caplog):
+    monkeypatch.setenv(VARIABLE, str(tmp_path / "none"))
+    assert runnable(ServiceSettings(ports=(1, 2), stop_secs=0)) is None
+    assert "no guard is there" in caplog.text

@@ -1,0 +1,167 @@
+"""What a replica finds around it: variables, account, folder, GPUs, probes and time to stop."""
+
+import os
+import pwd
+import stat
+import subprocess
+import sys
+
+import pytest
+
+from tests.unit.replicas.fake_session import replica
+from zlayer_native.errors import ConfigError, ZLayerError
+from zlayer_native.identity import files
+from zlayer_native.replicas.account import Ids, account_of
+from zlayer_native.replicas.guard_spec import guard_spec
+from zlayer_native.replicas.workdir import let_users_through, make_workdir
+from zlayer_native.services import Service, normalized
+from zlayer_native.services.variables import variable_warnings
+
+needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="only root can give files away")
+
+
+def test_variables_are_put_into_env(tmp_path, monkeypatch):
+    monkeypatch.setenv("PATH", "/bin")
+    monkeypatch.setenv("ZLAYER_TOKEN", "secret")
+    declared = {
+        "PORT": "${PORT_HTTP}",
+        "PATH": "/opt/bin:${PATH}",
+        "ID": "${ZLAYER_SERVICE}-${ZLAYER_FENCE}",
+        "KEPT": "$${PORT_HTTP} ${PATH} ${PORT_HTPP} $$ $${OTHER}",
+        "ZLAYER_TOKEN": "${ZLAYER_TOKEN}",
+    }
+    wanted = replica(7, exec=["a", "${ZLAYER_FENCE}"], ports={"http": "auto"}, env=declared)
+    spec = guard_spec(wanted, tmp_path, 1000)
+    assert spec["argv"] == ["a", "7"]
+    assert {name: spec["env"][name] for name in declared} == {
+        "PORT": "21007",
+        "PATH": "/opt/bin:/bin",
+        "ID": "web-7",
+        "KEPT": "${PORT_HTTP} ${PATH} ${PORT_HTPP} $$ $${OTHER}",
+        "ZLAYER_TOKEN": "",
+    }
+
+
+@pytest.mark.parametrize(
+    ("keys", "told"),
+    [
+        ({"env": {"A": "${PORT_HTTP} $${PORT_HTTP} ${A} ${ZLAYER_SLOT}"}}, []),
+        ({"env": {"A": "${HOME}/x"}}, ["env.A: ${HOME}"]),
+        ({"exec": ["a", "${HOME}", "${PORT_HTPP}"]}, ["exec: ${PORT_HTPP}"]),
+        ({"exec": ["a", "$PORT_HTTP"]}, ["exec: $PORT_HTTP"]),
+        ({"exec": ["sh", "-c", "x=1; a ${x} $PORT_HTTP"]}, []),
+    ],
+)
+def test_what_is_not_put_in_is_named(keys, told):
+    service = Service(**{"name": "web", "exec": ["a"], "ports": {"http": "auto"}, **keys})
+    assert [line.partition(" is passed")[0] for line in variable_warnings(service)] == told
+
+
+def test_a_replica_sees_only_its_own_gpus(tmp_path, monkeypatch):
+    monkeypatch.setenv("CUDA_VISIBLE_DEVICES", "2,3")
+
+    def visible(ids, gpus, **keys):
+        wanted = replica(1, exec=["a"], **keys)
+        wanted["devices"] = [{"kind": "gpu", "id": one, "thousandths": 1000} for one in ids]
+        return guard_spec(wanted, tmp_path, 1000, gpus)["env"]["CUDA_VISIBLE_DEVICES"]
+
+    gpus = {"GPU-a": 2, "GPU-b": 3}
+    assert visible(["GPU-b"], gpus) == "GPU-b"
+    assert visible([], gpus) == ""
+    assert visible([], {}) == "2,3", "a worker that counts none passes on what it was given"
+    indices = {"CUDA_VISIBLE_DEVICES": "${ZLAYER_DEVICES_GPU_INDICES}"}
+    assert visible(["GPU-b"], gpus, env=indices) == "3"
+
+
+def test_a_function_has_the_workers_modules_and_no_arguments(tmp_path, monkeypatch):
+    (tmp_path / "lib").mkdir()
+    (tmp_path / "lib" / "shop.py").write_text(
+        "import argparse, os\n"
+        "def main():\n"
+        "    argparse.ArgumentParser().parse_args()\n"
+        "    print('loaded')\n"
+        "    os._exit(0)\n"
+    )
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("PYTHONPATH", "lib", prepend=os.pathsep)
+    spec = guard_spec(replica(1, python="shop:main"), tmp_path, 1000)
+    said = subprocess.check_output(spec["argv"], env=spec["env"], cwd=spec["workdir"])
+    assert said == b"loaded\n"
+
+
+def test_a_user_has_its_account_and_the_groups_of_a_directory(monkeypatch):
+    entry = pwd.struct_passwd(("app", "x", 4711, 4712, "", "/home/app", "/bin/bash"))
+    monkeypatch.setattr(pwd, "getpwnam", lambda _: entry)
+    monkeypatch.setattr(os, "getgrouplist", lambda _, gid: [gid, 9])
+    monkeypatch.setattr(os, "geteuid", lambda: 0)
+    account = account_of("app")
+    assert account.ids == Ids(4711, 4712, [4712, 9])
+    assert account.variables == {
+        "HOME": "/home/app",
+        "USER": "app",
+        "LOGNAME": "app",
+        "SHELL": "/bin/bash",
+    }
+    monkeypatch.setattr(os, "geteuid", lambda: 4711)
+    assert account_of("app").ids is None, "it may not set groups, and need not"
+
+
+@needs_root
+def test_another_user_gets_its_folder_and_a_way_to_it(tmp_path):
+    data = tmp_path / "data"
+    files.make_private_dir(data)
+    folder = data / "services"
+    (make_workdir(folder, "web.0", None) / "kept").touch()
+    own = make_workdir(folder, "web.0", Ids(4711, 4711, []))
+    assert (own / "kept").stat().st_uid == 4711
+
+    def modes():
+        return [stat.S_IMODE(one.stat().st_mode) for one in (data, folder, own.parent, own)]
+
+    (data / "notes.txt").touch(mode=0o644)
+    (data / "notes.txt").chmod(0o644)
+    let_users_through(folder, data)
+    assert modes()[0] == 0o700, "it would expose a file"
+    (data / "notes.txt").unlink()
+    let_users_through(folder, data)
+    files.make_private_dir(data)  # As the next start of a server does.
+    assert modes() == [0o711, 0o711, 0o711, 0o700]
+
+
+@pytest.mark.parametrize(
+    ("singleton", "after", "lost", "stop_at", "kill_at"),
+    [
+        (True, 10, 120, 10, 70),
+        (True, 10, 30, 10, 30),
+        (True, 10, 5, 5, 10),
+        (True, 0, 0, 0, 0),
+        (False, 10, 30, 10, 30),
+        (False, 10, 5, 10, 70),
+    ],
+)
+def test_a_lost_lease_leaves_the_time_to_stop_that_is_safe(
+    tmp_path, singleton, after, lost, stop_at, kill_at
+):
+    disconnect = {"stop_on_worker_after": after, "lost_after": lost}
+    wanted = replica(1, exec=["a"], singleton=singleton, disconnect=disconnect)
+    spec = guard_spec(wanted, tmp_path, 1000)
+    assert spec["fence_after_ms"] == stop_at * 1000
+    assert spec["fence_after_ms"] + spec["fence_grace_ms"] == kill_at * 1000
+    old = guard_spec(wanted, tmp_path, 1000, version=1)
+    assert (old["fence_after_ms"], "fence_grace_ms" in old) == (after * 1000, False)
+
+
+@pytest.mark.parametrize(
+    "health", [{"https": "/up"}, {"http": "/up", "address": "::1"}, {"tcp": True, "address": "::1"}]
+)
+def test_new_probes_are_shown_as_declared_and_kept_from_an_old_guard(tmp_path, health):
+    keys = {"exec": [sys.executable], "ports": {"http": "auto"}, "health": health}
+    assert health.items() <= normalized(Service(name="web", **keys))["health"].items()
+    with pytest.raises(ZLayerError, match="node fault: its guard is too old"):
+        guard_spec(replica(1, **keys), tmp_path, 1000, version=1)
+
+
+@pytest.mark.parametrize("address", ["db.example", "0.0.0.0", "fe80::1%eth0"])
+def test_a_probe_needs_one_ip_address(address):
+    with pytest.raises(ConfigError, match="an IP address such as"):
+        Service(name="a", exec=["a"], ports={"a": "auto"}, health={"tcp": True, "address": address})
