@@ -22,7 +22,7 @@ import zlayer_native as zl
 from tests.cluster import stream_readers as readers
 from tests.cluster.cutting_proxy import CuttingProxy
 from tests.cluster.harness import Cluster, cluster
-from tests.cluster.servers import PATIENCE
+from tests.cluster.servers import PATIENCE, servers
 from tests.cluster.stream_readers import Seen
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300)]
@@ -220,3 +220,14 @@ async def test_the_largest_value_is_written_listed_and_watched_by_every_way_in(
         env = {f"V{number}": '"' * 4_090 for number in range(8)}
         service = {"replicas": 0, "exec": ["/bin/echo", "x" * 4_000], "env": env}
         assert running.client.put("/api/v1/services/large", json=service).status_code == 201
+
+
+@pytest.mark.slow
+async def test_a_follower_refuses_a_transaction_that_is_too_large(tmp_path: Path) -> None:
+    with servers(tmp_path) as running:
+        follower = running.follower()
+        follower.kill()
+        async with zl.Cluster.open(running.config(follower)) as embedded:
+            await embedded.wait_ready(PATIENCE)
+            with pytest.raises(zl.InvalidRequest, match="split it"):
+                await embedded.values.transact({f"a/{key}": bytes(65_536) for key in range(128)})

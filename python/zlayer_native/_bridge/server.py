@@ -38,10 +38,14 @@ from zlayer_native._bridge.views import (
     ValuesPage,
 )
 from zlayer_native._native import ServerNode
-from zlayer_native.errors import CoreStopped, RemovedFromCluster
+from zlayer_native.errors import CoreStopped, InvalidRequest, RemovedFromCluster
 
 #: Most values on one page; the core bounds its bytes, too. Chosen: some milliseconds to read.
 _VALUES_PAGE = 500
+
+#: Bytes of values above which no entry of a replicated log has room for a transaction. A far larger
+#: one would not even reach the leader that refuses it.
+_TRANSACTION_BYTES_MAX = 1 << 20
 
 #: Seconds for another server to lead before this one stops. Chosen: some ten times what it takes.
 _HAND_OVER_SECS = 2.0
@@ -178,6 +182,10 @@ class Server(Requests):
         self, writes: Sequence[commands.Write], conditions: Sequence[commands.Condition] = ()
     ) -> int:
         """Write several keys; see `Coordination.transact`."""
+        size = sum(len(write.get("value") or "") for write in writes) // 4 * 3
+        if size > _TRANSACTION_BYTES_MAX and self.raft_address is not None:
+            why = f"writes: {size} bytes of values are too many for one transaction: split it"
+            raise InvalidRequest(why, code="invalid")
         written = await self.propose(
             {"type": "transact", "conditions": list(conditions), "writes": list(writes)}
         )

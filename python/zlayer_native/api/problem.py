@@ -88,7 +88,7 @@ _MAP: tuple[tuple[type[errors.ZLayerError], int, str, str], ...] = (
     ),
     (errors.InvalidRequest, 400, "invalid_request", ""),
     (errors.LabelNotPermitted, 400, "label_not_permitted", ""),
-    (errors.LimitReached, 409, "limit_reached", ""),
+    (errors.LimitReached, 409, "limit_reached", "remove what is not needed to make room"),
     (errors.ServiceBusy, 429, "service_busy", "others change it at the same time: try again"),
     (errors.Refused, 409, "refused", ""),
     (errors.MembershipChangeRefused, 409, "servers_unchanged", "see `zlayerd raft peers`"),
