@@ -10,6 +10,7 @@ import grpc
 import pytest
 
 from tests.contract.test_reasons import REFUSAL, statuses
+from zlayer_native._bridge.limits import REQUEST_BYTES_MAX
 from zlayer_native.config.labels import LABELS_MAX
 from zlayer_native.config.worker_limits import WorkerLimits
 from zlayer_native.enroll import node_proof, serve
@@ -172,7 +173,7 @@ def test_a_reason_is_as_the_code_has_it(reason: str) -> None:
 
 
 def test_the_limits_are_those_of_the_code() -> None:
-    server = rust_default("options.rs", "ServerLimits")
+    server = rust_default("options.rs", "ServerLimits") | {"message_bytes_max": REQUEST_BYTES_MAX}
     policy = EnrollmentPolicy()
     options = dict(serve._OPTIONS)
     enrolment = {
