@@ -46,7 +46,7 @@ async def start_guard(folder: Path, *, cgroup: str = "auto") -> None:
     """
     limits = ",".join(f"{name}={soft}" for name, soft in soft_limits.at_start().items())
     child = await asyncio.create_subprocess_exec(
-        *(find_guard(), "start", "--dir", folder.absolute(), "--cgroup", cgroup),
+        *_command(folder, cgroup),
         env={**os.environ, "ZLAYER_GUARD_SOFT_LIMITS": limits},
         stdin=asyncio.subprocess.DEVNULL,
         stdout=asyncio.subprocess.DEVNULL,
@@ -56,3 +56,7 @@ async def start_guard(folder: Path, *, cgroup: str = "auto") -> None:
     if child.returncode != 0:
         text = said.decode(errors="replace").strip().removeprefix("zlayer-guard: ")
         raise ZLayerError(f"the guard did not start: {text}")
+
+
+def _command(folder: Path, cgroup: str) -> list[str]:
+    return [str(find_guard()), "start", "--dir", str(folder.absolute()), "--cgroup", cgroup]
