@@ -81,11 +81,6 @@ impl Failures {
         self.nodes.get(&node).is_some_and(|history| !history.recent.is_empty())
     }
 
-    /// Record that a replica ran well on a node: what was before does not count any more.
-    pub fn forgive(&mut self, node: NodeId) {
-        self.nodes.remove(&node);
-    }
-
     /// Forget what does not count any more.
     pub fn forget(&mut self, now: MonoMs) {
         self.nodes.values_mut().for_each(|history| history.forget(now));
@@ -164,7 +159,5 @@ mod tests {
         }
         assert_eq!(lengths[..3], [EXCLUSION_MS, 2 * EXCLUSION_MS, 4 * EXCLUSION_MS]);
         assert_eq!(*lengths.last().unwrap(), EXCLUSION_MS_MAX);
-        failures.forgive(7);
-        assert!(failures.avoided(now).is_empty());
     }
 }
