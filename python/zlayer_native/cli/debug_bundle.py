@@ -5,6 +5,7 @@ Whatever comes in passes `_without_secrets`; no file of a data folder is read, o
 
 from __future__ import annotations
 
+import contextlib
 import io
 import json
 import os
@@ -180,7 +181,7 @@ def _end_of(file: str) -> str:
     """Read the end of a log: a file, a pipe or standard input."""
     with opened(Path(file)) as log:
         skipped = 0
-        if log.seekable():
+        with contextlib.suppress(OSError):  # A pipe is read from its start.
             skipped = max(0, os.fstat(log.fileno()).st_size - _LOG_BYTES_MAX - log.tell())
             log.seek(skipped, os.SEEK_CUR)
         before, last, size = b"", b"", 0
