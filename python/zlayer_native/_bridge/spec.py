@@ -55,7 +55,7 @@ class Endpoint(TypedDict):
     port: str
     path: str
     #: None: where the port is listened on.
-    address: str | None
+    address: NotRequired[str | None]
 
 
 class EndpointProbe(TypedDict):

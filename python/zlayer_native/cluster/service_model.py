@@ -111,6 +111,7 @@ class ServiceSummary:
         revision: revision of the service; what `if_revision` compares with.
         message: what is waited for first, and the newest failure of an update that failed; None for
             nothing.
+        moving: replicas that a rebalance has yet to replace.
     """
 
     name: str
@@ -126,11 +127,12 @@ class ServiceSummary:
     rollback_to: int | None
     revision: int
     message: str | None
+    moving: int = field(default=0, kw_only=True)
 
     @classmethod
     def of(cls, view: Mapping[str, Any]) -> ServiceSummary:
         """Make one from the core's summary of a service."""
-        return ServiceSummary(**of_view(ServiceSummary, view))
+        return ServiceSummary(**_summary_of(view))
 
 
 @public
@@ -158,7 +160,7 @@ class ServiceView(ServiceSummary):
     def of(cls, view: Mapping[str, Any]) -> ServiceView:
         """Make one from the core's view of a service."""
         return cls(
-            **of_view(ServiceSummary, view),
+            **_summary_of(view),
             declared=parse_service(declaration_of(view["name"], view["wanted"], view["spec"])),
             versions=tuple(ServiceVersion(**one) for one in view["versions"]),
             replicas=tuple(map(Replica.of, view["replicas"])),
@@ -166,6 +168,10 @@ class ServiceView(ServiceSummary):
             changes_waiting=view["changes_waiting"],
             reasons=reasons_of(view["reasons"]),
         )
+
+
+def _summary_of(view: Mapping[str, Any]) -> dict[str, Any]:
+    return of_view(ServiceSummary, {"moving": 0, **view})  # Older servers do not report it.
 
 
 def reasons_of(counts: list[Any]) -> tuple[PlacementReason, ...]:
