@@ -132,7 +132,9 @@ def build_guard(profile: str, cargo: Sequence[str] = ("cargo", "build")) -> Path
         profile: profile of cargo.
         cargo: command that builds, with options such as another target.
     """
-    arguments = [*cargo, "--locked", "-p", "zlayer-guard", "--profile", profile]
+    # With zlayer-py selected too, the dependencies that both have are compiled only once.
+    selected = ["-p", "zlayer-guard", "-p", "zlayer-py", "--bin", "zlayer-guard"]
+    arguments = [*cargo, "--locked", *selected, "--profile", profile]
     built = subprocess.run(
         [*arguments, "--message-format", "json-render-diagnostics"],
         cwd=_ROOT,
