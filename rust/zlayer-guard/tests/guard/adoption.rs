@@ -124,7 +124,7 @@ fn a_guard_without_replicas_and_daemon_ends_by_itself() {
     client.start(script("idle.1", 1, "exec sleep 1000"));
     drop(client);
     // Longer than it would stay without the replica.
-    std::thread::sleep(std::time::Duration::from_millis(4_000));
+    std::thread::sleep(std::time::Duration::from_secs(4));
     assert!(is_alive(guarded.pid));
     let mut client = guarded.connect();
     client.stop("idle.1", 1);
