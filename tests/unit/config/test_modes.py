@@ -43,7 +43,7 @@ _SHARED = {
     "labels": {},
 }
 
-#: The contract of design.md, section 2, by the least document of each mode.
+#: Names and defaults of each mode, by its least document.
 FIELDS: dict[str, tuple[type[ClusterMode], dict[str, Any]]] = {
     "single-node": (SingleNode, {"mode": "single-node"}),
     "raft": (
