@@ -18,7 +18,7 @@ from zlayer_native.cli.output import Cell, Format
 from zlayer_native.cli.paths import API_TOKENS, api_token_path
 from zlayer_native.config.grants import GRANT_FORMS
 
-app = options.new_app("Make, list, rotate and revoke the secrets of the HTTP API.", group=True)
+app = options.new_app("Create, list, rotate and revoke tokens for the HTTP API.", group=True)
 
 
 class Scope(enum.StrEnum):
@@ -37,12 +37,14 @@ _Name = Annotated[
     ),
 ]
 _Ttl = Annotated[
-    str, typer.Option("--ttl", metavar="DURATION", help="How long the secret is good.")
+    str, typer.Option("--ttl", metavar="DURATION", help="How long the secret is valid.")
 ]
 _Out = Annotated[
     Path | None,
     typer.Option(
-        "--out", metavar="FILE", help="Write the secret into a new file of mode 0600, not here."
+        "--out",
+        metavar="FILE",
+        help="Write the secret to a new file with mode 0600 instead of printing it.",
     ),
 ]
 
@@ -51,16 +53,18 @@ _Out = Annotated[
 def create(
     context: typer.Context,
     name: Annotated[
-        str | None, typer.Argument(metavar="NAME", help="What the audit log calls it.")
+        str | None,
+        typer.Argument(metavar="NAME", help="Name of the API token, as shown in the audit log."),
     ] = None,
     name_option: Annotated[
-        str | None, typer.Option("--name", metavar="NAME", help="In place of the argument.")
+        str | None, typer.Option("--name", metavar="NAME", help="Alternative to the NAME argument.")
     ] = None,
     scope: Annotated[
         Scope,
         typer.Option(
-            help="read: everything but values and secrets; operate: also change services, nodes,"
-            " values and locks; admin: all; none: what --allow says, alone."
+            help="read: read everything except stored values and secrets; operate: also change"
+            " services, nodes, values and locks; admin: full access; none: only what --allow"
+            " grants."
         ),
     ] = Scope.NONE,
     allow: Annotated[
@@ -68,7 +72,7 @@ def create(
         typer.Option(
             "--allow",
             metavar="GRANT",
-            help=f"What it may do besides: {GRANT_FORMS}; repeatable.",
+            help=f"Permission in addition to the scope: {GRANT_FORMS}; repeatable.",
         ),
     ] = None,
     ttl: _Ttl = "",
@@ -79,7 +83,9 @@ def create(
     ca: options.Ca = None,
     timeout: options.Timeout = 10.0,
 ) -> None:
-    """Make an API token and print its secret, this once. It is good at every server.
+    """Create an API token and print its secret.
+
+    The secret is shown only once, and is valid on every server.
 
     Examples:
         zlayerd api-token create grafana --scope read --out grafana.token
@@ -110,10 +116,10 @@ def list_api_tokens(
     ca: options.Ca = None,
     timeout: options.Timeout = 10.0,
 ) -> None:
-    """List who has a secret of the API, and what for.
+    """List the API tokens and their permissions.
 
-    A line with a server is the admin secret in that machine's data directory; it ends when the
-    server is removed.
+    A row that names a server is the admin secret in that server's data directory. That secret stops
+    working when the server is removed.
 
     Example:
         zlayerd api-token ls
@@ -152,7 +158,7 @@ def rotate(
     keep: Annotated[
         str,
         typer.Option(
-            metavar="DURATION", help="How long the secret before it stays good, at most 30 days."
+            metavar="DURATION", help="How long the previous secret stays valid, at most 30 days."
         ),
     ] = "0",
     ttl: _Ttl = "",
@@ -163,9 +169,9 @@ def rotate(
     ca: options.Ca = None,
     timeout: options.Timeout = 10.0,
 ) -> None:
-    """Give an API token another secret, and print it.
+    """Replace the secret of an API token, and print the new secret.
 
-    The old secret is refused from then on; with --keep 1h, programs have an hour to change it.
+    The old secret is rejected immediately. With --keep 1h, programs have an hour to switch.
 
     Example:
         zlayerd api-token rotate grafana --keep 1h --out grafana.token
@@ -185,7 +191,7 @@ def revoke(
     ca: options.Ca = None,
     timeout: options.Timeout = 10.0,
 ) -> None:
-    """Revoke an API token: every server refuses its secrets from now on.
+    """Revoke an API token: every server rejects its secrets from now on.
 
     Example:
         zlayerd api-token revoke grafana

@@ -23,7 +23,7 @@ _IN_FLIGHT_MAX = 4_096
 #: Fewest servers of which one may fail.
 _QUORUM_SERVERS = 3
 
-_Json = Annotated[bool, typer.Option("--json", help="JSON on one line, whatever --output says.")]
+_Json = Annotated[bool, typer.Option("--json", help="Print JSON on one line; overrides --output.")]
 
 
 class Phase(enum.StrEnum):
@@ -36,7 +36,7 @@ class Phase(enum.StrEnum):
 
 @app.callback()
 def bench() -> None:
-    """Measure this machine. Everything runs on loopback, in a temporary folder."""
+    """Benchmark this machine. Everything runs on loopback, in a temporary directory."""
     from zlayer_native._bridge import build
 
     if not build.is_optimised():
@@ -46,22 +46,40 @@ def bench() -> None:
 @app.command()
 def heartbeats(
     workers: Annotated[
-        int, typer.Option(metavar="N", min=1, max=_WORKERS_MAX, help="mTLS workers.")
+        int,
+        typer.Option(
+            metavar="N",
+            min=1,
+            max=_WORKERS_MAX,
+            help="Number of workers, each connected over mTLS.",
+        ),
     ] = 1000,
     seconds: Annotated[
-        float, typer.Option(metavar="SECONDS", min=0.1, help="Length of each phase.")
+        float, typer.Option(metavar="SECONDS", min=0.1, help="Duration of each phase.")
     ] = 10,
     phase: Annotated[
-        Phase, typer.Option(help="paced: beats when told to; in-turn: as fast as it answers.")
+        Phase,
+        typer.Option(
+            help="paced: workers send heartbeats on the server's schedule; in-turn: workers send"
+            " heartbeats as fast as the server answers."
+        ),
     ] = Phase.BOTH,
     in_flight: Annotated[
-        int, typer.Option(metavar="N", min=1, help="Beats at once, in turn.")
+        int,
+        typer.Option(
+            metavar="N", min=1, help="Number of concurrent heartbeats in the in-turn phase."
+        ),
     ] = 64,
-    cap: Annotated[int, typer.Option(metavar="N", min=1, help="max_heartbeats_per_second.")] = 50,
+    cap: Annotated[
+        int,
+        typer.Option(metavar="N", min=1, help="The server's max_heartbeats_per_second setting."),
+    ] = 50,
     form: options.Output = Format.TABLE,
     as_json: _Json = False,
 ) -> None:
-    """A real server process and a swarm of real workers: enrol, connect, beat, leave.
+    """Measure heartbeats between a real server process and many workers.
+
+    The workers enrol, connect, send heartbeats and leave.
 
     Example:
         zlayerd bench heartbeats
@@ -100,29 +118,39 @@ def heartbeats(
 
 @app.command()
 def raft(
-    servers: Annotated[int, typer.Option(metavar="N", min=1, max=7, help="Server processes.")] = 3,
+    servers: Annotated[
+        int, typer.Option(metavar="N", min=1, max=7, help="Number of server processes.")
+    ] = 3,
     in_flight: Annotated[
-        str, typer.Option(metavar="N,N,...", help="Commits at once, one measurement for each.")
+        str,
+        typer.Option(
+            metavar="N,N,...",
+            help="Numbers of concurrent commits; each number is measured separately.",
+        ),
     ] = "1,64,512",
     value_bytes: Annotated[
-        int, typer.Option(metavar="N", min=1, max=4096, help="Of each value.")
+        int, typer.Option(metavar="N", min=1, max=4096, help="Size of each value, in bytes.")
     ] = 100,
     seconds: Annotated[
-        float, typer.Option(metavar="SECONDS", min=0.1, help="Length of each measurement.")
+        float, typer.Option(metavar="SECONDS", min=0.1, help="Duration of each measurement.")
     ] = 10,
     kills: Annotated[
         int,
-        typer.Option(metavar="N", min=0, help="Then kill the leader so often, under write load."),
+        typer.Option(
+            metavar="N", min=0, help="Afterwards, kill the leader this many times under write load."
+        ),
     ] = 0,
     breakdown: Annotated[
-        bool, typer.Option("--breakdown", help="Also where the time of a commit goes.")
+        bool,
+        typer.Option("--breakdown", help="Also show the time spent in each stage of a commit."),
     ] = False,
     form: options.Output = Format.TABLE,
     as_json: _Json = False,
 ) -> None:
-    """Real server processes that agree over mTLS, each with a log on this disk: durable commits.
+    """Measure durable Raft commits.
 
-    The commits are driven from Rust inside the leader's process, as by a program that embeds it.
+    Real server processes replicate over mTLS, and each keeps its log on this machine's disk. The
+    commits are issued from Rust inside the leader's process, as in a program that embeds a server.
 
     Examples:
         zlayerd bench raft
@@ -146,15 +174,17 @@ def raft(
 @app.command()
 def placement(
     nodes: Annotated[
-        int, typer.Option(metavar="N", min=1, max=100_000, help="Nodes of the fleet.")
+        int, typer.Option(metavar="N", min=1, max=100_000, help="Number of nodes.")
     ] = 10_000,
     repeats: Annotated[
-        int, typer.Option(metavar="N", min=1, max=1000, help="Passes of each shape.")
+        int, typer.Option(metavar="N", min=1, max=1000, help="Number of runs of each scenario.")
     ] = 5,
     form: options.Output = Format.TABLE,
     as_json: _Json = False,
 ) -> None:
-    """100,000 replicas placed on a fleet, by the core alone on one thread; then single changes.
+    """Measure the placement of 100,000 replicas, then of single changes.
+
+    Only the Rust core runs, on one thread.
 
     Example:
         zlayerd bench placement
@@ -168,31 +198,48 @@ def placement(
 @app.command()
 def dispatch(
     workers: Annotated[
-        int, typer.Option(metavar="N", min=1, max=_WORKERS_MAX, help="mTLS workers that watch.")
+        int,
+        typer.Option(
+            metavar="N",
+            min=1,
+            max=_WORKERS_MAX,
+            help="Number of workers that watch for assignments over mTLS.",
+        ),
     ] = 10_000,
     assignments: Annotated[
         int,
         typer.Option(
-            metavar="N", min=1, max=_REPLICAS_MAX, help="Replicas they are assigned at once."
+            metavar="N",
+            min=1,
+            max=_REPLICAS_MAX,
+            help="Number of replicas assigned to those workers at once.",
         ),
     ] = 100_000,
     scales: Annotated[
         int,
         typer.Option(
-            metavar="N", min=1, max=1000, help="Changes by one replica, as a real process."
+            metavar="N",
+            min=1,
+            max=1000,
+            help="Number of times to scale a service of real processes by one replica.",
         ),
     ] = 100,
     replicas: Annotated[
         int,
-        typer.Option(metavar="N", min=1, max=10_000, help="Real processes on one worker, at once."),
+        typer.Option(
+            metavar="N",
+            min=1,
+            max=10_000,
+            help="Number of real processes to start at once on one worker.",
+        ),
     ] = 1000,
     form: options.Output = Format.TABLE,
     as_json: _Json = False,
 ) -> None:
-    """Assignments on their way: to a fleet of watching workers, and to processes of one worker.
+    """Measure how fast assignments reach many workers, and how fast one worker starts processes.
 
-    The fleet is the load generator's: real sessions over mTLS, no processes. The one worker is a
-    real one with its guard, in a cluster of three servers.
+    The load generator simulates the many workers: they have real mTLS sessions but start no
+    processes. The single worker is real, with its guard process, in a cluster of three servers.
 
     Example:
         zlayerd bench dispatch
@@ -208,19 +255,27 @@ def dispatch(
 @app.command()
 def watches(
     workers: Annotated[
-        int, typer.Option(min=1, max=_WORKERS_MAX, help="mTLS workers that watch.")
+        int,
+        typer.Option(
+            min=1, max=_WORKERS_MAX, help="Number of workers that watch for changes over mTLS."
+        ),
     ] = 10_000,
     rate: Annotated[
-        float, typer.Option(min=1, max=1000, help="New values a second; a tenth as many nodes.")
+        float,
+        typer.Option(
+            min=1, max=1000, help="New values per second; nodes join at a tenth of this rate."
+        ),
     ] = 100,
-    seconds: Annotated[float, typer.Option(min=1, max=100, help="How long.")] = 60,
+    seconds: Annotated[
+        float, typer.Option(min=1, max=100, help="Duration of the measurement.")
+    ] = 60,
     form: options.Output = Format.TABLE,
     as_json: _Json = False,
 ) -> None:
-    """Changes on their way to workers that watch: new values, and nodes that join.
+    """Measure how fast new values and node joins reach the workers that watch them.
 
-    Three servers; each worker has a real session over mTLS, and on its connection a watch of values
-    and one of nodes. `benches/peers/watches.py` does the same to etcd.
+    The cluster has three servers. Each worker has a real mTLS session, with one watch on values and
+    one on nodes. `benches/peers/watches.py` runs the same benchmark against etcd.
 
     Example:
         zlayerd bench watches --workers 1000

@@ -15,7 +15,7 @@ from zlayer_native.cli.output import Cell, Format
 from zlayer_native.cli.patient_reader import PatientReader
 from zlayer_native.errors import ApiError
 
-app = options.new_app("Show and replace the CA; nobody has to enrol again for it.", group=True)
+app = options.new_app("Show and replace the CA. Nodes do not have to enrol again.", group=True)
 
 _PATH = "/api/v1/cluster/ca"
 #: Seconds between two looks at a rotation. Chosen: servers look at it as often.
@@ -36,7 +36,7 @@ def status(
     ca: options.Ca = None,
     timeout: options.Timeout = 10.0,
 ) -> None:
-    """Show the trusted CAs, and who keeps a rotation from going on.
+    """Show the trusted CAs, and the nodes and tokens that a rotation is waiting for.
 
     Example:
         zlayerd ca status --watch
@@ -51,7 +51,8 @@ def rotate(
         str,
         typer.Option(
             metavar="DURATION",
-            help="Workers renew at random times within it, twice; a busy moment is avoided so.",
+            help="Workers renew their certificates twice, each time at a random moment within this"
+            " period. This spreads the load.",
         ),
     ] = "10m",
     wait: Annotated[
@@ -59,7 +60,7 @@ def rotate(
         typer.Option(
             "--wait",
             metavar="DURATION",
-            help="Wait until the old CA has ended, at most so long; exit 3 if it has not.",
+            help="Wait up to this long for the old CA to be retired; exit with code 3 on timeout.",
         ),
     ] = None,
     form: options.Output = Format.TABLE,
@@ -68,10 +69,11 @@ def rotate(
     ca: options.Ca = None,
     timeout: options.Timeout = 10.0,
 ) -> None:
-    """Begin to replace the CA; `zlayerd ca status` says how far it is.
+    """Start replacing the CA; `zlayerd ca status` shows the progress.
 
-    It waits for machines that are off, until their certificates can't be renewed any more (some 8
-    days), and for tokens that were made before. `zlayerd ca advance` goes on without them.
+    The rotation waits for offline machines until their certificates can no longer be renewed (about
+    8 days), and for join tokens created before the rotation. `zlayerd ca advance` continues without
+    those machines and tokens.
 
     Examples:
         zlayerd ca rotate --spread 1h
@@ -115,17 +117,17 @@ def _signing(answer: dict[str, Any]) -> list[str]:
 
 @app.command()
 def advance(
-    yes: Annotated[bool, typer.Option("--yes", "-y", help="Do not ask.")] = False,
+    yes: Annotated[bool, typer.Option("--yes", "-y", help="Do not ask for confirmation.")] = False,
     form: options.Output = Format.TABLE,
     addr: options.Addr = options.DEFAULT_ADDR,
     token_file: options.TokenFile = None,
     ca: options.Ca = None,
     timeout: options.Timeout = 10.0,
 ) -> None:
-    """Go on without the nodes and tokens that are missing: those nodes have to enrol again.
+    """Continue a rotation without the nodes and tokens that it is waiting for.
 
-    Join tokens from before the rotation admit nobody any more.
-    It asks first where a node or a token is missing.
+    Those nodes must enrol again, and join tokens created before the rotation stop working. The
+    command asks for confirmation if any node or token is affected.
 
     Example:
         zlayerd ca advance --yes
@@ -153,7 +155,9 @@ def cancel(
     ca: options.Ca = None,
     timeout: options.Timeout = 10.0,
 ) -> None:
-    """Stay with the CA that there is, while the next one has signed nothing.
+    """Cancel a rotation and keep the current CA.
+
+    This is possible only until the new CA has signed a certificate.
 
     Example:
         zlayerd ca cancel

@@ -26,7 +26,10 @@ def list_certificates(
     limit: Annotated[
         int,
         typer.Option(
-            metavar="N", min=1, max=1000, help="Nodes and clients at most; the nearest end first."
+            metavar="N",
+            min=1,
+            max=1000,
+            help="Maximum number of nodes and clients to list, earliest expiry first.",
         ),
     ] = 20,
     watch: options.Watch = False,
@@ -38,7 +41,8 @@ def list_certificates(
 ) -> None:
     """List the certificates of the CA, servers, nodes and clients, and who renews each.
 
-    Each server is asked for the one that it shows. Of nodes and clients, those that end first.
+    Each server is asked for the certificate that it presents. For nodes and clients, the
+    certificates that expire first are listed.
 
     Example:
         zlayerd cert ls

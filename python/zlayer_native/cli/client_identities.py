@@ -14,7 +14,9 @@ from zlayer_native.cli.node_choice import Node, NodeChoice, change_each, id_and_
 from zlayer_native.cli.node_lookup import NODES, Directory, list_clients
 from zlayer_native.cli.output import Cell, Format
 
-app = options.new_app("List and remove clients: programs that are no nodes.", group=True)
+app = options.new_app(
+    "List and remove clients: programs that use the cluster but are not nodes.", group=True
+)
 
 
 @app.command("ls")
@@ -26,7 +28,7 @@ def list_command(
     ca: options.Ca = None,
     timeout: options.Timeout = 10.0,
 ) -> None:
-    """List clients in order of id.
+    """List clients, sorted by ID.
 
     Example:
         zlayerd client ls -o wide
@@ -68,7 +70,7 @@ def remove(
         typer.Argument(
             metavar="CLIENT",
             autocompletion=suggestions.clients,
-            help="Ids, or names that only one client has.",
+            help="IDs or unique names of clients.",
         ),
     ],
     form: options.Output = Format.TABLE,
@@ -77,9 +79,9 @@ def remove(
     ca: options.Ca = None,
     timeout: options.Timeout = 10.0,
 ) -> None:
-    """Remove clients for good: their certificates are of no use from then on.
+    """Remove clients permanently: their certificates stop working.
 
-    If one of them is not there, none is removed.
+    If any of the clients does not exist, none is removed.
 
     Example:
         zlayerd client remove reporter

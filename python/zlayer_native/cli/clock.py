@@ -26,10 +26,10 @@ def clock(
     ca: options.Ca = None,
     timeout: options.Timeout = 10.0,
 ) -> None:
-    """Show each server's wall clock, how far it is from the cluster's time, and what to do.
+    """Show each server's wall clock, its offset from cluster time, and how to fix a wrong clock.
 
-    The cluster's time is what a majority of the servers' clocks agrees on. A clock that is more
-    than 5 seconds away from it is wrong.
+    Cluster time is the time on which a majority of the servers' clocks agree. A clock that is off
+    by more than 5 seconds is reported as wrong.
 
     Example:
         zlayerd clock

@@ -22,9 +22,10 @@ class Shell(enum.StrEnum):
 
 @app.command()
 def completion(shell: Annotated[Shell, typer.Argument(metavar="bash|zsh|fish")]) -> None:
-    """Print a shell's completion script: verbs, options, and the names that a server knows.
+    """Print a shell completion script for commands, options and names in the cluster.
 
-    The first line below belongs into ~/.bashrc; with `zsh` into ~/.zshrc, after compinit.
+    Add the first example to ~/.bashrc. For zsh, replace `bash` with `zsh` and add the line to
+    ~/.zshrc, after compinit.
 
     Examples:
         eval "$(zlayerd completion bash)"

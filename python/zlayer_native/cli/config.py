@@ -16,31 +16,35 @@ if TYPE_CHECKING:
     from zlayer_native.config.reference import Key
 
 app = options.new_app(
-    "Validate a configuration, show where each value comes from, list every key.", group=True
+    "Validate a configuration, show the source of each value, or list all keys.", group=True
 )
 
 
 @app.command()
 def validate(
     file: Annotated[
-        Path, typer.Argument(metavar="FILE", help="YAML, TOML or JSON; - for standard input.")
+        Path,
+        typer.Argument(
+            metavar="FILE", help="Configuration file in YAML, TOML or JSON; - for standard input."
+        ),
     ],
     files: Annotated[
         bool,
         typer.Option(
             "--files/--no-files",
-            help="Check the files and folders that it names, too, as this user on this machine.",
+            help="Also check the files and directories that the configuration names, as this user"
+            " on this machine.",
         ),
     ] = True,
     form: options.Output = Format.TABLE,
 ) -> None:
-    """Check FILE as a start would: with the ZLAYER_ variables that are set, and no flags.
+    """Check FILE as a daemon does at startup, with the current ZLAYER_ variables and no flags.
 
-    Files must be there, readable, with the modes that a start asks for; certificates must belong to
-    their keys; folders must be usable. Nothing is written.
+    Files that the configuration names must exist, be readable and have the required permissions.
+    Certificates must match their keys, and directories must be usable. Nothing is written.
 
-    Every problem is told at once, on standard error, with its place and its key; the exit code is
-    then 1. What works and will hurt later is a warning there.
+    All errors are reported together on standard error, each with its location and key, and the exit
+    code is then 1. Settings that are valid but will cause problems later produce a warning.
 
     Example:
         zlayerd config validate /etc/zlayer/server.yaml
@@ -73,7 +77,7 @@ def show(
         bool,
         typer.Option(
             "--resolved",
-            help="With each value's origin: default, implied, file and line, or variable.",
+            help="Show the source of each value: default, implied, file and line, or variable.",
         ),
     ] = False,
     form: Annotated[
@@ -83,14 +87,14 @@ def show(
             "-o",
             envvar="ZLAYER_OUTPUT",
             metavar="FORMAT",
-            help="table, wide (with origins), json, yaml, name (keys alone), or toml; unless set"
-            " yaml, and table with --resolved.",
+            help="Output format: table, wide (with sources), json, yaml, name (keys only) or toml."
+            " Defaults to yaml, or to table with --resolved.",
         ),
     ] = None,
 ) -> None:
-    """Show the configuration that the file and the ZLAYER_ variables make, defaults and all.
+    """Show the effective configuration: the file, the ZLAYER_ variables and the defaults.
 
-    There is no secret in it: a token where a path belongs is refused, and not repeated.
+    The output contains no secrets. A token given in place of a path is rejected and not printed.
 
     Example:
         zlayerd config show --resolved -c /etc/zlayer/server.yaml
@@ -117,12 +121,12 @@ def reference(
         typer.Argument(
             metavar="KEY",
             autocompletion=suggestions.configuration_keys,
-            help="Only this key, or those of this block.",
+            help="Show only this key, or the keys of this block.",
         ),
     ] = "",
     form: options.Output = Format.TABLE,
 ) -> None:
-    """List every key of the configuration: type, range, default, and since which version.
+    """List every configuration key with its type, range, default and the version that added it.
 
     Examples:
         zlayerd config reference cluster.worker_limits

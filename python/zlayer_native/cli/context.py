@@ -16,7 +16,7 @@ from zlayer_native.cli.listing import Listing
 from zlayer_native.cli.output import Cell, Format
 from zlayer_native.errors import ConfigError
 
-app = options.new_app("Name clusters, and choose the one that commands ask.", group=True)
+app = options.new_app("Save connection settings for clusters, and switch between them.", group=True)
 
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}")
 _Name = Annotated[
@@ -29,24 +29,30 @@ _Name = Annotated[
 def add(
     name: Annotated[str, typer.Argument(metavar="NAME", help="Name of the new context.")],
     servers: Annotated[
-        list[str], typer.Argument(metavar="URL", help="HTTP APIs of the cluster's servers.")
+        list[str],
+        typer.Argument(metavar="URL", help="HTTP API addresses of the cluster's servers."),
     ],
     token_file: Annotated[
         Path | None,
         typer.Option(
             "--token-file",
             metavar="FILE",
-            help="Holds the API secret, and is read each time. `-` reads the secret from standard"
-            " input, and keeps it in the file of contexts.",
+            help="File with the API secret, read on every use. `-` reads the secret from standard"
+            " input and stores it in the contexts file.",
         ),
     ] = None,
     ca: Annotated[
         Path | None,
-        typer.Option("--ca", metavar="FILE", help="Trust this CA (PEM) and no other for https."),
+        typer.Option(
+            "--ca", metavar="FILE", help="Trust only this CA certificate (PEM) for HTTPS."
+        ),
     ] = None,
     form: options.Output = Format.TABLE,
 ) -> None:
-    """Name a cluster. `--context NAME` asks it, or every command after `zlayerd context use NAME`.
+    """Save the connection settings of a cluster under a name.
+
+    Select the context with `--context NAME`, or make it the default with `zlayerd context use
+    NAME`.
 
     Examples:
         zlayerd context add prod 10.0.0.1 10.0.0.2 --token-file prod.token --ca prod-ca.pem
@@ -83,9 +89,9 @@ def add(
 
 @app.command()
 def use(name: _Name, form: options.Output = Format.TABLE) -> None:
-    """Choose the cluster that commands ask from now on; `local` is this machine's own server.
+    """Set the default context for commands; `local` is this machine's own server.
 
-    --addr, --context and ZLAYER_ADDR go before it.
+    --addr, --context and ZLAYER_ADDR take precedence.
 
     Example:
         zlayerd context use prod
@@ -100,7 +106,7 @@ def use(name: _Name, form: options.Output = Format.TABLE) -> None:
 
 @app.command("ls")
 def list_contexts(form: options.Output = Format.TABLE) -> None:
-    """List the named clusters; the one that commands ask is marked.
+    """List the contexts, and mark the current one.
 
     Example:
         zlayerd context ls
@@ -116,12 +122,12 @@ def show(
         typer.Argument(
             metavar="[NAME]",
             autocompletion=context_file.names,
-            help="The current one unless given.",
+            help="Name of a context; defaults to the current context.",
         ),
     ] = "",
     form: options.Output = Format.TABLE,
 ) -> None:
-    """Show a named cluster, without its secret.
+    """Show a context, without its secret.
 
     Example:
         zlayerd context show prod
@@ -140,7 +146,7 @@ def show(
 
 @app.command()
 def rm(name: _Name, form: options.Output = Format.TABLE) -> None:
-    """Forget a named cluster, and its secret where it was kept here.
+    """Remove a context, including its secret if that is stored in the contexts file.
 
     Example:
         zlayerd context rm test

@@ -19,8 +19,8 @@ _Context = Annotated[
         callback=name_context,
         expose_value=False,
         autocompletion=context_file.names,
-        help="The cluster to ask, as `zlayerd context` knows it; otherwise ZLAYER_CONTEXT, or the"
-        " one in use.",
+        help="Cluster to connect to, by its name in `zlayerd context`. Defaults to ZLAYER_CONTEXT,"
+        " then to the current context.",
     ),
 ]
 

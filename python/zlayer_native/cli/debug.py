@@ -11,7 +11,7 @@ import typer
 from zlayer_native.cli import options, output, text
 from zlayer_native.cli.output import Format
 
-app = options.new_app("Collect what somebody else needs to find a fault.", group=True)
+app = options.new_app("Collect diagnostic information for a bug report.", group=True)
 
 
 @app.callback()
@@ -23,13 +23,16 @@ def _group() -> None:
 def bundle(
     file: Annotated[
         Path | None,
-        typer.Argument(metavar="FILE", help="A new .tar.gz; named after the time unless given."),
+        typer.Argument(
+            metavar="FILE",
+            help="New .tar.gz file to write; the default name contains the current time.",
+        ),
     ] = None,
     config: options.ConfigFile = None,
     logs: Annotated[
         list[str] | None,
         typer.Option(
-            "--log", metavar="FILE", help="A log to add, - for standard input; repeatable."
+            "--log", metavar="FILE", help="Log file to include, - for standard input; repeatable."
         ),
     ] = None,
     form: options.Output = Format.TABLE,
@@ -38,11 +41,12 @@ def bundle(
     ca: options.Ca = None,
     timeout: options.Timeout = 10.0,
 ) -> None:
-    """Write a file with the state of a cluster, of a server and of this machine; no secrets.
+    """Write a support bundle with the state of the cluster, one server and this machine.
 
-    Keys, tokens, values, and the arguments and variables of services are left out. Names, addresses
-    and labels are in it: look into it before you pass it on. What can't be had, such as the state
-    of a server that does not answer, is noted there.
+    The bundle contains no secrets: keys, tokens, stored values, and the arguments and environment
+    variables of services are left out. It does contain names, addresses and labels, so review it
+    before you share it. Anything that could not be collected, such as the state of an unreachable
+    server, is noted in the bundle.
 
     Examples:
         zlayerd debug bundle -c /etc/zlayer/server.yaml

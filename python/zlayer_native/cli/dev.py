@@ -29,14 +29,18 @@ _DEMO = "/api/v1/services/demo"
 @app.command()
 def dev(
     workers: Annotated[
-        int, typer.Option(metavar="N", min=1, max=_WORKERS_MAX, help="How many.")
+        int, typer.Option(metavar="N", min=1, max=_WORKERS_MAX, help="Number of workers.")
     ] = 3,
     seconds: Annotated[
         float | None,
-        typer.Option(metavar="SECONDS", min=0, help="Stop by itself once all are Ready that long."),
+        typer.Option(
+            metavar="SECONDS", min=0, help="Exit once all workers have been Ready for this long."
+        ),
     ] = None,
 ) -> None:
-    """A server and local workers in a temporary folder, and a live table; Ctrl-C ends all of it.
+    """Run a server and workers in a temporary directory, with a live status table.
+
+    Ctrl-C stops all of them.
 
     Example:
         zlayerd dev --workers 5

@@ -106,7 +106,8 @@ class EventFilter:
 
 _KINDS = ", ".join(Kind)
 _CLASSES = (
-    "what operators did, copied identities; machines that enrolled; liveness; replicas and rollouts"
+    "audit (operator actions, copied identities), membership (enrolments), liveness, or services"
+    " (replicas and rollouts)"
 )
 
 _STYLES = {
@@ -125,11 +126,15 @@ _STYLES = {
 @app.command()
 def events(
     do_follow: Annotated[
-        bool, typer.Option("--follow", "-f", help="Go on with what happens, until Ctrl-C.")
+        bool, typer.Option("--follow", "-f", help="Keep printing new events until Ctrl-C.")
     ] = False,
     after: Annotated[
         int | None,
-        typer.Option(min=0, metavar="REVISION", help="Begin after it, not with the newest."),
+        typer.Option(
+            min=0,
+            metavar="REVISION",
+            help="Start after this revision instead of with the newest events.",
+        ),
     ] = None,
     event_class: Annotated[
         list[Class] | None,
@@ -137,12 +142,17 @@ def events(
             "--class",
             "-c",
             metavar="CLASS",
-            help=f"{', '.join(Class)} ({_CLASSES}); repeatable.",
+            help=f"Show only this class of events: {_CLASSES}; repeatable.",
         ),
     ] = None,
     kind: Annotated[
         list[Kind] | None,
-        typer.Option("--type", "-t", metavar="TYPE", help=f"{_KINDS}; repeatable."),
+        typer.Option(
+            "--type",
+            "-t",
+            metavar="TYPE",
+            help=f"Show only this type of event: {_KINDS}; repeatable.",
+        ),
     ] = None,
     node: Annotated[
         list[str] | None,
@@ -151,7 +161,8 @@ def events(
             "-n",
             metavar="NODE",
             autocompletion=suggestions.nodes,
-            help="Only those of this id or name, also of a node that was removed; repeatable.",
+            help="Show only events of the node with this ID or name, even if it was removed;"
+            " repeatable.",
         ),
     ] = None,
     limit: Annotated[
@@ -159,7 +170,7 @@ def events(
         typer.Option(
             metavar="N",
             min=0,
-            help=f"At most so many of the past. [default: {_LIMIT}; {_LIMIT_FOLLOW} with -f, and"
+            help=f"Maximum number of past events. [default: {_LIMIT}; {_LIMIT_FOLLOW} with -f, and"
             " all with -f and --after]",
         ),
     ] = None,
@@ -169,10 +180,10 @@ def events(
     ca: options.Ca = None,
     timeout: options.Timeout = 10.0,
 ) -> None:
-    """Print the event log, oldest first: the newest events, or those after a revision.
+    """Print the newest events, or the events after a revision, oldest first.
 
-    With -f, -o json prints one line for each event. A broken connection is taken up again where it
-    ended: no event is printed twice and none is left out without a word.
+    With -f, -o json prints one line per event. After a lost connection, the output resumes where it
+    stopped: no event is printed twice, and any gap is reported.
 
     Examples:
         zlayerd events --follow --class liveness

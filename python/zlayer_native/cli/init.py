@@ -17,17 +17,18 @@ app = options.new_app()
 def init(
     config: options.ConfigFile = None,
     data_dir: Annotated[
-        Path | None, typer.Option(metavar="DIR", help="Where state is kept.")
+        Path | None, typer.Option(metavar="DIR", help="Directory for the server's state.")
     ] = None,
     cluster_id: Annotated[
         str | None,
-        typer.Option(metavar="ID", help="Id of the new cluster; a random one unless given."),
+        typer.Option(metavar="ID", help="ID of the new cluster; random by default."),
     ] = None,
     form: options.Output = Format.TABLE,
 ) -> None:
-    """Make a cluster's id, CA, token signer and server certificates without starting a server.
+    """Create a cluster's ID, CA, token signing key and server certificates, and start no server.
 
-    A server's first start does the same. A folder that holds a cluster is left as it is.
+    A server does the same on its first start. A directory that already contains a cluster is left
+    unchanged.
 
     Example:
         zlayerd init --data-dir /var/lib/zlayerd

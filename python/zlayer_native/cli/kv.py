@@ -26,7 +26,9 @@ app = options.new_app("Read, write and watch keys and values.", group=True)
 _Key = Annotated[
     str,
     typer.Argument(
-        metavar="KEY", autocompletion=suggestions.keys, help="1 to 256 bytes of printable ASCII."
+        metavar="KEY",
+        autocompletion=suggestions.keys,
+        help="The key: 1 to 256 bytes of printable ASCII.",
     ),
 ]
 _IfRevision = Annotated[
@@ -35,7 +37,8 @@ _IfRevision = Annotated[
         "--if-revision",
         metavar="N",
         min=0,
-        help="Only if the key has this revision; 0: only if it is new.",
+        help="Make the change only if the key has this revision; 0 means that the key must not"
+        " exist.",
     ),
 ]
 
@@ -49,7 +52,9 @@ def get(
     ca: options.Ca = None,
     timeout: options.Timeout = 10.0,
 ) -> None:
-    """Print a value as it is, without a line end. Exit code 4: there is no such key.
+    """Print a value exactly as stored, without adding a newline.
+
+    Exits with code 4 if the key does not exist.
 
     Example:
         zlayerd kv get conf/rate
@@ -69,11 +74,19 @@ def put(
     key: _Key,
     value: Annotated[
         str | None,
-        typer.Argument(metavar="VALUE", help="At most 64 KiB; - or left out: standard input."),
+        typer.Argument(
+            metavar="VALUE",
+            help="The value, at most 64 KiB; read from standard input if - or omitted.",
+        ),
     ] = None,
     file: Annotated[
         Path | None,
-        typer.Option("--file", "-f", metavar="FILE", help="Its content; - for standard input."),
+        typer.Option(
+            "--file",
+            "-f",
+            metavar="FILE",
+            help="Read the value from this file; - for standard input.",
+        ),
     ] = None,
     if_revision: _IfRevision = None,
     form: options.Output = Format.TABLE,
@@ -82,7 +95,7 @@ def put(
     ca: options.Ca = None,
     timeout: options.Timeout = 10.0,
 ) -> None:
-    """Write a value: the argument, a file, or standard input. Prints the new revision.
+    """Write a value from the argument, a file or standard input, and print the new revision.
 
     Examples:
         zlayerd kv put conf/rate 100
@@ -122,7 +135,9 @@ def delete(
     ca: options.Ca = None,
     timeout: options.Timeout = 10.0,
 ) -> None:
-    """Delete a key. Prints the revision that it had; exit code 4: there was no such key.
+    """Delete a key and print its last revision.
+
+    Exits with code 4 if the key does not exist.
 
     Example:
         zlayerd kv del conf/rate
@@ -137,7 +152,9 @@ def delete(
 
 @app.command("ls")
 def list_command(
-    prefix: Annotated[str, typer.Argument(metavar="PREFIX", help="Only keys that begin so.")] = "",
+    prefix: Annotated[
+        str, typer.Argument(metavar="PREFIX", help="List only keys with this prefix.")
+    ] = "",
     is_watching: options.Watch = False,
     form: options.Output = Format.TABLE,
     addr: options.Addr = options.DEFAULT_ADDR,
@@ -145,7 +162,7 @@ def list_command(
     ca: options.Ca = None,
     timeout: options.Timeout = 10.0,
 ) -> None:
-    """List keys in their order, with the size and the revision of each.
+    """List keys in sorted order, with their sizes and revisions.
 
     Example:
         zlayerd kv ls conf/
@@ -175,9 +192,11 @@ def _list(api: Api, prefix: str) -> list[dict[str, Any]]:
 
 @app.command()
 def watch(
-    prefix: Annotated[str, typer.Argument(metavar="PREFIX", help="Only keys that begin so.")] = "",
+    prefix: Annotated[
+        str, typer.Argument(metavar="PREFIX", help="Watch only keys with this prefix.")
+    ] = "",
     after: Annotated[
-        int, typer.Option(metavar="N", min=0, help="Only what has changed since this revision.")
+        int, typer.Option(metavar="N", min=0, help="Print only changes made after this revision.")
     ] = 0,
     form: options.Output = Format.TABLE,
     addr: options.Addr = options.DEFAULT_ADDR,
@@ -185,7 +204,7 @@ def watch(
     ca: options.Ca = None,
     timeout: options.Timeout = 10.0,
 ) -> None:
-    """Print the values that there are, then every change, one a line, until Ctrl-C.
+    """Print the current values, then every change, one per line, until Ctrl-C.
 
     Example:
         zlayerd kv watch conf/ -o json

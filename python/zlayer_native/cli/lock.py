@@ -17,20 +17,25 @@ from zlayer_native.cli.held_lock import LockTaken, acquire
 from zlayer_native.replicas.guard_program import find_guard
 
 _Name = Annotated[
-    str, typer.Argument(metavar="NAME", help="1 to 256 bytes of printable ASCII without spaces.")
+    str,
+    typer.Argument(
+        metavar="NAME",
+        help="Name of the lock or election: 1 to 256 bytes of printable ASCII without spaces.",
+    ),
 ]
 _Command = Annotated[
-    list[str], typer.Argument(metavar="-- CMD...", help="What to run, without a shell.")
+    list[str], typer.Argument(metavar="-- CMD...", help="Command to run, without a shell.")
 ]
 _Ttl = Annotated[
     str,
     typer.Option(
-        metavar="DURATION", help="How long it stays taken when this machine dies: 1s to 1h."
+        metavar="DURATION",
+        help="How long the lock or leadership stays held if this machine dies: 1s to 1h.",
     ),
 ]
 _StopTimeout = Annotated[
     str,
-    typer.Option(metavar="DURATION", help="Time from the start of a stop until CMD is killed."),
+    typer.Option(metavar="DURATION", help="Time that CMD has to stop before it is killed."),
 ]
 
 app = options.new_app()
@@ -43,7 +48,9 @@ def lock(
     command: _Command,
     wait: Annotated[
         str | None,
-        typer.Option(metavar="DURATION", help="Longest wait while another one holds it."),
+        typer.Option(
+            metavar="DURATION", help="Maximum time to wait while another process holds the lock."
+        ),
     ] = None,
     ttl: _Ttl = "30s",
     stop_timeout: _StopTimeout = "1m",
@@ -52,14 +59,14 @@ def lock(
     ca: options.Ca = None,
     timeout: options.Timeout = 10.0,
 ) -> None:
-    """Run a command while holding a lock that one process of the cluster at a time has.
+    """Run a command while holding an exclusive, cluster-wide lock.
 
-    CMD finds the number of the holding, which grows from holder to holder, in ZLAYER_FENCE. Signals
-    are passed on to it, and its exit code is this one's. Exit code 3: the lock was lost and CMD
-    stopped, or another one held it for all of --wait.
+    CMD receives a fencing token in ZLAYER_FENCE: a number that increases with each holder. Signals
+    are forwarded to CMD, and zlayerd exits with CMD's exit code. Exit code 3 means that the lock
+    was lost and CMD was stopped, or that --wait timed out.
 
-    The lock is held until CMD and all that it started have ended. If this process is killed, or
-    suspended for too long, CMD is stopped before the lock passes on.
+    The lock is held until CMD and all processes that it started have exited. If zlayerd is killed,
+    or suspended for too long, CMD is stopped before another process gets the lock.
 
     Example:
         zlayerd lock reports/nightly --wait 10m -- ./report.sh
@@ -79,9 +86,10 @@ def elect(
     ca: options.Ca = None,
     timeout: options.Timeout = 10.0,
 ) -> None:
-    """Run a command on the one machine that is elected; the others wait to follow it.
+    """Run a command on the elected machine only; the other candidates wait to take over.
 
-    As `zlayerd lock`, in the elections that programs hold with `elect`: ZLAYER_FENCE is the term.
+    This works like `zlayerd lock`, and uses the same elections as `elect` in the Python API.
+    ZLAYER_FENCE contains the election term.
 
     Example:
         zlayerd elect scheduler -- ./scheduler

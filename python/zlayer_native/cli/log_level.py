@@ -18,8 +18,8 @@ def log_level(
     level: Annotated[
         str,
         typer.Argument(
-            help="debug, info, warning or error; or a list with levels of modules, such as"
-            " info,zlayer_raft=debug."
+            help="New log level: debug, info, warning or error, optionally with levels per module,"
+            " such as info,zlayer_raft=debug."
         ),
     ],
     form: options.Output = Format.TABLE,
@@ -28,7 +28,7 @@ def log_level(
     ca: options.Ca = None,
     timeout: options.Timeout = 10.0,
 ) -> None:
-    """Change the log level of the asked server, until it starts again or gets SIGHUP.
+    """Change the log level of one server, until it restarts or receives SIGHUP.
 
     Example:
         zlayerd log-level info,zlayer_raft=debug

@@ -11,42 +11,46 @@ from zlayer_native.cli import exits
 from zlayer_native.cli.command_tree import KEEP_LINES, check_repeats, load, name_variables
 
 PROGRAM = "zlayerd"
-SUMMARY = "Cluster membership: who belongs, who is alive, and nobody declared dead that lives."
+SUMMARY = "A cluster manager for Linux: membership, services, locks and a key-value store."
 #: Set by completion scripts that ask for words instead of running a verb.
 COMPLETE_VARIABLE = "_ZLAYERD_COMPLETE"
 
 #: Verb, the module below this package that has it as `app`, and its line in `zlayerd --help`.
 VERBS = (
-    ("dev", "dev", "A server and three workers on this machine, and a live table of them."),
+    ("dev", "dev", "Run a server and three workers locally, with a live status table."),
     ("server", "server", "Run a server."),
-    ("worker", "worker_command", "Run a worker: enrol once, then stay a member."),
-    ("init", "init", "Make a cluster's id, CA and keys without starting a server."),
-    ("token", "token", "Make, list, inspect and revoke the tokens that let machines in."),
-    ("api-token", "api_token", "Make, list, rotate and revoke the secrets of the HTTP API."),
+    ("worker", "worker_command", "Run a worker."),
+    ("init", "init", "Create a cluster's ID, CA and keys without starting a server."),
+    ("token", "token", "Create, list, inspect and revoke join tokens."),
+    ("api-token", "api_token", "Create, list, rotate and revoke tokens for the HTTP API."),
     ("ca", "ca", "Show and replace the CA that signs all certificates."),
-    ("cert", "cert", "List all certificates: which end when, and who renews them."),
-    ("context", "context", "Name clusters, and choose the one that commands ask."),
+    ("cert", "cert", "List certificates, when they expire, and who renews them."),
+    ("context", "context", "Save connection settings for clusters, and switch between them."),
     ("node", "node", "List, inspect, drain and remove nodes."),
-    ("client", "client_identities", "List and remove clients: programs that are no nodes."),
-    ("service", "service", "Declare services, and look after their replicas."),
+    (
+        "client",
+        "client_identities",
+        "List and remove clients: programs that use the cluster but are not nodes.",
+    ),
+    ("service", "service", "Deploy services and manage their replicas."),
     ("kv", "kv", "Read, write and watch keys and values."),
     ("lock", "lock", "Run a command while holding a lock."),
-    ("elect", "elect", "Run a command on the one machine that is elected."),
-    ("raft", "raft", "The servers: list, add, remove, hand over, back up."),
-    ("status", "status", "The cluster at a glance."),
-    ("clock", "clock", "The servers' clocks: which are wrong, and what to do."),
-    ("events", "events", "What happened: joined, suspect, unreachable, recovered, left."),
-    ("log-level", "log_level", "Change what a running server logs."),
+    ("elect", "elect", "Run a command on the elected machine only."),
+    ("raft", "raft", "Manage servers, leadership and backups."),
+    ("status", "status", "Show a summary of the cluster's status."),
+    ("clock", "clock", "Check the servers' clocks."),
+    ("events", "events", "Print or follow the cluster's event log."),
+    ("log-level", "log_level", "Change the log level of a running server."),
     ("systemd", "systemd", "Print unit files for systemd."),
     (
         "config",
         "config",
-        "Validate a configuration, show where its values come from, list its keys.",
+        "Validate or show a configuration, and list all keys.",
     ),
-    ("debug", "debug", "Collect what somebody else needs to find a fault."),
-    ("bench", "bench", "Measure this machine: heartbeats of workers, commits of servers."),
-    ("version", "version", "Versions of zlayer-native and what it runs on."),
-    ("completion", "completion", "Print a shell's completion script."),
+    ("debug", "debug", "Collect diagnostic information for a bug report."),
+    ("bench", "bench", "Benchmark heartbeats, commits and more on this machine."),
+    ("version", "version", "Show version information."),
+    ("completion", "completion", "Print a shell completion script."),
     ("man", "man", "Print a manual page, or write all of them."),
 )
 

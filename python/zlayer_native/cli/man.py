@@ -22,17 +22,19 @@ def man(
         typer.Argument(
             metavar="PAGE",
             autocompletion=suggestions.pages,
-            help="A verb, or `conf` for the configuration.",
+            help="A command name, or `conf` for the configuration file.",
         ),
     ] = "",
     folder: Annotated[
         Path | None,
-        typer.Option("--dir", metavar="DIR", help="Write all pages, into man1 and man5 below it."),
+        typer.Option(
+            "--dir", metavar="DIR", help="Write all pages to man1 and man5 in this directory."
+        ),
     ] = None,
 ) -> None:
     """Print a manual page, or write all of them.
 
-    They are made from the same texts as --help. Packages run it while they are built.
+    The pages are generated from the same text as --help. Run this command when you build a package.
 
     Examples:
         zlayerd man node | man -l -

@@ -35,7 +35,8 @@ def list_command(
     state: States = None,
     old_labels: compat.Label = None,
     limit: Annotated[
-        int | None, typer.Option(metavar="N", min=1, help="At most so many; otherwise all.")
+        int | None,
+        typer.Option(metavar="N", min=1, help="Maximum number of nodes to list; all by default."),
     ] = None,
     watch: options.Watch = False,
     form: options.Output = Format.TABLE,
@@ -44,7 +45,7 @@ def list_command(
     ca: options.Ca = None,
     timeout: options.Timeout = 10.0,
 ) -> None:
-    """List nodes in order of id.
+    """List nodes, sorted by ID.
 
     Examples:
         zlayerd node ls --status Suspect,Unreachable
@@ -117,7 +118,7 @@ def inspect(
     ca: options.Ca = None,
     timeout: options.Timeout = 10.0,
 ) -> None:
-    """Say all that is known of nodes.
+    """Show full details of nodes.
 
     Example:
         zlayerd node inspect worker-1 -o yaml

@@ -33,7 +33,7 @@ Nodes = Annotated[
     typer.Argument(
         metavar="NODE",
         autocompletion=suggestions.nodes,
-        help="Ids, or names that only one node has. Or --selector or --state.",
+        help="IDs or unique names of nodes. Alternatively, use --selector or --state.",
     ),
 ]
 Selector = Annotated[
@@ -42,8 +42,8 @@ Selector = Annotated[
         "--selector",
         "-l",
         metavar="SELECTOR",
-        help="Only nodes whose labels it selects, such as 'gpu=a100,zone in (eu-1,eu-2),!spot';"
-        " repeatable, all have to hold.",
+        help="Only nodes that match this label selector, such as 'gpu=a100,zone in"
+        " (eu-1,eu-2),!spot'. Repeatable; all selectors must match.",
     ),
 ]
 States = Annotated[
@@ -53,7 +53,7 @@ States = Annotated[
         "--status",
         metavar="STATE",
         autocompletion=suggestions.states,
-        help=f"Only in this state: {', '.join(State)}; repeatable, or several with commas.",
+        help=f"Only nodes in this state: {', '.join(State)}; repeatable or comma-separated.",
     ),
 ]
 

@@ -26,8 +26,8 @@ _Words = Annotated[
     typer.Argument(
         metavar="NODE... GRANT",
         autocompletion=suggestions.nodes_and_clients,
-        help="Ids or names of workers and clients, unless they are selected, and the grants:"
-        f" {GRANT_FORMS}.",
+        help="IDs or names of workers and clients (omit them if you use a selector), then the"
+        f" grants: {GRANT_FORMS}.",
     ),
 ]
 
@@ -42,7 +42,7 @@ def grant(
     ca: options.Ca = None,
     timeout: options.Timeout = 10.0,
 ) -> None:
-    """Let the programs of workers, or clients, ask the cluster for more.
+    """Grant additional permissions to clients, or to the programs on workers.
 
     Examples:
         zlayerd node grant worker-1 reporter lock:jobs/ kv:rw:conf/
@@ -66,7 +66,7 @@ def ungrant(
     ca: options.Ca = None,
     timeout: options.Timeout = 10.0,
 ) -> None:
-    """Take grants away; what was allowed by them ends.
+    """Revoke grants, and end the access that they allowed.
 
     Example:
         zlayerd node ungrant worker-1 kv:rw:conf/

@@ -33,17 +33,22 @@ def drain(
     selector: Selector = None,
     state: States = None,
     detach: Annotated[
-        bool, typer.Option("--detach", "-d", help="Do not wait until nothing runs there.")
+        bool, typer.Option("--detach", "-d", help="Return without waiting for the drain to finish.")
     ] = False,
     deadline: Annotated[
         str | None,
-        typer.Option(metavar="DURATION", help="Longest wait; the drain goes on after it."),
+        typer.Option(
+            metavar="DURATION", help="Maximum time to wait; the drain continues afterwards."
+        ),
     ] = None,
     force: Annotated[
-        bool, typer.Option("--force", help="Stop replicas at once, whatever runs elsewhere.")
+        bool,
+        typer.Option(
+            "--force", help="Stop replicas immediately, without waiting for their replacements."
+        ),
     ] = False,
     reason: Annotated[
-        str, typer.Option(metavar="TEXT", help="Why, for those who find the nodes drained.")
+        str, typer.Option(metavar="TEXT", help="Reason for the drain, shown by `node ls`.")
     ] = "",
     form: options.Output = Format.TABLE,
     addr: options.Addr = options.DEFAULT_ADDR,
@@ -51,11 +56,11 @@ def drain(
     ca: options.Ca = None,
     timeout: options.Timeout = 10.0,
 ) -> None:
-    """Move what runs on nodes to others, and place nothing new there. They stay members.
+    """Move all replicas off nodes, and place no new ones there. The nodes stay in the cluster.
 
-    Each replica stops once its successor is healthy elsewhere, with --force at once. This waits
-    until nothing is left; Ctrl-C ends the wait and not the drain. Exit code 3: something was left
-    at the deadline. `node ls` shows the reason.
+    Each replica stops once its replacement is healthy on another node, or immediately with --force.
+    The command waits until no replica is left; Ctrl-C stops waiting, but the drain continues. Exit
+    code 3 means that replicas were left at the deadline. `node ls` shows the reason.
 
     Examples:
         zlayerd node drain worker-1 --deadline 10m --reason 'new kernel'
@@ -104,7 +109,7 @@ def undrain(
     ca: options.Ca = None,
     timeout: options.Timeout = 10.0,
 ) -> None:
-    """End the draining of nodes: replicas may come again.
+    """Stop draining nodes, so that replicas can be placed there again.
 
     Example:
         zlayerd node undrain worker-1
@@ -124,7 +129,7 @@ def cordon(
     ca: options.Ca = None,
     timeout: options.Timeout = 10.0,
 ) -> None:
-    """Place nothing new on nodes; what runs there stays.
+    """Place no new replicas on nodes; existing replicas keep running.
 
     Example:
         zlayerd node cordon worker-1 worker-2
@@ -144,7 +149,7 @@ def uncordon(
     ca: options.Ca = None,
     timeout: options.Timeout = 10.0,
 ) -> None:
-    """Let new replicas come to nodes again.
+    """Allow new replicas on cordoned nodes again.
 
     Example:
         zlayerd node uncordon worker-1 worker-2
@@ -160,7 +165,7 @@ def label(
         typer.Argument(
             metavar="NODE... KEY=VALUE",
             autocompletion=suggestions.nodes,
-            help="Ids or names of nodes, unless they are selected, and the labels to set.",
+            help="IDs or names of nodes (omit them if you use a selector), then the labels to set.",
         ),
     ],
     selector: Selector = None,
@@ -171,7 +176,10 @@ def label(
     ca: options.Ca = None,
     timeout: options.Timeout = 10.0,
 ) -> None:
-    """Set labels of nodes. What runs there stays, but for services of one replica on each node.
+    """Set labels on nodes.
+
+    Existing replicas keep running, except that a `per_node` service stops its replica on a node
+    that no longer matches.
 
     Examples:
         zlayerd node label worker-1 worker-2 zone=eu-1 disk=ssd
@@ -192,7 +200,8 @@ def unlabel(
         typer.Argument(
             metavar="NODE",
             autocompletion=suggestions.nodes,
-            help="Id or name, or several with commas; left out where nodes are selected.",
+            help="ID or name of a node, or several separated by commas; omit if you use a"
+            " selector.",
         ),
     ],
     keys: Annotated[
@@ -206,7 +215,7 @@ def unlabel(
     ca: options.Ca = None,
     timeout: options.Timeout = 10.0,
 ) -> None:
-    """Remove labels of nodes.
+    """Remove labels from nodes.
 
     Examples:
         zlayerd node unlabel worker-1,worker-2 disk

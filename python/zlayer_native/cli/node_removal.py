@@ -24,8 +24,11 @@ from zlayer_native.cli.node_lookup import FRESH, NODES, State, cluster_time_ms
 from zlayer_native.cli.output import Format
 from zlayer_native.errors import ApiError
 
-_Yes = Annotated[bool, typer.Option("--yes", "-y", help="Do not ask.")]
-_DryRun = Annotated[bool, typer.Option("--dry-run", help="Only say which nodes would be removed.")]
+_Yes = Annotated[bool, typer.Option("--yes", "-y", help="Do not ask for confirmation.")]
+_DryRun = Annotated[
+    bool,
+    typer.Option("--dry-run", help="List the nodes that would be removed, without removing them."),
+]
 
 #: States of nodes that are not there.
 _GONE = (State.LEFT.value, State.UNREACHABLE.value)
@@ -43,13 +46,13 @@ def remove(
     ca: options.Ca = None,
     timeout: options.Timeout = 10.0,
 ) -> None:
-    """Remove nodes for good: by id or name, or all in a state or with labels.
+    """Remove nodes permanently, by ID, name, state or labels.
 
-    The node's stream is closed, and its certificate is of no use from then on. The machine can come
-    back with a new token only, as a new node. What ran there runs elsewhere at once: make sure that
-    a machine which does not answer is off. One that runs a singleton has to be drained first.
+    The node is disconnected and its certificate stops working. The machine can rejoin only with a
+    new token, as a new node. Its replicas are started elsewhere immediately, so make sure that an
+    unreachable machine is powered off. A node that runs a singleton service must be drained first.
 
-    If one of the named nodes is not there, none is removed.
+    If any of the named nodes does not exist, none is removed.
 
     Examples:
         zlayerd node remove worker-1 worker-2
@@ -66,7 +69,11 @@ def remove(
 def prune(
     older_than: Annotated[
         str,
-        typer.Option("--older-than", metavar="DURATION", help="Only those lost or gone so long."),
+        typer.Option(
+            "--older-than",
+            metavar="DURATION",
+            help="Remove only workers that have been Left or Unreachable for at least this long.",
+        ),
     ],
     selector: Selector = None,
     state: States = None,
@@ -78,10 +85,10 @@ def prune(
     ca: options.Ca = None,
     timeout: options.Timeout = 10.0,
 ) -> None:
-    """Remove the workers that have long been Left or Unreachable, as `remove` does.
+    """Remove workers that have been Left or Unreachable for a long time, as `remove` does.
 
-    The time is the cluster's, whatever this machine's clock says. `cluster.node_retention` has the
-    leader do the same by itself.
+    The age is measured in cluster time, not by this machine's clock. Set `cluster.node_retention`
+    to have the leader remove such workers automatically.
 
     Examples:
         zlayerd node prune --older-than 30d --dry-run

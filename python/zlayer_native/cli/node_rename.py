@@ -19,17 +19,19 @@ def rename(
         typer.Argument(
             metavar="NODE",
             autocompletion=suggestions.nodes_and_clients,
-            help="Id of a worker or client, or its name if only one has it.",
+            help="ID or unique name of a worker or client.",
         ),
     ],
-    name: Annotated[str, typer.Argument(metavar="NEW-NAME", help="Others may have it, too.")],
+    name: Annotated[
+        str, typer.Argument(metavar="NEW-NAME", help="The new name; it does not have to be unique.")
+    ],
     form: options.Output = Format.TABLE,
     addr: options.Addr = options.DEFAULT_ADDR,
     token_file: options.TokenFile = None,
     ca: options.Ca = None,
     timeout: options.Timeout = 10.0,
 ) -> None:
-    """Change the name of a worker or a client; its id stays.
+    """Rename a worker or a client; its ID does not change.
 
     Example:
         zlayerd node rename worker-1 gpu-7

@@ -23,8 +23,8 @@ Addr = Annotated[
         "--addr",
         envvar="ZLAYER_ADDR",
         metavar="URL",
-        help="The HTTP API of a server, or of several, separated by commas: the next one is asked"
-        " where one can't be reached or reaches no leader.",
+        help="HTTP API address of a server, or several separated by commas. The next address is"
+        " tried if a server is unreachable or cannot reach a leader.",
         show_default=f"the context's, or {LOCAL_ADDR}",
     ),
 ]
@@ -34,8 +34,8 @@ TokenFile = Annotated[
         "--token-file",
         envvar="ZLAYER_TOKEN_FILE",
         metavar="FILE",
-        help="Holds the API secret; otherwise ZLAYER_TOKEN, or admin.token of this machine's"
-        " own server.",
+        help="File with the API secret. Defaults to the secret in ZLAYER_TOKEN, then to the"
+        " admin.token of this machine's own server.",
     ),
 ]
 Ca = Annotated[
@@ -44,7 +44,7 @@ Ca = Annotated[
         "--ca",
         envvar="ZLAYER_CACERT",
         metavar="FILE",
-        help="Trust this CA (PEM) and no other for https.",
+        help="Trust only this CA certificate (PEM) for HTTPS.",
     ),
 ]
 
@@ -67,7 +67,7 @@ Timeout = Annotated[
         envvar="ZLAYER_TIMEOUT",
         metavar="DURATION",
         parser=_timeout,
-        help="Longest wait for an answer, in seconds or such as 2m.",
+        help="Maximum time to wait for a response, in seconds or as a duration such as 2m.",
     ),
 ]
 Output = Annotated[
@@ -77,7 +77,7 @@ Output = Annotated[
         "-o",
         envvar="ZLAYER_OUTPUT",
         metavar="FORMAT",
-        help="table, wide (every column), json, yaml, or name (ids or names alone).",
+        help="Output format: table, wide (all columns), json, yaml or name (only IDs or names).",
     ),
 ]
 ConfigFile = Annotated[
@@ -87,7 +87,7 @@ ConfigFile = Annotated[
         "-c",
         envvar="ZLAYER_CONFIG",
         metavar="FILE",
-        help="The daemon's YAML, TOML or JSON file.",
+        help="The daemon's configuration file (YAML, TOML or JSON).",
     ),
 ]
 Watch = Annotated[
@@ -95,7 +95,8 @@ Watch = Annotated[
     typer.Option(
         "--watch",
         "-w",
-        help="Print it again whenever it changes, until Ctrl-C; in place on a terminal.",
+        help="Refresh the output whenever it changes, until Ctrl-C. A terminal is updated in"
+        " place.",
     ),
 ]
 

@@ -21,14 +21,14 @@ RAFT = "/api/v1/raft"
 #: Seconds; a new server gets the whole log before it votes.
 _CHANGE_SECS = 60.0
 
-app = options.new_app("List, add and remove servers, hand over, back up.", group=True)
+app = options.new_app("Manage servers, leadership and backups.", group=True)
 app.add_typer(snapshot, name="snapshot")
 app.add_typer(feature_level, name="feature-level")
 
 _Id = Annotated[
     int,
     typer.Argument(
-        min=1, max=999, metavar="ID", autocompletion=suggestions.servers, help="The server's id."
+        min=1, max=999, metavar="ID", autocompletion=suggestions.servers, help="ID of the server."
     ),
 ]
 
@@ -42,7 +42,7 @@ def peers(
     ca: options.Ca = None,
     timeout: options.Timeout = 10.0,
 ) -> None:
-    """List the servers as the leader sees them.
+    """List the servers, as reported by the leader.
 
     Example:
         zlayerd raft peers --watch
@@ -104,12 +104,26 @@ def _row(item: dict[str, Any], leader: int | None) -> list[Cell]:
 @app.command()
 def add(
     server: Annotated[
-        int, typer.Argument(min=1, max=999, metavar="ID", help="The server's id, a new one.")
+        int,
+        typer.Argument(
+            min=1,
+            max=999,
+            metavar="ID",
+            help="ID of the new server; it must not have been used before.",
+        ),
     ],
-    raft: Annotated[str, typer.Option("--raft", metavar="HOST:PORT", help="Its Raft port.")],
-    api_addr: Annotated[str, typer.Option("--api", metavar="HOST:PORT", help="Its HTTP API.")],
+    raft: Annotated[
+        str, typer.Option("--raft", metavar="HOST:PORT", help="Raft address of the new server.")
+    ],
+    api_addr: Annotated[
+        str, typer.Option("--api", metavar="HOST:PORT", help="HTTP API address of the new server.")
+    ],
     learner: Annotated[
-        bool, typer.Option("--learner", help="It gets the log and does not vote.")
+        bool,
+        typer.Option(
+            "--learner",
+            help="Add the server as a non-voter: it receives the log but does not vote.",
+        ),
     ] = False,
     form: options.Output = Format.TABLE,
     addr: options.Addr = options.DEFAULT_ADDR,
@@ -117,9 +131,9 @@ def add(
     ca: options.Ca = None,
     timeout: options.Timeout = _CHANGE_SECS,
 ) -> None:
-    """Add a server that runs, has this cluster's CA and belongs to no cluster yet.
+    """Add a running server that has this cluster's CA and is not yet a member of any cluster.
 
-    `zlayerd server --join` does all of that by itself.
+    `zlayerd server --join` does all of this automatically.
 
     Example:
         zlayerd raft add 4 --raft 10.0.0.4:3671 --api 10.0.0.4:3669
@@ -134,13 +148,13 @@ def add(
 @app.command()
 def remove(
     server: _Id,
-    yes: Annotated[bool, typer.Option("--yes", "-y", help="Do not ask.")] = False,
+    yes: Annotated[bool, typer.Option("--yes", "-y", help="Do not ask for confirmation.")] = False,
     even_without_quorum: Annotated[
         bool,
         typer.Option(
             "--even-without-quorum",
-            help="Also if too few servers would answer afterwards: then nothing can be written"
-            " until enough of them answer.",
+            help="Remove the server even if too few reachable servers remain for a quorum. Writes"
+            " then fail until enough servers are reachable.",
         ),
     ] = False,
     form: options.Output = Format.TABLE,
@@ -149,10 +163,11 @@ def remove(
     ca: options.Ca = None,
     timeout: options.Timeout = _CHANGE_SECS,
 ) -> None:
-    """Remove a server for good: it votes no more, and its id is never used again.
+    """Remove a server permanently: it no longer votes, and its ID is never reused.
 
-    Exit code 8 where too few servers would answer afterwards: nothing was changed. The server ends
-    by itself as soon as it learns of it. That takes no secret back: it has had the cluster's CA.
+    If too few reachable servers would remain for a quorum, the command changes nothing and exits
+    with code 8. A removed server shuts down as soon as it learns of its removal. Removal does not
+    revoke any secret: the server has had access to the key of the cluster's CA.
 
     Example:
         zlayerd raft remove 3
@@ -169,13 +184,17 @@ def remove(
 @app.command()
 def recover(
     data_dir: Annotated[
-        Path, typer.Option(metavar="DIR", help="Of this server, which must be stopped.")
+        Path,
+        typer.Option(
+            metavar="DIR", help="Data directory of this server. The server must be stopped."
+        ),
     ],
     insists: Annotated[
         bool,
         typer.Option(
             "--yes-i-lose-what-others-have",
-            help="What only the other servers had is lost; they must never run again.",
+            help="Confirm that data held only by the other servers is lost, and that those servers"
+            " must never run again.",
         ),
     ] = False,
     node_id: Annotated[
@@ -184,19 +203,21 @@ def recover(
             metavar="N",
             min=1,
             max=999,
-            help="Its id, where it did not join with a token; 1 if not.",
+            help="ID of this server. Defaults to the ID that it got when it joined with a token,"
+            " or else to 1.",
         ),
     ] = None,
     config: options.ConfigFile = None,
 ) -> None:
-    """Let this server go on alone, after too many of the others are lost for good.
+    """Make this server the cluster's only server, after quorum is permanently lost.
 
-    It keeps the cluster, its CA, nodes and tokens; the other servers are removed. Refused while one
-    of them can be reached. The former control folder is kept beside the new one.
+    The cluster keeps its identity, CA, nodes and tokens, and the other servers are removed. The
+    command fails while any of those servers is reachable. The old control directory is kept next to
+    the new one.
 
-    With a copy of a server's data folder, it brings a cluster back whose servers are all lost.
+    If all servers are lost, you can run this command on a copy of one server's data directory.
 
-    Give --config where the server's file sets cluster.worker_ca_dir or cluster.node_id.
+    Pass --config if the server's configuration file sets cluster.worker_ca_dir or cluster.node_id.
 
     Example:
         zlayerd raft recover --data-dir /var/lib/zlayerd --yes-i-lose-what-others-have
@@ -214,7 +235,11 @@ def transfer_leadership(
     to: Annotated[
         int | None,
         typer.Option(
-            "--to", metavar="N", min=1, max=999, help="Which; otherwise the one that lacks least."
+            "--to",
+            metavar="N",
+            min=1,
+            max=999,
+            help="ID of the new leader; defaults to the most up-to-date voter.",
         ),
     ] = None,
     form: options.Output = Format.TABLE,
@@ -223,7 +248,7 @@ def transfer_leadership(
     ca: options.Ca = None,
     timeout: options.Timeout = 10.0,
 ) -> None:
-    """Let another server lead: before this one's machine is taken down, say.
+    """Transfer leadership to another server, for example before maintenance on the leader.
 
     Example:
         zlayerd raft transfer-leadership --to 2

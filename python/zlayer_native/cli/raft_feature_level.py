@@ -9,7 +9,9 @@ from zlayer_native.cli import options, output
 from zlayer_native.cli.client import connect
 from zlayer_native.cli.output import Cell, Format
 
-app = options.new_app("Show the feature level, hold it during an upgrade, release it.", group=True)
+app = options.new_app(
+    "Show, hold or release the feature level, which controls rollback after an upgrade.", group=True
+)
 
 _PATH = "/api/v1/raft/feature-level"
 
@@ -22,7 +24,7 @@ def show(
     ca: options.Ca = None,
     timeout: options.Timeout = 10.0,
 ) -> None:
-    """Show the active feature level, and the levels that each server speaks.
+    """Show the active feature level, and the levels that each server supports.
 
     Example:
         zlayerd raft feature-level show
@@ -40,9 +42,10 @@ def hold(
     ca: options.Ca = None,
     timeout: options.Timeout = 10.0,
 ) -> None:
-    """Hold the level where it is, so that the version before can be started again.
+    """Hold the feature level, so that you can roll back to the previous version.
 
-    Say it before the first server is upgraded; `release` ends it, and with it the way back.
+    Run this command before you upgrade the first server. `release` ends the hold; once the level
+    rises, you can no longer roll back.
 
     Example:
         zlayerd raft feature-level hold
@@ -58,7 +61,7 @@ def release(
     ca: options.Ca = None,
     timeout: options.Timeout = 10.0,
 ) -> None:
-    """Let the level rise to what every server speaks. It never falls.
+    """Let the feature level rise to the highest that all servers support. It never decreases.
 
     Example:
         zlayerd raft feature-level release

@@ -22,7 +22,7 @@ from zlayer_native.errors import ConfigError
 if TYPE_CHECKING:
     from zlayer_native._bridge.admin import BackupHeader
 
-app = options.new_app("Save a backup, look into one, start a new cluster with one.", group=True)
+app = options.new_app("Save, inspect and restore backups.", group=True)
 
 _BACKUP = "/api/v1/raft/snapshot"
 _STANDARD_OUTPUT = ("-", "/dev/stdout")
@@ -32,7 +32,7 @@ _MAGIC = b"ZLBACK\r"
 _PIECE_BYTES, _STREAM_BYTES_MAX = 1 << 20, 16 << 30
 
 _File = Annotated[
-    Path, typer.Argument(metavar="FILE", help="The backup; - for standard input, or a pipe.")
+    Path, typer.Argument(metavar="FILE", help="Backup file or pipe to read; - for standard input.")
 ]
 #: Seconds for a server to write a backup and send it.
 _SAVE_SECS = 60.0
@@ -43,7 +43,8 @@ _NAMED_MAX = 5
 @app.command()
 def save(
     file: Annotated[
-        Path, typer.Argument(metavar="FILE", help="A new file; - for standard output, or a pipe.")
+        Path,
+        typer.Argument(metavar="FILE", help="New file or pipe to write; - for standard output."),
     ],
     form: options.Output = Format.TABLE,
     addr: options.Addr = options.DEFAULT_ADDR,
@@ -51,9 +52,13 @@ def save(
     ca: options.Ca = None,
     timeout: options.Timeout = _SAVE_SECS,
 ) -> None:
-    """Save the control state as it is now. The backup holds no key and no token's line.
+    """Save a backup of the current cluster state.
 
-    FILE is made with mode 0600. A pipe, or standard output, gets the backup alone.
+    The backup contains no token secrets and no private keys. The exception is a backup taken during
+    a CA rotation: it contains the new CA's key, encrypted for the current CA.
+
+    FILE is created with mode 0600. If FILE is a pipe or standard output, only the backup is written
+    to it.
 
     Example:
         zlayerd raft snapshot save backup.zlb
@@ -123,7 +128,7 @@ def _plain_file(file: Path) -> Iterator[Path]:
 
 @app.command()
 def inspect(file: _File, form: options.Output = Format.TABLE) -> None:
-    """Check a backup, and say what it holds.
+    """Verify a backup and summarize its contents.
 
     Example:
         zlayerd raft snapshot inspect backup.zlb
@@ -149,45 +154,49 @@ def restore(
         Path,
         typer.Option(
             metavar="DIR",
-            help="Of the first server of the new cluster; empty or not there yet. With"
-            " --same-cluster it holds the folder cluster/ of one of the servers.",
+            help="Data directory for the first server of the new cluster; it must be empty or not"
+            " exist yet. With --same-cluster, it must contain the cluster/ directory of one of"
+            " the old servers.",
         ),
     ],
     same_cluster: Annotated[
         bool,
         typer.Option(
             "--same-cluster",
-            help="Go on as the same cluster, when all its servers are lost: workers come back by"
-            " themselves.",
+            help="Restore as the same cluster after all its servers are lost. Workers reconnect"
+            " automatically.",
         ),
     ] = False,
     even_if_reachable: Annotated[
         bool,
         typer.Option(
             "--even-if-reachable",
-            help="With --same-cluster: you know that no server of it runs, though something answers"
-            " where one was, or this machine can't tell.",
+            help="With --same-cluster: confirm that none of the old servers is running, even if"
+            " something answers at an old address or this machine cannot check.",
         ),
     ] = False,
     cluster_id: Annotated[
         str | None,
-        typer.Option(metavar="ID", help="Id of the new cluster; a random one unless given."),
+        typer.Option(metavar="ID", help="ID of the new cluster; random by default."),
     ] = None,
     node_id: Annotated[
         int | None,
         typer.Option(
-            metavar="N", min=1, max=999, help="Id of its first server: 1, or the one in cluster/."
+            metavar="N",
+            min=1,
+            max=999,
+            help="ID of the first server. Defaults to the ID recorded in cluster/, or else to 1.",
         ),
     ] = None,
     config: options.ConfigFile = None,
     form: options.Output = Format.TABLE,
 ) -> None:
-    """Make a new cluster, with a CA of its own, that knows what the backup knows.
+    """Create a new cluster, with a new CA, from a backup.
 
-    Certificates and join tokens of the old cluster are of no use there: workers enrol again. API
-    tokens stay good. Start it with `zlayerd server --data-dir DIR`.
+    Certificates and join tokens of the old cluster are not valid in the new one, so workers must
+    enrol again. API tokens stay valid. Start the cluster with `zlayerd server --data-dir DIR`.
 
-    Give --config where the server's file sets cluster.worker_ca_dir or cluster.node_id.
+    Pass --config if the server's configuration file sets cluster.worker_ca_dir or cluster.node_id.
 
     Examples:
         zlayerd raft snapshot restore backup.zlb --data-dir /var/lib/zlayerd

@@ -46,27 +46,27 @@ def server(
     config: options.ConfigFile = None,
     name: Annotated[str | None, typer.Option(metavar="NAME", help="Name of this server.")] = None,
     data_dir: Annotated[
-        Path | None, typer.Option(metavar="DIR", help="Where state is kept.")
+        Path | None, typer.Option(metavar="DIR", help="Directory for the server's state.")
     ] = None,
     http: Annotated[
         str | None, typer.Option(metavar="HOST:PORT", help="host:port of the HTTP API.")
     ] = None,
     workers: Annotated[
-        str | None, typer.Option(metavar="HOST:PORT", help="host:port that workers dial.")
+        str | None, typer.Option(metavar="HOST:PORT", help="host:port that workers connect to.")
     ] = None,
     raft: Annotated[
         str | None,
         typer.Option(
             metavar="HOST:PORT",
-            help="host:port that the other servers dial; where no peers are configured.",
+            help="host:port that the other servers connect to; used when no peers are configured.",
         ),
     ] = None,
     join: Annotated[
         str | None,
         typer.Option(
             metavar="FILE",
-            help="Join a cluster with the token for servers in this file, - for standard input;"
-            " first start only.",
+            help="Join a cluster with the server token in this file, - for standard input; first"
+            " start only.",
         ),
     ] = None,
     servers: Annotated[
@@ -74,32 +74,33 @@ def server(
         typer.Option(
             "--server",
             metavar="HOST:PORT",
-            help="With --join: a server's worker port; repeatable.",
+            help="With --join: address of an existing server's worker port; repeatable.",
         ),
     ] = None,
     settings: Annotated[
         list[str] | None,
-        typer.Option("--set", metavar="KEY=VALUE", help="Any configuration key; repeatable."),
+        typer.Option("--set", metavar="KEY=VALUE", help="Set any configuration key; repeatable."),
     ] = None,
     log_level: Annotated[
         str | None,
         typer.Option(
             metavar="LEVEL",
-            help="debug, info, warning or error; also with modules: info,zlayer_raft=debug.",
+            help="Log level: debug, info, warning or error, optionally with levels per module,"
+            " such as info,zlayer_raft=debug.",
         ),
     ] = None,
 ) -> None:
-    """Run a server: without a configuration a cluster of one, with its state in the data folder.
+    """Run a server. Without a configuration, it forms a one-server cluster in the data directory.
 
-    The first start makes the cluster: its id, its CA, and the local operator's token; or, with
-    --join, makes this server one more of a cluster that is there.
+    The first start creates the cluster's ID, its CA and the local operator's token. With --join,
+    the first start adds this server to an existing cluster instead.
 
-    Any key of the configuration can be given by --set or a variable: ZLAYER_HTTP__BIND is --http.
-    `zlayerd config reference` lists them.
+    Any configuration key can be set with --set or an environment variable; for example,
+    ZLAYER_HTTP__BIND is equivalent to --http. `zlayerd config reference` lists the keys.
 
-    SIGHUP reads the API's tokens, the https certificate and the log level again, and names other
-    keys that have changed. SIGUSR2 ends it as SIGTERM does, but leaves the replicas that a server
-    runs itself to the next process.
+    SIGHUP reloads the API tokens, the HTTPS certificate and the log level, and logs any other keys
+    that have changed. SIGUSR2 stops the server as SIGTERM does, but leaves the server's own
+    replicas running for the next process to take over.
 
     Examples:
         zlayerd server --data-dir /var/lib/zlayerd

@@ -27,7 +27,7 @@ from zlayer_native.cli.service_logs import logs
 from zlayer_native.cli.service_lookup import Name, list_services, path_of
 from zlayer_native.config.origins import dotted, leaves
 
-app = options.new_app("Declare services, and look after their replicas.", group=True)
+app = options.new_app("Deploy services and manage their replicas.", group=True)
 
 
 app.command()(apply)
@@ -38,7 +38,10 @@ app.command()(logs)
 @app.command("ls")
 def list_command(
     limit: Annotated[
-        int | None, typer.Option(metavar="N", min=1, help="At most so many; otherwise all.")
+        int | None,
+        typer.Option(
+            metavar="N", min=1, help="Maximum number of services to list; all by default."
+        ),
     ] = None,
     watch: options.Watch = False,
     form: options.Output = Format.TABLE,
@@ -47,7 +50,7 @@ def list_command(
     ca: options.Ca = None,
     timeout: options.Timeout = 10.0,
 ) -> None:
-    """List services in order of name.
+    """List services, sorted by name.
 
     Example:
         zlayerd service ls --watch
@@ -72,7 +75,7 @@ def inspect(
     ca: options.Ca = None,
     timeout: options.Timeout = 10.0,
 ) -> None:
-    """Say what is declared of a service, every default included, and how it stands.
+    """Show a service's definition, including all defaults, and its status.
 
     Example:
         zlayerd service inspect web -o yaml
@@ -118,7 +121,8 @@ def _shown(value: object) -> object:
 def ps(
     name: Name,
     why: Annotated[
-        bool, typer.Option("--why", help="Say of every node why it has no further replica.")
+        bool,
+        typer.Option("--why", help="Explain for each node why no more replicas are placed there."),
     ] = False,
     watch: options.Watch = False,
     form: options.Output = Format.TABLE,
@@ -127,7 +131,7 @@ def ps(
     ca: options.Ca = None,
     timeout: options.Timeout = 10.0,
 ) -> None:
-    """List a service's replicas, what is waited for, and why some have no place.
+    """List a service's replicas, what the service is waiting for, and why any are not placed.
 
     Example:
         zlayerd service ps web --why

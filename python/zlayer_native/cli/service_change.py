@@ -31,7 +31,7 @@ def scale(
         typer.Argument(
             metavar="NAME=N|NAME=+N|NAME=-N",
             autocompletion=suggestions.scales,
-            help="The number, or a difference.",
+            help="Service name and the new replica count, or a change such as +2.",
         ),
     ],
     wait: Wait = False,
@@ -41,7 +41,7 @@ def scale(
     token_file: options.TokenFile = None,
     ca: options.Ca = None,
 ) -> None:
-    """Change how many replicas a service has. That is no new version.
+    """Change the number of replicas of a service. This does not create a new version.
 
     Examples:
         zlayerd service scale web=6
@@ -82,7 +82,7 @@ def stop(
     token_file: options.TokenFile = None,
     ca: options.Ca = None,
 ) -> None:
-    """Stop all replicas. The service stays declared, and `start` runs it again.
+    """Stop all replicas. The service's definition is kept, and `start` runs it again.
 
     Example:
         zlayerd service stop web
@@ -99,7 +99,7 @@ def start(
     token_file: options.TokenFile = None,
     ca: options.Ca = None,
 ) -> None:
-    """Run the replicas of a stopped service again.
+    """Start the replicas of a stopped service.
 
     Example:
         zlayerd service start web
@@ -115,7 +115,7 @@ def pause(
     ca: options.Ca = None,
     timeout: options.Timeout = 10.0,
 ) -> None:
-    """Update no further replica until `resume`.
+    """Pause an update: no more replicas are updated until `resume`.
 
     Example:
         zlayerd service pause web
@@ -133,7 +133,7 @@ def resume(
     token_file: options.TokenFile = None,
     ca: options.Ca = None,
 ) -> None:
-    """Go on with an update that was paused or is held.
+    """Resume an update that is paused or held.
 
     Example:
         zlayerd service resume web
@@ -145,7 +145,12 @@ def rollback(
     name: Name,
     to: Annotated[
         int | None,
-        typer.Option("--to", metavar="VERSION", min=1, help="That one; otherwise the one before."),
+        typer.Option(
+            "--to",
+            metavar="VERSION",
+            min=1,
+            help="Version to roll back to; defaults to the previous version.",
+        ),
     ] = None,
     wait: Wait = False,
     timeout: WaitTimeout = "5m",
@@ -154,7 +159,7 @@ def rollback(
     token_file: options.TokenFile = None,
     ca: options.Ca = None,
 ) -> None:
-    """Return to an earlier version; `inspect` lists those that are kept.
+    """Roll back to an earlier version; `inspect` lists the available versions.
 
     Example:
         zlayerd service rollback web --to 3
@@ -166,10 +171,12 @@ def rollback(
 def rebalance(
     name: Name,
     max_moves: Annotated[
-        int, typer.Option("--max-moves", metavar="N", min=1, help="Move no more than that.")
+        int,
+        typer.Option("--max-moves", metavar="N", min=1, help="Maximum number of replicas to move."),
     ] = 10,
     dry_run: Annotated[
-        bool, typer.Option("--dry-run", help="Move nothing, and say how many would move.")
+        bool,
+        typer.Option("--dry-run", help="Show how many replicas would move, without moving any."),
     ] = False,
     wait: Wait = False,
     timeout: WaitTimeout = "5m",
@@ -178,7 +185,7 @@ def rebalance(
     token_file: options.TokenFile = None,
     ca: options.Ca = None,
 ) -> None:
-    """Move replicas to nodes with fewer of them, a few at a time, as an update does.
+    """Move replicas to nodes that have fewer, a few at a time, as an update does.
 
     Example:
         zlayerd service rebalance web --max-moves 3 --dry-run
@@ -196,12 +203,18 @@ def rebalance(
 
 def remove(
     name: Name,
-    yes: Annotated[bool, typer.Option("--yes", "-y", help="Do not ask.")] = False,
+    yes: Annotated[bool, typer.Option("--yes", "-y", help="Do not ask for confirmation.")] = False,
     wait: Annotated[
-        bool, typer.Option("--wait", help="Wait until its replicas have ended and it is gone.")
+        bool,
+        typer.Option(
+            "--wait", help="Wait until the replicas have stopped and the service is removed."
+        ),
     ] = False,
     deadline: Annotated[
-        str, typer.Option(metavar="DURATION", help="Longest --wait; the removal goes on after it.")
+        str,
+        typer.Option(
+            metavar="DURATION", help="Time limit for --wait; the removal continues afterwards."
+        ),
     ] = "5m",
     form: options.Output = Format.TABLE,
     addr: options.Addr = options.DEFAULT_ADDR,
@@ -209,7 +222,7 @@ def remove(
     ca: options.Ca = None,
     timeout: options.Timeout = 10.0,
 ) -> None:
-    """Stop all replicas of a service, then forget it and its versions.
+    """Stop all replicas of a service, then delete the service and its versions.
 
     Example:
         zlayerd service rm web --yes --wait

@@ -39,8 +39,8 @@ _Files = Annotated[
         "-f",
         metavar="FILE",
         callback=_unsplit,
-        help="YAML with one or more services, or a folder of such files; - for standard input;"
-        " repeatable.",
+        help="YAML file with one or more services, or a directory of such files; - for standard"
+        " input; repeatable.",
     ),
 ]
 
@@ -48,7 +48,10 @@ _Files = Annotated[
 def apply(
     file: _Files,
     dry_run: Annotated[
-        bool, typer.Option("--dry-run", help="Change nothing; say what would be, and why.")
+        bool,
+        typer.Option(
+            "--dry-run", help="Show what would change and why, without changing anything."
+        ),
     ] = False,
     wait: Wait = False,
     timeout: WaitTimeout = "5m",
@@ -57,12 +60,13 @@ def apply(
     token_file: options.TokenFile = None,
     ca: options.Ca = None,
 ) -> None:
-    """Declare the services of FILE: make them, or roll out what is new. One after the other.
+    """Create or update the services in FILE, one after another.
 
-    All files are checked first. Without `replicas` a service keeps its number.
+    All files are validated first. If `replicas` is omitted, an existing service keeps its count.
 
-    With --wait the exit code is 0 once all is done, 3 if the update was rolled back, is held or
-    was replaced by another, and 1 if it takes longer; the services after it are then not applied.
+    With --wait, the exit code is 0 when all updates are complete, 3 if an update was rolled back,
+    is held or was replaced by another, and 1 on timeout. After a failure or timeout, the remaining
+    services are not applied.
 
     Examples:
         zlayerd service apply -f web.yaml --wait
@@ -104,9 +108,9 @@ def diff(
     ca: options.Ca = None,
     timeout: options.Timeout = 10.0,
 ) -> None:
-    """Compare the services of FILE with those of the cluster, defaults and all.
+    """Compare the services in FILE with those in the cluster, including defaults.
 
-    Exit code: 0 for no difference, 1 for some, 2 and more for an error.
+    The exit code is 0 if there are no differences, 1 if there are, and 2 or higher on an error.
 
     Example:
         zlayerd service diff -f web.yaml

@@ -24,16 +24,23 @@ _PERIOD_SECS = 0.5
 def logs(
     name: Name,
     do_follow: Annotated[
-        bool, typer.Option("--follow", "-f", help="Go on with what is written, until Ctrl-C.")
+        bool, typer.Option("--follow", "-f", help="Keep printing new output until Ctrl-C.")
     ] = False,
     since: Annotated[
-        str | None, typer.Option(metavar="DURATION", help="Only of that long ago, such as 10m.")
+        str | None,
+        typer.Option(
+            metavar="DURATION", help="Show only output newer than this duration, such as 10m."
+        ),
     ] = None,
     replica: Annotated[
-        int | None, typer.Option(min=0, metavar="SLOT", help="One replica: 3 for web.3.")
+        int | None, typer.Option(min=0, metavar="SLOT", help="Show only this replica: 3 for web.3.")
     ] = None,
     previous: Annotated[
-        bool, typer.Option("--previous", help="Of those that ended last, such as failed ones.")
+        bool,
+        typer.Option(
+            "--previous",
+            help="Show the output of the replicas that exited most recently, such as failed ones.",
+        ),
     ] = False,
     form: options.Output = Format.TABLE,
     addr: options.Addr = options.DEFAULT_ADDR,
@@ -41,10 +48,10 @@ def logs(
     ca: options.Ca = None,
     timeout: options.Timeout = 10.0,
 ) -> None:
-    """Print the output of a service's replicas, merged by time. Any server can be asked.
+    """Print the output of a service's replicas, merged by time. This works through any server.
 
-    With -o json it is one document a line; with -o name, the replica that wrote each.
-    Output that is lost or can't be read is named on standard error, and the exit code is 3.
+    -o json prints one JSON document per line; -o name prints the replica that wrote each line. Lost
+    or unreadable output is reported on standard error, and the exit code is then 3.
 
     Examples:
         zlayerd service logs web --follow --since 10m

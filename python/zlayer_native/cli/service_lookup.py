@@ -31,10 +31,10 @@ Name = Annotated[
     ),
 ]
 Wait = Annotated[
-    bool, typer.Option("--wait", help="Wait until every replica is as the change asks.")
+    bool, typer.Option("--wait", help="Wait until the change has been applied to every replica.")
 ]
 WaitTimeout = Annotated[
-    str, typer.Option("--timeout", metavar="DURATION", help="Longest --wait for a service.")
+    str, typer.Option("--timeout", metavar="DURATION", help="Time limit for --wait, per service.")
 ]
 
 

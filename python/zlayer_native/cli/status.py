@@ -36,10 +36,11 @@ def status(
         bool,
         typer.Option(
             "--check",
-            help="Exit 3 when degraded: a node is Suspect or Unreachable, a server does not answer"
-            " or has a wrong clock, none leads, expiry is held, the asked server is not ready, or a"
-            " service is down, lacks replicas or has a held update."
-            " The reasons go to standard error. The leader alone knows whether expiry is held.",
+            help="Exit with code 3 if the cluster is degraded: a node is Suspect or Unreachable; a"
+            " server is unreachable or has a wrong clock; there is no leader; lease expiry is"
+            " held because many workers went silent at once (only the leader reports this);"
+            " the queried server is not ready; or a service is down, lacks replicas or has a"
+            " held update. The reasons are printed on standard error.",
         ),
     ] = False,
     wait: Annotated[
@@ -47,7 +48,7 @@ def status(
         typer.Option(
             "--wait",
             metavar="DURATION",
-            help="First wait until the server is up and ready, at most so long.",
+            help="First wait up to this long for the server to be running and ready.",
         ),
     ] = None,
     watch: options.Watch = False,
@@ -57,7 +58,7 @@ def status(
     ca: options.Ca = None,
     timeout: options.Timeout = 10.0,
 ) -> None:
-    """The cluster at a glance.
+    """Show a summary of the cluster's status.
 
     Examples:
         zlayerd status --wait 30s

@@ -26,26 +26,36 @@ _GUARD_IDLE_MS = 10**12
 
 _Config = Annotated[
     Path | None,
-    typer.Option("--config", "-c", metavar="FILE", help="The daemon's YAML, TOML or JSON file."),
+    typer.Option(
+        "--config",
+        "-c",
+        metavar="FILE",
+        help="The daemon's configuration file (YAML, TOML or JSON).",
+    ),
 ]
 _DataDir = Annotated[
     Path | None,
-    typer.Option(metavar="DIR", help="Where state is kept; /var/lib/zlayerd unless configured."),
+    typer.Option(
+        metavar="DIR", help="Directory for the daemon's state; /var/lib/zlayerd unless configured."
+    ),
 ]
-_User = Annotated[str, typer.Option(metavar="USER", help="User that it runs as.")]
+_User = Annotated[str, typer.Option(metavar="USER", help="User that the daemon runs as.")]
 _Servers = Annotated[
     list[str] | None,
-    typer.Option("--server", metavar="HOST:PORT", help="A server's worker port; repeatable."),
+    typer.Option(
+        "--server", metavar="HOST:PORT", help="Address of a server's worker port; repeatable."
+    ),
 ]
 _Settings = Annotated[
     list[str] | None,
-    typer.Option("--set", metavar="KEY=VALUE", help="Any configuration key; repeatable."),
+    typer.Option("--set", metavar="KEY=VALUE", help="Set any configuration key; repeatable."),
 ]
 _Guard = Annotated[
     bool,
     typer.Option(
         "--guard",
-        help="Print a unit for the guard of its replicas instead: with both, limits are enforced.",
+        help="Print the unit for the guard, the process that supervises replicas, instead."
+        " Resource limits are enforced when both units are installed.",
     ),
 ]
 
@@ -57,15 +67,15 @@ def server(
         str | None,
         typer.Option(
             metavar="HOST:PORT",
-            help="host:port that the other servers dial; where no peers are configured.",
+            help="host:port that the other servers connect to; used when no peers are configured.",
         ),
     ] = None,
     join: Annotated[
         Path | None,
         typer.Option(
             metavar="PATH",
-            help="File with a token for servers, which only root has to be able to read: it joins"
-            " a cluster at its first start.",
+            help="File with a server token, used to join a cluster on the first start. Only root"
+            " needs read access.",
         ),
     ] = None,
     servers: _Servers = None,
@@ -76,8 +86,8 @@ def server(
 ) -> None:
     """Print the unit of a server, for /etc/systemd/system/zlayerd.service.
 
-    A server of mode raft or single-node runs services itself: its unit leaves their replicas
-    running at a restart, as a worker's does.
+    In the raft and single-node modes, a server also runs services. Its unit then leaves the
+    replicas running during a restart, as a worker's unit does.
 
     Example:
         zlayerd systemd print server -c /etc/zlayer/server.yaml
@@ -103,7 +113,7 @@ def worker(
         Path | None,
         typer.Option(
             metavar="FILE",
-            help="File with the token's line, which only root has to be able to read.",
+            help="File with the join token. Only root needs read access.",
         ),
     ] = None,
     data_dir: _DataDir = None,
@@ -113,8 +123,9 @@ def worker(
 ) -> None:
     """Print the unit of a worker, for /etc/systemd/system/zlayerd-worker.service.
 
-    `systemctl stop` has the cluster move what runs there, and ends the rest; `systemctl restart`
-    leaves it running. With `--user root` services can name the users of their replicas.
+    `systemctl stop` lets the cluster move the worker's replicas, then stops any that remain;
+    `systemctl restart` leaves them running. With `--user root`, a service can specify the user that
+    its replicas run as.
 
     Example:
         zlayerd systemd print worker -c /etc/zlayer/worker.yaml --guard

@@ -20,7 +20,7 @@ from zlayer_native.cli.token_lookup import TOKENS, find_token, read_line, read_o
 from zlayer_native.config.grants import GRANT_FORMS
 from zlayer_native.errors import TokenInvalid
 
-app = options.new_app("Make, list, inspect and revoke the tokens that let machines in.", group=True)
+app = options.new_app("Create, list, inspect and revoke join tokens.", group=True)
 
 #: Nodes of a token that a table names.
 _NODES_SHOWN = 20
@@ -29,7 +29,9 @@ _FIRST_FORMAT = "of release 2d6d296: it also ends when a rotation of the CA begi
 _Jti = Annotated[
     str,
     typer.Argument(
-        metavar="ID", autocompletion=suggestions.tokens, help="Id of a token, or how it begins."
+        metavar="ID",
+        autocompletion=suggestions.tokens,
+        help="ID of a token, or a prefix of the ID.",
     ),
 ]
 
@@ -47,42 +49,57 @@ def create(
     role: Annotated[
         Role,
         typer.Option(
-            help="What it makes of a machine. Whoever holds one for servers can get the CA's key."
+            help="Role of the machines that join with the token. Anyone who has a server token can"
+            " obtain the CA's key."
         ),
     ] = Role.WORKER,
     ttl: Annotated[
         str,
         typer.Option(
-            metavar="DURATION", help="How long it admits; 0: as long as the server allows."
+            metavar="DURATION",
+            help="How long the token is valid; 0 means the longest time that the server allows.",
         ),
     ] = "1h",
-    uses: Annotated[int, typer.Option(metavar="N", min=1, help="How many machines it admits.")] = 1,
+    uses: Annotated[
+        int,
+        typer.Option(metavar="N", min=1, help="Number of machines that can join with the token."),
+    ] = 1,
     reusable: Annotated[
         bool,
-        typer.Option("--reusable", help="It admits as many machines as there can be; not --uses."),
+        typer.Option(
+            "--reusable", help="Allow the maximum number of uses; cannot be combined with --uses."
+        ),
     ] = False,
-    name: Annotated[str, typer.Option(metavar="NAME", help="For people.")] = "",
+    name: Annotated[str, typer.Option(metavar="NAME", help="Descriptive name for the token.")] = "",
     label: Annotated[
         list[str] | None,
-        typer.Option("--label", metavar="KEY=VALUE", help="Every worker gets it; repeatable."),
+        typer.Option(
+            "--label",
+            metavar="KEY=VALUE",
+            help="Label for every worker that joins with the token; repeatable.",
+        ),
     ] = None,
     allow_label: Annotated[
         list[str] | None,
-        typer.Option("--allow-label", metavar="KEY", help="Workers may set it; repeatable."),
+        typer.Option(
+            "--allow-label",
+            metavar="KEY",
+            help="Label key that workers may set themselves; repeatable.",
+        ),
     ] = None,
     allow: Annotated[
         list[str] | None,
         typer.Option(
             "--allow",
             metavar="GRANT",
-            help=f"What it may ask the cluster for: {GRANT_FORMS}; repeatable.",
+            help=f"Permission for those who join with the token: {GRANT_FORMS}; repeatable.",
         ),
     ] = None,
-    quiet: Annotated[bool, typer.Option("--quiet", "-q", help="Print the token alone.")] = False,
+    quiet: Annotated[bool, typer.Option("--quiet", "-q", help="Print only the token.")] = False,
     out: Annotated[
         Path | None,
         typer.Option(
-            "--out", metavar="FILE", help="Write the token into a new file of mode 0600, alone."
+            "--out", metavar="FILE", help="Write only the token to a new file with mode 0600."
         ),
     ] = None,
     form: options.Output = Format.TABLE,
@@ -91,9 +108,9 @@ def create(
     ca: options.Ca = None,
     timeout: options.Timeout = 10.0,
 ) -> None:
-    """Make a token and print the command that joins a machine.
+    """Create a join token, and print the command that joins a machine with it.
 
-    The token is a secret and is shown this once: whoever holds it can join.
+    The token is a secret and is shown only once. Anyone who has it can join the cluster.
 
     Examples:
         zlayerd token create --ttl 10m --uses 20 --allow-label gpu
@@ -209,7 +226,7 @@ def list_tokens(
     ca: options.Ca = None,
     timeout: options.Timeout = 10.0,
 ) -> None:
-    """List tokens with their uses, also those that admit nobody any more.
+    """List join tokens and their uses, including tokens that are no longer valid.
 
     Example:
         zlayerd token ls -o wide
@@ -264,7 +281,7 @@ def revoke(
     ca: options.Ca = None,
     timeout: options.Timeout = 10.0,
 ) -> None:
-    """Revoke a token: it admits nobody from now on. Machines that it let in stay.
+    """Revoke a join token. Machines that have already joined with it stay in the cluster.
 
     Example:
         zlayerd token revoke 3f9a
@@ -281,8 +298,8 @@ def inspect(
         str,
         typer.Argument(
             metavar="ID|FILE|-",
-            help="An id (or how it begins) asks the server. A file that holds a token, or - for"
-            " standard input, is read here, without any server.",
+            help="A token ID or ID prefix, which is looked up on the server; or a token file (-"
+            " for standard input), which is read locally without a server.",
         ),
     ],
     form: options.Output = Format.TABLE,
@@ -291,10 +308,10 @@ def inspect(
     ca: options.Ca = None,
     timeout: options.Timeout = 10.0,
 ) -> None:
-    """Say what a token admits. The token itself is never printed.
+    """Show what a join token allows. The token itself is never printed.
 
-    Compare the cluster and the CA with what the cluster's operators tell you: a machine that joins
-    with a forged token belongs to whoever forged it.
+    Check the cluster ID and the CA with the cluster's operators: a machine that joins with a forged
+    token is controlled by whoever forged the token.
 
     Example:
         zlayerd token inspect join.token

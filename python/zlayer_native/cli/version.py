@@ -16,7 +16,7 @@ _PACKAGES = ("cryptography", "grpcio", "httpx", "protobuf")
 
 @app.command()
 def version(form: options.Output = Format.TABLE) -> None:
-    """Versions of zlayer-native and what it runs on.
+    """Show the versions of zlayer-native and the software that it runs on.
 
     Example:
         zlayerd version -o json

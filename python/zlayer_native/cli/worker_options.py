@@ -10,14 +10,15 @@ from dataclasses import dataclass
 from zlayer_native.cli.option_variables import UNKNOWN, unknown_variable, variable_of
 from zlayer_native.cli.repeated_options import warn_of_repeats
 
-SUMMARY = "Run a worker: the first start enrols with a token, later ones have the identity on disk."
+SUMMARY = "Run a worker. The first start enrols with a token; later starts use the saved identity."
 DETAILS = """\
-SIGTERM and Ctrl-C let the cluster move what runs here, then say goodbye; SIGUSR2 ends this
-process alone, and the next one goes on with its replicas. SIGHUP reads the log level again.
-Servers that can't be reached are tried again for ever.
+On SIGTERM or Ctrl-C, the worker lets the cluster move its replicas, then leaves.
+SIGUSR2 stops only this process, and the next one takes over the running replicas.
+SIGHUP reloads the log level. Unreachable servers are retried indefinitely.
 
-Any key of the configuration can be given by --set or a variable: ZLAYER_NAME is --name, and
-ZLAYER_CLUSTER__SERVERS is --server. `zlayerd config reference` lists them.
+Any configuration key can be set with --set or an environment variable; for example,
+ZLAYER_NAME is equivalent to --name, and ZLAYER_CLUSTER__SERVERS to --server.
+`zlayerd config reference` lists the keys.
 """
 EXAMPLE = "zlayerd worker --server 10.0.0.1:3670 --token-file join.token --label gpu=a100"
 
@@ -45,39 +46,44 @@ OPTIONS = (
         ("--config", "-c"),
         "config",
         "FILE",
-        f"YAML, TOML or JSON file; otherwise the one that {_CONFIG_VARIABLE} names.",
+        f"Configuration file (YAML, TOML or JSON); defaults to the file in {_CONFIG_VARIABLE}.",
         variable=_CONFIG_VARIABLE,
     ),
     Option(
         ("--server",),
         "servers",
         "HOST:PORT",
-        "A server's worker port; repeatable.",
+        "Address of a server's worker port; repeatable.",
         is_repeated=True,
     ),
     Option(
         ("--token-file",),
         "token_file",
         "FILE",
-        "File with the token's line, - for standard input; first start only.",
+        "File with the join token, - for standard input; first start only.",
     ),
     Option(
         ("--label",),
         "labels",
         "KEY=VALUE",
-        "What work is placed by; repeatable.",
+        "Node label, used to place replicas; repeatable.",
         is_repeated=True,
     ),
     Option(("--name",), "name", "NAME", "Name of this worker."),
-    Option(("--data-dir",), "data_dir", "DIR", "Where state is kept."),
+    Option(("--data-dir",), "data_dir", "DIR", "Directory for the worker's state."),
     Option(
-        ("--set",), "settings", "KEY=VALUE", "Any configuration key; repeatable.", is_repeated=True
+        ("--set",),
+        "settings",
+        "KEY=VALUE",
+        "Set any configuration key; repeatable.",
+        is_repeated=True,
     ),
     Option(
         ("--log-level",),
         "log_level",
         "LEVEL",
-        "debug, info, warning or error; also with modules: info,zlayer_raft=debug.",
+        "Log level: debug, info, warning or error, optionally with levels per module, such as"
+        " info,zlayer_raft=debug.",
     ),
 )
 

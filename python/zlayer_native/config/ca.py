@@ -19,9 +19,9 @@ class CaConfig(Model):
     Without either key, the systemd credential `zlayerd.ca-passphrase` is taken if there is one.
 
     Attributes:
-        passphrase_file: holds the passphrase.
-        passphrase_command: a program that prints the passphrase, such as the client of a key
-            management service, and its arguments; quoted as in a shell, which does not run.
+        passphrase_file: file that contains the passphrase.
+        passphrase_command: command that prints the passphrase, such as the client of a key
+            management service. Arguments are quoted as in a shell, but no shell is run.
     """
 
     passphrase_file: FilePathOrNull = None

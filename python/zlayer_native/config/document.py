@@ -66,10 +66,11 @@ class HttpConfig(Model):
 
     Attributes:
         bind: `host:port` to listen on.
-        advertise: `host:port` at which others reach it, when that is another address.
-        allowed_hosts: further names that requests may have in `Host`, such as a load balancer's.
-        cert_file: PEM, the certificate and its chain; set with `key_file`, or neither.
-        key_file: PEM, the certificate's key.
+        advertise: `host:port` at which others reach the HTTP API, if different from `bind`.
+        allowed_hosts: additional names accepted in the `Host` header, such as a load balancer's.
+        cert_file: PEM file with the certificate and its chain; must be set together with
+            `key_file`.
+        key_file: PEM file with the certificate's private key.
     """
 
     bind: BindAddress = "127.0.0.1:3669"
@@ -130,9 +131,9 @@ class LogConfig(Model):
     """Settings of the log, which goes to standard error.
 
     Attributes:
-        level: lowest level that is logged, such as `info`; or a list, such as
-            `info,zlayer_raft=debug`, with levels of modules.
-        format: `auto` is text on a terminal and JSON elsewhere.
+        level: lowest level that is logged, such as `info`, optionally with levels per module, such
+            as `info,zlayer_raft=debug`.
+        format: log format; `auto` selects text on a terminal and JSON otherwise.
     """
 
     level: LogLevelText = "info"
@@ -144,10 +145,10 @@ class ServicesConfig(Model):
     """Settings of the services that the cluster runs on this node.
 
     Attributes:
-        enabled: whether replicas are placed here.
-        ports: ports that are handed out to replicas, such as `20000-29999`.
-        stop_timeout: seconds that a stop of this process gives the cluster to move its replicas to
-            other nodes before they are stopped; 0 stops them at once.
+        enabled: whether replicas can be placed on this node.
+        ports: range of ports assigned to replicas, such as `20000-29999`.
+        stop_timeout: seconds to wait at shutdown for the cluster to move this node's replicas
+            before stopping them; 0 stops them immediately.
     """
 
     enabled: Switch = True
@@ -160,14 +161,15 @@ class Config(Model):
     """The configuration of one process. Frozen, hashable, picklable; equal ones compare equal.
 
     Attributes:
-        name: name of this node, for people; this host's name unless set.
-        data_dir: directory of all state; some subdirectories can be set apart from it.
+        name: display name of this node; defaults to the host name.
+        data_dir: directory for all state; some subdirectories can be configured separately.
         http: settings of the HTTP API.
         log: settings of the log.
         services: settings of the services that run on this node.
         ca: how the keys of the cluster's CA are kept on this server's disk.
         cluster: what kind of cluster this process is part of.
-        config_version: version of the document; one of a later version is refused as a whole.
+        config_version: version of the configuration format; a configuration with a newer version is
+            rejected.
     """
 
     name: Name = Field(default_factory=host_name, json_schema_extra={"default": "<host name>"})

@@ -23,9 +23,9 @@ class RaftPeer(Model):
     """A voter of mode `raft`, or a server of a worker tier.
 
     Attributes:
-        id: node id, 1..999.
-        raft_addr: `host:port` at which the other voters reach it.
-        api_addr: `host:port` of its HTTP API.
+        id: node ID, 1..999.
+        raft_addr: `host:port` at which the other voters reach this peer.
+        api_addr: `host:port` of this peer's HTTP API.
     """
 
     id: ServerId
@@ -37,10 +37,11 @@ class StaticPeer(Model):
     """A node of a static cluster.
 
     Attributes:
-        id: node id, 1..999; the lowest healthy one leads.
-        api_addr: `host:port` at which the others probe its `/health`; not that of `http.bind`.
+        id: node ID, 1..999; the healthy node with the lowest ID is the leader.
+        api_addr: `host:port` at which the other nodes probe this peer's `/health`; must differ from
+            `http.bind`.
         os: operating system.
-        labels: key to value; work is placed by them.
+        labels: node labels (key to value), used to place replicas.
     """
 
     id: ServerId

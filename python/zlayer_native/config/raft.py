@@ -23,10 +23,10 @@ class Raft(ClusterMode):
     """Mode `raft`: voters that elect a leader and replicate a log.
 
     Attributes:
-        node_id: id of this node, 1..999; one of the peers has it.
-        peers: all voters, including this node. More than seven get a warning.
-        raft_bind: `host:port` to listen on for the other voters, when that is another address than
-            its `raft_addr`. Port 0 takes a free one, which is announced to the others.
+        node_id: ID of this node, 1..999; must match one of the peers.
+        peers: all voters, including this node. More than seven cause a warning.
+        raft_bind: `host:port` to listen on for the other voters, if different from this node's
+            `raft_addr`. Port 0 selects a free port, which is announced to the other voters.
     """
 
     mode: Literal["raft"] = "raft"

@@ -20,12 +20,13 @@ class Static(ClusterMode):
     """Mode `static`: nodes without a log that probe each other.
 
     Attributes:
-        node_id: id of this node, 1..999; one of the peers has it.
+        node_id: ID of this node, 1..999; must match one of the peers.
         peers: all nodes, including this one.
         heartbeat_interval: seconds between two probes of a peer.
-        failure_threshold: seconds without an answer after which a peer counts as failed.
-        act_with: nodes that have to be healthy for the leader to change anything, itself included:
-            a number, or `majority`. With 1, each part of a cut network goes on by itself.
+        failure_threshold: seconds without a response after which a peer is considered failed.
+        act_with: number of healthy nodes, including the leader, that the leader needs to make
+            changes, or `majority`. With 1, each side of a network partition continues
+            independently.
     """
 
     mode: Literal["static"] = "static"

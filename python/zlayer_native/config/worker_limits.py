@@ -12,11 +12,14 @@ class WorkerLimits(Model):
     """Limits of the worker port that depend on the fleet. The others are fixed.
 
     Attributes:
-        connections_max: worker connections in all; twice the fleet, since all may reconnect.
-        connections_per_source_max: of one source address; a fleet behind one NAT needs them all.
-        beats_per_second_per_worker: reports a second of one worker; 0 sets no limit.
-        bytes_per_second_per_worker: bytes a second that one connection may send, apart from logs
-            and reports of its replicas; 0 sets no limit.
+        connections_max: maximum number of worker connections. Allow twice the number of workers,
+            because all of them may reconnect at once.
+        connections_per_source_max: maximum number of connections from one source address. Workers
+            behind one NAT share this limit.
+        beats_per_second_per_worker: maximum heartbeats and other reports per second from one
+            worker; 0 means no limit.
+        bytes_per_second_per_worker: maximum bytes per second that one connection may send,
+            excluding the logs and reports of replicas; 0 means no limit.
     """
 
     connections_max: Count = 20_000

@@ -65,13 +65,15 @@ class WorkerTier(ClusterMode):
     Every attribute can be read whatever the role is: those of the other role are None or empty.
 
     Attributes:
-        role: which of the two this process is.
-        heartbeat_min_ttl: seconds; the shortest TTL that a worker is given.
-        heartbeat_max_ttl: seconds; the longest.
+        role: whether this process is a server or a worker.
+        heartbeat_min_ttl: shortest heartbeat TTL that a worker is given, in seconds.
+        heartbeat_max_ttl: longest heartbeat TTL that a worker is given, in seconds.
         heartbeat_grace: seconds after the TTL before a silent worker is Unreachable.
-        max_heartbeats_per_second: rate that the TTL is stretched for; 0 gives the longest TTL.
-        failover_heartbeat_ttl: seconds that a new leader gives each worker at least.
-        labels: key to value; work is placed by them.
+        max_heartbeats_per_second: target heartbeat rate of all workers together. The TTL is
+            lengthened to stay within this rate; 0 selects the longest TTL.
+        failover_heartbeat_ttl: minimum number of seconds that a new leader waits for each worker's
+            heartbeat.
+        labels: node labels (key to value), used to place replicas.
     """
 
     mode: Literal["worker-tier"] = "worker-tier"
@@ -139,18 +141,18 @@ class WorkerTierServer(WorkerTier):
     """A server of a worker tier: it votes, issues certificates and keeps the leases.
 
     Attributes:
-        node_id: id of this node, 1..999; one of the peers has it.
-        peers: all servers, including this one: 3-7, or 1 for development. They form the cluster;
-            once there are members, servers are added and removed by `zlayerd raft`.
-        raft_bind: `host:port` to listen on for the other voters, when that is another address than
-            its `raft_addr`. Port 0 takes a free one, which is announced to the others.
+        node_id: ID of this node, 1..999; must match one of the peers.
+        peers: the initial servers, including this one: 3-7, or 1 for development. Once the cluster
+            has formed, add and remove servers with `zlayerd raft`.
+        raft_bind: `host:port` to listen on for the other voters, if different from this node's
+            `raft_addr`. Port 0 selects a free port, which is announced to the other voters.
         worker_grpc_addr: `host:port` to listen on for workers.
-        worker_advertise: `host:port` that workers are told to dial, when that is another address
-            than the one it listens on: behind NAT, or with a wildcard in `worker_grpc_addr`.
-        worker_limits: what workers may use of the port.
-        token_max_ttl: seconds that a token made at this server admits at most.
-        node_retention: seconds after which the leader removes a worker that has been Left or
-            Unreachable all the time; 0 keeps them. Give all servers the same.
+        worker_advertise: `host:port` that workers are told to connect to, if different from the
+            listen address: behind NAT, or with a wildcard in `worker_grpc_addr`.
+        worker_limits: resource limits of the worker port.
+        token_max_ttl: maximum lifetime of a join token created on this server, in seconds.
+        node_retention: seconds after which the leader removes a worker that has been continuously
+            Left or Unreachable; 0 keeps such workers. Use the same value on all servers.
         worker_ca_dir: directory of the cluster's CA and keys; `<data_dir>/cluster/` unless set.
     """
 
@@ -200,9 +202,9 @@ class WorkerTierWorker(WorkerTier):
     """A worker of a worker tier: it enrols once, then keeps a session with one of the servers.
 
     Attributes:
-        servers: `host:port` of servers to try, in turn; the cluster tells a worker of the others.
-            The connection is TLS in every case.
-        token_file: holds the one-line token; not needed once the identity exists.
+        servers: `host:port` of the servers to try, in turn; the worker learns the other servers
+            from the cluster. The connection always uses TLS.
+        token_file: file that contains the join token; not needed once the worker has an identity.
         identity_dir: directory of cert.pem, key.pem and ca.pem; `<data_dir>/worker/identity/`
             unless set.
     """
