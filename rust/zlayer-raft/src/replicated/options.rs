@@ -29,7 +29,7 @@ pub struct ReplicatedOptions {
     pub limits: ReplicatedLimits,
 }
 
-/// Timeouts and intervals. With the defaults a failover within a second was measured: docs/decisions/0010.
+/// Timeouts and intervals. docs/performance.md has the failover times with the defaults.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Timers {
     /// Interval between heartbeats.
