@@ -13,6 +13,7 @@ import yaml
 
 from tests.cluster.harness import Cluster
 from tests.requirements import require
+from zlayer_native.api.compat import DEPRECATED
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(120)]
 
@@ -77,4 +78,7 @@ def test_prometheus_can_read_the_metrics(running: Cluster) -> None:
     done = subprocess.run(
         ["promtool", "check", "metrics"], input=text, capture_output=True, text=True, check=False
     )
-    assert (done.returncode, done.stderr) == (0, "")
+    # The old names are kept for programs of release 2d6d296, though they break the conventions.
+    old = set(re.findall(rf"^# HELP (\S+) {DEPRECATED}", text, re.MULTILINE))
+    assert {line.split()[0] for line in done.stderr.splitlines()} == old, done.stderr
+    assert done.returncode == 3  # Names only; 1 is for what can't be parsed.
