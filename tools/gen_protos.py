@@ -70,7 +70,9 @@ def _plugins() -> list[str]:
 
 def generate_rust(out: Path) -> None:
     """Writes the prost and tonic code into `out`."""
-    _run(["cargo", "run", "-q", "--locked", "-p", "zlayer-protogen", "--", str(PROTO), str(out)])
+    # It runs for a second: optimising its dependencies would take a minute.
+    cargo = ["cargo", "run", "-q", "--locked", "--config", "profile.dev.opt-level=0"]
+    _run([*cargo, "-p", "zlayer-protogen", "--", str(PROTO), str(out)])
 
 
 def _run(command: list[str]) -> None:
