@@ -38,6 +38,11 @@ _TOKEN = {
     "description": "An API token, such as the one in `<data_dir>/admin.token`. It has one of the"
     " scopes monitor, read, operate and admin; each includes those before it.",
 }
+_MONITOR_TOKEN = {
+    "type": "http",
+    "scheme": "bearer",
+    "description": "An API token of scope monitor, the lowest.",
+}
 
 #: Schemas of the parameters in paths.
 _IN_PATHS: dict[str, dict[str, Any]] = {
@@ -77,7 +82,7 @@ def document() -> dict[str, Any]:
     components = {
         "responses": {str(n): {"description": _ERRORS[n], "content": problem} for n in _ERRORS},
         "schemas": dict(sorted(schemas.definitions.items())),
-        "securitySchemes": {"token": _TOKEN},
+        "securitySchemes": {"token": _TOKEN, "monitorToken": _MONITOR_TOKEN},
     }
     return {"openapi": "3.1.0", "info": _INFO, "paths": paths, "components": components}
 
@@ -89,7 +94,7 @@ def _operation(route: ApiRoute, schemas: Schemas) -> dict[str, Any]:
         "operationId": f"{tag}_{route.handler.__name__}",
         "tags": [tag],
         "summary": summary.removesuffix("."),
-        "security": [{"token": [route.needed.name.lower()]}] if route.needed is not None else [],
+        "security": _security(route.needed),
         "parameters": _parameters(route, schemas),
         "responses": _answers(route, schemas) | _errors(route),
     }
@@ -101,6 +106,17 @@ def _operation(route: ApiRoute, schemas: Schemas) -> dict[str, Any]:
         file = {"application/octet-stream": {"schema": {"type": "string"}}}
         operation["requestBody"] = {"required": True, "content": file}
     return operation
+
+
+def _security(needed: Scope | None) -> list[dict[str, list[str]]]:
+    """Return the credentials that open a route; any one of them is enough."""
+    if needed is None:
+        return []
+    if needed is Scope.MONITOR:
+        # OpenAPI can't say that `read` includes `monitor`. A gateway that enforces this document
+        # must still admit the tokens of scope `read` that released clients send.
+        return [{"token": ["read"]}, {"monitorToken": []}]
+    return [{"token": [needed.name.lower()]}]
 
 
 def _body(kind: Any, schemas: Schemas) -> dict[str, Any]:

@@ -65,10 +65,10 @@ def test_stored_data_that_is_changed_or_gone() -> None:
     assert found == ["a: 1 is now 2", "b: null is now gone"]
 
 
-def test_a_route_may_ask_for_a_lower_scope_but_not_for_a_higher_one() -> None:
+def test_a_route_may_not_ask_for_another_scope() -> None:
     def route(scope: str) -> set[str]:
         return {"route GET /a", f"route GET /a !! requires the scope {scope}"}
 
-    assert facts.lost(route("read"), route("monitor")) == []
+    assert facts.lost(route("read"), route("monitor")) != []
     assert facts.lost(route("read"), route("operate")) == sorted(route("operate") - route("read"))
     assert facts.lost({"route GET /a"}, route("monitor")) != []

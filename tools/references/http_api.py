@@ -34,11 +34,11 @@ def page() -> str:
 
 
 def _of_operation(title: str, operation: dict[str, Any]) -> Iterator[str]:
-    scopes = [scope for each in operation["security"] for scope in each["token"]]
+    scopes = [scope for each in operation["security"] for scope in each.get("token", ["monitor"])]
     yield f"## `{title}`\n\n{operation['summary']}.\n\n"
     if "description" in operation:
         yield f"{operation['description']}\n\n"
-    yield f"Needs a token of scope `{scopes[0]}`.\n\n" if scopes else "Needs no token.\n\n"
+    yield f"Needs a token of scope `{scopes[-1]}`.\n\n" if scopes else "Needs no token.\n\n"
     yield table(
         ("parameter", "type", "meaning"),
         (

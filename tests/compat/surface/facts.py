@@ -44,22 +44,12 @@ def shape(thing: str, value: Any) -> Facts:
             yield from shape(f"{thing}[]", item)
 
 
-def _is_lowered_scope(demand: str, recorded: set[str]) -> bool:
-    """Whether a route asks for a scope that the one which it asked for before includes."""
-    scopes = ("monitor", "read", "operate", "admin")
-    before, _, scope = demand.rpartition(" ")
-    if not before.endswith(" !! requires the scope") or scope not in scopes:
-        return False
-    return any(f"{before} {higher}" in recorded for higher in scopes[scopes.index(scope) :])
-
-
 def lost(recorded: set[str], today: set[str]) -> list[str]:
     """Returns the facts that are gone and the new demands; of a lost thing, only the thing."""
     gone = {fact for fact in recorded - today if " !! " not in fact}
     demands = [
         fact for fact in today - recorded if " !! " in fact and fact.split(" !! ")[0] in recorded
     ]
-    demands = [fact for fact in demands if not _is_lowered_scope(fact, recorded)]
     outermost = [
         fact
         for fact in gone

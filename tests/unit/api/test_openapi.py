@@ -60,7 +60,10 @@ def test_every_route_is_in_it(api: Api) -> None:
 def test_the_scope_is_documented(method: str, path: str, scope: Scope) -> None:
     operation = operation_of(method, path.partition("?")[0])
     assert operation is not None
-    assert operation["security"] == [{"token": [scope.name.lower()]}]
+    if scope is Scope.MONITOR:
+        assert operation["security"] == [{"token": ["read"]}, {"monitorToken": []}]
+    else:
+        assert operation["security"] == [{"token": [scope.name.lower()]}]
 
 
 @pytest.mark.parametrize(("method", "path", "operation"), OPERATIONS)
