@@ -66,6 +66,7 @@ pub use requests::{
     ServiceQuery, ServiceRequest, ServicesQuery, TokensQuery,
 };
 pub use requests::{ChangedValue, StoredValue, ValueAnswer, ValueWrite};
+pub use requests::{admin_request_from_json, command_from_json};
 pub use server::ServerNode;
 pub use zlayer_core::scheduling::{NodeReport, ReplicaState, ReplicaStatus};
 pub use zlayer_raft::{ControlLog, MembershipError, ProposeError, backup, recover};

@@ -3,10 +3,11 @@
 
 use pyo3::prelude::*;
 use pyo3::types::PyTuple;
-use zlayer_core::command::{Command, HeldLock};
+use zlayer_core::command::HeldLock;
 use zlayer_core::state::EventsQuery;
 use zlayer_node::{
-    AdminRequest, LockRequest, NodesQuery, ServerNode as Node, ServerOptions, TokensQuery,
+    LockRequest, NodesQuery, ServerNode as Node, ServerOptions, TokensQuery,
+    admin_request_from_json, command_from_json,
 };
 
 use crate::completion::{CompletionTuple, completion_tuples};
@@ -41,7 +42,7 @@ impl ServerNode {
 
     fn submit(&self, ticket: u64, command_json: &[u8]) -> PyResult<()> {
         self.owner.check()?;
-        let command: Command = serde_json::from_slice(command_json)
+        let command = command_from_json(command_json)
             .map_err(|error| CoreError::new_err(format!("command: {error}")))?;
         self.node.submit(ticket, command);
         Ok(())
@@ -58,7 +59,7 @@ impl ServerNode {
 
     fn admin_request(&self, ticket: u64, request_json: &[u8]) -> PyResult<()> {
         self.owner.check()?;
-        let asked: AdminRequest = serde_json::from_slice(request_json)
+        let asked = admin_request_from_json(request_json)
             .map_err(|error| CoreError::new_err(format!("request: {error}")))?;
         self.node.admin_request(ticket, asked);
         Ok(())

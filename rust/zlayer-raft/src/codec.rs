@@ -5,7 +5,7 @@ use std::io::Write;
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use zlayer_core::command::Entry;
+use zlayer_core::command::{Command, Entry};
 use zlayer_core::state::State;
 
 /// First byte of all that this file encodes.
@@ -66,12 +66,14 @@ pub(crate) fn decode_record(bytes: &[u8]) -> Result<SingleVoterRecord, CodecErro
 }
 
 pub(crate) fn encode_snapshot(term: u64, state: &State) -> Result<Vec<u8>, CodecError> {
-    encode(&SnapshotRef { term, state })
+    let mut bytes = Vec::new();
+    write_snapshot(&mut bytes, term, state)?;
+    Ok(bytes)
 }
 
 /// Encodes a snapshot piece by piece, as the writer takes it.
 pub(crate) fn write_snapshot(
-    mut to: impl Write,
+    mut to: &mut dyn Write,
     term: u64,
     state: &State,
 ) -> Result<(), CodecError> {
@@ -82,6 +84,26 @@ pub(crate) fn write_snapshot(
 
 pub(crate) fn decode_snapshot(bytes: &[u8]) -> Result<SnapshotBody, CodecError> {
     decode(bytes)
+}
+
+/// Appends a command as `MessagePack`, as it stands in an entry.
+///
+/// Other crates call this instead of naming the format, which would compile the large derived code again.
+///
+/// # Errors
+/// Why it can't be encoded.
+pub fn pack_command(to: &mut Vec<u8>, command: &Command) -> Result<(), String> {
+    rmp_serde::encode::write_named(to, command).map_err(|error| error.to_string())
+}
+
+/// Reads what [`pack_command`] wrote.
+///
+/// # Errors
+/// The bytes are not a command, or are nested deeper than `depth_max`.
+pub fn unpack_command(bytes: &[u8], depth_max: usize) -> Result<Command, String> {
+    let mut reader = rmp_serde::Deserializer::from_read_ref(bytes);
+    reader.set_max_depth(depth_max);
+    Command::deserialize(&mut reader).map_err(|error| error.to_string())
 }
 
 fn encode(value: &impl Serialize) -> Result<Vec<u8>, CodecError> {

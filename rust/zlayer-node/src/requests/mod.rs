@@ -3,12 +3,14 @@
 mod admin;
 pub(crate) mod artifacts;
 mod jobs;
+mod json;
 mod listings;
 mod services;
 mod values;
 
 pub use admin::{AdminError, AdminRequest, AdminResponse};
 pub use jobs::{JobQuery, JobsQuery};
+pub use json::{admin_request_from_json, command_from_json};
 pub use listings::{NodesQuery, TokensQuery};
 pub use services::{LogsQuery, ServiceQuery, ServiceRequest, ServicesQuery};
 pub(crate) use services::{TablePosition, WorkerReportsRequest};

@@ -5,6 +5,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use zlayer_core::command::Command;
 use zlayer_core::desired::{DesiredState, ItemKey, Lineage};
+use zlayer_raft::{pack_command, unpack_command};
 
 use crate::options::MemberOptions;
 use crate::peers::COMMAND_LIMIT;
@@ -16,10 +17,10 @@ const ADMIN_LIMIT: Duration = Duration::from_secs(70);
 /// Time limit for telling another server this one's address.
 pub(super) const ANNOUNCE_LIMIT: Duration = Duration::from_secs(2);
 
-/// First byte of a request in `MessagePack`: a map with one key. No JSON begins with it.
-const PACKED_MAP: u8 = 0x81;
+/// Start of a request in `MessagePack`: a map with the one key `command`. No JSON begins with it.
+const PACKED_COMMAND: &[u8] = b"\x81\xa7command";
 
-/// Deepest nesting of such a request. Derived: twice that of a bound value in a transaction in a batch.
+/// Deepest nesting of such a command. Derived: twice that of a bound value in a transaction in a batch.
 const PACKED_DEPTH_MAX: usize = 16;
 
 /// What a server can be asked for, by its embedding program or by another server.
@@ -49,20 +50,21 @@ impl ControlRequest {
     pub(super) fn encode(&self, knows_packed: bool) -> Result<Vec<u8>, String> {
         match self {
             Self::Command(
-                Command::Put { .. } | Command::Transact { .. } | Command::Batch { .. },
-            ) if knows_packed => rmp_serde::to_vec_named(self).map_err(|error| error.to_string()),
+                command @ (Command::Put { .. } | Command::Transact { .. } | Command::Batch { .. }),
+            ) if knows_packed => {
+                let mut bytes = PACKED_COMMAND.to_vec();
+                pack_command(&mut bytes, command).map(|()| bytes)
+            }
             _ => serde_json::to_vec(self).map_err(|error| error.to_string()),
         }
     }
 
     /// Decode either form of [`ControlRequest::encode`].
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, String> {
-        if bytes.first() != Some(&PACKED_MAP) {
-            return serde_json::from_slice(bytes).map_err(|error| error.to_string());
+        match bytes.strip_prefix(PACKED_COMMAND) {
+            Some(packed) => unpack_command(packed, PACKED_DEPTH_MAX).map(Self::Command),
+            None => serde_json::from_slice(bytes).map_err(|error| error.to_string()),
         }
-        let mut reader = rmp_serde::Deserializer::from_read_ref(bytes);
-        reader.set_max_depth(PACKED_DEPTH_MAX);
-        Self::deserialize(&mut reader).map_err(|error| error.to_string())
     }
 
     /// Time limit for the answer of another server.
@@ -173,5 +175,32 @@ fn is_idempotent(command: &Command) -> bool {
         | Command::Batch { .. }
         | Command::Delete { .. } => false,
         Command::By { command, .. } | Command::ByLeader { command, .. } => is_idempotent(command),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn batch(writes: Vec<Command>) -> Command {
+        Command::Batch { writes }
+    }
+
+    #[test]
+    fn both_forms_of_a_write_are_read_back() {
+        let delete = Command::Delete { key: "a".into(), if_revision: Some(3) };
+        let request = ControlRequest::Command(batch(vec![delete]));
+        for knows_packed in [false, true] {
+            let bytes = request.encode(knows_packed).unwrap();
+            assert_eq!(bytes.starts_with(PACKED_COMMAND), knows_packed);
+            assert_eq!(ControlRequest::decode(&bytes).unwrap(), request);
+        }
+    }
+
+    #[test]
+    fn a_packed_command_that_is_nested_too_deeply_is_refused() {
+        let nested = (0..PACKED_DEPTH_MAX).fold(batch(Vec::new()), |inner, _| batch(vec![inner]));
+        let bytes = ControlRequest::Command(nested).encode(true).unwrap();
+        assert_eq!(ControlRequest::decode(&bytes).unwrap_err(), "depth limit exceeded");
     }
 }

@@ -38,7 +38,9 @@ pub(crate) fn read(answer: Result<AdminResponse, AdminError>) -> Result<DesiredA
     let failed = |why: String| format!("its desired state can't be read: {why}");
     match answer {
         Ok(AdminResponse::Document(document)) => {
-            serde_json::from_value(document).map_err(|error| failed(error.to_string()))
+            // As bytes, like requests: reading a `Value` would compile the large derived code again.
+            serde_json::from_slice(document.to_string().as_bytes())
+                .map_err(|error| failed(error.to_string()))
         }
         Ok(other) => Err(failed(format!("{other:?}"))),
         Err(error) => Err(failed(error.to_string())),

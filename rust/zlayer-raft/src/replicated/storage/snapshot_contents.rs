@@ -58,7 +58,7 @@ struct BodyRef<'a> {
 
 /// Encodes a snapshot piece by piece, as the writer takes it.
 pub(crate) fn write(
-    mut to: impl Write,
+    mut to: &mut dyn Write,
     applied: &AppliedMeta,
     state: &State,
 ) -> Result<(), CodecError> {
