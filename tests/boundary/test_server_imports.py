@@ -14,6 +14,9 @@ from zlayer_native.process.addresses import Addresses
 WITHIN = 60
 #: Libraries that a server on loopback does without until somebody asks for them.
 UNUSED = {"grpc_reflection.v1alpha", "prometheus_client", "psutil", "uvicorn.main"}
+#: What only a deferred module, a search for pydantic's plugins, or a join would import.
+UNUSED |= {"google.protobuf.text_format", "html.entities", "logging.handlers", "email.parser"}
+UNUSED |= {"importlib.metadata", "zlayer_native.enroll.client"}
 
 
 def imported(log: Path) -> set[str]:
@@ -43,6 +46,7 @@ def test_a_library_is_imported_at_its_first_use_and_no_own_module_is(tmp_path: P
                 at_start = imported(log)
                 service = {"name": "web", "exec": ["true"]}
                 api.put("/api/v1/services/web", json=service).raise_for_status()
+                assert api.get("/no/such/page").status_code == 404
                 assert "zlayer_members" in api.get("/metrics").text
             later = imported(log) - at_start
         finally:

@@ -11,7 +11,8 @@ import typer
 
 from references.markdown import docstring, table
 from zlayer_native.cli.command_tree import load
-from zlayer_native.cli.main import PROGRAM, command
+from zlayer_native.cli.main import command
+from zlayer_native.cli.verb_table import PROGRAM
 
 #: Commands with the same option from which on the page has it once. Chosen: it is the client's.
 _SHARED_BY = 10

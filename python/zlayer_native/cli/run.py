@@ -12,7 +12,6 @@ from typing import Any, NoReturn
 
 from zlayer_native.errors import NotSupported, ZLayerError
 from zlayer_native.process import exits, text
-from zlayer_native.process.child_process import die_with_parent
 
 #: Modules that other verbs need, and that an installation for workers alone lacks.
 _NOT_OF_WORKERS = frozenset({"httpx", "prometheus_client", "rich", "starlette", "typer", "uvicorn"})
@@ -30,7 +29,6 @@ def run() -> NoReturn:
         sys.exit(0)
     if sys.argv[1:2] == ["help"]:
         sys.argv = [sys.argv[0], *sys.argv[2:], "--help"]
-    die_with_parent()
     try:
         code = _run_verb()
     except ZLayerError as error:
@@ -61,6 +59,14 @@ def _run_verb() -> Any:
     Raises:
         NotSupported: the verb needs a package that is not installed.
     """
+    if sys.argv[1:] in (["-h"], ["--help"]):
+        from zlayer_native.cli.verb_table import overview
+
+        print(overview(), flush=True)
+        return exits.OK
+    from zlayer_native.process.child_process import die_with_parent
+
+    die_with_parent()
     verb = sys.argv[1] if len(sys.argv) > 1 else ""
     if verb == "worker":
         from zlayer_native.process.lean_imports import without

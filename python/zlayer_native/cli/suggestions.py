@@ -105,7 +105,7 @@ def configuration_keys() -> list[str]:
 
 def pages() -> list[str]:
     """Suggest the manual pages."""
-    from zlayer_native.cli.main import VERBS
+    from zlayer_native.cli.verb_table import VERBS
 
     return [*(name for name, _, _ in VERBS), "conf"]
 

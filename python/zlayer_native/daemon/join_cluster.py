@@ -11,12 +11,13 @@ from zlayer_native.cluster.bootstrap import api_address
 from zlayer_native.config.addresses import is_loopback, is_wildcard, parse_dial, split
 from zlayer_native.config.peers import RaftPeer
 from zlayer_native.daemon.settings import is_chosen
-from zlayer_native.enroll.join_server import JoinedServer, ServerDescription, join_server
+from zlayer_native.enroll.joined_server import JoinedServer
 from zlayer_native.errors import ConfigError
 
 if TYPE_CHECKING:
     from zlayer_native.config import Config, WorkerTierServer
     from zlayer_native.config.load import Resolved
+    from zlayer_native.enroll.join_server import ServerDescription
 
 
 def as_joined(found: Resolved, cluster: WorkerTierServer, *, raft: str | None = None) -> Config:
@@ -70,6 +71,7 @@ def join(
     """
     if JoinedServer.read(cluster.worker_ca_dir) is not None:
         return
+    from zlayer_native.enroll.join_server import join_server
     from zlayer_native.identity.passphrase import read_passphrase
     from zlayer_native.identity.token_file import read_token_file
 
@@ -122,6 +124,8 @@ def _api_listening(config: Config, own: RaftPeer) -> str:
 
 
 def _place(config: Config, cluster: WorkerTierServer, *, is_numbered: bool) -> ServerDescription:
+    from zlayer_native.enroll.join_server import ServerDescription
+
     own = next(peer for peer in cluster.peers if peer.id == cluster.node_id)
     if cluster.raft_bind and split(cluster.raft_bind)[1] == 0:
         raise ConfigError("--raft: a joining server needs a fixed port, not 0")

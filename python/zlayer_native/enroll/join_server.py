@@ -7,9 +7,8 @@ exists, all other files do.
 
 from __future__ import annotations
 
-import json
 from collections.abc import Sequence
-from dataclasses import asdict, dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 
 from cryptography.hazmat.primitives.asymmetric import ec
@@ -18,6 +17,7 @@ from zlayer_native._bridge.levels import feature_levels
 from zlayer_native._proto.zlayer.cluster.v1 import enrollment_pb2 as pb
 from zlayer_native.enroll.client import Expectation, Stub, call_with_key, check_expectation
 from zlayer_native.enroll.dial import Trust
+from zlayer_native.enroll.joined_server import JoinedServer
 from zlayer_native.enroll.retry import RetryPolicy
 from zlayer_native.errors import EnrollmentError, IdentityError, TokenInvalid
 from zlayer_native.identity import files, profiles, sealed
@@ -31,50 +31,7 @@ from zlayer_native.identity.names import member_uri
 from zlayer_native.identity.passphrase import Passphrase
 from zlayer_native.identity.token import decode
 
-_JOINED, _KEY = "server.json", "join.key"
-
-
-@dataclass(frozen=True, kw_only=True)
-class JoinedServer:
-    """The id and addresses under which this server has joined a cluster.
-
-    Attributes:
-        node_id: id that the cluster recorded.
-        raft_addr: `host:port` that the other servers dial.
-        api_addr: `host:port` of its HTTP API.
-    """
-
-    node_id: int
-    raft_addr: str
-    api_addr: str
-
-    @classmethod
-    def read(cls, folder: Path) -> JoinedServer | None:
-        """Read it from a server's CA folder; None where the server has not joined a cluster.
-
-        Raises:
-            IdentityError: other users can read the file, or it is damaged.
-        """
-        path = folder / _JOINED
-        if not files.exists(path):
-            return None
-        try:
-            # Read before a start sets the modes right that a volume has changed.
-            with files.judged_as_after_start():
-                return cls(**json.loads(files.read_private(path)))
-        except (ValueError, TypeError) as error:
-            raise IdentityError(f"{path} is damaged (cut short?)") from error
-
-    def moved(self, folder: Path, raft_addr: str) -> JoinedServer:
-        """Return the same server at another Raft address, and keep that for later starts.
-
-        Raises:
-            IdentityError: the file can't be written.
-        """
-        moved = replace(self, raft_addr=raft_addr)
-        if moved != self:
-            files.write_private(folder / _JOINED, json.dumps(asdict(moved)).encode() + b"\n")
-        return moved
+_KEY = "join.key"
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -132,7 +89,7 @@ async def join_server(
 
     pending = _PendingKey(folder)
     joined = await call_with_key(servers, trust, pending, retry or RetryPolicy(), join)
-    files.write_private(folder / _JOINED, json.dumps(asdict(joined)).encode() + b"\n")
+    joined.write(folder)
     pending.discard_pending_key()
     return joined
 

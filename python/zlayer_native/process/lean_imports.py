@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import importlib.util
 import sys
+import threading
 from collections.abc import Iterator
 
 
@@ -25,29 +26,53 @@ def without(name: str) -> Iterator[None]:
 
 
 def defer_init(name: str, **homes: str) -> None:
-    """Let submodules of a package be imported without running its `__init__`.
+    """Let a module be imported, and a package's submodules too, without running its code.
 
-    That runs when a name of the package itself is first asked for. Nothing happens if the package
-    is imported already, or not installed.
+    That runs when one of its names is first asked for. Nothing happens if the module is imported
+    already, or not installed. The packages above it are imported.
 
     Args:
-        name: of the package.
+        name: of the module or package.
         homes: names that it only passes on, each with the submodule that they come from.
     """
-    spec = None if name in sys.modules else importlib.util.find_spec(name)
-    if spec is None or (loader := spec.loader) is None:
+    try:
+        spec = None if name in sys.modules else importlib.util.find_spec(name)
+    except ModuleNotFoundError:  # A package above it.
         return
-    package = importlib.util.module_from_spec(spec)
+    if spec is None or (loader := spec.loader) is None or name in sys.modules:
+        return
+    module = importlib.util.module_from_spec(spec)
+    names, running, has_begun = vars(module), threading.RLock(), False
 
     def finish(attribute: str) -> object:
+        nonlocal has_begun
         if attribute in homes:
             return getattr(importlib.import_module(f"{name}.{homes[attribute]}"), attribute)
         # `inspect` and the like ask every module for such names.
-        if attribute.startswith("__") and attribute not in ("__all__", "__version__"):
-            raise AttributeError(f"module {name!r} has no attribute {attribute!r}")
-        del vars(package)["__getattr__"]
-        loader.exec_module(package)
-        return getattr(package, attribute)
+        if not attribute.startswith("__") or attribute in ("__all__", "__version__"):
+            with running:  # Other threads wait for the whole module.
+                if not has_begun:
+                    has_begun = True
+                    loader.exec_module(module)
+        if attribute in names:
+            return names[attribute]
+        if (own := names["__getattr__"]) is not finish:
+            return own(attribute)
+        raise AttributeError(f"module {name!r} has no attribute {attribute!r}")
 
-    vars(package)["__getattr__"] = finish
-    sys.modules[name] = package
+    names["__getattr__"] = finish
+    sys.modules[name] = module
+    parent, _, child = name.rpartition(".")
+    if parent:
+        setattr(sys.modules[parent], child, module)
+
+
+def skip_pydantic_plugins() -> None:
+    """Keep pydantic from searching all installed packages for plugins; for our own programs only.
+
+    `PYDANTIC_DISABLE_PLUGINS` would not save the imports for that search, and children inherit it.
+    """
+    name = "pydantic.plugin._loader"
+    defer_init(name)
+    if name in sys.modules:
+        vars(sys.modules[name]).setdefault("get_plugins", tuple)

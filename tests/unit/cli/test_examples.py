@@ -10,7 +10,7 @@ import pytest
 from typer.core import TyperCommand, TyperOption
 
 from zlayer_native.cli.command_tree import leaves, load
-from zlayer_native.cli.main import VERBS
+from zlayer_native.cli.verb_table import VERBS
 
 #: Pipes and redirections, which are the shell's.
 _SHELL = re.compile(r" [|<>] .*")

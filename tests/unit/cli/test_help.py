@@ -8,15 +8,16 @@ import sys
 import pytest
 
 from tests.unit.cli.running import Zlayerd
-from zlayer_native.cli.main import VERBS
+from zlayer_native.cli.main import command
+from zlayer_native.cli.verb_table import PROGRAM, VERBS, overview
 
 #: What no help may load.
 HEAVY = (
     "cryptography", "grpc", "httpx", "rich", "starlette", "uvicorn", "yaml",
     "zlayer_native._native",
 )  # fmt: skip
-#: typer reads a verb's options with it, but the list of verbs needs none.
-FIRST_HEAVY = (*HEAVY, "pydantic", "asyncio", "ssl")
+#: A verb needs these, but the list of verbs does not.
+FIRST_HEAVY = (*HEAVY, "pydantic", "typer", "asyncio", "ssl")
 _CODE = """
 import sys
 from zlayer_native.cli import main
@@ -66,4 +67,14 @@ def test_the_first_help_loads_little() -> None:
     text, loaded, count = help_of(heavy=FIRST_HEAVY)
     assert all(name in text for name, _, _ in VERBS)
     assert loaded == "[]"
-    assert count < 260
+    assert count < 150
+
+
+@pytest.mark.parametrize("columns", [20, 63, 80, 200])
+def test_the_first_help_is_what_typer_would_print(
+    monkeypatch: pytest.MonkeyPatch, columns: int
+) -> None:
+    monkeypatch.setenv("COLUMNS", str(columns))
+    root = command()
+    settings = root.context_settings
+    assert overview() == root.get_help(root.context_class(root, info_name=PROGRAM, **settings))

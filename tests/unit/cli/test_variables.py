@@ -8,7 +8,7 @@ from typer.core import TyperOption
 from tests.unit.cli.fake_cluster import FakeCluster
 from tests.unit.cli.running import Zlayerd
 from zlayer_native.cli.command_tree import leaves, load, name_variables
-from zlayer_native.cli.main import VERBS
+from zlayer_native.cli.verb_table import VERBS
 from zlayer_native.config.environment import OTHER_VARIABLES, read_environment
 from zlayer_native.config.keys import kinds
 from zlayer_native.daemon.worker_options import parse_options

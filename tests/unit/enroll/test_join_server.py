@@ -10,7 +10,8 @@ import pytest
 
 from tests.unit.enroll.cluster import QUICK_RETRY, RunningCluster, running_cluster
 from zlayer_native.enroll.client import enroll
-from zlayer_native.enroll.join_server import JoinedServer, ServerDescription, join_server
+from zlayer_native.enroll.join_server import ServerDescription, join_server
+from zlayer_native.enroll.joined_server import JoinedServer
 from zlayer_native.errors import EnrollmentError, IdentityError, TokenInvalid
 from zlayer_native.identity import sealed
 from zlayer_native.identity.authority import Authority

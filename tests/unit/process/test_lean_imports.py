@@ -5,6 +5,7 @@ from __future__ import annotations
 import importlib
 import sys
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -57,5 +58,24 @@ def test_nothing_is_deferred_of_a_package_that_is_loaded_or_missing(package: str
     module = importlib.import_module(package)
     defer_init(package)
     defer_init("no_such_package")
+    defer_init("no_such_package.module")
     assert sys.modules[package] is module
     assert "no_such_package" not in sys.modules
+
+
+def test_a_deferred_module_runs_once_and_all_threads_get_it_whole(
+    package: str, tmp_path: Path
+) -> None:
+    (tmp_path / package / "slow.py").write_text(
+        "import time, deferred\ndeferred.A += 1\ntime.sleep(0.05)\nC = 3\n"
+    )
+    defer_init(f"{package}.slow")
+    try:
+        importlib.import_module(f"{package}.slow")
+        parent = sys.modules[package]
+        assert parent.A == 1
+        with ThreadPoolExecutor(4) as threads:
+            assert list(threads.map(lambda _: parent.slow.C, range(4))) == [3] * 4
+        assert parent.A == 2
+    finally:
+        del sys.modules[f"{package}.slow"]

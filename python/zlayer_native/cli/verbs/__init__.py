@@ -1,1 +1,1 @@
-"""The verbs of `zlayerd`. `cli.main` has their table, and imports one when it is used."""
+"""The verbs of `zlayerd`. `cli.verb_table` lists them; each is imported when it is used."""

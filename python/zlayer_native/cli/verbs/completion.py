@@ -33,7 +33,8 @@ def completion(shell: Annotated[Shell, typer.Argument(metavar="bash|zsh|fish")])
     """
     from typer.completion import shell_complete
 
-    from zlayer_native.cli.main import COMPLETE_VARIABLE, PROGRAM, command, register_shells
+    from zlayer_native.cli.main import COMPLETE_VARIABLE, command, register_shells
+    from zlayer_native.cli.verb_table import PROGRAM
 
     register_shells()
     code = shell_complete(command(), {}, PROGRAM, COMPLETE_VARIABLE, f"source_{shell.value}")

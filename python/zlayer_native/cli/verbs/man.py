@@ -59,7 +59,7 @@ def man(
 def pages() -> dict[Path, Callable[[], str]]:
     """Return what makes each page, by the page's place in a folder of manual pages."""
     from zlayer_native import __version__
-    from zlayer_native.cli.main import PROGRAM, SUMMARY, VERBS
+    from zlayer_native.cli.verb_table import PROGRAM, SUMMARY, VERBS
     from zlayer_native.cli.verbs.man_page import configuration_page, program_page, verb_page
 
     version = f"zlayer-native {__version__}"

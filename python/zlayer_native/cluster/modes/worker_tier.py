@@ -25,7 +25,7 @@ from zlayer_native.cluster.port_identity import PortIdentity
 from zlayer_native.cluster.replica_material import serve_replica_material
 from zlayer_native.config import Config, WorkerTierServer
 from zlayer_native.enroll.control_state import CoreControlState
-from zlayer_native.enroll.join_server import JoinedServer
+from zlayer_native.enroll.joined_server import JoinedServer
 from zlayer_native.enroll.serve import serve as serve_enrollment
 from zlayer_native.enroll.service import EnrollmentService, LeaseTerms
 from zlayer_native.identity import files

@@ -12,7 +12,8 @@ _BACKLOG = 1024
 
 def bind_all(host: str, port: int) -> list[socket.socket]:
     """Return a listening socket for each address; with port 0 for the first one alone."""
-    found = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
+    name = host.encode() if host.isascii() else host  # Text loads the IDNA codec and its tables.
+    found = socket.getaddrinfo(name, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
     addresses = sorted({(family, address) for family, _, _, _, address in found})
     bound: list[socket.socket] = []
     absent: OSError | None = None

@@ -12,7 +12,7 @@ import pytest
 from tests.requirements import require
 from tests.unit.cli.running import Zlayerd
 from tests.unit.cli.terminal import terminal
-from zlayer_native.cli.main import VERBS
+from zlayer_native.cli.verb_table import VERBS
 
 
 @pytest.fixture

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from tests.unit.cli.running import Zlayerd
-from zlayer_native.cli.main import VERBS
+from zlayer_native.cli.verb_table import VERBS
 from zlayer_native.cli.verbs.man import pages
 from zlayer_native.config.since import SINCE
 

@@ -23,6 +23,18 @@ app = options.new_app()
 #: Default addresses of a server: reachable from this machine alone.
 _RAFT_ADDR, _API_ADDR = "127.0.0.1:3671", "127.0.0.1:3669"
 
+#: Modules that are imported for features which a server rarely or never uses; 2 MB together.
+_RARELY_USED = (
+    "calendar",  # Parsing of dates in `email`.
+    "google.protobuf.internal.python_message",  # The fallback for protobuf's C extension.
+    "gzip",  # The dashboard's files.
+    "html",  # Starlette's debug page.
+    "http.client",  # Starlette's texts for errors that have none.
+    "http.cookies",  # The dashboard's sign-in.
+    "logging.config",  # uvicorn's own logging.
+    "pkgutil",  # grpcio's own root certificates.
+)
+
 
 def single_server_defaults(raft: str | None = None) -> dict[str, Any]:
     """Return the defaults of `zlayerd server` without a configured cluster mode.
@@ -128,6 +140,8 @@ def server(
         zlayerd server --join servers.token --server 10.0.0.1:3670 --raft 10.0.0.2:3671
     """
     defer_init("uvicorn", Config="config")  # It imports a command line, with click.
+    for module in _RARELY_USED:
+        defer_init(module)
 
     from zlayer_native.config import WorkerTierServer
     from zlayer_native.config.display.plain import to_values
@@ -155,9 +169,7 @@ def server(
     check_raft(found.config, raft, knows_id=is_chosen(found, "cluster", "node_id"))
     cluster = supported(found.config)
     if isinstance(cluster, WorkerTierServer):
-        from zlayer_native.daemon import (
-            join_cluster,  # Brings grpc, which the other modes don't need.
-        )
+        from zlayer_native.daemon import join_cluster
 
         if join is not None:
             join_cluster.join(found, cluster, token_file=join, servers=servers or ())

@@ -14,7 +14,7 @@ from zlayer_native._bridge.recover import recover_alone, stopped_members
 from zlayer_native.cli.verbs.raft.stopped_server import StoppedServer
 from zlayer_native.config.addresses import is_loopback, is_wildcard, split
 from zlayer_native.enroll.address_race import first_of, ips_of
-from zlayer_native.enroll.join_server import JoinedServer
+from zlayer_native.enroll.joined_server import JoinedServer
 from zlayer_native.errors import ConfigError
 from zlayer_native.identity import files
 from zlayer_native.identity.authority_files import CA_PEM, is_there, read_cluster_id

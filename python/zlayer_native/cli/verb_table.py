@@ -1,0 +1,88 @@
+"""Table of verbs, and the text of `zlayerd --help`. Neither needs typer, which is slow to import."""
+
+from __future__ import annotations
+
+import shutil
+import textwrap
+
+from zlayer_native.process import exits
+
+PROGRAM = "zlayerd"
+SUMMARY = "A cluster manager for Linux: membership, services, jobs, locks and a key-value store."
+HELP_OPTIONS = ("-h", "--help")
+
+#: Verb, the module below `verbs` that has it as `app`, and its line in `zlayerd --help`.
+VERBS = (
+    ("dev", "daemons.dev", "Run a server and three workers locally, with a live status table."),
+    ("server", "daemons.server", "Run a server."),
+    ("worker", "daemons.worker", "Run a worker."),
+    ("init", "daemons.init", "Create a cluster's ID, CA and keys without starting a server."),
+    ("token", "access.token", "Create, list, inspect and revoke join tokens."),
+    ("api-token", "access.api_token", "Create, list, rotate and revoke tokens for the HTTP API."),
+    ("ca", "access.ca", "Show and replace the CA that signs all certificates."),
+    ("cert", "access.cert", "List certificates, when they expire, and who renews them."),
+    (
+        "context",
+        "access.context",
+        "Save connection settings for clusters, and switch between them.",
+    ),
+    ("node", "node", "List, inspect, drain and remove nodes."),
+    (
+        "client",
+        "node.client_identities",
+        "List and remove clients: programs that use the cluster but are not nodes.",
+    ),
+    ("service", "service", "Deploy services and manage their replicas."),
+    ("run", "job.run", "Run a command on the cluster, as if it were local."),
+    ("job", "job", "Run jobs: single tasks, arrays, gangs and schedules."),
+    ("secret", "access.secret", "Store, list and remove the secrets of services."),
+    ("kv", "values.kv", "Read, write and watch keys and values."),
+    ("lock", "values.lock", "Run a command while holding a lock."),
+    ("elect", "values.elect", "Run a command on the elected machine only."),
+    ("raft", "raft", "Manage servers, leadership and backups."),
+    ("status", "status", "Show a summary of the cluster's status."),
+    ("ui", "ui", "Open the dashboard in a browser."),
+    ("clock", "clock", "Check the servers' clocks."),
+    ("events", "events", "Print or follow the cluster's event log."),
+    ("log-level", "log_level", "Change the log level of a running server."),
+    ("systemd", "daemons.systemd", "Print unit files for systemd."),
+    (
+        "config",
+        "daemons.config",
+        "Validate or show a configuration, and list all keys.",
+    ),
+    ("debug", "debug", "Collect diagnostic information for a bug report."),
+    ("bench", "bench", "Benchmark heartbeats, commits and more on this machine."),
+    ("version", "version", "Show version information."),
+    ("completion", "completion", "Print a shell completion script."),
+    ("man", "man", "Print a manual page, or write all of them."),
+)
+
+#: Columns that typer's help uses at least and at most.
+_WIDTH_MIN, _WIDTH_MAX = 50, 78
+
+
+def exit_codes() -> str:
+    """Return the list of exit codes, with its heading."""
+    lines = (f"{code:>5}  {meaning}" for code, meaning in exits.MEANINGS.items())
+    return "\n".join(["Exit codes:", *lines])
+
+
+def overview() -> str:
+    """Return the text of `zlayerd --help`, in the layout of the verbs' own help."""
+    width = max(_WIDTH_MIN, min(shutil.get_terminal_size().columns - 2, _WIDTH_MAX))
+
+    def wrapped(first: str, text: str) -> str:
+        return textwrap.fill(text, width, initial_indent=first, subsequent_indent=" " * len(first))
+
+    longest = max(len(name) for name, _, _ in VERBS)
+    verbs = [wrapped(f"  {name:{longest}}  ", summary) for name, _, summary in VERBS]
+    return "\n\n".join(
+        [
+            f"Usage: {PROGRAM} [OPTIONS] COMMAND [ARGS]...",
+            wrapped("  ", SUMMARY),
+            f"Options:\n  {', '.join(HELP_OPTIONS)}  Show this message and exit.",
+            "\n".join(["Commands:", *verbs]),
+            textwrap.indent(exit_codes(), "  "),
+        ]
+    )
