@@ -54,6 +54,7 @@ _OPTIONS = (
     ("grpc.max_connection_age_grace_ms", 5_000),
     ("grpc.compression_enabled_algorithms_bitset", 1),
     ("grpc.so_reuseport", 0),
+    ("grpc.enable_channelz", 0),  # Records of every connection and call, which nobody reads.
 )
 
 

@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+import hashlib
 from collections.abc import Sequence
 
 from cryptography.hazmat.primitives.asymmetric import ed25519
 
 from zlayer_native.identity.claims import Claims, SignedClaims
-from zlayer_native.identity.token import decode, encode, verify
+from zlayer_native.identity.token import check_time, decode, encode, verify
+
+#: Genuine tokens that are remembered. Chosen: a fleet enrols with few tokens at a time.
+_REMEMBERED_MAX = 16
 
 
 class TokenSigner:
@@ -19,6 +23,8 @@ class TokenSigner:
         self._cluster_id = cluster_id
         self._key = key
         self._ca_ders = ca_ders
+        #: What `verify` returned under these CAs, by the line's hash: the line itself is a secret.
+        self._genuine: dict[bytes, tuple[SignedClaims, bool]] = {}
 
     def __repr__(self) -> str:
         return f"TokenSigner({self._cluster_id!r})"
@@ -31,6 +37,7 @@ class TokenSigner:
     def trust(self, ca_ders: Sequence[bytes]) -> None:
         """Name these CAs in new tokens, in place of those before; the signing one first."""
         self._ca_ders = ca_ders
+        self._genuine = {}
 
     def issue(self, claims: Claims) -> str:
         """Return the line of a token with a new id: a secret, returned once and stored nowhere.
@@ -50,4 +57,13 @@ class TokenSigner:
 
     def verify_with_format(self, line: str, now_s: float) -> tuple[SignedClaims, bool]:
         """As `verify`; also return whether the line has the format of release 2d6d296."""
-        return verify(line, self._key, self._cluster_id, self._ca_ders, now_s)
+        genuine = self._genuine  # Before the CAs are read: `trust` replaces both.
+        hashed = hashlib.sha256(line.encode(errors="surrogatepass")).digest()
+        if (found := genuine.get(hashed)) is not None:
+            check_time(found[0], now_s)
+            return found
+        found = verify(line, self._key, self._cluster_id, self._ca_ders, now_s)
+        if len(genuine) >= _REMEMBERED_MAX:
+            genuine.clear()
+        genuine[hashed] = found
+        return found

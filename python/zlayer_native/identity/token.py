@@ -144,7 +144,7 @@ def verify(
         raise _wrong_cluster()
     if ca_ders[0] not in carried:
         raise not_admitted(token.jti, "belongs to a CA that has been replaced: make a new token")
-    _check_time(token, now_s)
+    check_time(token, now_s)
     return token, is_first
 
 
@@ -192,7 +192,12 @@ def _wrong_cluster() -> TokenInvalid:
     return TokenInvalid("the token is for another cluster", code="wrong_cluster")
 
 
-def _check_time(token: SignedClaims, now_s: float) -> None:
+def check_time(token: SignedClaims, now_s: float) -> None:
+    """Check that a genuine token is valid at this time, in Unix seconds.
+
+    Raises:
+        TokenInvalid: it is not valid yet, or has expired.
+    """
     if token.created_s > now_s + _SKEW_SECS:
         made = datetime.fromtimestamp(token.created_s, UTC)
         raise not_admitted(

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from dataclasses import replace
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -123,3 +124,31 @@ def test_a_machine_is_told_what_is_wrong_with_its_line(authority: Authority) -> 
         with pytest.raises(TokenInvalid, match=f"not a usable token: .*({why})") as refused:
             decode(damaged)
         assert line[20:40] not in str(refused.value)
+
+
+def test_a_token_that_was_verified_still_expires_and_ends_with_its_ca(tmp_path: Path) -> None:
+    authority = Authority.create(tmp_path / "cluster", "c1")
+    signer = authority.token_signer
+    line = signer.issue(claims())
+    assert signer.verify(line, NOW) is signer.verify(line, NOW + 1), "it is remembered"
+    for other in (line[:-8] + "A" * 8, line + "A", line + "\ud800"):
+        with pytest.raises(TokenInvalid):
+            signer.verify(other, NOW)
+    with pytest.raises(TokenInvalid, match="expired"):
+        signer.verify(line, NOW + 3600)
+    with pytest.raises(TokenInvalid, match="not valid before"):
+        signer.verify(line, NOW - 86_400)
+    signer.trust(Authority.create(tmp_path / "next", "c1").ca_der_list)
+    with pytest.raises(TokenInvalid, match="CA that has been replaced"):
+        signer.verify(line, NOW)
+
+
+def test_only_a_few_tokens_are_remembered(authority: Authority) -> None:
+    signer = authority.token_signer
+    line = signer.issue(claims())
+    first = signer.verify(line, NOW)
+    for _ in range(100):
+        signer.verify(signer.issue(claims()), NOW)
+    again = signer.verify(line, NOW)
+    assert again == first
+    assert again is not first
