@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import signal
 from collections.abc import Mapping
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
-from zlayer_native._bridge.generated.session import ReplicaStatus
 from zlayer_native.replicas.cause import cause_of
+
+if TYPE_CHECKING:
+    from zlayer_native._bridge.generated.session import ReplicaStatus
 
 #: Begins the detail of a replica that does not run because of its machine; only people read it.
 NODE_FAULT = "node fault: "

@@ -13,6 +13,7 @@ from zlayer_native.api_client.connection import Remote
 from zlayer_native.api_client.patient_reader import PatientReader
 from zlayer_native.cli import options, output
 from zlayer_native.cli.output import Format
+from zlayer_native.cli.verbs.service.guard_notes import readable
 from zlayer_native.cli.verbs.service.lookup import Name, path_of
 from zlayer_native.errors import ApiError
 from zlayer_native.process import exits
@@ -134,6 +135,7 @@ def print_blocks(form: Format, blocks: Iterable[Piece]) -> None:
                 output.line(form, line)
         elif form is Format.NAME:
             output.names(replica for _ in lines_of(block))
+        elif block["stream"] == "guard":
+            output.plain_lines(f"{replica} * ", readable(block["text"]))
         else:
-            mark = "*" if block["stream"] == "guard" else "|"
-            output.plain_lines(f"{replica} {mark} ", block["text"])
+            output.plain_lines(f"{replica} | ", block["text"])

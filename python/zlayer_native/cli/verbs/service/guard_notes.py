@@ -1,0 +1,40 @@
+"""The guard's lines in a replica's log, as people read them."""
+
+from __future__ import annotations
+
+import json
+from typing import Any
+
+from zlayer_native.process.text import size, span
+from zlayer_native.replicas.status import exit_text
+
+#: Begins the line about the end of a process; the rest of it is JSON.
+_ENDED = "ended: "
+
+
+def readable(lines: str) -> str:
+    """Return lines of the guard with each record of a process's end as a sentence."""
+    return "\n".join(map(_readable_line, lines.split("\n")))
+
+
+def _readable_line(line: str) -> str:
+    if not line.startswith(_ENDED):
+        return line
+    try:
+        end = json.loads(line.removeprefix(_ENDED))
+        return f"ended after {span(end['ran_ms'])}: {_why(end)}"
+    except (ValueError, TypeError, KeyError, OverflowError, RecursionError):
+        return line  # Cut short, or of another version.
+
+
+def _why(end: dict[str, Any]) -> str:
+    """Say why, with the figures that the short text of a status leaves out."""
+    match end:
+        case {"reason": "timeout", "after_ms": limit_ms}:
+            return f"timed out (limit {span(limit_ms)})"
+        case {"reason": "stopped", "killed": True}:
+            return "killed, because it did not stop in time"
+        case {"reason": "oom", "limit": int(limit)}:
+            return f"out of memory (limit {size(limit)})"
+        case _:
+            return exit_text(end)
