@@ -22,8 +22,6 @@ sys.path.insert(0, str(ROOT))
 from benches.peers.waiting import wait  # noqa: E402 - after the path is set
 from zlayer_native.bench.local_cluster import LocalCluster  # noqa: E402
 
-#: Numbers of servers.
-SERVERS = (1, 3)
 #: Seconds until what a start leaves behind is over: first samples, a look at the labels.
 SETTLE_SECS = 15.0
 WORKER = "worker-1"
@@ -74,10 +72,12 @@ def main() -> None:
     """Measure one server and its worker, then three servers."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--seconds", type=float, default=15, help="of each measurement")
+    parser.add_argument("--alone", action="store_true", help="leave out the three servers")
     args = parser.parse_args()
     if os.geteuid() != 0:
         raise SystemExit("only root may read the memory of a daemon")
-    alone, three = (measure(servers, args.seconds) for servers in SERVERS)
+    alone = measure(1, args.seconds)
+    three = {} if args.alone else measure(3, args.seconds)
     of_three = [figures for name, figures in three.items() if name.startswith("server")]
     print(json.dumps({**alone, "of_three": of_three}))
 

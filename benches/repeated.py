@@ -8,7 +8,7 @@ import json
 import os
 import subprocess
 import sys
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -46,12 +46,18 @@ BENCHES = {
     ),
     "startup": Bench("start-up times", "python benches/startup.py"),
     "idle": Bench("a server and a worker while nothing happens", "python benches/idle.py"),
+    "enrolment": Bench("server CPU for an enrolment", "python benches/enrolment.py --rounds 1"),
     "lost-hosts": Bench(
         "lost leaders and workers until they are noticed", "python benches/lost_hosts.py"
     ),
     "lossy-network": Bench(
         "false suspects among 1,000 workers at 2 % packet loss, and dead hosts among them",
         "python benches/lossy_network.py --seconds 600",
+        repeats=1,
+    ),
+    "lossy-ten-thousand": Bench(
+        "false suspects among 10,000 workers at 2 % packet loss, and dead hosts among them",
+        "python benches/lossy_network.py --workers 10000 --seconds 60",
         repeats=1,
     ),
     "dashboard": Bench(
@@ -100,10 +106,12 @@ def main() -> None:
     parser.add_argument("--repeats", type=int, default=5)
     parser.add_argument("--patience", type=float, default=60, help="seconds to wait for quiet")
     parser.add_argument("--folder", type=Path, default=ROOT / "benches" / "results")
+    parser.add_argument("words", nargs="*", help="after --: further arguments of the benchmark")
     args = parser.parse_args()
     require_optimised_core()
     for name in args.only:
         bench, failed = BENCHES[name], list[str]()
+        bench = replace(bench, command=" ".join([bench.command, *args.words]))
         repeats = bench.repeats or args.repeats
         run = partial(once, bench, args.patience)
         report = {
