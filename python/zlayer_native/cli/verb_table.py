@@ -1,4 +1,4 @@
-"""Table of verbs, and the text of `zlayerd --help`. Neither needs typer, which is slow to import."""
+"""Table of verbs, and the text of `zlayerd --help`. Neither needs typer, which loads slowly."""
 
 from __future__ import annotations
 

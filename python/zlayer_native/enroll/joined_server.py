@@ -1,4 +1,4 @@
-"""The record that a server keeps of its join. Every start reads it, without the client of a join."""
+"""The record that a server keeps of its join. Every start reads it, without the join client."""
 
 from __future__ import annotations
 
