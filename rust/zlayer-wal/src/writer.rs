@@ -126,12 +126,16 @@ impl Writer {
             self.buffer.resize(length + self.limits.prepare_bytes, 0);
             self.tail.prepared = end + self.limits.prepare_bytes;
         }
-        let path = self.path();
         write_all(self.tail.file.as_mut(), &self.buffer, self.tail.end as u64)
-            .map_err(|error| WalError::io("write", &path, error))?;
-        self.sync().map_err(|error| WalError::io("sync", &path, error))?;
+            .map_err(|error| WalError::io("write", &self.path(), error))?;
+        self.sync().map_err(|error| WalError::io("sync", &self.path(), error))?;
         self.tail.end = end;
         self.link = after;
+        if self.buffer.len() > length {
+            // The room for the zeros is most of an idle log's memory.
+            self.buffer.clear();
+            self.buffer.shrink_to(length);
+        }
         self.meters.appended.fetch_add(after.index - first, Ordering::Relaxed);
         Ok(first)
     }
