@@ -25,7 +25,7 @@ use crate::accept;
 use crate::batcher::Batcher;
 use crate::dial::dial_any;
 use crate::peer_identity;
-use crate::session::H2Client;
+use crate::session::{H2Client, WholeRequests};
 
 /// Time limit from the first packet to HTTP/2. Chosen: a handshake on a busy machine.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
@@ -220,7 +220,7 @@ async fn start(socket: TlsStream<TcpStream>, is_pinged: bool) -> hyper::Result<H
         .keep_alive_interval(is_pinged.then_some(KEEPALIVE_INTERVAL))
         .keep_alive_timeout(KEEPALIVE_TIMEOUT)
         .keep_alive_while_idle(true)
-        .handshake(TokioIo::new(socket))
+        .handshake(TokioIo::new(WholeRequests::new(socket)))
         .await?;
     tokio::spawn(async move {
         if let Err(error) = connection.await {

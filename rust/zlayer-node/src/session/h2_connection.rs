@@ -20,6 +20,7 @@ use tonic::body::Body;
 use super::error_capturing_io::{CapturedError, ErrorCapturingIo};
 use super::failure::{Failure, describe};
 use super::h2_client::H2Client;
+use super::whole_requests::WholeRequests;
 use crate::inherited::ForkEntry;
 
 /// Time for queued frames and GOAWAY to go out after a close. Chosen.
@@ -68,7 +69,7 @@ pub(super) async fn start_on(
 ) -> Result<(http2::SendRequest<Body>, H2Connection), Failure> {
     let new_tasks = TaskList::default();
     let (requests, http) = builder(new_tasks.clone())
-        .handshake(TokioIo::new(socket))
+        .handshake(TokioIo::new(WholeRequests::new(socket)))
         .await
         .map_err(|error| Failure::lost(socket_error.get().unwrap_or_else(|| describe(&error))))?;
     let (http, tasks) = (Some(Box::pin(http) as Http), Vec::new());
@@ -168,5 +169,44 @@ impl H2ConnectionTask {
 impl Drop for H2ConnectionTask {
     fn drop(&mut self) {
         self.0.abort();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)] // A test fails by panicking.
+
+    use std::future::poll_fn;
+
+    use bytes::Bytes;
+    use http_body_util::Full;
+
+    use super::*;
+    use crate::frames::{FrameWriter, Pipe};
+
+    /// Poll a connection until it writes; return what that poll wrote.
+    async fn next_write(connection: &mut H2Connection, pipe: &Pipe) -> Vec<u8> {
+        poll_fn(|cx| {
+            assert!(Pin::new(&mut *connection).poll(cx).is_pending());
+            let mut frames = FrameWriter::default();
+            pipe.forward(cx, &mut frames);
+            let bytes = frames.into_bytes();
+            if bytes.is_empty() { Poll::Pending } else { Poll::Ready(bytes) }
+        })
+        .await
+    }
+
+    #[tokio::test]
+    async fn a_request_is_written_at_once_with_its_body_or_without_one() {
+        let pipe = Pipe::default();
+        let (mut requests, mut connection) =
+            start_on(pipe.clone(), CapturedError::default()).await.unwrap();
+        next_write(&mut connection, &pipe).await;
+        let request = |body| http::Request::post("https://a/b").body(body).unwrap();
+        let body = Body::new(Full::new(Bytes::from_static(b"the body")));
+        let _first = requests.send_request(request(body));
+        assert!(next_write(&mut connection, &pipe).await.ends_with(b"the body"));
+        let _second = requests.send_request(request(Body::empty()));
+        next_write(&mut connection, &pipe).await;
     }
 }

@@ -30,6 +30,7 @@ mod options;
 mod outbox;
 mod protocol;
 mod servers;
+mod whole_requests;
 mod worker;
 
 pub use assignments::{Assignments, PlanView, Running};
@@ -49,6 +50,7 @@ pub use logs_answer::LogsAnswer;
 pub use options::{SessionOptions, Timing, parse_server};
 pub use protocol::SessionConfig;
 pub(crate) use servers::Servers;
+pub(crate) use whole_requests::WholeRequests;
 #[cfg(feature = "schema")]
 pub(crate) use worker::StateView;
 pub use worker::WorkerSession;
