@@ -85,7 +85,10 @@ impl Queue {
         waiting.records += 1;
         waiting.bytes += record.len();
         waiting.jobs.push_back(Job::Append { record, done });
-        if waiting.jobs.len() == 1 {
+        let is_first = waiting.jobs.len() == 1;
+        // Unlocked first: the log's thread would wake only to wait for the lock, and need a second wake-up.
+        drop(waiting);
+        if is_first {
             self.arrived.notify_one();
         }
         Ok(())
