@@ -1,11 +1,12 @@
 //! Shared access to the control state: many readers, and the log that applies to it.
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, TryLockError};
 
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::{Notify, watch};
 use tokio::task::block_in_place;
-use zlayer_core::command::{Entry, Outcome};
+use zlayer_core::command::{Command, Entry, Outcome};
 use zlayer_core::state::State;
 
 use crate::lock_turns::{LockTurn, LockTurns};
@@ -17,13 +18,24 @@ pub struct StateView {
     lock_turns: LockTurns,
     values: watch::Sender<u64>,
     assignments: watch::Sender<u64>,
+    /// Raised while the state is locked for writing.
+    other_changes: AtomicU64,
+}
+
+/// Whether a command can change nothing but values.
+fn writes_only_values(command: &Command) -> bool {
+    match command {
+        Command::Batch { writes } => writes.iter().all(|write| write.write_bytes().is_some()),
+        _ => command.write_bytes().is_some(),
+    }
 }
 
 impl StateView {
     pub(crate) fn new(state: State) -> Self {
         let values = watch::channel(state.values_revision()).0;
         let assignments = watch::channel(state.assignments_revision()).0;
-        Self { state: RwLock::new(state), lock_turns: LockTurns::default(), values, assignments }
+        let (lock_turns, other_changes) = Default::default();
+        Self { state: RwLock::new(state), lock_turns, values, assignments, other_changes }
     }
 
     /// Calls `look` with the state. The log can't apply meanwhile, so `look` should copy what is needed and return
@@ -47,6 +59,11 @@ impl StateView {
         self.assignments.subscribe()
     }
 
+    /// Returns a count that grows whenever more than values may have changed. It includes all that the caller has read before.
+    pub fn other_changes(&self) -> u64 {
+        self.other_changes.load(Ordering::Acquire)
+    }
+
     /// Returns a copy, which shares its records with the state.
     pub(crate) fn copy(&self) -> State {
         self.read().clone()
@@ -55,6 +72,9 @@ impl StateView {
     /// Applies an entry. Returns its outcome and the newest event's revision after it.
     pub(crate) fn apply(&self, index: u64, entry: &Entry) -> (Outcome, u64) {
         let mut state = self.write();
+        if !writes_only_values(&entry.command) {
+            self.other_changes.fetch_add(1, Ordering::Release);
+        }
         let outcome = state.apply(index, entry);
         let revision = state.revision();
         let (values, assignments) = (state.values_revision(), state.assignments_revision());
@@ -68,6 +88,7 @@ impl StateView {
     pub(crate) fn replace(&self, state: State) {
         let (values, assignments) = (state.values_revision(), state.assignments_revision());
         let mut current = self.write();
+        self.other_changes.fetch_add(1, Ordering::Release);
         let old = std::mem::replace(&mut *current, state);
         // Readers do not wait until it is dropped.
         drop(current);
@@ -87,7 +108,6 @@ impl StateView {
     /// Moves the applied index on, so that the next entry is out of order.
     #[cfg(test)]
     pub(crate) fn apply_for_test(&self, index: u64) {
-        use zlayer_core::command::Command;
         let command = Command::HoldExpiry { due: 0, leases: 0 };
         self.apply(index, &Entry { stamp_ms: zlayer_core::time::UnixMs(0), command });
     }
@@ -111,5 +131,32 @@ impl StateView {
     fn read(&self) -> RwLockReadGuard<'_, State> {
         // A panic while applying stops the log, so the state that is read is its last one.
         self.state.read().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use zlayer_core::time::UnixMs;
+
+    use super::*;
+
+    #[test]
+    fn all_but_writes_of_values_count_as_other_changes() {
+        let view = StateView::new(State::new("test".into()));
+        let write = Command::Transact { conditions: Vec::new(), writes: Vec::new() };
+        let grants = Command::SetGrants { node_id: 1, add: Vec::new(), remove: Vec::new() };
+        let commands = [
+            (write.clone(), 0),
+            (Command::Batch { writes: vec![write.clone(), write.clone()] }, 0),
+            (grants.clone(), 1),
+            (Command::Batch { writes: vec![write, grants] }, 2),
+        ];
+        for (command, count) in commands {
+            let index = view.with_state(State::applied_index) + 1;
+            view.apply(index, &Entry { stamp_ms: UnixMs(0), command });
+            assert_eq!(view.other_changes(), count);
+        }
+        view.replace(view.copy());
+        assert_eq!(view.other_changes(), 3);
     }
 }

@@ -14,6 +14,7 @@ mod message_budget;
 mod nodes;
 pub(super) mod service;
 mod service_watch;
+mod thread_wakeups;
 mod value_watch;
 mod values;
 mod watching;

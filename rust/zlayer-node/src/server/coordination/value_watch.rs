@@ -24,13 +24,26 @@ pub(super) struct ValueWatch {
     wants_mark: bool,
     /// The cursor has taken over all changes that the state had at the last look.
     has_followed: bool,
+    /// Count of the state's other changes at the last check of the caller's grant.
+    checked: Option<u64>,
 }
 
 impl ValueWatch {
     pub(super) fn new(state: &State, request: v1::WatchValuesRequest) -> Self {
         let v1::WatchValuesRequest { prefix, after_revision, after_mark } = request;
         let cursor = ValueCursor::new(state, prefix, after_revision, after_mark.unwrap_or(0));
-        Self { cursor, told: after_revision, wants_mark: after_mark.is_some(), has_followed: false }
+        let wants_mark = after_mark.is_some();
+        Self { cursor, told: after_revision, wants_mark, has_followed: false, checked: None }
+    }
+
+    /// Check that the caller may see all that the cursor has taken over. Writes of values change nobody's grants.
+    fn check(&mut self, caller: &Caller) -> Result<(), Status> {
+        let other_changes = Some(caller.sessions.common.state.other_changes());
+        if self.checked != other_changes {
+            caller.check_now(Grant::ReadValues(self.cursor.prefix().to_owned()))?;
+            self.checked = other_changes;
+        }
+        Ok(())
     }
 }
 
@@ -38,15 +51,16 @@ impl Cursor for ValueWatch {
     type Response = v1::WatchValuesResponse;
 
     fn next(&mut self, caller: &Caller) -> Result<Option<Self::Response>, Status> {
-        caller.check_now(Grant::ReadValues(self.cursor.prefix().to_owned()))?;
-        if !mem::take(&mut self.wants_mark) {
+        let wants_mark = mem::take(&mut self.wants_mark);
+        if !wants_mark {
             // It takes over none while earlier news is still to be sent.
             self.has_followed = !self.cursor.has_news();
             caller.sessions.common.state.with_state(|state| self.cursor.follow(state));
-            let is_early = self.cursor.revision() < self.told.saturating_add(PROGRESS_REVISIONS);
-            if !self.cursor.has_news() && is_early {
-                return Ok(None);
-            }
+        }
+        self.check(caller)?;
+        let is_early = self.cursor.revision() < self.told.saturating_add(PROGRESS_REVISIONS);
+        if !wants_mark && !self.cursor.has_news() && is_early {
+            return Ok(None);
         }
         let ValuesNews { changes, revision, mark, reset, more } = self.cursor.take_part();
         self.told = revision;

@@ -11,6 +11,7 @@ use tokio::time::{Instant, sleep_until};
 use tonic::Status;
 
 use super::caller::Caller;
+use super::thread_wakeups::on_this_thread;
 
 /// Responses that one server sends to all watches together a second, when all have news all the time. Chosen: some tenth of a
 /// core. Changes that come faster go into one response.
@@ -44,7 +45,7 @@ pub(super) fn watch<C: Cursor>(
     cursor: C,
     changes: watch::Receiver<u64>,
 ) -> Responses<C::Response> {
-    let start = Some((Watcher::new(caller), cursor, changes, Pace::default()));
+    let start = Some((Watcher::new(caller), cursor, on_this_thread(changes), Pace::default()));
     Box::pin(stream::unfold(start, |state| async {
         let (watcher, mut cursor, mut changes, mut pace) = state?;
         let mut is_idle = cursor.is_caught_up();

@@ -1,0 +1,96 @@
+//! Passes a change on to the watches of one I/O thread.
+//!
+//! Waking a task of another thread takes a lock and a system call. The thread that applies the log would make one for each watch,
+//! and send no heartbeat meanwhile. So it wakes one task on each I/O thread, and that task wakes the thread's watches.
+
+use std::cell::RefCell;
+use std::sync::{Arc, Weak};
+
+use tokio::sync::watch::{Receiver, Sender};
+
+/// A channel, and its copy for this thread.
+struct Copied {
+    source: Receiver<u64>,
+    local: Sender<u64>,
+}
+
+thread_local! {
+    /// The channels that are watched on this thread. Each is owned by its task.
+    static COPIES: RefCell<Vec<Weak<Copied>>> = const { RefCell::new(Vec::new()) };
+}
+
+/// Return a receiver that changes after each change of `source`, and is closed when that is.
+///
+/// Must be called on a single-threaded runtime: a copy ends with its last receiver, and no new one may be made in between.
+pub(super) fn on_this_thread(source: Receiver<u64>) -> Receiver<u64> {
+    COPIES.with_borrow_mut(|copies| {
+        copies.retain(|copy| copy.strong_count() > 0);
+        let mut known = copies.iter().filter_map(Weak::upgrade);
+        if let Some(copy) = known.find(|copy| copy.source.same_channel(&source)) {
+            return copy.local.subscribe();
+        }
+        let local = Sender::new(*source.borrow());
+        let (receiver, copy) = (local.subscribe(), Arc::new(Copied { source, local }));
+        copies.push(Arc::downgrade(&copy));
+        tokio::spawn(pass_on(copy));
+        receiver
+    })
+}
+
+/// Copy each change until either channel is closed.
+async fn pass_on(copy: Arc<Copied>) {
+    let mut source = copy.source.clone();
+    loop {
+        tokio::select! {
+            changed = source.changed() => if changed.is_err() { return },
+            () = copy.local.closed() => return,
+        }
+        let newest = *source.borrow_and_update();
+        copy.local.send_replace(newest);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)] // A test fails by panicking.
+
+    use super::*;
+
+    #[tokio::test]
+    async fn the_source_wakes_one_task_however_many_watch() {
+        let (source, other) = (Sender::new(0), Sender::new(0));
+        let unrelated = on_this_thread(other.subscribe());
+        let mut watches = vec![on_this_thread(source.subscribe())];
+        source.send_replace(1);
+        watches[0].changed().await.unwrap();
+        let receivers = source.receiver_count();
+        watches.extend((0..100).map(|_| on_this_thread(source.subscribe())));
+        assert_eq!(source.receiver_count(), receivers);
+        source.send_replace(2);
+        for watch in &mut watches {
+            watch.changed().await.unwrap();
+            assert_eq!(*watch.borrow(), 2);
+        }
+        assert!(!unrelated.has_changed().unwrap());
+    }
+
+    #[tokio::test]
+    async fn a_copy_ends_with_its_last_watch_and_the_next_watch_begins_another() {
+        let source = Sender::new(0);
+        drop(on_this_thread(source.subscribe()));
+        source.closed().await;
+        let mut watch = on_this_thread(source.subscribe());
+        source.send_replace(1);
+        watch.changed().await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn watches_get_the_last_change_and_then_the_end_of_the_source() {
+        let source = Sender::new(0);
+        let mut watch = on_this_thread(source.subscribe());
+        source.send_replace(1);
+        drop(source);
+        watch.changed().await.unwrap();
+        assert!(watch.changed().await.is_err());
+    }
+}
