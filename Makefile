@@ -251,7 +251,7 @@ bench-clients-compare: build-release etcd ## Durable puts and one lock by client
 
 .PHONY: bench-watches-compare
 bench-watches-compare: build-release etcd ## 10,000 connections that watch changes, ours and etcd's, in one run
-	$(BIN)/python benches/peers/watches.py
+	$(BIN)/python benches/peers/watches.py --rounds 1
 
 .PHONY: bench-lock-storm
 bench-lock-storm: build-release etcd ## 1,000 clients on one lock while holders and leaders die, ours and etcd's; takes 20 minutes

@@ -175,6 +175,7 @@ def main() -> None:
         for name, figures in rounds["zlayer_by"].items():
             if rate := figures.get("commits_per_second"):
                 print(f"{depth} in flight, commits/s by {name}: {shown(rate)}")
+                print(f"{depth} in flight, p50 by {name}: {shown(figures['p50_ms'])}")
     for each in [*left_out, *failed]:
         print(each)
 

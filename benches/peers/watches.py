@@ -2,7 +2,9 @@
 
 Each of N connections over mTLS has two watches: at ours of values and of nodes, at etcd of two
 prefixes. The same program in Rust opens and reads them, writes the changes and measures the time to
-each watcher. Stores run in turn; their figures are in `benches/results/`.
+each watcher. Ours runs twice: with workers, which also keep a session on each connection, and with
+plain gRPC connections, which is all that etcd's watchers have. Stores run in turns, in a shuffled
+order; their figures are in `benches/results/`.
 """
 
 from __future__ import annotations
@@ -10,9 +12,10 @@ from __future__ import annotations
 import argparse
 import datetime
 import json
+import random
 import sys
 import tempfile
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -26,14 +29,14 @@ from benches.peers.own_bench import zlayerd_bench  # noqa: E402
 from benches.peers.peer_load import build_peer_load, run_peer_load  # noqa: E402
 from benches.peers.provenance import commit, machine, require_optimised_core  # noqa: E402
 from benches.peers.raft_etcd import EtcdTrio  # noqa: E402
-from benches.peers.turns import attempt  # noqa: E402
+from benches.peers.turns import attempt, ratios, shown  # noqa: E402
 from benches.peers.waiting import wait_quiet  # noqa: E402
 from zlayer_native.bench.watches import changes_of  # noqa: E402
 
 
-def ours(args: argparse.Namespace) -> dict[str, Any]:
+def ours(args: argparse.Namespace, flags: Sequence[str] = ()) -> dict[str, Any]:
     words = ["--workers", args.watchers, "--rate", args.rate, "--seconds", args.seconds]
-    return zlayerd_bench("watches", *words)
+    return zlayerd_bench("watches", *words, *flags)
 
 
 def etcd(program: Path, args: argparse.Namespace) -> dict[str, Any]:
@@ -57,13 +60,26 @@ def etcd(program: Path, args: argparse.Namespace) -> dict[str, Any]:
             return run_peer_load({"kind": "etcd_watches", "peer": peer, "changes": changes})
 
 
+def p50_ratios(rounds: Sequence[dict[str, Any]]) -> dict[str, dict[str, float] | None]:
+    """Return median and spread of our time to a watcher, divided by etcd's of the same round."""
+    values: dict[str, list[Any]] = {}
+    for one in rounds:
+        values.setdefault(one["store"], []).append(one.get("values"))
+    return {
+        f"{own} by {other}": ratios(values[own], values[other], "p50_ms")
+        for own in sorted(values)
+        for other in sorted(values)
+        if own.startswith("zlayer") and other.startswith("etcd")
+    }
+
+
 def main() -> None:
     """Run the comparison and write the result file."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--watchers", type=int, default=10_000)
     parser.add_argument("--rate", type=float, default=100, help="new values a second")
     parser.add_argument("--seconds", type=float, default=60)
-    parser.add_argument("--rounds", type=int, default=1)
+    parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument(
         "--stores", nargs="+", choices=["zlayer", "etcd"], default=["zlayer", "etcd"]
     )
@@ -75,29 +91,34 @@ def main() -> None:
     etcds, left_out = releases() if "etcd" in args.stores else ({}, [])
     stores: dict[str, Callable[[argparse.Namespace], dict[str, Any]]] = {
         "zlayer": ours,
+        "zlayer clients": partial(ours, flags=["--as-clients"]),
         **{name: partial(etcd, program) for name, program in etcds.items()},
     }
     failed: list[str] = []
     rounds = []
     for number in range(1, args.rounds + 1):
-        for store, run in stores.items():
+        for store, run in random.sample(list(stores.items()), len(stores)):
             if store.split()[0] in args.stores:
                 busy = wait_quiet(args.patience)
                 came = attempt(f"{store}, round {number}", failed, partial(run, args))
                 rounds.append({"store": store, "busy_before": busy, **(came or {})})
                 print(json.dumps(rounds[-1]), file=sys.stderr)
+    by_store = p50_ratios(rounds)
     report = {
         "what": "changes to many watchers, of three servers each",
         "command": "python benches/peers/watches.py " + " ".join(sys.argv[1:]),
         "date": datetime.datetime.now(datetime.UTC).date().isoformat(),
         "machine": machine(),
         "versions": {"commit": commit()},
+        "p50_by": by_store,
         "rounds": rounds,
         "left_out": left_out,
         "failed": failed,
     }
     out = args.out or ROOT / "benches" / "results" / f"watches-{report['date']}.json"
     out.write_text(json.dumps(report, indent=1) + "\n")
+    for pair, found in by_store.items():
+        print(f"p50, {pair}: {shown(found)}")
     print(out)
 
 

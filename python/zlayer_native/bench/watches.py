@@ -21,13 +21,16 @@ _LOOK_SECS = 0.05
 _NODES_PER_VALUE = 0.1
 
 
-def measure(*, workers: int, rate: float, seconds: float) -> dict[str, Any]:
+def measure(
+    *, workers: int, rate: float, seconds: float, as_clients: bool = False
+) -> dict[str, Any]:
     """Change values and nodes of three servers while workers watch both.
 
     Args:
         workers: mTLS workers with a session, a watch of values and one of nodes.
         rate: new values a second; a tenth as many workers join meanwhile.
         seconds: how long there are changes.
+        as_clients: watch on plain gRPC connections, without sessions.
 
     Raises:
         CoreError: a server does not start, or takes no grants in time.
@@ -50,12 +53,18 @@ def measure(*, workers: int, rate: float, seconds: float) -> dict[str, Any]:
             "leave": False,
         }
         report = run_load(
-            {"kind": "watches", "swarm": swarm, "changes": {**changes, "server_pids": pids}}
+            {
+                "kind": "watches",
+                "swarm": swarm,
+                "changes": {**changes, "server_pids": pids},
+                "as_clients": as_clients,
+            }
         )
     return {
         "what": "changes of values and nodes, to workers that watch both",
         "servers": _SERVERS,
         "rate": rate,
+        "as_clients": as_clients,
         **report,
     }
 

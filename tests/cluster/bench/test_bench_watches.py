@@ -12,13 +12,15 @@ from tests.harness import ZLAYERD
 pytestmark = [pytest.mark.cluster, pytest.mark.slow]
 
 
-def test_every_change_reaches_every_watcher_once() -> None:
+@pytest.mark.parametrize("flags", [(), ("--as-clients",)], ids=["workers", "clients"])
+def test_every_change_reaches_every_watcher_once(flags: tuple[str, ...]) -> None:
     small = ("--workers", "12", "--rate", "50", "--seconds", "1")
-    command = [*ZLAYERD, "bench", "watches", *small, "--json"]
+    command = [*ZLAYERD, "bench", "watches", *small, *flags, "--json"]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stderr
     report = json.loads(done.stdout)
     assert (report["servers"], report["watchers"]) == (3, 12)
+    assert report["as_clients"] is bool(flags)
     for name, changes in (("values", 50), ("nodes", 5)):
         seen = report[name]
         assert (seen["changes"], seen["deliveries"]) == (changes, changes * 12)

@@ -20,6 +20,9 @@ pub struct WatchOptions {
     pub swarm: Box<SwarmOptions>,
     /// The changes.
     pub changes: ChangeOptions,
+    /// Watch on plain gRPC connections, as clients do, and not on those of sessions. Default false.
+    #[serde(default)]
+    pub as_clients: bool,
 }
 
 /// Changes at a pace.

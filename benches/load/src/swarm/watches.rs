@@ -1,4 +1,5 @@
-//! Workers that watch values and nodes on the connections of their sessions, as a program on each of them would.
+//! Workers that watch values and nodes on the connections of their sessions, as a program on each of them would; or on
+//! connections without a session, as clients do.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,12 +36,13 @@ type Client = CoordinationServiceClient<H2Client>;
 
 /// Let workers watch while one of them writes values and others join.
 pub(crate) async fn watch(options: WatchOptions) -> Result<WatchReport, LoadError> {
-    let WatchOptions { swarm, changes } = options;
+    let WatchOptions { swarm, changes, as_clients } = options;
     let (swarm, _) = Swarm::enrol(*swarm).await?;
     let swarm = Arc::new(swarm);
     let watching = swarm.workers.len() - changes.nodes();
-    let mut sessions = swarm.connect(&swarm.workers[..watching]).await?;
-    let (mut writer, _connection) = swarm.dial_writer().await?;
+    let mut sessions =
+        if as_clients { Vec::new() } else { swarm.connect(&swarm.workers[..watching]).await? };
+    let (mut writer, _connection) = swarm.dial_as(0).await.map_err(LoadError::Change)?;
     let page = ListNodesRequest { limit: 1, ..ListNodesRequest::default() };
     let nodes = writer.list_nodes(page).await;
     let nodes = nodes.map_err(|status| LoadError::Change(status.message().to_owned()))?;
@@ -49,8 +51,12 @@ pub(crate) async fn watch(options: WatchOptions) -> Result<WatchReport, LoadErro
     let connections: Vec<_> = sessions.iter().map(|session| session.connection.clone()).collect();
     let values = Position::new(&deliveries.values, 0);
     let nodes = Position::new(&deliveries.nodes, nodes.into_inner().revision);
-    let watcher = move |number: usize| SessionWatcher {
-        connection: connections[number].clone(),
+    let dialling = Arc::clone(&swarm);
+    let watcher = move |number: usize| WorkerWatcher {
+        route: match connections.get(number) {
+            Some(connection) => Route::Session(connection.clone()),
+            None => Route::Own { swarm: Arc::clone(&dialling), number, task: None },
+        },
         values: values.clone(),
         nodes: nodes.clone(),
         streams: None,
@@ -86,31 +92,53 @@ pub(crate) async fn watch(options: WatchOptions) -> Result<WatchReport, LoadErro
 }
 
 impl Swarm {
-    /// Open a connection for writes alone, as one of the workers.
-    async fn dial_writer(&self) -> Result<(Client, H2ConnectionTask), LoadError> {
-        // There is at least one of each.
-        let (address, worker) = (&self.addresses[0], &self.workers[0]);
+    /// Open a connection without a session, as the worker with this number. The servers take turns.
+    async fn dial_as(&self, number: usize) -> Result<(Client, H2ConnectionTask), String> {
+        let (address, worker) =
+            (&self.addresses[number % self.addresses.len()], &self.workers[number]);
         let dialled = dial(address, &self.trust, &worker.identity, USER_TIMEOUT).await;
-        let (requests, connection) =
-            dialled.map_err(|failure| LoadError::Change(failure.to_string()))?;
+        let (requests, connection) = dialled.map_err(|failure| failure.to_string())?;
         Ok((Client::with_origin(requests, self.trust.origin()), connection.spawn()))
     }
 }
 
+/// The connection that a worker watches on.
+enum Route {
+    /// That of its session.
+    Session(watch::Receiver<Connection>),
+    /// One that is dialled whenever the watches are opened.
+    Own { swarm: Arc<Swarm>, number: usize, task: Option<H2ConnectionTask> },
+}
+
+impl Route {
+    async fn client(&mut self) -> Result<Client, String> {
+        match self {
+            Self::Session(connection) => {
+                let present = connection.wait_for(Option::is_some).await;
+                let present = present.map_err(|_| "the session has ended")?.clone();
+                let (requests, origin) = present.ok_or("there is no connection")?;
+                Ok(Client::with_origin(requests, origin))
+            }
+            Self::Own { swarm, number, task } => {
+                let (client, connection) = swarm.dial_as(*number).await?;
+                *task = Some(connection);
+                Ok(client)
+            }
+        }
+    }
+}
+
 /// Both watches of one worker.
-struct SessionWatcher {
-    connection: watch::Receiver<Connection>,
+struct WorkerWatcher {
+    route: Route,
     values: Position,
     nodes: Position,
     streams: Option<(Streaming<WatchValuesResponse>, Streaming<WatchEventsResponse>)>,
 }
 
-impl Watcher for SessionWatcher {
+impl Watcher for WorkerWatcher {
     async fn open(&mut self) -> Result<(), String> {
-        let present = self.connection.wait_for(Option::is_some).await;
-        let present = present.map_err(|_| "the session has ended")?.clone();
-        let (requests, origin) = present.ok_or("there is no connection")?;
-        let mut client = Client::with_origin(requests, origin);
+        let mut client = self.route.client().await?;
         let of_values = WatchValuesRequest {
             prefix: PREFIX.into(),
             after_revision: self.values.revision,

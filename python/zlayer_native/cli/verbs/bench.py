@@ -280,6 +280,10 @@ def watches(
     ] = 60,
     form: options.Output = Format.TABLE,
     as_json: _Json = False,
+    as_clients: Annotated[
+        bool,
+        typer.Option("--as-clients", help="Watch on plain gRPC connections, without sessions."),
+    ] = False,
 ) -> None:
     """Measure how fast new values and node joins reach the workers that watch them.
 
@@ -291,7 +295,9 @@ def watches(
     """
     from zlayer_native.bench import watches as bench_watches
 
-    report = bench_watches.measure(workers=workers, rate=rate, seconds=seconds)
+    report = bench_watches.measure(
+        workers=workers, rate=rate, seconds=seconds, as_clients=as_clients
+    )
     _show(report, form, as_json, lambda: bench_watches.text(report))
 
 
