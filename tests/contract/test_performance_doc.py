@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 from benches.performance import CHARTS, PAGES, ROOT, render
 
 
@@ -11,3 +13,10 @@ def test_the_pages_and_the_charts_come_from_the_result_files() -> None:
     assert kept == files.keys() - PAGES.keys()
     for path, text in files.items():
         assert (ROOT / path).read_text() == text, f"{path}: run `make performance`"
+
+
+def test_the_commands_name_files_that_exist() -> None:
+    page = (ROOT / "docs" / "performance.md").read_text()
+    named = set(re.findall(r"(?<= )(?:tests|benches)/[\w/]+\.py", page))
+    assert named
+    assert not [path for path in named if not (ROOT / path).exists()]
