@@ -108,7 +108,7 @@ fn settings(arguments: &[String]) -> Result<Settings, String> {
                 idle_ms =
                     value.parse().map_err(|_| format!("--idle-ms: {value:?} is not a number"))?;
             }
-            _ => return Err(format!("{name}: is not known\n\n{USAGE}")),
+            _ => return Err(format!("unknown option {name}\n\n{USAGE}")),
         }
     }
     let dir = dir.filter(|dir| dir.is_absolute()).ok_or("--dir: needs an absolute path")?;

@@ -44,7 +44,7 @@ pub(crate) async fn dial_any<T, E: Display, F: Future<Output = Result<T, E>>>(
     let mut seen = HashSet::new();
     addresses.retain(|address| seen.insert(*address));
     if addresses.is_empty() && failures.is_empty() {
-        return Err("the name has no address".into());
+        return Err("the host name does not resolve to any address".into());
     }
     first_open(addresses, failures, open).await
 }

@@ -268,7 +268,7 @@ fn handles_of(buffer: &Bound<'_, PyAny>) -> PyResult<Vec<u64>> {
     let bytes = PyBuffer::<u8>::get(buffer)?.to_vec(py)?;
     if bytes.len() % 8 != 0 {
         return Err(PyValueError::new_err(format!(
-            "a buffer of handles holds 8 bytes for each, and {} is not a multiple of 8",
+            "a buffer of handles needs 8 bytes per handle, but {} is not a multiple of 8",
             bytes.len()
         )));
     }

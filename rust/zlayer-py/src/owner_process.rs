@@ -22,7 +22,8 @@ impl OwnerProcess {
             return Ok(());
         }
         Err(ForkedProcess::new_err(format!(
-            "this handle was made in process {} and used in its child {here}: make it after the fork",
+            "this handle was created in process {} and used in its child {here}: create it after \
+             the fork",
             self.0
         )))
     }

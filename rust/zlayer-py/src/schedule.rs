@@ -17,7 +17,7 @@ pub(crate) fn schedule_instants(
     count: usize,
 ) -> PyResult<Vec<u64>> {
     if count > COUNT_MAX {
-        return Err(PyValueError::new_err(format!("count: at most {COUNT_MAX}")));
+        return Err(PyValueError::new_err(format!("count: must be at most {COUNT_MAX}")));
     }
     let schedule = Schedule { zone, ..Schedule::new(cron) };
     schedule.check().map_err(|error| PyValueError::new_err(error.to_string()))?;

@@ -89,7 +89,7 @@ pub enum BackupError {
         why: String,
     },
     /// The directory to restore to is not empty.
-    #[error("{path}: is not empty; a restore overwrites nothing")]
+    #[error("{path} is not empty; a restore overwrites nothing")]
     NotEmpty {
         /// The directory.
         path: PathBuf,
@@ -193,7 +193,7 @@ fn decode(bytes: &[u8]) -> Result<(BackupHeader, State), String> {
     let (&version, rest) =
         bytes.strip_prefix(&MAGIC).and_then(<[u8]>::split_first).ok_or(is_other)?;
     if !(VERSION_OF_HISTORY_HASH..=VERSION).contains(&version) {
-        return Err(format!("it has the format {version}; this version reads up to {VERSION}"));
+        return Err(format!("it has format version {version}; this version reads up to {VERSION}"));
     }
     let (content, crc) = bytes.split_at(bytes.len().saturating_sub(CRC_LEN));
     let crc = u32::from_le_bytes(crc.try_into().map_err(|_| cut_short())?);

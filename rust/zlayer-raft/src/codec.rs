@@ -116,7 +116,9 @@ fn encode(value: &impl Serialize) -> Result<Vec<u8>, CodecError> {
 fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
     match bytes.split_first() {
         Some((&FORMAT, body)) => rmp_serde::from_slice(body).map_err(|error| error.to_string()),
-        Some((other, _)) => Err(format!("format {other}; this version reads format {FORMAT}")),
+        Some((other, _)) => {
+            Err(format!("unsupported format {other}; this version reads format {FORMAT}"))
+        }
         None => Err("it is empty".into()),
     }
 }

@@ -9,7 +9,7 @@ use zlayer_wal::WalError;
 #[serde(rename_all = "snake_case")]
 pub enum ProposeError {
     /// Too many proposals wait already. Nothing was done; try again later.
-    #[error("the control log is overloaded: too many commands wait for the disk")]
+    #[error("the control log is overloaded: too many commands are waiting to be written to disk")]
     Overloaded,
     /// The log in memory has reached its limit, since no snapshot can be saved or one is being saved. Nothing was done;
     /// try again later.
@@ -24,7 +24,7 @@ pub enum ProposeError {
         max: u64,
     },
     /// Another server leads. Nothing was done; propose there.
-    #[error("server {leader} leads")]
+    #[error("this request needs the leader, which is server {leader}")]
     NotLeader {
         /// Id of the leader, as far as this server knows.
         leader: u64,

@@ -138,7 +138,7 @@ fn load_snapshot(
     let unreadable = |why| OpenError::Snapshot { index, why };
     let SnapshotBody { term, state } = decode_snapshot(&snapshot.body).map_err(unreadable)?;
     if state.entry_index() != index || state.cluster_id() != cluster_id {
-        return Err(unreadable("it is the state of another index or cluster".into()));
+        return Err(unreadable("it has the state of a different log index or cluster".into()));
     }
     spoken_levels::check_state(levels, &state).map_err(unreadable)?;
     Ok(LoadedState { state, term, unsaved_bytes: 0 })

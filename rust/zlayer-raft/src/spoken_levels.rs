@@ -17,8 +17,8 @@ pub(crate) fn check_command(
         return Ok(());
     }
     Err(format!(
-        "{name} needs feature level {level}, and this server speaks {levels}: start a version \
-         that speaks it"
+        "{name} needs feature level {level}, but this server supports {levels}: start a version \
+         that supports that level"
     ))
 }
 
@@ -31,8 +31,8 @@ pub(crate) fn check_apply(
     check_command(levels, command.type_name(), command.min_level())?;
     match state.level_raised_by(command) {
         Some(level) if level > levels.max => Err(format!(
-            "the cluster has moved to feature level {level}, and this server speaks {levels}: \
-             start a version that speaks it"
+            "the cluster has moved to feature level {level}, but this server supports {levels}: \
+             start a version that supports that level"
         )),
         _ => Ok(()),
     }
@@ -45,7 +45,8 @@ pub(crate) fn check_state(levels: LevelRange, state: &State) -> Result<(), Codec
         return Ok(());
     }
     Err(format!(
-        "it is at feature level {level}, and this server speaks {levels}: start a version that speaks it"
+        "it is at feature level {level}, but this server supports {levels}: start a version that \
+         supports that level"
     ))
 }
 

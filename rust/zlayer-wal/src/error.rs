@@ -109,7 +109,7 @@ pub enum AppendError {
         records: usize,
     },
     /// The record is longer than the limit. Nothing was done.
-    #[error("a record of {bytes} bytes is longer than {max}")]
+    #[error("a record of {bytes} bytes exceeds the limit of {max}")]
     TooLarge {
         /// Length of the record.
         bytes: usize,

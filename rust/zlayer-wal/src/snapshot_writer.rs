@@ -86,7 +86,7 @@ impl Write for SnapshotWriter<'_> {
         }
         if self.failed.is_some() {
             // Of no kind after which a caller tries again.
-            return Err(io::Error::other("an earlier piece was not written"));
+            return Err(io::Error::other("an earlier chunk of the snapshot was not written"));
         }
         let taken = bytes.len().min(PIECE - self.piece.len());
         self.piece.extend_from_slice(&bytes[..taken]);

@@ -53,7 +53,7 @@ impl Tail<'_> {
     /// Checks the fields of the head whose value is known.
     fn check_head(&self, link: ChainLink, segment: u64) -> Result<(), &'static str> {
         if !self.may_hold(0, MAGIC) {
-            return Err("it does not begin like a batch");
+            return Err("it does not begin with a batch header");
         }
         if !self.may_hold(12, link.crc.to_le_bytes()) {
             return Err("it is not linked to the batch before it");
@@ -62,7 +62,7 @@ impl Tail<'_> {
             return Err("its first record does not have the expected index");
         }
         if !self.may_hold(24, (segment as u32).to_le_bytes()) {
-            return Err("it names another segment");
+            return Err("its header refers to another segment");
         }
         Ok(())
     }
@@ -72,7 +72,7 @@ impl Tail<'_> {
         let mut at = BATCH_HEAD;
         for _ in 0..records {
             if at + 4 > end {
-                return Err("it has fewer records than its head says");
+                return Err("it has fewer records than its header says");
             }
             let Some(length) = self.number(at) else { return Ok(()) };
             at = at.saturating_add(4 + length);

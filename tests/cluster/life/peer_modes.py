@@ -102,7 +102,7 @@ class SingleNode(_WithKeysFile):
         self.guide("Add a node").quote("Mode `single-node` has no other members")
         done = self.server.attempt(self.guide("Add a node").commands(1)[0])
         assert done.returncode != 0
-        assert "give a single node another mode first" in done.stderr
+        assert "on a single node, switch to another mode first" in done.stderr
 
     def kill_the_leader(self) -> None:
         Section("modes.md").quote("the cluster is down until it is back")

@@ -133,7 +133,7 @@ def test_one_becomes_three_five_and_three_again_under_its_workers(tmp_path: Path
             "raft", "add", "2", "--raft", growing.servers[1].raft, "--api", growing.servers[1].http
         )
         assert again.returncode == 1
-        assert "its id is not used again" in again.stderr
+        assert "its id can't be reused" in again.stderr
 
         # Each server is one after a restart, too, without a word about who it is.
         third = growing.servers[2]

@@ -11,7 +11,7 @@ use crate::record::NodeId;
 #[serde(tag = "code", rename_all = "snake_case")]
 pub enum Refusal {
     /// No such token, or it expired, or it was revoked: one answer for all, so that nobody can probe.
-    #[error("the token does not admit")]
+    #[error("the token is not valid")]
     TokenInvalid,
     /// The token is genuine and used up.
     #[error("token {jti} has no uses left ({uses_max} of {uses_max})")]
@@ -22,7 +22,7 @@ pub enum Refusal {
         uses_max: u32,
     },
     /// A token with this id exists.
-    #[error("token {jti} exists already")]
+    #[error("token {jti} already exists")]
     TokenExists {
         /// Token id.
         jti: String,
@@ -50,7 +50,7 @@ pub enum Refusal {
         why: String,
     },
     /// The key belongs to another node, or was used before by a removed one.
-    #[error("this key is bound to another node")]
+    #[error("this public key is already used by another node")]
     KeyInUse,
     /// No such node, or it was removed.
     #[error("there is no node {node_id}")]
@@ -59,13 +59,13 @@ pub enum Refusal {
         node_id: NodeId,
     },
     /// The old key is not one of the node's.
-    #[error("node {node_id} has no such key")]
+    #[error("this public key does not belong to node {node_id}")]
     KeyUnknown {
         /// Id of the node.
         node_id: NodeId,
     },
     /// The id was given to another server.
-    #[error("server id {id} was given to another server; ids are not used again")]
+    #[error("server id {id} was given to another server; ids are never reused")]
     ServerIdTaken {
         /// Id of the server.
         id: NodeId,
@@ -77,13 +77,13 @@ pub enum Refusal {
         id: NodeId,
     },
     /// The server was removed.
-    #[error("server {id} was removed; its id is not used again")]
+    #[error("server {id} was removed; its id can't be reused")]
     ServerRemoved {
         /// Id of the server.
         id: NodeId,
     },
     /// The key has another revision than the command was meant for.
-    #[error("{key} has the revision {revision}")]
+    #[error("{key} is at revision {revision}, not at the expected one")]
     RevisionMismatch {
         /// The key.
         key: String,
@@ -102,7 +102,7 @@ pub enum Refusal {
         grant: Grant,
     },
     /// What a value was to be bound to has ended.
-    #[error("{key} can't be bound to {to}: that has ended")]
+    #[error("{key} can't be bound to {to}, which has ended")]
     BindingEnded {
         /// The key.
         key: String,
@@ -121,8 +121,8 @@ pub enum Refusal {
     },
     /// The command is of a higher feature level than the active one.
     #[error(
-        "{command} needs feature level {needed}, and the cluster is at {level}: it is raised once every server speaks it, \
-         unless it is held (zlayerd raft feature-level show)"
+        "{command} needs feature level {needed}, and the cluster is at {level}: the level rises \
+         once every server supports it, unless it is held (zlayerd raft feature-level show)"
     )]
     FeatureLevelTooLow {
         /// Type of the command.
@@ -134,8 +134,8 @@ pub enum Refusal {
     },
     /// A server does not speak the active level, or the one to raise it to.
     #[error(
-        "server {id} speaks feature {levels}, and the cluster needs level {level}: start a version there that speaks it, \
-         or remove the server"
+        "server {id} supports feature {levels}, but the cluster needs level {level}: run a \
+         version on it that supports that level, or remove the server"
     )]
     FeatureLevelNotSpoken {
         /// Id of the server; 0 for one that has none yet.
@@ -147,7 +147,8 @@ pub enum Refusal {
     },
     /// The active feature level is held by an operator.
     #[error(
-        "the feature level is held at {level}; zlayerd raft feature-level release lets it rise"
+        "the feature level is held at {level}; run `zlayerd raft feature-level release` to let it \
+         rise"
     )]
     FeatureLevelHeld {
         /// The active level.
@@ -166,7 +167,7 @@ pub enum Refusal {
         name: String,
     },
     /// The service has no such version.
-    #[error("{name} has no version {version}; it has {known}")]
+    #[error("{name} has no version {version}; available versions: {known}")]
     VersionNotFound {
         /// Name of the service.
         name: String,
@@ -198,7 +199,9 @@ pub enum Refusal {
         services: String,
     },
     /// The node has no such replica, or the replica's service does not name what was asked for.
-    #[error("node {node_id} has no replica with fence {fence} that is entitled to this")]
+    #[error(
+        "node {node_id} has no replica with fence {fence} that is allowed to make this request"
+    )]
     NotAssigned {
         /// Id of the worker or client that asked.
         node_id: NodeId,

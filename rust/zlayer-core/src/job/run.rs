@@ -316,6 +316,9 @@ impl RunRecord {
         {
             return Ok(());
         }
-        Err(format!("the tasks of a run do not add up to {}", self.count))
+        Err(format!(
+            "inconsistent job record: the task counts of a run do not add up to {}",
+            self.count
+        ))
     }
 }

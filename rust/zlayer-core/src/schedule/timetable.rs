@@ -33,7 +33,9 @@ impl Timetable {
     pub(super) fn parse(line: &str, zone: &str) -> Result<Self, ScheduleError> {
         let wrong = |why| ScheduleError { field: "cron", why };
         if line.len() > CRON_BYTES_MAX {
-            return Err(wrong(format!("at most {CRON_BYTES_MAX} bytes")));
+            return Err(wrong(format!(
+                "the cron expression must be at most {CRON_BYTES_MAX} bytes"
+            )));
         }
         let parse = |both_days| {
             let parser = CronParser::builder().year(Year::Disallowed).sloppy_ranges(true);
@@ -106,7 +108,7 @@ impl Timetable {
 fn find_zone(name: &str) -> Result<TimeZone, ScheduleError> {
     let wrong = |why| ScheduleError { field: "zone", why };
     if name.len() > ZONE_BYTES_MAX {
-        return Err(wrong(format!("at most {ZONE_BYTES_MAX} bytes")));
+        return Err(wrong(format!("the time zone name must be at most {ZONE_BYTES_MAX} bytes")));
     }
     TimeZoneDatabase::bundled().get(name).ok().filter(|zone| !zone.is_unknown()).ok_or_else(|| {
         wrong(format!(

@@ -12,7 +12,7 @@ pub enum ServiceError {
         why: String,
     },
     /// There is no such version.
-    #[error("there is no version {version}; there are {known}")]
+    #[error("there is no version {version}; available versions: {known}")]
     NoVersion {
         /// Version that was asked for.
         version: u64,
@@ -34,7 +34,7 @@ pub enum ServiceError {
         slot: u32,
     },
     /// A fence that does not grow.
-    #[error("fence {fence} is not above {highest}, the highest so far")]
+    #[error("fencing token {fence} must be greater than {highest}, the highest so far")]
     OldFence {
         /// Fence that was asked for.
         fence: u64,

@@ -212,7 +212,9 @@ impl ServiceRecord {
     /// Check that each lane has a run, and that each task is in one place.
     pub(super) fn check_runs(&self) -> Result<(), String> {
         if self.job.is_some() != self.job_spec().is_some() {
-            return Err("a job must have runs, and a service must not".to_owned());
+            return Err(
+                "inconsistent record: a job has no run history, or a service has one".to_owned()
+            );
         }
         let Some(job) = &self.job else { return Ok(()) };
         let has_run = |replica: &ReplicaRecord| {
@@ -220,11 +222,11 @@ impl ServiceRecord {
             run.is_some_and(|run| run.version == replica.version)
         };
         if !self.replicas().all(|(_, replica)| has_run(replica)) {
-            return Err("a replica of a job belongs to no run".to_owned());
+            return Err("inconsistent job record: a replica does not belong to any run".to_owned());
         }
         for (number, run) in &job.runs {
             if !self.versions.contains_key(&run.version) {
-                return Err(format!("version {} of run {number} is unknown", run.version));
+                return Err(format!("run {number} refers to unknown job version {}", run.version));
             }
             let handed = self.lanes_of(*number).flat_map(|(_, _, lane)| &lane.tasks);
             run.check_invariants(handed.map(|range| range.tasks()))?;

@@ -119,7 +119,7 @@ fn fences_grow_and_slots_are_bounded() {
     assert_eq!(web.start(0, 1, 12, grant()), Err(ServiceError::SlotFull { slot: 0 }));
     assert_eq!(web.start(2, 1, 12, grant()), Err(ServiceError::NoSlot { slot: 2, wanted: 2 }));
     let unknown = web.start(1, 9, 12, grant()).unwrap_err();
-    assert_eq!(unknown.to_string(), "there is no version 9; there are 1");
+    assert_eq!(unknown.to_string(), "there is no version 9; available versions: 1");
     web.stop(10).unwrap();
     assert_eq!(web.ended(10).unwrap().fence, 10);
     assert_eq!(web.ended(10), Err(ServiceError::NoReplica { fence: 10 }));
@@ -154,7 +154,7 @@ fn the_way_back_leads_to_the_version_that_ran_everywhere_last() {
     web.return_to(2).unwrap();
     assert_eq!((web.rollout.from, web.rollout.to), (None, 2));
     let unknown = web.return_to(9).unwrap_err();
-    assert_eq!(unknown.to_string(), "there is no version 9; there are 1, 2, 3, 4");
+    assert_eq!(unknown.to_string(), "there is no version 9; available versions: 1, 2, 3, 4");
 }
 
 #[test]

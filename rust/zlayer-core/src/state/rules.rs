@@ -174,7 +174,7 @@ pub(super) fn admit_labels(
     for (key, value) in asked {
         match forced.get(key) {
             Some(same) if same == value => {}
-            Some(_) => return Err(not_permitted(key, "the token sets another value")),
+            Some(_) => return Err(not_permitted(key, "the join token sets a different value")),
             None if allowed.contains(key) => {
                 labels.insert(key.clone(), value.clone());
             }

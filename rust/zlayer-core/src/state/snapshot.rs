@@ -177,11 +177,11 @@ enum StateSnapshotError {
     /// Batches took more indexes than there are.
     #[error("extra_indexes is {0}, which is more than applied_index")]
     ExtraIndexes(u64),
-    #[error("node {0} is listed twice, or its id was never allotted")]
+    #[error("node {0} is listed twice, or its id was never issued")]
     Node(NodeId),
     #[error("token {0} is listed twice")]
     Token(String),
-    #[error("key {0} of node {1} is no key, or has another owner too")]
+    #[error("key {0} of node {1} is not a valid key, or also belongs to another node")]
     Key(String, NodeId),
     #[error("server {0} is listed twice")]
     Server(NodeId),
@@ -190,7 +190,8 @@ enum StateSnapshotError {
     #[error("the events are out of order or incomplete, or do not end at revision {0}")]
     Events(u64),
     #[error(
-        "it is at feature level {0}, and this version speaks {own}: use a version that speaks it",
+        "it is at feature level {0}, but this version supports {own}: use a version that supports \
+         that level",
         own = LevelRange::OWN
     )]
     FeatureLevel(FeatureLevel),

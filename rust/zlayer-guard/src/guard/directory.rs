@@ -101,9 +101,10 @@ fn lock(path: &Path) -> Result<OwnedFd, String> {
     let file = file.map_err(|error| format!("{}: {error}", path.display()))?;
     match flock(&file, FlockOperation::NonBlockingLockExclusive) {
         Ok(()) => Ok(file.into()),
-        Err(Errno::WOULDBLOCK) => {
-            Err(format!("{}: another guard has it; connect to that one", path.display()))
-        }
+        Err(Errno::WOULDBLOCK) => Err(format!(
+            "{} is locked by another guard process; connect to that one",
+            path.display()
+        )),
         Err(error) => Err(format!("{}: {}", path.display(), io::Error::from(error))),
     }
 }
@@ -135,7 +136,8 @@ fn sweep(dir: &Path) -> Result<(), String> {
         if now().boot > until {
             let pids: Vec<String> = marked.iter().map(|process| process.pid.to_string()).collect();
             return Err(format!(
-                "processes of an earlier guard do not exit: {} {cgroup}; end them by hand, or restart the machine",
+                "processes of an earlier guard have not exited: {} {cgroup}; kill them manually, \
+                 or restart the machine",
                 pids.join(" ")
             ));
         }

@@ -88,7 +88,9 @@ impl Guard {
     }
 
     fn spawn_probe(&mut self, name: &str, argv: &[String]) -> Result<ProbeRun, String> {
-        let Some(entry) = self.replicas.get(name) else { return Err("it is gone".into()) };
+        let Some(entry) = self.replicas.get(name) else {
+            return Err("the replica no longer exists".into());
+        };
         let mut start = Start::of(&entry.replica.spec, argv, &self.instance, self.files);
         if let Some(Tree::Cgroup(group)) = &entry.tree {
             start.cgroup = Some(group.directory().map_err(|error| format!("cgroup: {error}"))?);
@@ -135,7 +137,7 @@ impl Guard {
             WaitStatus::Code(code) => {
                 Err(said.unwrap_or_else(|| format!("the probe exited with {code}")))
             }
-            WaitStatus::Signal(signal) => Err(format!("the probe was ended by signal {signal}")),
+            WaitStatus::Signal(signal) => Err(format!("the probe was killed by signal {signal}")),
         };
         self.drive(now, name, ReplicaEvent::Probed(result));
     }

@@ -29,11 +29,13 @@ impl Handed {
     pub(crate) fn check(&self) -> Result<(), String> {
         let count: u64 = self.ranges.iter().map(|range| u64::from(range.count)).sum();
         if count > TASKS_MAX {
-            return Err(format!("tasks: {count} at a time, at most {TASKS_MAX}"));
+            return Err(format!(
+                "tasks: at most {TASKS_MAX} can be assigned at a time, got {count}"
+            ));
         }
         let end = |range: &TaskRange| u64::from(range.first) + u64::from(range.count);
         if self.ranges.iter().any(|range| end(range) > INDEX_MAX + 1) {
-            return Err(format!("tasks: an index is above {INDEX_MAX}"));
+            return Err(format!("tasks: a task index must be at most {INDEX_MAX}"));
         }
         Ok(())
     }

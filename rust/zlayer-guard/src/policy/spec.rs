@@ -111,14 +111,16 @@ impl Spec {
     pub(crate) fn check(&self) -> Result<(), String> {
         check_name(&self.replica)?;
         if self.argv.is_empty() || self.argv[0].is_empty() {
-            return Err("argv: names no program".into());
+            return Err("argv: the program name is missing".into());
         }
         match (&self.tasks, &self.health) {
             (None, _) => self.check_strings()?,
             (Some(_), None) => {
                 self.of_task(Task { seq: 0, index: 0, attempt: 1 }).check_strings()?;
             }
-            (Some(_), Some(_)) => return Err("health: a lane has no probe".into()),
+            (Some(_), Some(_)) => {
+                return Err("health: the tasks of a job can't have a health check".into());
+            }
         }
         for (name, port) in &self.ports {
             if *port == 0 {
@@ -131,7 +133,7 @@ impl Spec {
             }
         }
         if self.umask.is_some_and(|mask| mask > 0o777) {
-            return Err("umask: above 0777".into());
+            return Err("umask: must be at most 0777".into());
         }
         if self.workdir.as_deref().is_some_and(|dir| !dir.starts_with('/')) {
             return Err("workdir: must be absolute".into());
@@ -162,18 +164,19 @@ impl Spec {
         for text in all {
             if text.contains('\0') {
                 // Not quoted: it may be a secret.
-                return Err("argv, env or workdir: holds a NUL byte".into());
+                return Err("argv, env or workdir: contains a NUL byte".into());
             }
             count += 1;
             bytes += text.len();
         }
         if count > MAX_STRINGS || bytes > MAX_BYTES {
             return Err(format!(
-                "argv and env: {count} strings of {bytes} bytes, at most {MAX_STRINGS} of {MAX_BYTES}"
+                "argv and env: {count} strings with {bytes} bytes in total; the limits are \
+                 {MAX_STRINGS} strings and {MAX_BYTES} bytes"
             ));
         }
         match self.env.iter().find(|(key, _)| key.is_empty() || key.contains('=')) {
-            Some((key, _)) => Err(format!("env.{key:?}: is not a valid variable name")),
+            Some((key, _)) => Err(format!("env.{key:?}: not a valid variable name")),
             None => Ok(()),
         }
     }
@@ -187,15 +190,17 @@ impl Spec {
             return Err(format!("restart.jitter: {} is not within 0 to 1", restart.jitter));
         }
         if self.logs.max_bytes < 128 << 10 || self.logs.files == 0 || self.logs.files > 1_000 {
-            return Err("logs: needs max_bytes of at least 131072 and 1 to 1000 files".into());
+            return Err(
+                "logs: max_bytes must be at least 131072, and files must be 1 to 1000".into()
+            );
         }
         if self.limits.cpu_millis.is_some_and(|millis| millis < 10) {
-            return Err("limits.cpu_millis: below 10 thousandths of a core".into());
+            return Err("limits.cpu_millis: must be at least 10 (0.01 cores)".into());
         }
         let Some(health) = &self.health else { return Ok(()) };
         if health.every_ms < 10 || health.timeout_ms == 0 || health.failures == 0 {
             return Err(
-                "health: needs every_ms of at least 10, a timeout_ms and failures of at least 1"
+                "health: every_ms must be at least 10, and timeout_ms and failures at least 1"
                     .into(),
             );
         }
@@ -212,12 +217,12 @@ impl Spec {
             Probe::Exec { argv } | Probe::Https { client: argv, .. }
                 if argv.first().is_none_or(String::is_empty) =>
             {
-                Err("health.probe.argv: names no program".into())
+                Err("health.probe.argv: the program name is missing".into())
             }
             Probe::Exec { argv } | Probe::Https { client: argv, .. }
                 if argv.iter().any(|text| text.contains('\0')) =>
             {
-                Err("health.probe.argv: holds a NUL byte".into())
+                Err("health.probe.argv: contains a NUL byte".into())
             }
             _ => Ok(()),
         }

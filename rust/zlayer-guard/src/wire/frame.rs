@@ -16,7 +16,7 @@ pub(crate) struct Frame {
 /// Why bytes are no frame.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum BadFrame {
-    #[error("a frame of {0} bytes: at most {MAX}")]
+    #[error("a frame of {0} bytes exceeds the limit of {MAX}")]
     TooLong(usize),
     #[error("a frame of {whole} bytes claims {json} bytes of JSON")]
     Lengths { whole: usize, json: usize },

@@ -138,7 +138,7 @@ fn a_second_guard_in_one_directory_is_refused() {
         String::from_utf8_lossy(&output.stderr).into_owned()
     };
     let dir = guarded.dir.path().to_str().expect("a path");
-    assert!(start(&["start", "--dir", dir]).contains("another guard has it"));
+    assert!(start(&["start", "--dir", dir]).contains("locked by another guard"));
     assert!(start(&["start", "--dir", "here"]).contains("absolute path"));
     assert!(start(&["start", "--colour", "red"]).contains("--colour: is not known"));
     assert!(start(&["dance"]).contains("zlayer-guard start --dir"));

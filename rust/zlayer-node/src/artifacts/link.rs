@@ -159,7 +159,10 @@ impl Link {
             let found = peer_identity::server_identity(session.peer_certificates(), cluster_id)
                 .map_err(io::Error::other)?;
             if found.node_id != *id {
-                return Err(io::Error::other(format!("{address} is server {}", found.node_id)));
+                return Err(io::Error::other(format!(
+                    "expected another server at {address}, found server {}",
+                    found.node_id
+                )));
             }
         }
         set_limit(socket.0.get_ref(), SILENCE_LIMIT)?;

@@ -36,7 +36,7 @@ impl LockRenewals {
         let (answer, answered) = oneshot::channel();
         // Fails only if the server stops, as the wait for the answer does.
         let _ = self.0.send((lock, answer));
-        answered.await.unwrap_or_else(|_| Err("the server stops".into()))
+        answered.await.unwrap_or_else(|_| Err("the server is shutting down".into()))
     }
 }
 

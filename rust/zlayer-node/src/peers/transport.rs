@@ -175,7 +175,7 @@ impl PeerTransport {
         let response = requests.call(request).await;
         let response = response.map_err(|error| broken(error.to_string()))?;
         if response.status() != http::StatusCode::OK {
-            return Err(broken(format!("it answers {HEALTH_PATH} with {}", response.status())));
+            return Err(broken(format!("{HEALTH_PATH} returned status {}", response.status())));
         }
         let body = Limited::new(response.into_body(), HEALTH_BYTES_MAX).collect().await;
         Ok(body.map_err(|error| broken(error.to_string()))?.to_bytes())

@@ -152,8 +152,9 @@ pub enum AdminError {
     },
     /// This is a single server: it has no members.
     #[error(
-        "this server is alone: it was started without Raft; in mode static change cluster.peers on every node, and give a \
-         single node another mode first"
+        "this server was started without Raft, so servers can't be added or removed; in mode \
+         static, change cluster.peers on every node; on a single node, switch to another mode \
+         first"
     )]
     Alone,
 }

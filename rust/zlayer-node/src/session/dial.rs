@@ -84,7 +84,7 @@ async fn connect(
     if socket.get_ref().1.alpn_protocol().is_some() {
         Ok(socket)
     } else {
-        Err("the server offers no HTTP/2".into())
+        Err("the server does not support HTTP/2".into())
     }
 }
 

@@ -118,7 +118,7 @@ fn tls_reason(error: &rustls::Error) -> Option<&'static str> {
         rustls::Error::AlertReceived(alert) => return alert_reason(*alert),
         rustls::Error::InvalidMessage(_) => "the server does not speak TLS",
         rustls::Error::PeerIncompatible(_) => "the server offers no TLS 1.3",
-        rustls::Error::NoApplicationProtocol => "the server offers no HTTP/2",
+        rustls::Error::NoApplicationProtocol => "the server does not support HTTP/2",
         _ => return None,
     })
 }
@@ -139,7 +139,7 @@ fn alert_reason(alert: AlertDescription) -> Option<&'static str> {
         | AlertDescription::DecryptError => "the server refused this certificate",
         AlertDescription::ProtocolVersion => "the server offers no TLS 1.3",
         AlertDescription::UnrecognisedName => "the server is of another cluster",
-        AlertDescription::NoApplicationProtocol => "the server offers no HTTP/2",
+        AlertDescription::NoApplicationProtocol => "the server does not support HTTP/2",
         _ => return None,
     })
 }

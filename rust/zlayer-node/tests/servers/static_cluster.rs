@@ -144,7 +144,7 @@ fn one_cut_link_makes_no_second_leader_that_acts() {
     nodes.await_leaders(&[1, 1, 2]);
     // Node 3 takes 2 for the leader, which follows 1: nobody but 1 decides.
     let refused = nodes.change(3, ServiceVerb::Scale { replicas: 9 }).unwrap_err();
-    assert_eq!(refused.to_string(), "server 1 leads");
+    assert_eq!(refused.to_string(), "this request needs the leader, which is server 1");
     nodes.change(2, ServiceVerb::Scale { replicas: 3 }).unwrap();
     nodes.cut(1, 3, false);
     nodes.await_leaders(&[1, 1, 1]);

@@ -83,7 +83,7 @@ fn no_http_2() {
     let ca = Ca::new();
     for alpn in [vec![], vec![b"http/1.1".to_vec()]] {
         let tls = Tls { alpn, ..Tls::good(&ca) };
-        expect_silence(&tls, &ca, "the server offers no HTTP/2");
+        expect_silence(&tls, &ca, "the server does not support HTTP/2");
     }
 }
 

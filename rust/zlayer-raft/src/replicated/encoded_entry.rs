@@ -60,7 +60,7 @@ impl EncodedEntry {
 fn decode(bytes: &[u8]) -> Result<Entry, CodecError> {
     match codec::decode_record(bytes)? {
         codec::SingleVoterRecord::Entry(entry) => Ok(*entry),
-        codec::SingleVoterRecord::Elected { .. } => Err("it is no command".into()),
+        codec::SingleVoterRecord::Elected { .. } => Err("the log record is not a command".into()),
     }
 }
 

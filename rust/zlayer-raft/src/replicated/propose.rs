@@ -122,7 +122,7 @@ impl Engine {
         let encoded = EncodedEntry::new(Entry { stamp_ms: (self.clock)(), command })?;
         let (bytes, max) = (encoded.bytes().len(), self.entry_bytes_max);
         if bytes > max {
-            return Err(format!("a command of {bytes} bytes is longer than {max}"));
+            return Err(format!("a command of {bytes} bytes exceeds the limit of {max}"));
         }
         Ok(encoded)
     }

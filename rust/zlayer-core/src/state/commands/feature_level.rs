@@ -86,7 +86,7 @@ impl State {
         }
         self.check_raise(to)?;
         if to > MAX {
-            return Err(rules::invalid("to", format!("this version speaks {}", LevelRange::OWN)));
+            return Err(rules::invalid("to", format!("this version supports {}", LevelRange::OWN)));
         }
         self.feature_level = to;
         self.digest.fold(&("feature_level", to));

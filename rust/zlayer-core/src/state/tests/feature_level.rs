@@ -198,7 +198,8 @@ fn level_and_hold_are_in_the_snapshot() {
         let mut other = image.clone();
         other["feature_level"] = json!(level);
         let error = serde_json::from_value::<State>(other).unwrap_err().to_string();
-        let wanted = format!("feature level {level}, and this version speaks {}", LevelRange::OWN);
+        let wanted =
+            format!("feature level {level}, but this version supports {}", LevelRange::OWN);
         assert!(error.contains(&wanted), "{error}");
     }
 }

@@ -60,7 +60,7 @@ fn what_is_no_state_is_refused() {
         let error = serde_json::from_value::<State>(image).unwrap_err().to_string();
         assert!(error.contains(why), "{error}");
     };
-    refused(&|image| image["next_node_id"] = json!(1_001), "never allotted");
+    refused(&|image| image["next_node_id"] = json!(1_001), "never issued");
     refused(
         &|image| {
             let mut twin = image["nodes"][0].clone();
@@ -81,16 +81,19 @@ fn what_is_no_state_is_refused() {
             let key = image["nodes"][0]["certificates"][0].clone();
             image["nodes"][1]["certificates"][0] = key;
         },
-        "another owner",
+        "belongs to another node",
     );
     refused(
         &|image| {
             let key = image["nodes"][0]["certificates"][0]["key_hash"].clone();
             image["keys_remembered"][0]["key_hash"] = key;
         },
-        "another owner",
+        "belongs to another node",
     );
-    refused(&|image| image["nodes"][0]["certificates"][0]["key_hash"] = json!("x"), "no key");
+    refused(
+        &|image| image["nodes"][0]["certificates"][0]["key_hash"] = json!("x"),
+        "not a valid key",
+    );
     refused(&|image| image["last_revision"] = json!(3), "events");
     refused(&|image| image["last_revision"] = json!(u64::MAX), "events");
     refused(&|image| image["events"][1]["revision"] = json!(9), "events");

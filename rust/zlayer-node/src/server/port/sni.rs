@@ -43,11 +43,11 @@ pub(crate) enum HelloError {
     Io(io::Error),
     #[error("the ClientHello is longer than the limit")]
     TooLong,
-    #[error("no ClientHello: {0}")]
+    #[error("not a valid TLS ClientHello: {0}")]
     Malformed(rustls::Error),
     #[error("the ClientHello offers no TLS 1.3 suite")]
     NoTls13,
-    #[error("the ClientHello has no server name, or another one")]
+    #[error("the ClientHello has a missing or unknown server name (SNI)")]
     OtherName,
 }
 

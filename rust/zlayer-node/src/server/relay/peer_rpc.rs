@@ -35,7 +35,9 @@ impl PeerRpc {
         let parts = self.admin.upgrade().zip(self.replicated.upgrade());
         let (admin, replicated) = parts.ok_or_else(stops)?;
         if !replicated.members().peers.contains_key(&from) {
-            return Err(Status::permission_denied("not a member"));
+            return Err(Status::permission_denied(
+                "the calling server is not a member of this cluster",
+            ));
         }
         Ok((admin, replicated))
     }

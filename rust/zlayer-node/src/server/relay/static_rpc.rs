@@ -47,7 +47,9 @@ impl RequestHandler for StaticRpc {
         Box::pin(async move {
             let admin = admin.ok_or_else(|| Status::unavailable("the node stops"))?;
             if !cluster.options.peers.iter().any(|peer| peer.id == from) {
-                return Err(Status::permission_denied("not in cluster.peers"));
+                return Err(Status::permission_denied(
+                    "the calling server is not in cluster.peers",
+                ));
             }
             let request: ControlRequest = serde_json::from_slice(&request)
                 .map_err(|error| Status::invalid_argument(error.to_string()))?;

@@ -80,7 +80,9 @@ impl StaticCluster {
             for item in answer.items {
                 let adopted = common.log.propose(Command::Adopt { items: vec![item] }).await;
                 if !matches!(adopted, Ok(Outcome::Done)) {
-                    return Err(format!("its desired state can't be taken over: {adopted:?}"));
+                    return Err(format!(
+                        "the peer's desired state can't be applied here: {adopted:?}"
+                    ));
                 }
             }
             // What was placed is another now.
@@ -97,7 +99,7 @@ impl StaticCluster {
                     break;
                 }
                 if !is_done(&answer) {
-                    return Err(format!("it does not take over desired state: {answer:?}"));
+                    return Err(format!("the peer did not accept the desired state: {answer:?}"));
                 }
             }
         }

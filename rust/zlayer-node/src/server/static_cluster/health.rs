@@ -97,12 +97,16 @@ impl HealthDocument {
             .map_err(|error| format!("its health document can't be read: {error}"))?;
         if health.protocol != PROTOCOL {
             return Err(format!(
-                "it speaks version {} of the health document, and this node {PROTOCOL}",
+                "the peer uses version {} of the health check format, but this node uses \
+                 {PROTOCOL}",
                 health.protocol
             ));
         }
         if health.node_id != from || health.cluster_id != cluster_id {
-            return Err(format!("it is node {} of {}", health.node_id, health.cluster_id));
+            return Err(format!(
+                "the peer identifies itself as node {} of cluster {}",
+                health.node_id, health.cluster_id
+            ));
         }
         match health.incarnation.parse() {
             Ok(incarnation) => Ok((health, incarnation)),

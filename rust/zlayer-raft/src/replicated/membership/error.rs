@@ -19,7 +19,7 @@ use crate::replicated::types::Types;
 #[serde(rename_all = "snake_case")]
 pub enum MembershipError {
     /// Another server leads; make the change there.
-    #[error("server {leader} leads")]
+    #[error("this request needs the leader, which is server {leader}")]
     NotLeader {
         /// Id of the leader.
         leader: u64,
@@ -37,7 +37,7 @@ pub enum MembershipError {
         id: u64,
     },
     /// A server with this id was removed; it must join under a new id.
-    #[error("server {id} was removed; its id is not used again")]
+    #[error("server {id} was removed; its id can't be reused")]
     Retired {
         /// Id of the server.
         id: u64,
@@ -63,18 +63,19 @@ pub enum MembershipError {
         id: u64,
     },
     /// The server does not vote, so it can't lead.
-    #[error("server {id} does not vote")]
+    #[error("server {id} is not a voter")]
     NoVoter {
         /// Id of the server.
         id: u64,
     },
     /// The server is the last voter: none would be left to vote, or to lead.
-    #[error("there is no other server that votes")]
+    #[error("there is no other voting server")]
     LastVoter,
     /// Too few servers would answer after the change, so nothing was changed: neither the change nor anything after it
     /// could be committed.
     #[error(
-        "of the {} servers that would vote {} must answer, and {} not: nothing was changed",
+        "the change would leave no quorum: of {} voters, {} must answer, and {} not; nothing was \
+         changed",
         voters.len(), majority(voters.len()), do_not(silent)
     )]
     TooFewAnswer {
@@ -85,7 +86,7 @@ pub enum MembershipError {
     },
     /// No server leads because too few of the voters answer.
     #[error(
-        "no server leads: {} of {} servers must answer each other, and {} not",
+        "there is no leader: a quorum of {} of {} servers must answer, and {} not",
         majority(voters.len()), voters.len(), do_not(silent)
     )]
     NoQuorum {
@@ -95,7 +96,7 @@ pub enum MembershipError {
         silent: BTreeSet<u64>,
     },
     /// The cluster has as many servers as it may have.
-    #[error("the cluster has {max} servers already, and more can't be added")]
+    #[error("the cluster already has the maximum of {max} servers")]
     TooMany {
         /// Most servers of a cluster.
         max: usize,
@@ -109,7 +110,7 @@ pub enum MembershipError {
         why: String,
     },
     /// The server refuses requests of this one.
-    #[error("server {id} refuses: {refusal}")]
+    #[error("server {id} refused the request: {refusal}")]
     Refused {
         /// Id of the server.
         id: u64,
@@ -117,7 +118,7 @@ pub enum MembershipError {
         refusal: PeerRefusal,
     },
     /// The server has a log with other members in it.
-    #[error("server {id} is in a cluster of its own, with the voters {voters:?}")]
+    #[error("server {id} already belongs to another cluster, with the voters {voters:?}")]
     Elsewhere {
         /// Id of the server.
         id: u64,
@@ -126,7 +127,8 @@ pub enum MembershipError {
     },
     /// The server does not speak the cluster's feature level.
     #[error(
-        "server {id} speaks feature {levels}, and the cluster is at level {level}: start a version there that speaks it"
+        "server {id} supports feature {levels}, but the cluster is at level {level}: run a \
+         version on it that supports that level"
     )]
     FeatureLevel {
         /// Id of the server.

@@ -50,7 +50,11 @@ impl Envelope {
         let mut get = ByteReader(&bytes);
         match get.u8()? {
             VERSION => {}
-            other => return Err(format!("protocol {other}; this version speaks {VERSION}")),
+            other => {
+                return Err(format!(
+                    "unsupported protocol version {other}; this server uses {VERSION}"
+                ));
+            }
         }
         let number = get.u8()?;
         let kind = RequestKind::of_number(number);
@@ -93,7 +97,9 @@ pub(crate) fn read_answer<T>(
     let body = || {
         let version = get.u8()?;
         if version != VERSION {
-            return Err(format!("protocol {version}; this version speaks {VERSION}"));
+            return Err(format!(
+                "unsupported protocol version {version}; this server uses {VERSION}"
+            ));
         }
         match get.u8()? {
             DONE => {

@@ -40,7 +40,7 @@ pub enum PeerRefusal {
         id: u64,
     },
     /// The sender was a member, and was removed.
-    #[error("server {id} was removed; its id is not used again")]
+    #[error("server {id} was removed; its id can't be reused")]
     Retired {
         /// Id of the sender.
         id: u64,
@@ -82,7 +82,7 @@ pub enum PeerRefusal {
         why: String,
     },
     /// The request is longer than it may be.
-    #[error("the request of {bytes} bytes is longer than {max}")]
+    #[error("the request of {bytes} bytes exceeds the limit of {max}")]
     TooLong {
         /// Length of the request.
         bytes: u64,

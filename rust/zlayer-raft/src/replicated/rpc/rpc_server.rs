@@ -88,7 +88,9 @@ fn read_snapshot(
         return Err(unreadable("the snapshot is not the one that was announced".into()));
     }
     if contents.applied.last.is_none_or(|last| last.leader_id > *piece.vote.leader_id()) {
-        return Err(unreadable("the snapshot is newer than its leader".into()));
+        return Err(unreadable(
+            "the snapshot is from a later term than the leader that sent it".into(),
+        ));
     }
     Ok(SnapshotHandle::received(body, contents))
 }

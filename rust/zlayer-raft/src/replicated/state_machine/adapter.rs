@@ -35,7 +35,7 @@ impl RaftStateMachine<Types> for StateMachine {
         while let Some((entry, responder)) = entries.try_next().await? {
             let state_machine = &self.0;
             let applied = catch_unwind(AssertUnwindSafe(|| state_machine.apply(&entry)))
-                .unwrap_or_else(|_| Err("it panicked".into()));
+                .unwrap_or_else(|_| Err("the state machine panicked".into()));
             let outcome = applied.map_err(|why| {
                 let why = format!("applying entry {}: {why}", entry.log_id.index);
                 io::Error::other(state_machine.failed.get_or_init(|| why).clone())

@@ -118,7 +118,9 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<(LogRecord, Option<LogId>), CodecEr
     }
     match get.u8()? {
         VERSION => {}
-        other => return Err(format!("version {other} of its kind; this version reads {VERSION}")),
+        other => {
+            return Err(format!("unsupported record version {other}; this version reads {VERSION}"));
+        }
     }
     let committed = get.optional_log_id()?;
     let record = match kind {

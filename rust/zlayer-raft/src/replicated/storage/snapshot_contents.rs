@@ -76,7 +76,7 @@ pub(crate) fn write(
 pub(crate) fn decode(bytes: &[u8], cluster_id: &str) -> Result<SnapshotContents, CodecError> {
     let (format, body) = bytes.split_first().ok_or("it is empty")?;
     if *format != FORMAT {
-        return Err(format!("format {format}; this version reads format {FORMAT}"));
+        return Err(format!("unsupported format {format}; this version reads format {FORMAT}"));
     }
     let Body { last, members, retired, state } = decode_named(body)?;
     if state.cluster_id() != cluster_id {

@@ -64,7 +64,7 @@ async fn a_rolling_upgrade_and_the_way_back() {
     cluster.kill(3);
     cluster.levels.insert(3, OLD);
     let error = cluster.try_start(3).err().map(|error| error.to_string()).unwrap_or_default();
-    assert!(error.contains("feature level 2") && error.contains("speaks level 1"), "{error}");
+    assert!(error.contains("feature level 2") && error.contains("supports level 1"), "{error}");
     cluster.levels.insert(3, LevelRange::OWN);
     cluster.restart(3);
     cluster.token().await;
@@ -115,7 +115,7 @@ async fn a_follower_that_missed_its_upgrade_stops_by_name_and_changes_nothing() 
     let old = cluster.server(3);
     let why = stopped(&old).await;
     assert!(why.contains("the cluster has moved to feature level 2"), "{why}");
-    assert!(why.contains("start a version that speaks it"), "{why}");
+    assert!(why.contains("start a version that supports that level"), "{why}");
     assert_eq!(hash(&old), before);
     assert_eq!(old.state().with_state(State::feature_level), 1);
     cluster.write(&create_token(50)).await;

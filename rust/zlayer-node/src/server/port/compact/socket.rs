@@ -80,7 +80,7 @@ impl Compact {
                 self.calls = None;
                 if !self.is_shut_down {
                     drop(self.outgoing.poll_flush(cx, &mut self.socket));
-                    return Err(io::Error::other("HTTP/2 inside the frames has ended"));
+                    return Err(io::Error::other("the tunnelled HTTP/2 connection has closed"));
                 }
             }
         }
