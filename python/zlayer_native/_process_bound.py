@@ -31,7 +31,7 @@ def check_process(opened_in: int, way_out: str = "open another one there, after 
     """
     if (here := os.getpid()) != opened_in:
         raise ForkedProcess(
-            f"this was opened in process {opened_in} and used in its child {here}: {way_out}"
+            f"this object was opened in process {opened_in} and used in its child {here}: {way_out}"
         )
 
 
@@ -67,7 +67,8 @@ class ProcessBound:
             TypeError: always.
         """
         raise TypeError(
-            f"a {type(self).__name__} can't be copied or sent to another process: open one there"
+            f"a {type(self).__name__} can't be copied or sent to another process: open a new one"
+            " in that process"
         )
 
 

@@ -90,11 +90,11 @@ async def test_an_opening_is_for_one_use(config: zl.Config) -> None:
     opening, plain = zl.Cluster.open(config), blocking.Cluster.open(config)
     async with opening:
         pass
-    with pytest.raises(zl.ZLayerError, match="used already: call `open` once more"):
+    with pytest.raises(zl.ZLayerError, match="already been used: call `open` again"):
         await opening
     with plain:
         pass
-    with pytest.raises(zl.ZLayerError, match="used already: call `open` once more"), plain:
+    with pytest.raises(zl.ZLayerError, match="already been used: call `open` again"), plain:
         pytest.fail("it was opened twice")
 
 
@@ -103,7 +103,7 @@ def test_a_lock_that_is_held_refuses_a_second_use_and_stays_held(
 ) -> None:
     lock = cluster.lock("a")
     with lock:
-        with pytest.raises(zl.ZLayerError, match="used already; make another one"), lock:
+        with pytest.raises(zl.ZLayerError, match="already in use; release it first"), lock:
             pytest.fail("it waits for itself")
         with pytest.raises(zl.LockTimeout), cluster.lock("a", wait=0):
             pytest.fail("two hold it")
@@ -147,7 +147,7 @@ def test_none_can_be_copied_or_sent_elsewhere(cluster: blocking.Cluster) -> None
     for found in (cluster, cluster.values, cluster.services, cluster.lock("a"), cluster._cluster):
         name = type(found).__name__
         for send in (copy.copy, pickle.dumps):
-            with pytest.raises(TypeError, match=f"a {name} can't be .* process: open one there"):
+            with pytest.raises(TypeError, match=f"a {name} can't be .* process: open a new one"):
                 send(found)
 
 
@@ -190,7 +190,7 @@ def test_bad_arguments_are_named(cluster: blocking.Cluster) -> None:
     for ttl in ("x", -1, None, float("inf")):
         with pytest.raises(ValueError, match=f"ttl: expected seconds, .*; got {ttl!r}"):
             cluster.lock("a", ttl=ttl)  # type: ignore[arg-type]
-    with pytest.raises(TypeError, match="a value is text or bytes, not 5"):
+    with pytest.raises(TypeError, match="a value must be text or bytes, not 5"):
         cluster.values.put("a", 5)  # type: ignore[arg-type]
 
 

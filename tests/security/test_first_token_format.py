@@ -19,7 +19,7 @@ from zlayer_native.enroll.control_state import CoreControlState
 from zlayer_native.enroll.token_validator import TokenValidator
 from zlayer_native.errors import TokenInvalid
 
-NOT_GENUINE = r"\Athe token does not admit\Z"
+NOT_GENUINE = r"\Athe token is not valid\Z"
 
 
 @pytest.fixture

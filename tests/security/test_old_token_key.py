@@ -72,7 +72,7 @@ async def test_stolen_keys_make_no_token_of_an_id(
     line = await cluster.token(role="server")
     jti = decode(line).claims.jti
     for server in rotation.servers():
-        with pytest.raises(TokenInvalid, match=r"\Athe token does not admit\Z"):
+        with pytest.raises(TokenInvalid, match=r"\Athe token is not valid\Z"):
             await server.validate(forged(stolen, cluster, jti, bytes(32)), "server")
         # The secret is all that the forgery lacks.
         await server.validate(forged(stolen, cluster, jti, secret_of(line)), "server")
@@ -94,7 +94,7 @@ async def test_stolen_keys_do_not_move_a_token_to_the_next_ca(
     line = await cluster.token(role="server")
     rotation.take("trust", "sign", "ended")
     moved = forged(stolen, cluster, decode(line).claims.jti, secret_of(line))
-    with pytest.raises(TokenInvalid, match=r"\Athe token does not admit\Z"):
+    with pytest.raises(TokenInvalid, match=r"\Athe token is not valid\Z"):
         await rotation.servers()[0].validate(moved, "server")
 
 

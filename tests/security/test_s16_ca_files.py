@@ -77,7 +77,7 @@ def test_s16_a_file_of_another_user(
 ) -> None:
     if os.geteuid() == 0:
         os.chown(folder / name, 65534, -1)
-        refused(folder, f"{name} belongs to user 65534, and this process is user 0")
+        refused(folder, f"{name} belongs to user 65534, but this process runs as user 0")
         return
     # Only root can give a file away; everybody else plays the other user.
     monkeypatch.setattr(os, "geteuid", lambda: 65534)
@@ -90,7 +90,7 @@ def test_s16_a_file_that_was_cut_short(folder: Path, name: str, share: float) ->
     path = folder / name
     content = path.read_bytes()
     path.write_bytes(content[: int(len(content) * share)])
-    assert name in refused(folder, "cut short")
+    assert name in refused(folder, "truncated")
 
 
 @pytest.mark.parametrize("name", ["ca.key", "ca.pem", "token.key", "cluster.json"])

@@ -158,7 +158,7 @@ def test_s18_no_bytes_are_a_request(content: bytes) -> None:
         except InvalidRequest as error:
             parsed = error
         # Nothing else is raised, and what the parser said of the bytes is not passed on.
-        assert isinstance(parsed, kind) or str(parsed) == "the message can't be read"
+        assert isinstance(parsed, kind) or str(parsed) == "the request can't be parsed"
 
 
 async def test_s18_long_headers_are_refused(cluster: RunningCluster) -> None:

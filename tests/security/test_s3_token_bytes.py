@@ -38,7 +38,7 @@ def line(authority: Authority) -> str:
 
 
 def refused(authority: Authority, line: str) -> None:
-    with pytest.raises(TokenInvalid, match=r"\Athe token does not admit\Z"):
+    with pytest.raises(TokenInvalid, match=r"\Athe token is not valid\Z"):
         authority.token_signer.verify(line, NOW)
 
 
@@ -175,7 +175,7 @@ async def test_s3_the_wire_gives_one_answer_for_every_bad_token(cluster: Running
         with pytest.raises(Refusal) as refusal:
             await register(cluster, line)
         answers.add((refusal.value.code, refusal.value.reason, refusal.value.text))
-    assert answers == {("UNAUTHENTICATED", "token_invalid", "the token does not admit")}
+    assert answers == {("UNAUTHENTICATED", "token_invalid", "the token is not valid")}
     assert cluster.state.proposed == []
     assert (await register(cluster, good)).node_id == 1000
 
@@ -195,7 +195,7 @@ async def test_s3_the_holder_of_a_genuine_token_is_told_why(cluster: RunningClus
             await register(cluster, line)
         assert (refusal.value.code, refusal.value.reason) == ("UNAUTHENTICATED", "token_invalid")
         jti = decode(line).claims.jti
-        begin = f"the token does not admit: {jti} "
+        begin = f"the token is not valid: {jti} "
         assert refusal.value.text.startswith(begin)
         return refusal.value.text.removeprefix(begin)
 
@@ -205,7 +205,7 @@ async def test_s3_the_holder_of_a_genuine_token_is_told_why(cluster: RunningClus
     for_servers = await cluster.token(role="server")
     assert await told(for_servers) == "is for a server, but a worker or client tried to use it"
     unknown = cluster.authority.token_signer.issue(cluster.claims())
-    assert await told(unknown) == "is not known to the cluster (any more)"
+    assert await told(unknown) == "is not known to the cluster, or is no longer kept"
     # By the cluster's clock, whatever this machine's says.
     expired = await cluster.token(ttl_s=60)
     cluster.clock.wall_ahead_s = 3600

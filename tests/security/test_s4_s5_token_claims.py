@@ -102,7 +102,7 @@ def test_s4_signed_claims_out_of_range_are_refused(
     good = signed(authority, json.dumps(GOOD).encode(), monkeypatch)
     assert authority.token_signer.verify(good, NOW).jti == GOOD["jti"]
     line = signed(authority, json.dumps({**GOOD, **change}).encode(), monkeypatch)
-    with pytest.raises(TokenInvalid, match="does not admit"):
+    with pytest.raises(TokenInvalid, match="the token is not valid"):
         authority.token_signer.verify(line, NOW)
     if "jti" in change:  # A server refuses any other id, whatever its form.
         with pytest.raises(TokenInvalid, match="not a usable token"):
@@ -115,7 +115,7 @@ def test_s4_a_missing_claim_is_refused(
 ) -> None:
     body = {key: value for key, value in GOOD.items() if key != missing}
     line = signed(authority, json.dumps(body).encode(), monkeypatch)
-    with pytest.raises(TokenInvalid, match="does not admit"):
+    with pytest.raises(TokenInvalid, match="the token is not valid"):
         authority.token_signer.verify(line, NOW)
 
 
@@ -141,7 +141,7 @@ def test_s4_claims_that_are_no_plain_json_object_are_refused(
     authority: Authority, monkeypatch: pytest.MonkeyPatch, body: bytes
 ) -> None:
     line = signed(authority, body, monkeypatch)
-    with pytest.raises(TokenInvalid, match="does not admit"):
+    with pytest.raises(TokenInvalid, match="the token is not valid"):
         authority.token_signer.verify(line, NOW)
     with pytest.raises(TokenInvalid, match="not a usable token"):
         decode(line)

@@ -42,8 +42,9 @@ class Completions:
         loop = asyncio.get_running_loop()
         if loop is not self._loop:
             raise ZLayerError(
-                "this object was opened on another event loop, where its answers arrive: open one"
-                " on this loop, or use zlayer_native.blocking, which works in any thread and loop"
+                "this object was opened on another event loop and works only there: open a new"
+                " one on this loop, or use zlayer_native.blocking, which works in any thread and"
+                " loop"
             )
         return self._open()
 

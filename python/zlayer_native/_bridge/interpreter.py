@@ -27,5 +27,5 @@ if not _is_main():
     raise ImportError(
         "zlayer_native works only in a process's main interpreter. With mod_wsgi, set"
         " `WSGIApplicationGroup %{GLOBAL}` for this application; elsewhere, import it in the main"
-        " interpreter or give the subinterpreter's work a process of its own"
+        " interpreter or use a separate process instead of a subinterpreter"
     )

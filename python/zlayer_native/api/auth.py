@@ -135,10 +135,10 @@ class ApiTokens:
         try:
             document = json.loads(text)
             if document["version"] != 1 or len(document["tokens"]) > _TOKENS_MAX:
-                raise ValueError("unknown version or too many tokens")
+                raise ValueError("the API token file has an unknown version or too many tokens")
             return cls([_token_of(item) for item in document["tokens"]])
         except (ValueError, KeyError, TypeError, AttributeError, RecursionError) as error:
-            raise IdentityError(f"not a file of API tokens: {type(error).__name__}") from error
+            raise IdentityError(f"not a valid API token file: {type(error).__name__}") from error
 
 
 def _token_of(item: dict[str, object]) -> ApiToken:

@@ -189,10 +189,10 @@ class SecurityMiddleware:
         """Refuse writes that a browser sends for a page of another site."""
         site = headers.get("sec-fetch-site")
         if site is not None and site.lower() not in _SAME_SITE:
-            raise Problem(403, "cross_site", "writes from another site are refused")
+            raise Problem(403, "cross_site", "cross-site write requests are not allowed")
         host = headers.get("host", "").strip().lower()
         if any(_authority_of(origin) != host for origin in headers.getlist("origin")):
-            raise Problem(403, "cross_origin", "writes from another origin are refused")
+            raise Problem(403, "cross_origin", "cross-origin write requests are not allowed")
 
 
 class _Answer:

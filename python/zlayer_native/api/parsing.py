@@ -108,7 +108,7 @@ async def read_object(request: Request) -> dict[str, Any]:
         text = content.decode() or "{}"
         document = json.loads(text, object_pairs_hook=_object, parse_constant=_no_constant)
     except (ValueError, RecursionError):
-        raise invalid_field("body", "expected a JSON object, each key once") from None
+        raise invalid_field("body", "expected a JSON object without duplicate keys") from None
     if not isinstance(document, dict):
         raise invalid_field("body", "expected a JSON object")
     return document
@@ -124,7 +124,7 @@ def check_fields(document: dict[str, Any], *known: str) -> None:
 def _object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     document = dict(pairs)
     if len(document) != len(pairs):
-        raise ValueError("a key is given twice")
+        raise ValueError("a JSON key is given twice")
     return document
 
 

@@ -57,7 +57,9 @@ class Resumption:
                 number, mark = resumed, None
             revision = parsing.whole_number("Last-Event-ID", number, 0, fields.ID_MAX)
         elif mark not in (None, "0") and not _MARK.fullmatch(mark or ""):
-            raise parsing.invalid_field(MARK_HEADER, "expected 0, or 16 hex digits from an id")
+            raise parsing.invalid_field(
+                MARK_HEADER, "expected 0, or the 16 hex digits from an event's id"
+            )
         return cls(revision, int(mark or "0", 16), wants_marks or mark is not None)
 
     def id_at(self, revision: int, mark: int) -> str:

@@ -52,7 +52,7 @@ class ApiRoute(Route):
         is_audited: bool = False,
     ) -> None:
         if needed is None and path not in {*OPEN_PATHS, SIGN_IN_PATH}:
-            raise ValueError(f"{path} needs a scope")
+            raise ValueError(f"the route {path} must declare a scope")
         self.method, self.needed, self.handler = method, needed, handler
         self.is_audited = is_audited or (needed is not None and needed > Scope.READ)
         self.grant = grant
@@ -127,4 +127,4 @@ def _check_allowed(request: Request, needed: Scope, grant: NeededGrant | None) -
             return
         scopes += f" or the grant {enough}"
         has = ", ".join([has, *token.grants])
-    raise Problem(403, "not_allowed", f"this needs {scopes}; token {token.name} has {has}")
+    raise Problem(403, "not_allowed", f"this request needs {scopes}; token {token.name} has {has}")

@@ -21,7 +21,7 @@ def read_workload(model: type[W], name: str, body: dict[str, Any]) -> W:
         raise parsing.invalid_field("kind", "this is a job; jobs are at /api/v1/jobs")
     parsing.check_fields(body, *model.model_fields)
     if body.setdefault("name", name) != name:
-        raise parsing.invalid_field("name", f"expected {name}, as in the path")
+        raise parsing.invalid_field("name", f"expected {name}, the name in the URL path")
     try:
         workload = model(**body)
         check_resolved(workload.files)

@@ -408,7 +408,7 @@ def _content(response: httpx.Response) -> bytes:
     for piece in response.iter_bytes():
         content += piece
         if len(content) > _ANSWER_BYTES_MAX:
-            raise ApiError(f"the answer is larger than {_ANSWER_BYTES_MAX >> 20} MiB")
+            raise ApiError(f"the response is larger than {_ANSWER_BYTES_MAX >> 20} MiB")
     return bytes(content)
 
 

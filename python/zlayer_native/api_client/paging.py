@@ -46,5 +46,7 @@ def read_list(
             return {**page, "items": items[:limit]}
         last = id_of(page["items"][-1])
         if last <= after:  # Pages that do not advance would go on for ever.
-            raise ApiError(f"pagination of {path} does not advance", code="not_our_api")
+            raise ApiError(
+                f"the server keeps returning the same page of {path}", code="not_our_api"
+            )
         after = last

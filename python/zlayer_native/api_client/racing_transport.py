@@ -29,7 +29,7 @@ class RacingTransport(httpx.HTTPTransport):
         try:
             ip = self._choose(request.url, request.extensions["timeout"]["connect"])
         except TimeoutError as error:
-            raise httpx.ConnectTimeout("no address answers") from error
+            raise httpx.ConnectTimeout("the connection timed out on every address") from error
         except OSError as error:
             raise httpx.ConnectError(_reason(error)) from error
         if ip is not None:

@@ -140,7 +140,7 @@ def check_secrecy(addresses: Sequence[Address]) -> None:
     for address in addresses:
         if not address.is_tls and not address.is_loopback:
             raise ApiError(
-                f"the API secret is not sent to {address.url}: without TLS others could read it",
+                f"the API secret is not sent to {address.url}: without TLS, others could read it",
                 code="plaintext_refused",
                 hint="use https:// (and --ca for a private CA), or a tunnel to a loopback address",
             )
@@ -154,7 +154,7 @@ def _look(token_file: Path | None, addresses: Sequence[Address], value: str | No
     if value:
         return checked_secret(bare_token(value), SECRET_VARIABLE)
     if not all(address.is_loopback for address in addresses):
-        raise _missing("this machine's own admin secret is not sent to others")
+        raise _missing("the local admin token is never sent to another machine")
     from zlayer_native.config.data_dir import default_data_dir
 
     path = default_data_dir() / ADMIN_FILE

@@ -50,7 +50,7 @@ def find_token(api: Api, prefix: str) -> str:
     """
     if not _PREFIX.fullmatch(prefix):
         raise TokenNotFound(
-            f"there is no such token: an id is {_ID_DIGITS} hex digits, or a prefix of them"
+            f"there is no such token: expected an id of {_ID_DIGITS} hex digits, or a prefix of one"
         )
     if len(prefix) == _ID_DIGITS:
         return prefix

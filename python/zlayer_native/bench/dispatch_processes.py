@@ -70,7 +70,9 @@ class OneWorker:
             if shown["ready"] == shown["running"] == count:
                 return
             if time.monotonic() > deadline:
-                raise CoreError(f"{shown['ready']} of {count} replicas after {_WAIT_SECS:g} s")
+                raise CoreError(
+                    f"only {shown['ready']} of {count} replicas are ready after {_WAIT_SECS:g} s"
+                )
             time.sleep(_LOOK_SECS)
 
 

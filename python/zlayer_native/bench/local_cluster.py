@@ -104,7 +104,7 @@ class LocalCluster:
                     raise CoreError(f"a server did not join:\n{server.log_tail()}")
             if time.monotonic() > deadline:
                 raise CoreError(
-                    f"{self._count} servers are not voters after {self._start_secs:g} s"
+                    f"not all {self._count} servers became voters within {self._start_secs:g} s"
                 )
             time.sleep(_POLL_SECS)
         for name in self.servers:
@@ -131,7 +131,7 @@ class LocalCluster:
             if not server.is_running:
                 raise CoreError(f"the server did not start:\n{server.log_tail()}")
             if time.monotonic() > deadline:
-                raise CoreError(f"the server does not answer after {self._start_secs:g} s")
+                raise CoreError(f"the server did not answer within {self._start_secs:g} s")
             time.sleep(_POLL_SECS)
         return found
 

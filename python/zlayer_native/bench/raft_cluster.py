@@ -51,7 +51,7 @@ class RaftServer:
         except OSError:
             line = b""
         if not line:
-            raise LoadError(f"server {self.node_id} has ended:\n{self.child.log_tail()}")
+            raise LoadError(f"server {self.node_id} has exited:\n{self.child.log_tail()}")
         answer: dict[str, Any] = json.loads(line)
         if "error" in answer:
             raise LoadError(f"server {self.node_id}: {answer['error']}")

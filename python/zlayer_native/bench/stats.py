@@ -23,7 +23,7 @@ def quantile(values: Sequence[float], share: float) -> float:
         ValueError: there are no values, or `share` is not within 0..1.
     """
     if not values or not 0 <= share <= 1:
-        raise ValueError(f"no quantile {share} of {len(values)} values")
+        raise ValueError(f"can't compute quantile {share} of {len(values)} values")
     return sorted(values)[max(1, math.ceil(len(values) * share)) - 1]
 
 

@@ -59,7 +59,9 @@ class ClusterOpening(ProcessBound):
 
     def __enter__(self) -> Cluster:
         if self._loop is not None:
-            raise ZLayerError("this `Cluster.open(…)` was used already: call `open` once more")
+            raise ZLayerError(
+                "this `Cluster.open(…)` has already been used: call `open` again for a new one"
+            )
         self._loop = EventLoopThread("open a cluster there, with a data_dir of its own")
         try:
             self._loop.start()

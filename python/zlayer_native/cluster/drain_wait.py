@@ -38,7 +38,7 @@ async def wait_drained(core: Server, node_id: int, timeout: float | None) -> Non
                 await asyncio.sleep(_PERIOD_SECS)
     except TimeoutError:
         raise DrainTimeout(
-            f"node {node_id} is not drained within {timeout:g} s, and continues: {awaited}",
+            f"node {node_id} was not drained within {timeout:g} s; the drain continues: {awaited}",
             replicas=left,
         ) from None
 

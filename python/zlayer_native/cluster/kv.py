@@ -217,5 +217,7 @@ def _encoded(value: bytes | str) -> bytes:
         return value
     content = value.encode() if isinstance(value, str) else value
     if not isinstance(content, bytes | bytearray | memoryview):
-        raise TypeError(f"a value is text or bytes, not {value!r}: write it as JSON, for example")
+        raise TypeError(
+            f"a value must be text or bytes, not {value!r}: serialize it first, for example as JSON"
+        )
     return bytes(content)  # A copy: the caller may change its buffer before the write is sent.

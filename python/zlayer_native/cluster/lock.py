@@ -128,8 +128,8 @@ class Lock(ProcessBound):
         """Acquire the lock; losing it cancels no task until `guard`. Raises as `__aenter__`."""
         if self._is_in_use:
             raise ZLayerError(
-                f"lock {self.name}: this object is being used already; make another one, or"
-                " release it first"
+                f"lock {self.name}: this object is already in use; release it first, or create"
+                " another one"
             )
         self._is_in_use = True
         try:

@@ -97,9 +97,9 @@ def check_authority(
 def _check_shared(folder: Path, servers: int) -> None:
     if servers > 1 and not is_there(folder):
         raise IdentityError(
-            f"{folder} holds no CA, and the servers of a cluster share one: run `zlayerd init"
-            " --save-keys FILE` on one of them, and `zlayerd init --keys FILE` on the others, each"
-            " with its -c or --data-dir"
+            f"{folder} holds no CA, and all servers of a cluster must share the same one: run"
+            " `zlayerd init --save-keys FILE` on one of them, and `zlayerd init --keys FILE` on"
+            " the others, each with its -c or --data-dir"
         )
 
 

@@ -282,7 +282,7 @@ def _declared(model: type[W], given: W | Mapping[str, Any] | str | os.PathLike[s
     if len(found) > 1:
         names = ", ".join(one.name for one in found)
         raise ConfigError(
-            f"{path} has several {model.noun}s ({names}): apply each of those that"
-            f" `read_{model.noun}s` returns"
+            f"{path} has several {model.noun}s ({names}): load them with `read_{model.noun}s` and"
+            " apply each one"
         )
     return found[0]

@@ -38,9 +38,9 @@ def parse_dial(text: str) -> str:
     """
     host, port = _split(text)
     if is_wildcard(host):
-        raise ValueError(f"{host} can't be dialled from another machine")
+        raise ValueError(f"{host} can't be reached from another machine")
     if port == 0:
-        raise ValueError("port 0 can't be dialled")
+        raise ValueError("port 0 is not a valid port to connect to")
     return _joined(host, port)
 
 
@@ -54,7 +54,7 @@ def parse_server(text: str) -> str:
     if bare != text:
         bare = bare.removesuffix("/")
     if "://" in bare:
-        raise ValueError("a scheme other than https")
+        raise ValueError("the only supported scheme is https")
     return parse_dial(bare)
 
 
@@ -65,7 +65,7 @@ def parse_host(text: str) -> str:
         ValueError: not such a host; the message says why.
     """
     if ":" in text and _PORT.fullmatch(text.rpartition(":")[2]) and _ip(text) is None:
-        raise ValueError("it has a port")
+        raise ValueError("it must not include a port")
     return _joined(_normal_host(text), 0).removesuffix(":0")
 
 
@@ -78,10 +78,10 @@ def parse_ip(text: str) -> str:
     address = _ip(text[1:-1] if text.startswith("[") and text.endswith("]") else text)
     if address is None or "%" in text:
         has_port = _PORT.fullmatch(text.rpartition(":")[2]) and ":" in text
-        raise ValueError("it has a port" if has_port else "not an IP address")
+        raise ValueError("it must not include a port" if has_port else "not an IP address")
     address = getattr(address, "ipv4_mapped", None) or address
     if address.is_unspecified or address.is_multicast:
-        raise ValueError(f"{address} can't be dialled")
+        raise ValueError(f"{address} is not an address that others can connect to")
     return str(address)
 
 
@@ -95,7 +95,7 @@ def parse_ip_bind(text: str) -> str:
     if _ip(host) is None:
         raise ValueError("the host is not an IP address")
     if port == 0:
-        raise ValueError("port 0 can't be dialled")
+        raise ValueError("port 0 is not a valid port to connect to")
     return _joined(host, port)
 
 
@@ -153,7 +153,7 @@ def _normal_host(host: str) -> str:
         try:
             address = ipaddress.IPv6Address(host[1:-1])
         except ValueError:
-            raise ValueError("no IPv6 address in the brackets") from None
+            raise ValueError("the text in brackets is not an IPv6 address") from None
         if address.scope_id is not None:
             raise ValueError("an IPv6 zone is valid on one machine only")
         return str(address)

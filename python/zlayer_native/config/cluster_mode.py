@@ -106,7 +106,10 @@ class ClusterMode(Model):
 
         def __init__(self, **data: Any) -> None:
             if type(self) is ClusterMode:
-                raise TypeError("ClusterMode is the base of the modes: use parse, load or a mode")
+                raise TypeError(
+                    "ClusterMode is an abstract base class: use parse(), load() or the class of a"
+                    " specific mode"
+                )
             super().__init__(**data)
 
         __init__.__pydantic_base_init__ = True

@@ -102,7 +102,7 @@ class HttpConfig(Model):
     @classmethod
     def _check_hosts(cls, value: Any) -> Any:
         if isinstance(value, list | tuple) and len(value) > _HOSTS.high:
-            raise field_error(f"{len(value)} hosts", f"at most {_HOSTS.high}")
+            raise field_error(f"got {len(value)} hosts", f"at most {_HOSTS.high}")
         return () if is_null(value) else value
 
     @model_validator(mode="wrap")

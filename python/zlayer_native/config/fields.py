@@ -124,7 +124,9 @@ def _path(value: object) -> pathlib.Path:
     text = str(value) if isinstance(value, pathlib.Path) else _text(value, "a path")
     if holds_secret(text):
         # Never repeated: the text is the secret itself.
-        raise field_error("this looks like a token or a key itself", "the path of a file or folder")
+        raise field_error(
+            "this looks like a token or a key, not a path", "the path of a file or folder"
+        )
     if not text.isprintable():
         raise field_error(
             f"{shown(text)} contains characters that are not allowed in a path", "a printable path"
@@ -189,7 +191,7 @@ def _labels(value: object) -> Labels:
     if not isinstance(value, Mapping):
         raise field_error(f"got {shown(value)}", "a map of label to value")
     if len(value) > LABELS_MAX:
-        raise field_error(f"{len(value)} labels", f"at most {LABELS_MAX}")
+        raise field_error(f"got {len(value)} labels", f"at most {LABELS_MAX}")
     errors: list[tuple[Path, PydanticCustomError]] = []
     items: dict[str, str] = {}
     for key, item in value.items():

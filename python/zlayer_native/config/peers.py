@@ -69,7 +69,7 @@ def check_peers(
     """
     low, high = limits
     if isinstance(value, list | tuple) and not low <= len(value) <= high:
-        raise field_error(f"{len(value)} peers", f"{low}..{high}")
+        raise field_error(f"got {len(value)} peers", f"{low}..{high}")
     errors: list[tuple[Path, PydanticCustomError]] = []
     peers: Any = None
     try:

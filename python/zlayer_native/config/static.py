@@ -49,7 +49,7 @@ class Static(ClusterMode):
         peers = info.data.get("peers")
         if peers is not None and isinstance(value, int) and value > len(peers):
             raise field_error(
-                f"{value} is more than the {len(peers)} nodes in peers",
+                f"{value} is more than the number of nodes in peers ({len(peers)})",
                 f"1..{len(peers)}, or majority",
                 sibling="peers",
             )
@@ -66,7 +66,8 @@ class Static(ClusterMode):
         interval = info.data.get("heartbeat_interval")
         if interval is not None and value <= interval:
             raise field_error(
-                f"{value} s is not above heartbeat_interval ({interval} s), so healthy peers fail",
+                f"{value} s is not above heartbeat_interval ({interval} s), so healthy peers would"
+                " be marked as failed",
                 f"more than {interval} seconds",
                 sibling="heartbeat_interval",
             )

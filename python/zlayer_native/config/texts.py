@@ -41,7 +41,7 @@ def _labels(parts: list[str]) -> dict[str, UntypedText]:
     for part in parts:
         key, equals, value = part.partition("=")
         if not equals:
-            raise SyntaxProblem("a label without a value", expected="key=value,key=value, or JSON")
+            raise SyntaxProblem("a label has no value", expected="key=value,key=value, or JSON")
         if key in labels:
             raise SyntaxProblem("a label is given twice", expected="each label once")
         labels[key] = UntypedText(value)

@@ -233,7 +233,7 @@ class WorkerTierWorker(WorkerTier):
     def _check_servers(cls, value: Any, handler: ValidatorFunctionWrapHandler) -> Any:
         low, high = _ADDRESSES
         if isinstance(value, list | tuple) and not low <= len(value) <= high:
-            raise field_error(f"{len(value)} servers", f"{low}..{high} of host:port")
+            raise field_error(f"got {len(value)} servers", f"{low}..{high} addresses as host:port")
         servers: tuple[str, ...] = handler(value)
         again = [
             ((index,), field_error(f"{server} is listed twice", "each server once"))

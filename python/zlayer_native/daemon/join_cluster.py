@@ -50,8 +50,9 @@ def as_joined(found: Resolved, cluster: WorkerTierServer, *, raft: str | None = 
         return found.config.model_copy(update={"cluster": cluster.model_copy(update=update)})
     if joined.node_id != cluster.node_id:
         raise ConfigError(
-            f"cluster.node_id: {cluster.node_id}, and this server joined as {joined.node_id}"
-            f" ({cluster.worker_ca_dir}); set that, or use another data_dir"
+            f"cluster.node_id is {cluster.node_id}, but this server joined as {joined.node_id}"
+            f" ({cluster.worker_ca_dir}); set cluster.node_id to {joined.node_id}, or use another"
+            " data_dir"
         )
     return found.config
 
@@ -80,8 +81,8 @@ def join(
     is_numbered = is_chosen(found, "cluster", "node_id")
     if is_chosen(found, "cluster", "peers") and not is_numbered:
         raise ConfigError(
-            "--join: cluster.peers does not say which one this server is; set cluster.node_id,"
-            " or give --raft in place of the peers"
+            "--join: cluster.peers does not identify this server; set cluster.node_id, or use"
+            " --raft instead of cluster.peers"
         )
     line = read_token_file(Path(token_file))
     place = _place(found.config, cluster, is_numbered=is_numbered)

@@ -74,8 +74,8 @@ OPTIONS = (
         ("--advertise",),
         "advertise",
         "IP",
-        "Address at which others reach this worker's replicas; by default the one that its"
-        " connection to a server comes from.",
+        "Address at which others reach this worker's replicas; defaults to the source address of"
+        " its connection to a server.",
     ),
     Option(("--data-dir",), "data_dir", "DIR", "Directory for the worker's state."),
     Option(

@@ -148,7 +148,7 @@ def check_labels(labels: Mapping[str, str], record: Mapping[str, Any]) -> None:
     """
     if len(labels) > LABELS_MAX:
         raise InvalidRequest(
-            f"labels: {len(labels)} are too many, at most {LABELS_MAX}", code="invalid"
+            f"labels: at most {LABELS_MAX} are allowed, got {len(labels)}", code="invalid"
         )
     for key, value in labels.items():
         if is_reserved(key):
@@ -157,11 +157,11 @@ def check_labels(labels: Mapping[str, str], record: Mapping[str, Any]) -> None:
             raise InvalidRequest(f"label {key!r}: expected {KEY_EXPECTED}", code="invalid")
         if not is_label_value(value):
             raise InvalidRequest(
-                f"label {key}: its value: expected {VALUE_EXPECTED}", code="invalid"
+                f"label {key}: invalid value: expected {VALUE_EXPECTED}", code="invalid"
             )
         forced = record["labels"].get(key)
         if forced is not None and forced != value:
-            raise label_not_permitted(key, "the token sets another value")
+            raise label_not_permitted(key, "the join token sets a different value")
         if forced is None and key not in record["labels_allowed"]:
             raise label_not_permitted(
                 key,

@@ -38,8 +38,8 @@ async def refuse_server(_: pb.JoinServerRequest) -> pb.JoinServerResponse:
         InvalidRequest: always.
     """
     raise InvalidRequest(
-        "a server of release 2d6d296 can't join servers of a later one: install their version on"
-        " this machine; no use of the token was counted",
+        "a server of release 2d6d296 can't join servers of a later release: install their version"
+        " on this machine; no use of the token was counted",
         code="invalid",
     )
 

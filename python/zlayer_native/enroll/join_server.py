@@ -112,12 +112,12 @@ def _request(
 
 def _check_folder(folder: Path, cluster_id: str) -> None:
     if JoinedServer.read(folder) is not None:
-        raise IdentityError(f"{folder}: this server has joined already; start it without --join")
+        raise IdentityError(f"{folder}: this server has already joined; start it without --join")
     if is_there(folder):
         there = read_cluster_id(folder)
         if there != cluster_id:
             raise IdentityError(
-                f"{folder} belongs to cluster {there}, and the token is for another"
+                f"{folder} belongs to cluster {there}, but the token is for another cluster"
             )
 
 

@@ -41,7 +41,7 @@ class JoinedServer:
             with files.judged_as_after_start():
                 return cls(**json.loads(files.read_private(path)))
         except (ValueError, TypeError) as error:
-            raise IdentityError(f"{path} is damaged (cut short?)") from error
+            raise IdentityError(f"{path} is damaged (truncated?)") from error
 
     def moved(self, folder: Path, raft_addr: str) -> JoinedServer:
         """Return the same server at another Raft address, and keep that for later starts.

@@ -113,7 +113,9 @@ class CertificateRenewer:
             outcome = await self._state.propose(renewal)
         if outcome["type"] == "identity_copied":
             raise IdentityCopied(
-                f"node {old.node_id} was renewed before with another key", node_id=old.node_id
+                f"node {old.node_id} has already renewed its certificate with another key; its"
+                " identity may have been copied",
+                node_id=old.node_id,
             )
         certificate = self._authority.sign_worker(
             old.node_id, public_key, serial=serial, not_after=not_after

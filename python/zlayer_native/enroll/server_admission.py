@@ -99,8 +99,8 @@ class ServerAdmission:
             )
         except FeatureLevelNotSpoken:
             raise InvalidRequest(
-                f"this version speaks feature levels {lowest} to {highest}, and the cluster is at"
-                f" {self._state.feature_level()}: install the version that its servers have",
+                f"this version supports feature levels {lowest} to {highest}, but the cluster is"
+                f" at {self._state.feature_level()}: install the version that its servers have",
                 code="invalid",
             ) from None
         node_id = int(outcome["node_id"])
@@ -127,14 +127,14 @@ class ServerAdmission:
         for known in self._raft_addresses():
             if is_loopback(split(known)[0]) and not is_loopback(split(raft_addr)[0]):
                 raise InvalidRequest(
-                    f"a server of this cluster is at {known}, which no other machine can dial:"
-                    " start it again with --raft HOST:PORT (or its raft_addr) first",
+                    f"a server of this cluster is at {known}, which no other machine can connect"
+                    " to: restart it with --raft HOST:PORT (or its raft_addr) first",
                     code="invalid",
                 )
             if is_loopback(split(raft_addr)[0]) and not is_loopback(split(known)[0]):
                 raise InvalidRequest(
-                    f"raft_addr: {raft_addr} can't be dialled by the server at {known}; name this"
-                    " machine with --raft HOST:PORT",
+                    f"raft_addr: {raft_addr} can't be reached by the server at {known}; give this"
+                    " machine's address with --raft HOST:PORT",
                     code="invalid",
                 )
 

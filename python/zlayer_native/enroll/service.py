@@ -313,11 +313,11 @@ def _check_tls(context: Context) -> None:
 def _parse(kind: type[_Request], content: bytes) -> _Request:
     if len(content) > MESSAGE_BYTES_MAX:
         raise InvalidRequest(
-            f"the request has {len(content)} bytes, at most {MESSAGE_BYTES_MAX} are taken",
+            f"the request has {len(content)} bytes; the limit is {MESSAGE_BYTES_MAX}",
             code=Reason.TOO_LARGE,
         )
     try:
         return kind.FromString(content)
     except (DecodeError, RecursionError):
         # The parser's text may quote the message, and with it a token.
-        raise InvalidRequest("the message can't be read", code=Reason.MALFORMED) from None
+        raise InvalidRequest("the request can't be parsed", code=Reason.MALFORMED) from None

@@ -62,7 +62,7 @@ class TokenValidator:
             await self._state.read_barrier()
             record = self._state.token(token.jti)
         if record is None:
-            raise not_admitted(token.jti, "is not known to the cluster (any more)")
+            raise not_admitted(token.jti, "is not known to the cluster, or is no longer kept")
         return record
 
     def check_key(self, token: SignedClaims, record: dict[str, Any], hashed: str) -> None:

@@ -118,7 +118,7 @@ class Authority:
         cluster_id = check_cluster_id(cluster_id or new_cluster_id())
         if now() < profiles.EPOCH:
             raise IdentityError(
-                f"this machine's clock says {now():%F %T} UTC: set it before a CA is made"
+                f"this machine's clock says {now():%F %T} UTC: correct it before creating a CA"
             )
         key = new_key()
         contents = {
@@ -215,8 +215,8 @@ class Authority:
         cluster_id = parse_cluster_id(contents[CLUSTER], folder / CLUSTER)
         if is_sealed(contents[CA_KEY]) and passphrase is None:
             raise IdentityError(
-                f"{folder / CA_KEY} is encrypted, and there is no passphrase: name it with"
-                f" ca.passphrase_file or ca.passphrase_command, or as the systemd credential"
+                f"{folder / CA_KEY} is encrypted, and there is no passphrase: provide it with"
+                " ca.passphrase_file or ca.passphrase_command, or as the systemd credential"
                 f" {CREDENTIAL}"
             )
         key = load_key(contents[CA_KEY], str(folder / CA_KEY), passphrase)
@@ -393,7 +393,8 @@ class Authority:
         """
         if self._now() < stamp - _CLOCK_STEP_MAX:
             raise IdentityError(
-                "this server's clock went back: it signs nothing until that is fixed"
+                "this server's clock went backwards: no certificates can be issued until it is"
+                " corrected"
             )
 
     def _issue(self, leaf: profiles.Leaf) -> KeyPair:
@@ -413,11 +414,11 @@ class Authority:
         now = self._now()
         if now < self._issuer.certificate.not_valid_before_utc:
             raise IdentityError(
-                "this server's clock is earlier than the start of its CA's validity: nothing is "
-                "signed"
+                "this server's clock is earlier than the start of its CA's validity: no"
+                " certificates can be issued"
             )
         if now >= self._issuer.certificate.not_valid_after_utc:
-            raise IdentityError("the CA certificate has expired: nothing is signed")
+            raise IdentityError("the CA certificate has expired: no certificates can be issued")
         with self._lock:
             if self._last_signed is not None:
                 self.check_clock(self._last_signed)

@@ -66,7 +66,7 @@ def write_whole(folder: Path, contents: Mapping[str, bytes]) -> None:
         files.clear_temporaries(folder)
         found = [name for name in FILES if files.exists(folder / name)]
         if found:
-            raise IdentityError(f"{folder} holds a cluster's {', '.join(found)} already")
+            raise IdentityError(f"{folder} already holds a cluster's {', '.join(found)}")
         files.write_private(folder / _CREATING, b"")
         for name, content in contents.items():
             files.write_private(folder / name, content)
@@ -117,5 +117,5 @@ def parse_cluster_id(content: bytes, path: Path) -> str:
         document = json.loads(content)
         cluster_id = document["cluster_id"]
     except (ValueError, KeyError, TypeError, RecursionError) as error:
-        raise IdentityError(f'{path}: expected {{"cluster_id": …}} (cut short?)') from error
+        raise IdentityError(f'{path}: expected {{"cluster_id": …}} (truncated?)') from error
     return check_cluster_id(str(cluster_id))

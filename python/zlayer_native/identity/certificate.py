@@ -74,7 +74,7 @@ def parse_pem(content: bytes, what: str) -> list[x509.Certificate]:
     try:
         return x509.load_pem_x509_certificates(content)
     except _UNREADABLE as error:
-        raise IdentityError(f"{what} holds no readable certificate (cut short?)") from error
+        raise IdentityError(f"{what} holds no readable certificate (truncated?)") from error
 
 
 def certificate_key_hash(certificate: x509.Certificate) -> str:
@@ -136,16 +136,16 @@ def check_worker(
     try:
         uri = _worker_uri(certificate)
     except (*_UNREADABLE, x509.ExtensionNotFound) as error:
-        raise IdentityError("the certificate does not have a worker's profile") from error
+        raise IdentityError("the certificate lacks the fields of a worker certificate") from error
     if uri is None:
-        raise IdentityError("the certificate does not have a worker's profile")
+        raise IdentityError("the certificate lacks the fields of a worker certificate")
     member = parse_uri(uri)
     if cluster_id is not None and member.cluster_id != cluster_id:
         raise IdentityError(
             f"the certificate belongs to cluster {member.cluster_id}, not {cluster_id}"
         )
     if member.role != "worker":
-        raise IdentityError(f"the certificate is a {member.role}'s, not a worker's")
+        raise IdentityError(f"the certificate is for a {member.role}, not a worker")
     public_key = cast("ec.EllipticCurvePublicKey", certificate.public_key())
     return WorkerCertificate(
         cluster_id=member.cluster_id,

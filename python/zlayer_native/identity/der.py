@@ -17,7 +17,7 @@ def element(content: bytes, offset: int = 0) -> tuple[int, bytes, bytes, int]:
         DerError: cut short, a multi-byte tag, or a length that is not in its shortest form.
     """
     if len(content) < offset + 2:
-        raise DerError("cut short")
+        raise DerError("the DER data is truncated")
     tag, length, start = content[offset], content[offset + 1], offset + 2
     if tag & 0x1F == 0x1F:
         raise DerError("multi-byte tags are not supported")
@@ -30,7 +30,7 @@ def element(content: bytes, offset: int = 0) -> tuple[int, bytes, bytes, int]:
             raise DerError("a length is not in its shortest form")
     end = start + length
     if end > len(content):
-        raise DerError("cut short")
+        raise DerError("the DER data is truncated")
     return tag, content[offset:end], content[start:end], end
 
 

@@ -53,7 +53,7 @@ def make_private_dir(path: Path) -> None:
                 folder.mkdir(mode=_PRIVATE_DIR)
                 sync_dir(folder.parent)
     except OSError as error:
-        raise IdentityError(f"{path}: can't be made: {error.strerror}") from error
+        raise IdentityError(f"{path}: can't be created: {error.strerror}") from error
     modes.tighten(path)
     check_private_dir(path)
 
@@ -72,7 +72,7 @@ def check_usable_dir(path: Path) -> None:
             check_private_dir(path)
         above = path
     elif not above.is_dir():
-        raise IdentityError(f"{path}: can't be made: {os.strerror(errno.ENOTDIR)}")
+        raise IdentityError(f"{path}: can't be created: {os.strerror(errno.ENOTDIR)}")
     if not os.access(above, os.W_OK | os.X_OK, effective_ids=True):
         verb = "used" if above is path else "made"
         raise IdentityError(f"{path}: can't be {verb}: {os.strerror(errno.EACCES)}: {above}")
@@ -105,7 +105,7 @@ def check_private_dir(path: Path) -> None:
         raise IdentityError(f"{path}: {error.strerror}") from error
     if stat.S_ISLNK(status.st_mode):
         if path.exists():
-            raise IdentityError(f"{path} is a symbolic link: name {path.resolve()} instead")
+            raise IdentityError(f"{path} is a symbolic link: use {path.resolve()} instead")
         raise IdentityError(f"{path} is a symbolic link to {path.readlink()}, which does not exist")
     if not stat.S_ISDIR(status.st_mode):
         raise IdentityError(f"{path} is not a folder")
@@ -176,7 +176,7 @@ def _check_owner(path: Path, status: os.stat_result) -> None:
         # The root of a volume, which stays its owner's.
         way_out = f"use a folder in it, such as {path / 'zlayer'}"
     raise IdentityError(
-        f"{path} belongs to user {status.st_uid}, and this process is user {user}: {way_out}"
+        f"{path} belongs to user {status.st_uid}, but this process runs as user {user}: {way_out}"
     )
 
 

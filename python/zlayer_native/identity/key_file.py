@@ -39,7 +39,7 @@ def open_key_file(content: bytes, source: Path, passphrase: Passphrase | None) -
         contents = exported_contents(content)
     except IdentityError:
         raise IdentityError(
-            f"{source} is not a keys file, or is cut short; `zlayerd init --save-keys FILE` writes"
+            f"{source} is not a keys file, or is truncated; `zlayerd init --save-keys FILE` writes"
             " one on a machine of the cluster"
         ) from None
     return Authority.of_contents(contents, source, passphrase=passphrase)
@@ -66,7 +66,7 @@ def install_key_file(
     files.make_private_dir(folder)
     if (there := read_cluster_id(folder)) != authority.cluster_id:
         raise IdentityError(
-            f"{folder} belongs to cluster {there}, but {source} to {authority.cluster_id}; to "
-            "move this machine to that cluster, empty its data folder first"
+            f"{folder} belongs to cluster {there}, but {source} belongs to {authority.cluster_id};"
+            " to move this machine to that cluster, empty its data folder first"
         )
     return Authority.open(folder, passphrase=passphrase)

@@ -73,15 +73,15 @@ def _load(pem: bytes, what: str, passphrase: Passphrase | None) -> object:
     try:
         return read(pem, password=opener and opener.value)
     except TypeError:
-        raise IdentityError(f"{what} is encrypted, and there is no passphrase to give") from None
+        raise IdentityError(f"{what} is encrypted, and there is no passphrase configured") from None
     except (ValueError, UnsupportedAlgorithm):
         if opener is not None:
             raise IdentityError(
-                f"{what}: the passphrase of {opener.source} does not open it: another one sealed"
-                " it, or it is damaged"
+                f"{what}: the passphrase of {opener.source} does not open it: the passphrase is"
+                " wrong, or the key is damaged"
             ) from None
         # The library's own message may quote what it read.
-        raise IdentityError(f"{what} holds no readable private key (cut short?)") from None
+        raise IdentityError(f"{what} holds no readable private key (truncated?)") from None
 
 
 def is_p256(key: object) -> bool:

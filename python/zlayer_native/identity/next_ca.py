@@ -63,6 +63,6 @@ def open_next_key(
     try:
         box = base64.b64decode(sealed_key, validate=True)
     except ValueError as error:
-        raise IdentityError("the key of the next CA is damaged") from error
+        raise IdentityError("the private key of the new CA in this rotation is damaged") from error
     opened = sealed.open_sealed(key, box, _CONTEXT + cluster_id)
     return load_key(opened, "the key of the next CA")

@@ -57,7 +57,9 @@ def _content(path: Path) -> bytes:
         with path.open("rb") as file:
             # systemd gives a service its credentials by an access list, which shows as the group's.
             if os.fstat(file.fileno()).st_mode & stat.S_IRWXO:
-                raise IdentityError(f"{path}: everybody can read this passphrase: chmod 600 {path}")
+                raise IdentityError(
+                    f"{path}: other users can read this passphrase: chmod 600 {path}"
+                )
             return file.read(_BYTES_MAX + 3)
     except OSError as error:
         raise IdentityError(f"{path}: the CA's passphrase: {error.strerror}") from error

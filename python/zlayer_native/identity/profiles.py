@@ -170,7 +170,7 @@ def sign_leaf(
         IdentityError: its validity is empty or outlives the CA's.
     """
     if validity.not_before >= validity.not_after:
-        raise IdentityError("a certificate would end before it begins")
+        raise IdentityError("the certificate would expire before it becomes valid")
     if validity.not_after > issuer.certificate.not_valid_after_utc:
         raise IdentityError("a certificate would outlive its CA")
     critical = (x509.BasicConstraints(ca=False, path_length=None), LEAF_USAGE)

@@ -43,7 +43,7 @@ def open_sealed(key: ec.EllipticCurvePrivateKey, box: bytes, context: str) -> by
         except (ValueError, InvalidTag):
             pass
     raise IdentityError(
-        "the sealed authority can't be opened: it is not for this server, or was changed"
+        "the CA's keys can't be decrypted: they were encrypted for another server, or were modified"
     )
 
 

@@ -72,7 +72,8 @@ class SecretKey:
             return self._cipher.decrypt(sealed[:_NONCE_BYTES], sealed[_NONCE_BYTES:], name.encode())
         except (InvalidTag, ValueError):
             raise IdentityError(
-                f"it is damaged: remove the secret {name}, and put it again"
+                f"it is damaged: remove the secret {name}, and set it again with `zlayerd secret"
+                " put`"
             ) from None
 
 

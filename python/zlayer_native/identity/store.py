@@ -234,7 +234,9 @@ class IdentityStore:
         if not there:
             return None
         if len(there) < 3:
-            raise IdentityError(f"{self.folder} has only {', '.join(there)} of an identity")
+            raise IdentityError(
+                f"{self.folder} holds an incomplete identity: only {', '.join(there)}"
+            )
         return self._read()
 
     def _read(self) -> Identity:

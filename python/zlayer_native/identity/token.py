@@ -46,7 +46,7 @@ _ID_DOMAIN = b"zlayer-token-id\0"
 _ID_BYTES, _SECRET_BYTES, _SIGNATURE_BYTES = 16, 32, 32
 _LINE = re.compile(r"[A-Za-z0-9_-]+")
 
-_REFUSED = "the token does not admit"
+_REFUSED = "the token is not valid"
 
 
 @dataclass(frozen=True)
@@ -77,8 +77,8 @@ def encode(
     line = base64.urlsafe_b64encode(content).rstrip(b"=").decode()
     if len(line) > TOKEN_CHARACTERS_MAX:
         raise InvalidRequest(
-            f"the token would have {len(line)} characters, at most {TOKEN_CHARACTERS_MAX} are"
-            " possible: give it fewer or shorter labels",
+            f"the token would have {len(line)} characters, and the limit is"
+            f" {TOKEN_CHARACTERS_MAX}: give it fewer or shorter labels",
             code="invalid",
         )
     return line
@@ -215,7 +215,7 @@ def _decode_base64(line: str) -> bytes:
     try:
         content = base64.urlsafe_b64decode(line + "=" * (-len(line) % 4))
     except binascii.Error:
-        raise fault("it is cut short") from None
+        raise fault("it is truncated") from None
     # The last character may carry bits that decoding ignores: one token has one line.
     if base64.urlsafe_b64encode(content).rstrip(b"=") != line.encode():
         raise fault("its last character was altered")
@@ -248,7 +248,7 @@ class _Reader:
     def take(self, count: int) -> bytes:
         taken = self._content[self._at : self._at + count]
         if len(taken) != count:
-            raise fault("it is cut short")
+            raise fault("it is truncated")
         self._at += count
         return taken
 

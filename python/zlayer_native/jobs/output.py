@@ -64,8 +64,8 @@ async def _read_lanes(
         lanes = lanes[position["batch"] * LANES_MAX :][:LANES_MAX]
     elif len(lanes) > LANES_MAX:
         raise InvalidRequest(
-            f"the run of {name} has {len(lanes)} lanes, and at most {LANES_MAX} are followed at"
-            " once: choose a task, or read the output without following it",
+            f"the run of {name} has {len(lanes)} output streams, and at most {LANES_MAX} can be"
+            " followed at once: choose a task, or read the output without following it",
             code="too_many_lanes",
         )
     after = Cursors({one["fence"]: before.by_fence.get(one["fence"], Cursor()) for one in lanes})

@@ -106,8 +106,8 @@ async def _ask(secs: float) -> bytes:
             answer, errors = await child.communicate()
     except TimeoutError:
         raise ZLayerError(
-            f"the driver has not answered for {secs:g} s; see whether `nvidia-smi` does, and start"
-            " again"
+            f"the GPU driver has not answered for {secs:g} s; check that `nvidia-smi` works, then"
+            " restart"
         ) from None
     finally:
         if child.returncode is None:

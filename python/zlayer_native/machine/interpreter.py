@@ -33,8 +33,8 @@ def find_interpreter() -> str:
         if path and _PYTHON.fullmatch(Path(path).name) and os.access(path, os.X_OK):
             return path
     raise ZLayerError(
-        f"no Python interpreter is found for a helper process: sys.executable is {own!r};"
-        " set one with multiprocessing.set_executable()"
+        f"no Python interpreter was found for a helper process: sys.executable is {own!r}; set one"
+        " with multiprocessing.set_executable()"
     )
 
 

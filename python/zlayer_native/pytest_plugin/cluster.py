@@ -204,9 +204,11 @@ class TemporaryCluster:
                 numbered = (f"worker-{number}" for number in itertools.count(1))
                 name = next(one for one in numbered if one not in daemons.all)
             if not is_name(name):
-                raise ConfigError(f"worker {name!r}: a name is {NAME_EXPECTED}")
+                raise ConfigError(f"worker {name!r}: a name must be {NAME_EXPECTED}")
             if name in daemons.all or (self.folder / name).exists():
-                raise ConfigError(f"worker {name!r}: the name is taken; restart() starts one again")
+                raise ConfigError(
+                    f"worker {name!r}: the name is taken; use restart() to start that worker again"
+                )
             token = self._options("worker", labels=dict(labels))["token_file"]
             daemons.local.start_worker(name, Path(token), {**_FOR_PEOPLE, **settings})
         return name
@@ -346,4 +348,4 @@ class TemporaryCluster:
 
 def _check_count(what: str, count: object, least: int, most: int) -> None:
     if type(count) is not int or not least <= count <= most:
-        raise ConfigError(f"{what}: a test's cluster has {least} to {most}, got {count!r}")
+        raise ConfigError(f"{what}: expected {least} to {most} in a test cluster, got {count!r}")

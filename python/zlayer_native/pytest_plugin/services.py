@@ -63,7 +63,7 @@ def show(daemons: Daemons, name: str, *, wait: bool, version: int | None = None)
         raise
     except TimeoutError:
         raise RolloutTimeout(
-            f"{name} is not done within {daemons.timeout:g} s: {awaited}"
+            f"{name} did not finish within {daemons.timeout:g} s: {awaited}"
         ) from None
     # The API shows the declaration in place of the core's spec.
     return ServiceView.of({**shown, "spec": to_spec(parse_service(shown["spec"]))})

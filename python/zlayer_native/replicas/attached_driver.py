@@ -67,7 +67,7 @@ class AttachedDriver:
             raise CannotStart(f"this program has no handler for {replica['service']}")
         is_fenced = replica["spec"]["disconnect"]["stop_on_worker_after_ms"] is not None
         if is_fenced and boot_ms() >= self._lease_until:
-            raise CannotStart("the worker has no lease", is_early=True)
+            raise CannotStart("the worker has no valid lease from the servers", is_early=True)
         env = variables_of(replica, self._node_id, self._gpus, {})
         self._replicas[replica["fence"]] = AttachedReplica(replica, handler, env, self.changed.set)
 

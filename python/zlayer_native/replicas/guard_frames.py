@@ -23,7 +23,10 @@ def pack(message: Mapping[str, Any]) -> bytes:
     """
     text = json.dumps(message, separators=(",", ":")).encode()
     if len(text) + 4 > FRAME_BYTES_MAX:
-        raise ZLayerError(f"a request of {len(text)} bytes to the guard: at most {FRAME_BYTES_MAX}")
+        raise ZLayerError(
+            f"a request of {len(text)} bytes to the guard is too large: at most {FRAME_BYTES_MAX}"
+            " are allowed"
+        )
     return _LENGTHS.pack(len(text) + 4, len(text)) + text
 
 

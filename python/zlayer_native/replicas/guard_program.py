@@ -24,8 +24,9 @@ def find_guard() -> Path:
     path = Path(named) if named else Path(__file__).parents[1] / "_bin" / "zlayer-guard"
     if not os.access(path, os.X_OK):
         raise ZLayerError(
-            f"{path}: no guard is there: install zlayer-native with pip, which builds it"
-            f" (`python tools/build_backend.py` in a source tree), or set {VARIABLE}"
+            f"{path}: the guard executable (the replica supervisor) was not found: install"
+            " zlayer-native with pip, which builds it (`python tools/build_backend.py` in a"
+            f" source tree), or set {VARIABLE}"
         )
     return path.absolute()
 

@@ -59,7 +59,9 @@ def guard_spec(
     spec = replica["spec"]
     ports = ports_of(replica)
     if (tasks := task_policy(replica)) and version < SPEC_VERSION:
-        raise Unsupported(f"{NODE_FAULT}its guard is too old for jobs: see the worker's log")
+        raise Unsupported(
+            f"{NODE_FAULT}the worker's guard process is too old for jobs: see the worker's log"
+        )
     account = account_of(spec["user"] or user)
     words, of_command = _command(spec["run"], additions.environment)
     base = of_command | inherited.worker_variables() | account.variables
@@ -102,7 +104,10 @@ def _command(run: Any, venv: Path | None) -> tuple[list[str], dict[str, str]]:
         case {"python": str(function)}:
             words = ["-m", "zlayer_native.replicas.run_function", function]
             return [*inherited.interpreter_command(), *words], inherited.interpreter_variables()
-    raise Unsupported(f"{NODE_FAULT}this worker's version does not know how to run it: upgrade it")
+    raise Unsupported(
+        f"{NODE_FAULT}this worker's version does not support this kind of replica: upgrade the"
+        " worker"
+    )
 
 
 def _written(
@@ -167,13 +172,15 @@ def _health(
             probe = {"kind": "exec", "argv": [fill(word, env) for word in words]}
         case {"endpoint": _} if version < SPEC_VERSION:
             raise Unsupported(
-                f"{NODE_FAULT}its guard is too old for the probe: see the worker's log"
+                f"{NODE_FAULT}the worker's guard process is too old for this health check: see the"
+                " worker's log"
             )
         case {"endpoint": {"scheme": "tcp" | "http" | "https"} as endpoint}:
             probe = _endpoint(endpoint, ports)
         case _:
             raise Unsupported(
-                f"{NODE_FAULT}this worker's version does not know the probe: upgrade it"
+                f"{NODE_FAULT}this worker's version does not support this health check: upgrade"
+                " the worker"
             )
     return {
         "probe": probe,

@@ -66,7 +66,9 @@ class IdentityProvider:
         try:
             identity, due = await self._fetch(fence)
         except ZLayerError as error:
-            raise CannotStart(f"waits for its identity: {error}", is_early=True) from None
+            raise CannotStart(
+                f"waiting for the replica's certificate: {error}", is_early=True
+            ) from None
         files = {IDENTITY_FILE: identity, SERVERS_FILE: before[1]}
         path = await asyncio.to_thread(self._open_folders().write, fence, files, ids)
         self._schedule(fence, due if self._renewals_and_servers() == before else 0.0)

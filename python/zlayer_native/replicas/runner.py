@@ -274,7 +274,7 @@ class ServiceRunner:
             service, slot, _ = name.rsplit(".", 2)
             is_stray_of_slot = fence not in assigned and int(slot) == replica["slot"]
             if service == replica["service"] and (is_singleton or is_stray_of_slot):
-                raise CannotStart(f"waiting for the end of {name}", is_early=True)
+                raise CannotStart(f"waiting for {name} to exit", is_early=True)
 
     def _report(self, plan: Plan) -> None:
         wanted = set(plan["assigned"]) - set(plan["stop"])

@@ -139,7 +139,7 @@ def _words(value: object) -> tuple[str, ...]:
         raise field_error(f"got {shown(value)}", f"a list: {meant}" if meant else expected)
     words = tuple(_text(word, "a list of strings") for word in value)
     if not words or not words[0]:
-        raise field_error("there is no program", expected)
+        raise field_error("the program name is missing", expected)
     return words
 
 
@@ -195,7 +195,9 @@ def _devices(value: object) -> int | float:
 def _restarts(value: object) -> int:
     text = str(value) if isinstance(value, UntypedText | int) else ""
     if isinstance(value, bool) or not text.isdigit() or len(text) > 6:
-        raise field_error(f"got {shown(value)}", "never, or the restarts in a row, 0..999999")
+        raise field_error(
+            f"got {shown(value)}", "never, or a number of consecutive restarts in 0..999999"
+        )
     return int(text)
 
 

@@ -144,8 +144,8 @@ def _is_read(former: FormerReplica, cursors: Cursors) -> bool:
 def _check_count(name: str, slots: int) -> None:
     if slots > _REPLICAS_MAX:
         raise InvalidRequest(
-            f"{name} has {slots} replicas, and at most {_REPLICAS_MAX} are read at once:"
-            " choose one by its slot",
+            f"{name} has {slots} replicas, and at most {_REPLICAS_MAX} can be read at once: choose"
+            " one by its slot number",
             code="too_many_replicas",
         )
 

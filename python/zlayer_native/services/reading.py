@@ -98,7 +98,7 @@ def read_declared(paths: Sequence[str], model: type[W]) -> list[Declared[W]]:
             if len(problems) > PROBLEMS_MAX:
                 break
         if is_empty:
-            raise ConfigError(f"{_name(path)}: there is no {model.noun} in it")
+            raise ConfigError(f"{_name(path)}: contains no {model.noun} definition")
     if problems:
         raise report(problems, Layer(), what=", ".join(map(_name, paths)))
     return list(found.values())

@@ -34,7 +34,9 @@ def _requirements(value: object) -> str | tuple[str, ...]:
         raise field_error(f"got {len(value)} entries", f"at most {_ENTRIES_MAX}, or a file")
     lines = tuple(map(_line, value))
     if option := next((line for line in lines if line.startswith("-")), None):
-        raise field_error(f"{shown(option)} is an option", "packages; options go into a file")
+        raise field_error(
+            f"{shown(option)} is an option", "package names; put options in a requirements file"
+        )
     return lines
 
 

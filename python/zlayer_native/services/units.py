@@ -84,7 +84,7 @@ def signal_number(name: str) -> int:
     try:
         return int(signal.Signals["SIG" + name.upper().removeprefix("SIG")])
     except KeyError:
-        raise ValueError("not a signal") from None
+        raise ValueError("not a signal name") from None
 
 
 def signal_name(wanted: int) -> str:
@@ -103,7 +103,7 @@ def mode(value: object) -> int:
     """
     match = _OCTAL.fullmatch(value) if isinstance(value, str) else None
     if match is None or int(match[1], 8) > 0o777:
-        raise ValueError("not a mode")
+        raise ValueError("not an octal file mode")
     return int(match[1], 8)
 
 

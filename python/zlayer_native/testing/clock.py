@@ -29,7 +29,7 @@ class ManualClock:
             ValueError: the step is negative.
         """
         if ms < 0:
-            raise ValueError(f"a monotonic clock does not go back, got {ms}")
+            raise ValueError(f"a monotonic clock can't go backwards, got {ms}")
         self._now_ms += ms
         return self._now_ms
 

@@ -32,7 +32,7 @@ class TokenSource:
         if self.file is not None:
             return read_token_file(self.file)
         raise ConfigError(
-            f"{identity_dir} holds no identity, and there is no token to get one with: make one"
+            f"{identity_dir} holds no identity, and no token was given to join with: create one"
             " with `zlayerd token create` and pass it with --token-file (token_file)"
         )
 

@@ -220,7 +220,9 @@ class Worker(WorkerCoordination):
         """
         thread = self._thread
         if self._task is not None:
-            raise ZLayerError("the worker was started in a coroutine: `await worker.stop_async()`")
+            raise ZLayerError(
+                "the worker was started in a coroutine: use `await worker.stop_async()`"
+            )
         if thread is None:
             return
         self._check_process()

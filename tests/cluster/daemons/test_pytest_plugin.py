@@ -59,7 +59,7 @@ def test_a_bad_option_is_named(options: dict):
 
 def test_a_bad_argument_is_named_and_starts_nothing(cluster: TemporaryCluster):
     for call, error, message in [
-        (lambda: cluster.add_worker("../up"), zl.ConfigError, "a name is"),
+        (lambda: cluster.add_worker("../up"), zl.ConfigError, "a name must be"),
         (lambda: cluster.add_worker("server"), zl.ConfigError, "is taken"),
         (lambda: cluster.add_worker(labels={"a b": "c"}), zl.ApiError, "labels"),
         (lambda: cluster.lose_worker("server"), zl.ConfigError, "no worker 'server'"),

@@ -87,7 +87,7 @@ async def test_another_revision_is_a_conflict(api: Api) -> None:
 @pytest.mark.parametrize(
     ("query", "body", "told"),
     [
-        ("", {"name": "api", "exec": ["a"]}, "name: expected web, as in the path"),
+        ("", {"name": "api", "exec": ["a"]}, "name: expected web, the name in the URL path"),
         ("", {}, "exec: there is nothing to run"),
         ("", {"exec": "web"}, "exec: got 'web'"),
         ("", {"exec": ["a"], "replica": 1}, "replica: unknown field; valid fields: name, kind"),

@@ -58,7 +58,7 @@ def test_what_is_written_is_read() -> None:
     ids=lambda content: content[:40],
 )
 def test_a_damaged_file_is_named_and_admits_nobody(tmp_path: Path, content: str) -> None:
-    with pytest.raises(IdentityError, match="not a file of API tokens"):
+    with pytest.raises(IdentityError, match="not a valid API token file"):
         ApiTokens.from_json(content)
     path = tmp_path / "api-tokens.json"
     write(path, content)

@@ -133,7 +133,7 @@ def test_the_local_admin_secret_is_for_this_machine_alone(alone: Zlayerd, tmp_pa
     alone.secrets = ["zlat_local-secret"]
     alone.monkeypatch.setattr("zlayer_native.config.data_dir.default_data_dir", lambda: tmp_path)
     done = alone("status", "--addr", "https://srv-1:3669", code=5)
-    assert "no API secret was found (this machine's own admin secret is not sent" in done.err
+    assert "no API secret was found (the local admin token is never sent" in done.err
 
 
 def test_no_secret_says_how_to_get_one(alone: Zlayerd, tmp_path: Path) -> None:
@@ -209,7 +209,7 @@ def test_a_secret_that_may_not_exits_5(
     cluster.state.add_node(1000, "w00")
     zlayerd.monkeypatch.delenv("ZLAYER_TOKEN_FILE")
     zlayerd.monkeypatch.setenv("ZLAYER_TOKEN", cluster.secrets[scope])
-    assert f"this needs the scope {needs}" in zlayerd(*args, code=5).err
+    assert f"this request needs the scope {needs}" in zlayerd(*args, code=5).err
 
 
 def test_a_secret_is_not_in_its_repr() -> None:

@@ -114,7 +114,7 @@ def test_an_answer_without_end_is_cut(zlayerd: Zlayerd, monkeypatch: pytest.Monk
     monkeypatch.setattr(client, "_ANSWER_BYTES_MAX", 1 << 20)
     with scripted([answer(200, b" " * (2 << 20))]) as server:
         done = zlayerd("token", "ls", "--addr", f"http://127.0.0.1:{server.port}", code=1)
-    assert "the answer is larger than 1 MiB" in done.err
+    assert "the response is larger than 1 MiB" in done.err
 
 
 def test_nobody_listens(zlayerd: Zlayerd) -> None:
@@ -179,7 +179,7 @@ def test_pages_that_do_not_advance_end(zlayerd: Zlayerd, monkeypatch: pytest.Mon
     page = said({"items": [node_view(7, "w07")], "revision": 1})
     with scripted([page, page]) as server:
         done = zlayerd("node", "ls", "--addr", _at(server.port), code=1)
-    assert "pagination of /api/v1/cluster/nodes does not advance" in done.err
+    assert "keeps returning the same page of /api/v1/cluster/nodes" in done.err
 
 
 def test_a_document_without_its_fields_is_one_line(zlayerd: Zlayerd) -> None:

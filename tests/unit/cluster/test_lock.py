@@ -226,7 +226,7 @@ async def test_an_object_is_for_one_use_at_a_time(core: FakeCore) -> None:
     held = lock(core)
     for _ in range(2):
         async with held:
-            with pytest.raises(ZLayerError, match="is being used already"):
+            with pytest.raises(ZLayerError, match="is already in use"):
                 await held.acquire()
 
 

@@ -147,7 +147,7 @@ DOCUMENTS: list[tuple[dict[str, Any], list[str]]] = [
     ({"zzz": 1}, ["2: zzz: unknown key (expected one of name, data_dir, http, log, services"]),
     (
         {"advertise": "10.0.0.5:80"},
-        ["2: advertise: '10.0.0.5:80' is not an address: it has a port"],
+        ["2: advertise: '10.0.0.5:80' is not an address: it must not include a port"],
     ),
     ({"advertise": "0.0.0.0"}, ["2: advertise: '0.0.0.0' is not an address: 0.0.0.0 can't be"]),
     ({"dns": {"bind": "ns:53"}}, ["3: dns.bind: 'ns:53' is not an address: the host is not an IP"]),
@@ -172,11 +172,14 @@ DOCUMENTS: list[tuple[dict[str, Any], list[str]]] = [
     ({"http": {"advertise": "0.0.0.0:1"}}, ["3: http.advertise: '0.0.0.0:1' is not an address: 0"]),
     (
         {"http": {"allowed_hosts": ["lb.example:443"]}},
-        ["4: http.allowed_hosts[0]: 'lb.example:443' is not an address: it has a port (expected a"],
+        [
+            "4: http.allowed_hosts[0]: 'lb.example:443' is not an address:"
+            " it must not include a port (expected a"
+        ],
     ),
     (
         {"http": {"allowed_hosts": ["a"] * 65}},
-        ["3: http.allowed_hosts: 65 hosts (expected at"],
+        ["3: http.allowed_hosts: got 65 hosts (expected at"],
     ),
     (
         {"http": {"cert_file": "c"}},

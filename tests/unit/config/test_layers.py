@@ -193,14 +193,18 @@ def test_labels_of_a_variable_are_added_and_lists_replace(tmp_path: Path) -> Non
         (
             "ZLAYER_CLUSTER__LABELS",
             "zone",
-            "cluster.labels: a label without a value (expected key=",
+            "cluster.labels: a label has no value (expected key=",
         ),
         ("ZLAYER_CLUSTER__LABELS", "a=1,a=2", "cluster.labels: a label is given twice (expected e"),
         ("ZLAYER_CLUSTER__LABELS", '{"a": "1", "a": "2"}', "cluster.labels.a: given twice (expect"),
         ("ZLAYER_CLUSTER__LABELS", '{"a": ', "cluster.labels: the text ends early (expected a va"),
         ("ZLAYER_CLUSTER__LABELS", "[" * 99, "cluster.labels: nested deeper than 32"),
         ("ZLAYER_CLUSTER__LABELS", "{" + " " * 2**20, "cluster.labels: too long (expected at mo"),
-        ("ZLAYER_CLUSTER__SERVERS", "", "cluster.servers: 0 servers (expected 1..64 of host:port)"),
+        (
+            "ZLAYER_CLUSTER__SERVERS",
+            "",
+            "cluster.servers: got 0 servers (expected 1..64 addresses as host:port)",
+        ),
         ("ZLAYER_CLUSTER__SERVERS", "a:1,,b", "cluster.servers[1]: got nothing (expected host:po"),
         (
             "ZLAYER_CLUSTER__HEARTBEAT_INTERVAL",

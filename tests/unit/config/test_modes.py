@@ -152,7 +152,7 @@ def test_the_ttl_is_made_of_the_five_fields() -> None:
 
 
 def test_the_base_of_the_modes_is_none_itself() -> None:
-    with pytest.raises(TypeError, match="parse, load or a mode"):
+    with pytest.raises(TypeError, match="the class of a specific mode"):
         ClusterMode()
 
 
@@ -228,12 +228,16 @@ CHECKS: list[tuple[dict[str, Any], dict[str, Any], list[str]]] = [
     (STATIC, {"peers": ...}, ["peers: missing (expected a value, mode static needs it)"]),
     (SERVER, {"node_id": ..., "peers": ...}, ["node_id: missing (exp", "peers: missing (exp"]),
     (WORKER, {"servers": ...}, ["servers: missing (expected a value, mode worker-tier, role work"]),
-    (WORKER, {"servers": []}, ["servers: 0 servers (expected 1..64 of host:port)"]),
+    (WORKER, {"servers": []}, ["servers: got 0 servers (expected 1..64 addresses as host:port)"]),
     (WORKER, {"servers": "a:1"}, ["servers: got 'a:1' (expected a list)"]),
     (WORKER, {"servers": ["a:1", "b:1", "A:1"]}, ["servers[2]: a:1 is listed twice (expected e"]),
-    (WORKER, {"servers": [f"a{n}:1" for n in range(65)]}, ["servers: 65 servers (expected 1..64"]),
+    (
+        WORKER,
+        {"servers": [f"a{n}:1" for n in range(65)]},
+        ["servers: got 65 servers (expected 1..64"],
+    ),
     # Peers.
-    (RAFT, {"peers": []}, ["peers: 0 peers (expected 1..99)"]),
+    (RAFT, {"peers": []}, ["peers: got 0 peers (expected 1..99)"]),
     (RAFT, {"peers": {}}, ["peers: got a map (expected a list)"]),
     (RAFT, {"peers": [1]}, ["peers[0]: got 1 (expected a block of keys)"]),
     (RAFT, {"node_id": 9}, ["peers: no peer has this node's id 9 (expected 9 among 1, 2, 3)"]),
@@ -270,7 +274,7 @@ CHECKS: list[tuple[dict[str, Any], dict[str, Any], list[str]]] = [
         {"peers": [_peer(1), _peer(2)]},
         ["peers: 2 servers can't tolerate the loss of one ("],
     ),
-    (SERVER, {"peers": [_peer(1)] * 8}, ["peers: 8 peers (expected 1..7)"]),
+    (SERVER, {"peers": [_peer(1)] * 8}, ["peers: got 8 peers (expected 1..7)"]),
     (SERVER, {"node_id": 1000}, ["node_id: 1000 is out of range (expected an integer in 1..999)"]),
     (
         STATIC,
@@ -322,7 +326,11 @@ CHECKS: list[tuple[dict[str, Any], dict[str, Any], list[str]]] = [
     (WORKER, {"labels": {"zone": ["a"]}}, ["labels.zone: got a list, a label's value is text"]),
     (WORKER, {"labels": {"zlayer.io/x": "a"}}, ['labels."zlayer.io/x": the prefix zlayer.io/ is']),
     (WORKER, {"labels": ["a"]}, ["labels: got a list (expected a map of label to value)"]),
-    (WORKER, {"labels": {f"k{n}": "a" for n in range(33)}}, ["labels: 33 labels (expected at mo"]),
+    (
+        WORKER,
+        {"labels": {f"k{n}": "a" for n in range(33)}},
+        ["labels: got 33 labels (expected at mo"],
+    ),
     (
         STATIC,
         {"peers": [{"id": 2, "api_addr": "a:1", "os": "Linux!", "labels": {"a": "!"}}]},

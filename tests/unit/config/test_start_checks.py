@@ -131,7 +131,7 @@ def test_a_folder_that_can_t_be_made_is_one_problem(tmp_path: Path) -> None:
     (line,) = problems(
         validate(tmp_path, {"mode": "single-node"}, data_dir=str(tmp_path / "data" / "below"))
     )
-    assert "can't be made: Not a directory" in line
+    assert "can't be created: Not a directory" in line
 
 
 def tls(tmp_path: Path) -> tuple[Path, Path]:

@@ -134,13 +134,13 @@ class InMemoryState:
         if node_id is not None:
             node = self.nodes.get(node_id)
             if node is None or node["certificates"][-1]["key_hash"] != key:
-                raise KeyInUse("this key is bound to another node", code="key_in_use")
+                raise KeyInUse("this public key is already used by another node", code="key_in_use")
             self._remember(node, certificate)
             return self._redeemed(node, first=False)
         if len(token["uses"]) >= token["uses_max"]:
             raise TokenUsedUp("no uses left", code="token_used_up")
         if self._owner(key) is not None:
-            raise KeyInUse("this key is bound to another node", code="key_in_use")
+            raise KeyInUse("this public key is already used by another node", code="key_in_use")
         for label, value in labels.items():
             forced = token["labels"].get(label)
             if forced not in (None, value) or (
@@ -166,9 +166,9 @@ class InMemoryState:
     def _open_token(self, jti: str, role: str) -> dict[str, Any]:
         token = self.tokens.get(jti)
         if token is None or token["revoked"] or self.now_ms() >= token["expires_ms"]:
-            raise TokenInvalid("the token does not admit", code="token_invalid")
+            raise TokenInvalid("the token is not valid", code="token_invalid")
         if token["role"] != role:
-            raise TokenInvalid("the token does not admit", code="token_invalid")
+            raise TokenInvalid("the token is not valid", code="token_invalid")
         return token
 
     def _redeem_server(
@@ -215,7 +215,9 @@ class InMemoryState:
             raise NodeNotFound(f"there is no node {node_id}", code="node_not_found")
         keys = [kept["key_hash"] for kept in node["certificates"]]
         if old_key_hash not in keys:
-            raise KeyUnknown(f"node {node_id} has no such key", code="key_unknown")
+            raise KeyUnknown(
+                f"this public key does not belong to node {node_id}", code="key_unknown"
+            )
         successors = keys[keys.index(old_key_hash) + 1 :]
         if successors and successors[0] != certificate["key_hash"]:
             return {"type": "identity_copied"}
@@ -223,7 +225,7 @@ class InMemoryState:
             node["certificates"][keys.index(successors[0])] = certificate
             return {"type": "done"}
         if self._owner(certificate["key_hash"]) not in (None, node_id):
-            raise KeyInUse("this key is bound to another node", code="key_in_use")
+            raise KeyInUse("this public key is already used by another node", code="key_in_use")
         self._remember(node, certificate)
         return {"type": "done"}
 
@@ -232,7 +234,9 @@ class InMemoryState:
         ends = [kept["not_after_ms"] for kept in node["certificates"]]
         known = self._owner(certificate["key_hash"]) is not None
         if known or certificate["not_after_ms"] <= max(ends):
-            raise KeyUnknown(f"node {node_id} has no such key", code="key_unknown")
+            raise KeyUnknown(
+                f"this public key does not belong to node {node_id}", code="key_unknown"
+            )
         self._remember(node, certificate)
         return {"type": "done"}
 

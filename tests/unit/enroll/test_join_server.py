@@ -94,7 +94,7 @@ async def test_tokens_admit_their_own_role_alone(tmp_path: Path) -> None:
     async with running_cluster(tmp_path) as cluster:
         for_servers = await cluster.token(role="server")
         for_workers = await cluster.token()
-        with pytest.raises(EnrollmentError, match="does not admit"):
+        with pytest.raises(EnrollmentError, match="the token is not valid"):
             await enroll(
                 [cluster.address],
                 for_servers,
@@ -107,7 +107,7 @@ async def test_tokens_admit_their_own_role_alone(tmp_path: Path) -> None:
         forged = await cluster.token(role="server")
         jti = list(cluster.state.tokens)[-1]
         cluster.state.tokens[jti]["role"] = "worker"
-        with pytest.raises(EnrollmentError, match="does not admit"):
+        with pytest.raises(EnrollmentError, match="the token is not valid"):
             await join(cluster, forged, tmp_path / "s")
         assert not cluster.state.servers
         assert not cluster.state.nodes
@@ -136,8 +136,8 @@ async def test_a_bad_place_is_named(tmp_path: Path, place: ServerDescription, sa
 @pytest.mark.parametrize(
     ("known", "raft_addr", "says"),
     [
-        ("127.0.0.1:3671", "10.0.0.2:3671", "start it again with --raft"),
-        ("10.0.0.1:3671", "127.0.0.1:3671", "can't be dialled by the server at 10.0.0.1:3671"),
+        ("127.0.0.1:3671", "10.0.0.2:3671", "restart it with --raft"),
+        ("10.0.0.1:3671", "127.0.0.1:3671", "can't be reached by the server at 10.0.0.1:3671"),
     ],
 )
 async def test_servers_that_could_not_reach_each_other_are_told(
@@ -155,7 +155,7 @@ async def test_a_folder_that_is_taken_stays_as_it_is(tmp_path: Path) -> None:
     async with running_cluster(tmp_path) as cluster:
         line = await cluster.token(role="server", uses=2)
         await join(cluster, line, tmp_path / "s")
-        with pytest.raises(IdentityError, match="has joined already"):
+        with pytest.raises(IdentityError, match="has already joined"):
             await join(cluster, line, tmp_path / "s")
         other = Authority.create(tmp_path / "other")
         with pytest.raises(IdentityError, match=f"belongs to cluster {other.cluster_id}"):
@@ -177,7 +177,7 @@ def test_a_box_opens_with_its_key_in_its_place_and_unchanged() -> None:
     ]
     wrong += [(key, box[:length], box_of) for length in (0, 1, 66, 81, len(box) - 1)]
     for holder, content, context in wrong:
-        with pytest.raises(IdentityError, match="can't be opened"):
+        with pytest.raises(IdentityError, match="can't be decrypted"):
             sealed.open_sealed(holder, content, context)
 
 

@@ -45,11 +45,11 @@ async def test_labels_within_the_bounds_change(tmp_path: Path) -> None:
     ("new", "unset", "why"),
     [
         ({"rack": "8"}, [], "label rack: the token does not allow it"),
-        ({"gpu": "h100", "zone": "b"}, [], "label zone: the token sets another value"),
+        ({"gpu": "h100", "zone": "b"}, [], "label zone: the join token sets a different value"),
         ({}, ["zone"], "label zone: the join token fixes its value"),
         ({}, ["rack"], "label rack: the token does not allow changing it"),
         ({"zlayer.io/x": "1"}, [], "is reserved"),
-        ({"gpu": "a b"}, [], "label gpu: its value: expected"),
+        ({"gpu": "a b"}, [], "label gpu: invalid value: expected"),
     ],
 )
 async def test_labels_outside_the_bounds_change_nothing(

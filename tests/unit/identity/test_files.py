@@ -152,7 +152,7 @@ def test_root_is_told_to_run_as_the_owner(folder: Path, monkeypatch: pytest.Monk
         for path in (folder, key):
             os.chown(path, pwd.getpwnam("nobody").pw_uid, -1)
     monkeypatch.setattr(os, "geteuid", lambda: 0)
-    advice = f"is user 0: run this as the owner: runuser -u {folder.owner()} -- COMMAND$"
+    advice = f"runs as user 0: run this as the owner: runuser -u {folder.owner()} -- COMMAND$"
     with pytest.raises(IdentityError, match=advice):
         files.read_private(key)
     with pytest.raises(IdentityError, match=advice):
@@ -175,7 +175,7 @@ def test_folders_that_are_not_ours_alone_are_refused(folder: Path, tmp_path: Pat
     plain.touch()
     with pytest.raises(IdentityError, match="not a folder"):
         files.make_private_dir(plain)
-    with pytest.raises(IdentityError, match="can't be made"):
+    with pytest.raises(IdentityError, match="can't be created"):
         files.make_private_dir(plain / "below")
 
 

@@ -64,7 +64,7 @@ def test_a_box_that_is_cut_or_changed_anywhere_is_refused():
         # The masks 2 and 3 turn the point's 0x04 into the two marks of the hybrid encoding.
         changed = [box[:place] + bytes([box[place] ^ m]) + box[place + 1 :] for m in (1, 2, 3)]
         for content in (box[:place], *changed):
-            with pytest.raises(IdentityError, match="can't be opened"):
+            with pytest.raises(IdentityError, match="can't be decrypted"):
                 sealed.open_sealed(RELEASED_KEY, content, "context")
 
 

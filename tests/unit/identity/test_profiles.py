@@ -247,7 +247,7 @@ def test_a_ca_that_a_clock_ahead_made_is_of_use_once_it_is_right(
 
 
 def test_a_clock_of_1970_makes_no_ca(tmp_path: Path) -> None:
-    with pytest.raises(IdentityError, match="1970-01-01 00:00:05 UTC: set it"):
+    with pytest.raises(IdentityError, match="1970-01-01 00:00:05 UTC: correct it"):
         Authority.create(tmp_path / "c", now=lambda: datetime.fromtimestamp(5, UTC))
     assert not (tmp_path / "c").exists()
 

@@ -109,7 +109,7 @@ def test_parts_that_do_not_belong_together_are_refused(
     with pytest.raises(IdentityError, match="not a CA certificate"):
         Identity.of(one.cert_pem, one.key_pem, one.cert_pem)
     server = authority.issue_server(1)
-    with pytest.raises(IdentityError, match="worker's profile"):
+    with pytest.raises(IdentityError, match="fields of a worker certificate"):
         Identity.of(server.cert_pem, server.key_pem, authority.ca_pem)
 
 

@@ -122,7 +122,7 @@ async def test_a_driver_that_hangs_holds_nothing_up(
     install("def nvmlInit(): time.sleep(1000)")
     async with asyncio.timeout(30):
         assert await find_gpus(secs=0.5) == {}
-    assert "the driver has not answered for 0.5 s" in caplog.text
+    assert "the GPU driver has not answered for 0.5 s" in caplog.text
     left = [process.cmdline() for process in psutil.Process().children()]
     assert not [words for words in left if "zlayer_native.machine.nvml" in words]
 

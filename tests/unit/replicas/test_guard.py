@@ -125,10 +125,10 @@ async def test_the_end_of_the_guard_is_seen(tmp_path: Path) -> None:
 async def test_why_no_guard_starts_is_told(
     client: GuardClient, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    with pytest.raises(ZLayerError, match="another guard has it"):
+    with pytest.raises(ZLayerError, match="locked by another guard"):
         await start_guard(tmp_path)
     monkeypatch.setenv(VARIABLE, str(tmp_path / "missing"))
-    with pytest.raises(ZLayerError, match="no guard is there: install"):
+    with pytest.raises(ZLayerError, match="was not found: install"):
         find_guard()
 
 

@@ -171,4 +171,4 @@ async def test_https_is_probed_where_the_program_listens(runs, tmp_path):
 def test_a_node_without_a_guard_says_so_at_its_start(monkeypatch, tmp_path, caplog):
     monkeypatch.setenv(VARIABLE, str(tmp_path / "none"))
     assert runnable(ServiceSettings(ports=(1, 2), stop_secs=0)) is None
-    assert "no guard is there" in caplog.text
+    assert "the guard executable" in caplog.text

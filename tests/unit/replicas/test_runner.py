@@ -90,7 +90,7 @@ async def test_a_run_that_the_cluster_does_not_know_ends_before_the_next_starts(
     runner.wake()
     report = await session.until(lambda states: states.get(3) == "healthy")
     seen = {one["fence"]: (one["state"], one["detail"]) for one in report["replicas"]}
-    assert seen[2] == ("starting", f"waiting for the end of web.{slot}.1")
+    assert seen[2] == ("starting", f"waiting for web.{slot}.1 to exit")
     go.touch()
     await session.until(lambda states: states == {2: "healthy", 3: "healthy"})
 

@@ -165,7 +165,7 @@ def test_a_lost_lease_leaves_the_time_to_stop_that_is_safe(
 def test_new_probes_are_shown_as_declared_and_kept_from_an_old_guard(tmp_path, health):
     keys = {"exec": [sys.executable], "ports": {"http": "auto"}, "health": health}
     assert health.items() <= normalized(Service(name="web", **keys))["health"].items()
-    with pytest.raises(ZLayerError, match="node fault: its guard is too old"):
+    with pytest.raises(ZLayerError, match="node fault: the worker's guard process is too old"):
         guard_spec(replica(1, **keys), tmp_path, 1000, version=1)
 
 

@@ -65,7 +65,7 @@ def test_json_is_read_as_well(tmp_path: Path) -> None:
     ("text", "told"),
     [
         ("exec: python -m shop", "3: exec: got 'python -m shop'"),
-        ("exec: []", "3: exec: there is no program"),
+        ("exec: []", "3: exec: the program name is missing"),
         ("", "2: exec: there is nothing to run"),
         ("exec: [a]\npython: a:b", "4: python: exec and python exclude each other"),
         ("exec: [a]\nattached: true", "4: attached: exec and attached exclude each other"),
@@ -99,7 +99,7 @@ def test_json_is_read_as_well(tmp_path: Path) -> None:
         ("exec: [a]\nhealth: {exec: [b], every: 1ms}", "4: health.every: '1ms' is out of range"),
         ("exec: [a]\nports: {a: 1}\nhealth: {http: /a b}", "5: health.http: got '/a b'"),
         ("exec: [a]\nworkdir: srv", "4: workdir: got 'srv' (expected a path that begins with /)"),
-        ("exec: [a]\numask: 999", "4: umask: not a mode: '999'"),
+        ("exec: [a]\numask: 999", "4: umask: not an octal file mode: '999'"),
         ("exec: [a]\nselect: zone in eu", "4: select: selector 'zone in eu': character 9"),
         ("exec: [a]\nenv: {A=B: c}", "4: env.\"A=B\": got 'A=B'"),
         ("exec: [a]\nplace: {max_per_zone: 1}", "4: place.max_per_zone: the label that tells"),
@@ -114,7 +114,7 @@ def test_json_is_read_as_well(tmp_path: Path) -> None:
         ("exec: [a]\nrestart: {delay: 1 s}", "4: restart.delay: not a duration: '1 s'"),
         ("exec: [a]\nrestart: {factor: 0.5}", "4: restart.factor: '0.5' is out of range"),
         ("exec: [a]\nrestart: {give_up: no}", "4: restart.give_up: got 'no' (expected never"),
-        ("exec: [a]\nstop: {signal: TREM}", "4: stop.signal: not a signal: 'TREM'"),
+        ("exec: [a]\nstop: {signal: TREM}", "4: stop.signal: not a signal name: 'TREM'"),
         ("exec: [a]\nstop: 60s", "4: stop: got '60s' (expected a block of keys)"),
         ("exec: [a]\nexec: [b]", "4: exec: given twice, first in line 3"),
         ("exec: [a]\nenv: *x", "4: the alias 'x' has no anchor"),
@@ -148,7 +148,7 @@ def test_all_problems_of_all_documents_are_told_at_once(file: Path) -> None:
 @pytest.mark.parametrize("content", [b"", b"# nothing\n", b"---\n---\n", b"null"])
 def test_a_file_without_a_service_is_no_success(file: Path, content: bytes) -> None:
     file.write_bytes(content)
-    with pytest.raises(ConfigError, match="there is no service in it"):
+    with pytest.raises(ConfigError, match="contains no service definition"):
         read_services(str(file))
 
 

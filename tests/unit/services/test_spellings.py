@@ -79,7 +79,10 @@ def test_only_a_plain_merge_key_merges(read: Read) -> None:
         ("replicas:\u00a02\nuser: me", "non-breaking"),
         ("replicas: 2\u00a0", "non-breaking"),
         ("stop:\n\u00a0\u00a0timeout: 1s", "non-breaking"),
-        ("env:\n  <<: {A: 1}\n  <<: {B: 1}", ":5: a second merge key (expected one: <<: [*a, *b])"),
+        (
+            "env:\n  <<: {A: 1}\n  <<: {B: 1}",
+            ":5: found a second merge key (expected one: <<: [*a, *b])",
+        ),
         ("x-a: &a {cpu: many}\nresources: *a", ":4: resources.cpu: not a number"),
     ],
 )

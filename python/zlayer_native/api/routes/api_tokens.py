@@ -106,7 +106,7 @@ class ApiTokenHandlers:
                 "name", "the name admin is reserved for the servers' own secrets"
             )
         if body.scope == "none" and not body.grants:
-            raise parsing.invalid_field("scope", "a token needs a scope or grants to do anything")
+            raise parsing.invalid_field("scope", "a token with scope none needs at least one grant")
         secret = new_secret()
         command: CreateApiToken = {
             "type": "create_api_token",

@@ -71,7 +71,7 @@ class Artifacts:
         """
         artifact = self._artifact(request)
         if "content-length" not in request.headers:
-            raise Problem(400, "length_required", "an upload needs the header Content-Length")
+            raise Problem(400, "length_required", "an upload needs a Content-Length header")
         size = int(request.headers["content-length"])
         await artifact.store(size, _body(request))
         return Json({"sha256": artifact.sha256, "size": size, "is_stored": True})

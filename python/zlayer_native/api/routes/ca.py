@@ -125,7 +125,7 @@ class Ca:
             raise Problem(
                 409,
                 "no_workers",
-                "only mode worker-tier can rotate its CA",
+                "the CA can be rotated only in mode worker-tier",
                 "restore a backup as a new cluster, which has a new CA: `zlayerd raft snapshot"
                 " restore`, with --keys if it has secrets",
             )

@@ -138,7 +138,10 @@ class Events:
         if self._streams >= STREAMS_MAX:
             hint = "close another stream, or page with ?after="
             raise Problem(
-                503, "too_many_streams", f"the limit of {STREAMS_MAX} open streams is reached", hint
+                503,
+                "too_many_streams",
+                f"the limit of {STREAMS_MAX} open streams has been reached",
+                hint,
             )
         return EventStream(self, run)
 

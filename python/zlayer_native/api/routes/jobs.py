@@ -194,5 +194,5 @@ async def _check_no_body(request: Request, verb: str) -> None:
 def _job_name(request: Request) -> str:
     name: str = request.path_params["name"]
     if not is_name(name):
-        raise Problem(404, "job_not_found", f"there is no such job: a name is {NAME_EXPECTED}")
+        raise Problem(404, "job_not_found", f"there is no such job: a name must be {NAME_EXPECTED}")
     return name

@@ -301,7 +301,7 @@ def node_id_of(request: Request) -> int:
     """Return the id in the path."""
     text = request.path_params["node_id"]
     if not _ID.fullmatch(text):
-        raise Problem(404, "node_not_found", "there is no such node: an id is a number")
+        raise Problem(404, "node_not_found", "there is no such node: a node id must be a number")
     return int(text)
 
 

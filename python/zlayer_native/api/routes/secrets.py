@@ -62,5 +62,9 @@ class Secrets:
 
     def _operations(self, request: Request) -> SecretOperations:
         if self._key is None:
-            raise Problem(409, "refused", "this API was started without the cluster's keys")
+            raise Problem(
+                409,
+                "refused",
+                "secrets are unavailable: this API was started without the cluster's keys",
+            )
         return SecretOperations(self._core, self._key, actor.name(request))

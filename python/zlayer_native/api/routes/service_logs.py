@@ -77,7 +77,9 @@ class ServiceLogs:
 
     async def _read_last(self, name: str, node_id: int, query: LogsParameters) -> Output:
         if query.slot is None or query.fence is None or query.slot > _SLOT_MAX:
-            raise parsing.invalid_field("node_id", "also needs the slot and fence of a replica")
+            raise parsing.invalid_field(
+                "node_id", "requires the parameters slot and fence, which identify the replica"
+            )
         return await read_last_output(
             self._core,
             name,

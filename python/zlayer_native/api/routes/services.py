@@ -203,7 +203,9 @@ class Services:
             await self._core.read_barrier()
             spec = self._core.service_spec(name, version)
         if spec is None:
-            raise VersionNotFound(f"no version {version} of a service {name} is kept")
+            raise VersionNotFound(
+                f"version {version} of service {name} does not exist or is no longer kept"
+            )
         declared = declaration_of(name, None, parse(spec))
         return Json({"name": name, "version": version, "spec": declared})
 
@@ -277,7 +279,7 @@ class Services:
 
     async def _plain(self, request: Request, verb: PlainVerb) -> Json[ServiceChanged]:
         if await request.body() not in (b"", b"{}"):
-            raise parsing.invalid_field("body", f"{verb} takes none")
+            raise parsing.invalid_field("body", f"{verb} takes no request body")
         return Json(await self._as_caller(request).change(verb))
 
     def _as_caller(self, request: Request, dry_run: bool = False) -> ServiceOperations:
@@ -307,6 +309,6 @@ def service_name(request: Request) -> str:
 def _checked(name: str) -> str:
     if not is_name(name):
         raise Problem(
-            404, "service_not_found", f"there is no such service: a name is {NAME_EXPECTED}"
+            404, "service_not_found", f"there is no such service: a name must be {NAME_EXPECTED}"
         )
     return name

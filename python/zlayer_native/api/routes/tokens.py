@@ -168,7 +168,7 @@ class Tokens:
             raise Problem(409, "no_workers", told, _WITHOUT_TOKENS)
         if body.role == "client" and (body.labels or body.labels_allowed):
             raise parsing.invalid_field(
-                "labels", "a client can't have labels: they are for placement"
+                "labels", "a client can't have labels: labels are for placing replicas on nodes"
             )
         if body.role == "server":
             if body.grants:
@@ -191,8 +191,8 @@ class Tokens:
                 "invalid_request",
                 f"ttl_secs: {ttl_secs} s; tokens from this server are valid for "
                 f"{_hours(self._ttl_max)} at most",
-                "make a token when machines join, or raise cluster.token_max_ttl in the server's"
-                " configuration (up to 365d)",
+                "create the token when the machines are ready to join, or raise"
+                " cluster.token_max_ttl in the server's configuration (up to 365d)",
             )
         created_s = int(self._now())
         claims = TokenClaims(
@@ -243,7 +243,9 @@ class Tokens:
 def _jti(request: Request) -> str:
     text: str = request.path_params["jti"]
     if not _JTI.fullmatch(text):
-        raise Problem(404, "token_not_found", "there is no such token: an id is 32 hex digits")
+        raise Problem(
+            404, "token_not_found", "there is no such token: a token id must be 32 hex digits"
+        )
     return text
 
 

@@ -44,7 +44,7 @@ def man(
         name = f"zlayerd-{page}" if page and page != "conf" else f"zlayerd{'.conf' * bool(page)}"
         made = next((make for path, make in pages().items() if path.stem == name), None)
         if made is None:
-            raise typer.BadParameter(f"there is no page {page!r}", param_hint="PAGE")
+            raise typer.BadParameter(f"there is no manual page {page!r}", param_hint="PAGE")
         typer.echo(made(), nl=False)
         return
     for path, make in pages().items():

@@ -45,7 +45,7 @@ async def wait_for_run(
                 await asyncio.sleep(runs.pause(found))
     except TimeoutError:
         raise JobTimeout(
-            f"{name} is not done within {timeout:g} s, and continues: {awaited}"
+            f"{name} did not finish within {timeout:g} s; the run continues: {awaited}"
         ) from None
 
 

@@ -45,7 +45,7 @@ class _Missing:
 
 
 def _refuse(what: str) -> NoReturn:
-    raise NotSupported(f"mode static has no {what}, which need consensus: use mode raft")
+    raise NotSupported(f"mode static has no {what}, because they need consensus: use mode raft")
 
 
 async def start_static(

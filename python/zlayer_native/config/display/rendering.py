@@ -48,7 +48,7 @@ def _yaml_block(data: Data, path: Path, comment: Comment) -> Iterator[str]:
     elif isinstance(data, list):
         items = (("-", index, item) for index, item in enumerate(data))
     else:
-        raise TypeError("a scalar is not a document")
+        raise TypeError("a single value can't be rendered as a document")
     for lead, key, item in items:
         here = (*path, key)
         if not isinstance(item, dict | list) or not item:

@@ -106,7 +106,7 @@ class _Reader:
             self._at = error.pos
             raise self._wrong(error.msg[:1].lower() + error.msg[1:], "a string") from None
         if _HALF.search(value):
-            raise self._wrong("half of a surrogate pair", "a string")
+            raise self._wrong("the string contains an unpaired UTF-16 surrogate", "a string")
         return str(value)
 
     def _word_or_number(self) -> object:

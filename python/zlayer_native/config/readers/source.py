@@ -144,7 +144,9 @@ def _text(content: bytes) -> str:
     control = _CONTROL.search(text)
     if control:
         line = text.count("\n", 0, control.start()) + 1
-        raise SyntaxProblem(f"the character U+{ord(control[0]):04X}", line=line, expected="text")
+        raise SyntaxProblem(
+            f"unexpected character U+{ord(control[0]):04X}", line=line, expected="text"
+        )
     return text
 
 

@@ -160,7 +160,9 @@ class _Scan:
                 raise _End
             parts.append(self._text if self._kind == "word" else _unquoted(self._text))
             if len(parts) > _PARTS_MAX:
-                raise SyntaxProblem(f"a key of more than {_PARTS_MAX} parts", line=self.line)
+                raise SyntaxProblem(
+                    f"a dotted key has more than {_PARTS_MAX} parts", line=self.line
+                )
             self._next()
             if not self._is("."):
                 return parts

@@ -71,7 +71,7 @@ class _Reader:
     def take(self, event: Any) -> None:
         line = event.start_mark.line + 1
         if isinstance(event, yaml.DocumentStartEvent) and self._builder.value is not None:
-            raise SyntaxProblem("a second document begins", line=line, expected="one document")
+            raise SyntaxProblem("found a second document", line=line, expected="one document")
         if isinstance(event, yaml.AliasEvent):
             self._alias(str(event.anchor), line)
         elif isinstance(event, yaml.ScalarEvent):
@@ -91,14 +91,18 @@ class _Reader:
             return
         if isinstance(value, UntypedText) and value == _MERGE:
             if self._open[-1].merge_line:
-                raise SyntaxProblem("a second merge key", line=line, expected="one: <<: [*a, *b]")
+                raise SyntaxProblem(
+                    "found a second merge key", line=line, expected="one: <<: [*a, *b]"
+                )
             self._open[-1].merge_line = line
         self._builder.key(event.value, line)
         self._refuse_tag(event, line)
 
     def _begin(self, event: Any, line: int) -> None:
         if self._builder.wants_key:
-            raise SyntaxProblem("a list or a block as a key", line=line, expected="text")
+            raise SyntaxProblem(
+                "a list or a block can't be used as a key", line=line, expected="text"
+            )
         self._refuse_tag(event, line)
         begun = _Open({} if isinstance(event, yaml.MappingStartEvent) else [], event.anchor)
         self._anchors.pop(event.anchor, None)
@@ -115,7 +119,7 @@ class _Reader:
 
     def _alias(self, anchor: str, line: int) -> None:
         if self._builder.wants_key:
-            raise SyntaxProblem("an alias as a key", line=line, expected="text")
+            raise SyntaxProblem("an alias can't be used as a key", line=line, expected="text")
         if anchor not in self._anchors:
             raise SyntaxProblem(
                 f"the alias {shown(anchor)} has no anchor",

@@ -38,7 +38,9 @@ class Handover:
             self._file.chmod(0o600)
         except OSError as error:
             self.close()
-            raise ConfigError(f"{self._file}: can't be made: {error.strerror or error}") from error
+            raise ConfigError(
+                f"{self._file}: can't be created: {error.strerror or error}"
+            ) from error
 
     def remove_others(self) -> None:
         """Remove the sockets of killed servers. Call it once the core has locked the folder."""

@@ -68,4 +68,6 @@ async def run_step(
                 os.killpg(child.pid, signal.SIGKILL)
         child.stdin.close()
         await child.wait()
-    raise Failure(f"the helper for '{step}' has ended ({child.returncode}) {last_words}", "node")
+    raise Failure(
+        f"the helper process for '{step}' exited ({child.returncode}) {last_words}", "node"
+    )

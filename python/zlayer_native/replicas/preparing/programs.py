@@ -191,7 +191,7 @@ class Programs:
                 async with asyncio.timeout(_INSTALL_SECS):
                     size = await run_step("install", arguments, progress.output)
             except TimeoutError:
-                raise Failure(f"uv has not finished within {_INSTALL_SECS} s", "node") from None
+                raise Failure(f"uv did not finish within {_INSTALL_SECS} s", "node") from None
             cache.publish(recipe.key, target, size)
         return target
 

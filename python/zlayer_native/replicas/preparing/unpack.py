@@ -124,7 +124,9 @@ class _Tree:
     def add_hard_link(self, name: str, target: str) -> None:
         source = self._root.joinpath(*self._parts(target))
         if not source.is_file():
-            raise self.refusal(f"{name!r} is a hard link to {target!r}, which is not a file in it")
+            raise self.refusal(
+                f"{name!r} is a hard link to {target!r}, which is not a file in the archive"
+            )
         # It counts in full: each replica's copy has it as a file.
         path = self._place(name, source.stat().st_size)
         if path != source:

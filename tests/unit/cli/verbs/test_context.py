@@ -106,7 +106,7 @@ def test_its_secret_does_not_cross_a_network_in_the_clear(zlayerd: Zlayerd) -> N
         (["add", "a", "ftp://127.0.0.1"], 1, "expected http://HOST:PORT"),
         (["add", "a", "http://127.0.0.1", "--token-file", "gone"], 5, "gone: No such file"),
         (["add", "a", "http://127.0.0.1", "--ca", "gone"], 1, "--ca gone"),
-        (["add", "there", "http://127.0.0.1"], 1, "there is a context there already"),
+        (["add", "there", "http://127.0.0.1"], 1, "context there already exists"),
         (["use", "gone"], 1, "known contexts: local, there"),
         (["rm", "gone"], 1, "known contexts: local, there"),
         (["rm", "local"], 1, "can't be removed"),

@@ -41,6 +41,6 @@ def test_one_is_printed_and_all_are_written(
     alone: Zlayerd, texts: dict[str, str], tmp_path: Path
 ) -> None:
     assert alone("man", "version").out == texts["man1/zlayerd-version.1"]
-    assert "there is no page 'nope'" in alone("man", "nope", code=2).err
+    assert "there is no manual page 'nope'" in alone("man", "nope", code=2).err
     alone("man", "--dir", tmp_path)
     assert {str(path.relative_to(tmp_path)) for path in tmp_path.rglob("*.[15]")} == set(texts)

@@ -229,7 +229,10 @@ def test_several_nodes_are_removed_once_each(zlayerd: Zlayerd, cluster: FakeClus
 def test_a_removal_without_a_choice_is_refused(
     zlayerd: Zlayerd, cluster: FakeCluster, args: tuple[object, ...]
 ) -> None:
-    assert "expected nodes, or --state" in zlayerd("node", "remove", *args, "-y", code=2).err
+    assert (
+        "expected nodes by ID or name, or a filter"
+        in zlayerd("node", "remove", *args, "-y", code=2).err
+    )
     assert len(cluster.state.nodes) == 3
 
 
@@ -367,13 +370,13 @@ def test_no_other_node_is_tried_while_nobody_leads(
 @pytest.mark.parametrize(
     ("args", "says"),
     [
-        (["cordon"], "expected nodes, or --state or --selector"),
+        (["cordon"], "expected nodes by ID or name, or a filter (--state, --selector)"),
         (["cordon", "-l", ""], "an empty selector would select all nodes"),
         (["remove", "-l", " ", "-y"], "an empty selector would select all nodes"),
         (["label", "w00"], "expected labels after the nodes"),
         (["label", "w00", "zone=b", "w01"], "'w01' is not key=value"),
-        (["label", "zone=b"], "expected nodes, or"),
-        (["unlabel", "w00"], "expected keys of labels after the nodes"),
+        (["label", "zone=b"], "expected nodes by ID or name"),
+        (["unlabel", "w00"], "expected label keys after the nodes"),
         (["grant", "w00"], "expected grants after the nodes"),
         (
             ["prune", "--older-than", "1h", "-l", "", "-y"],

@@ -274,7 +274,7 @@ def test_the_same_cluster_goes_on_with_its_own_keys_alone(
     trust["cas"] = [other.ca_pem]
     assert "is not the CA that was in use" in restore(code=1)
     monkeypatch.setitem(HEADER, "cluster_id", "zl-other")
-    assert "belongs to cluster zl-old, but the backup to zl-other" in restore(code=1)
+    assert "belongs to cluster zl-old, but the backup belongs to zl-other" in restore(code=1)
     monkeypatch.setitem(HEADER, "cluster_id", "zl-old")
     trust["cas"] = [other.ca_pem, restore.own.ca_pem]  # As during a rotation.
     with socket.create_server(("127.0.0.1", 0)) as listening:

@@ -74,7 +74,7 @@ REFUSED = {
     "through a link": ("a.tar", tar(("link", ".", SYMTYPE), ("link/file", "x")), "File exists"),
     "loop": ("a.tar", tar(("a", "b", SYMTYPE), ("b", "a", SYMTYPE)), "loop"),
     "hard link up": ("a.tar", tar(("link", "../file", LNKTYPE)), "leads outside"),
-    "hard link to nothing": ("a.tar", tar(("link", "other", LNKTYPE)), "not a file in it"),
+    "hard link to nothing": ("a.tar", tar(("link", "other", LNKTYPE)), "not a file in the archive"),
     "device": ("a.tar", tar(("null", "", CHRTYPE)), "not a file, a folder or a link"),
     "file as folder": ("a.tar", tar(("a", "x"), ("a/b", "x")), "File exists"),
     "long name": ("a.tar", tar(("n" * 300, "x")), "too long"),

@@ -89,7 +89,7 @@ def create(
     """Create an API token and print its secret.
 
     The secret is shown only once, and is valid on every server. If the API is open to other
-    machines, standard error has the command that sets up a context there.
+    machines, the command that sets up a context on them is printed to standard error.
 
     Examples:
         zlayerd api-token create grafana --scope monitor --out grafana.token
@@ -97,7 +97,7 @@ def create(
     """
     source = context.get_parameter_source("name_option")
     if name and source is not None and source.name == "COMMANDLINE":  # A variable gives way.
-        raise typer.BadParameter("expected NAME or --name, and not both")
+        raise typer.BadParameter("expected NAME or --name, but not both")
     if not (name := name or name_option):
         raise typer.BadParameter("the token has no name: expected NAME or --name")
     if scope is Scope.NONE and not allow:

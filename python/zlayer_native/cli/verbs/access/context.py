@@ -75,7 +75,7 @@ def add(
     from zlayer_native.api_client.target import checked_secret, parse_addresses, read_secret
 
     if ca is not None and ca_data is not None:
-        raise typer.BadParameter("expected --ca or --ca-data, and not both")
+        raise typer.BadParameter("expected --ca or --ca-data, but not both")
     if not _NAME.fullmatch(name) or name == LOCAL:
         raise ConfigError(
             f"{name!r} is not a valid context name: expected letters, digits, `.`, `_` and `-`,"
@@ -83,7 +83,9 @@ def add(
         )
     contexts = context_file.load()
     if name in contexts.named:
-        raise ConfigError(f"there is a context {name} already: `zlayerd context rm {name}` first")
+        raise ConfigError(
+            f"context {name} already exists: remove it first with `zlayerd context rm {name}`"
+        )
     addresses = parse_addresses(",".join(servers))
     if ca is not None:
         tls_context(ca)

@@ -42,9 +42,9 @@ def put(
     ] = "-",
     form: options.Output = Format.TABLE,
 ) -> None:
-    """Create or change a secret. On a terminal, the value is asked for and not shown.
+    """Create or change a secret. On a terminal, it prompts for the value without echoing it.
 
-    Each service that uses another value of the secret gets a new version, and replaces its
+    If the value changes, each service that uses the secret gets a new version, and replaces its
     replicas as in an update. A job gets the value in its next run. A value can't be read back.
 
     Examples:
@@ -110,7 +110,7 @@ _SECRETS = Listing(
 
 @app.command("rm")
 def remove(remote: Remote, name: _Name, form: options.Output = Format.TABLE) -> None:
-    """Remove a secret. That is refused while a service uses it.
+    """Remove a secret. The command fails while a service uses the secret.
 
     Example:
         zlayerd secret rm db

@@ -95,7 +95,8 @@ def create(
         typer.Option(
             "--allow",
             metavar="GRANT",
-            help=f"Permission for those who join with the token: {GRANT_FORMS}; repeatable.",
+            help=f"Permission for the workers or clients that join with the token: {GRANT_FORMS};"
+            " repeatable.",
         ),
     ] = None,
     quiet: Annotated[bool, typer.Option("--quiet", "-q", help="Print only the token.")] = False,

@@ -138,7 +138,10 @@ def reference(
 
     wanted = [one for one in all_keys() if one.key == key or _is_below(one.key, key)]
     if not wanted:
-        raise ConfigError(f"there is no key {key!r}; `zlayerd config reference -o name` lists all")
+        raise ConfigError(
+            f"there is no key {key!r}; `zlayerd config reference -o name` lists all configuration"
+            " keys"
+        )
     _KEYS.show(form, {"items": [_document(one) for one in wanted]})
 
 

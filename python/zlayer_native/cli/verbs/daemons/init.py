@@ -45,7 +45,7 @@ def init(
     ] = None,
     form: options.Output = Format.TABLE,
 ) -> None:
-    """Create a cluster's ID, CA, token signing key and server certificates, and start no server.
+    """Create a cluster's ID, CA, keys and server certificates without starting a server.
 
     A server does the same on its first start. A directory that already contains a cluster is left
     unchanged.
@@ -75,7 +75,9 @@ def init(
             "--cluster-id is for a new cluster; the --keys file already has a cluster ID"
         )
     if save_keys is not None and (str(save_keys) == "-" or files.exists(save_keys)):
-        raise ConfigError(f"--save-keys {save_keys}: name a file that does not exist yet")
+        raise ConfigError(
+            f"--save-keys {save_keys}: expected the path of a file that does not exist yet"
+        )
     content = b"" if keys is None else _read_keys(keys)
     flags = {"data_dir": None if data_dir is None else str(data_dir)}
     loaded = load(config, flags, implied=single_server_defaults())

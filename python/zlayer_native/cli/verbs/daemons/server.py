@@ -90,8 +90,8 @@ def server(
         str | None,
         typer.Option(
             metavar="IP",
-            help="Address at which others reach the replicas on this server; by default its own"
-            " in cluster.peers.",
+            help="Address at which others reach the replicas on this server; defaults to this"
+            " server's address in cluster.peers.",
         ),
     ] = None,
     join: Annotated[
@@ -178,8 +178,8 @@ def server(
         _run(joined, live)
     elif join is not None:
         raise NotSupported(
-            f"--join: mode {cluster.mode} takes its peers from the configuration, and its keys from"
-            " `zlayerd init --keys FILE`"
+            f"--join is not supported in mode {cluster.mode}, which takes its peers from the"
+            " configuration, and its keys from `zlayerd init --keys FILE`"
         )
     else:
         _run(found.config, live)
@@ -228,8 +228,8 @@ def check_raft(config: Config, raft: str | None, *, knows_id: bool) -> None:
     if knows_id and named.id != cluster.node_id:
         own = next(peer for peer in peers if peer.id == cluster.node_id)
         raise ConfigError(
-            f"--raft {raft}: cluster.peers has server {named.id} there, and this is server"
-            f" {own.id}, at {own.raft_addr}; leave --raft out, or set cluster.node_id to"
+            f"--raft {raft}: in cluster.peers that address belongs to server {named.id}, but this"
+            f" is server {own.id}, at {own.raft_addr}; leave --raft out, or set cluster.node_id to"
             f" {named.id} if this is that server"
         )
 

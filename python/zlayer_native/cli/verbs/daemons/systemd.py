@@ -233,7 +233,9 @@ class _Daemon:
                 print(warning, file=sys.stderr)
             return
         if unit.stop_secs is None:
-            raise typer.BadParameter("this daemon runs no replicas", param_hint="--guard")
+            raise typer.BadParameter(
+                "this daemon runs no replicas, so it needs no guard unit", param_hint="--guard"
+            )
         folder = self.folders[0].absolute() / _GUARD_FOLDERS[self.role]
         command = [find_guard(), "start", "--dir", folder, "--idle-ms", _GUARD_IDLE_MS]
         print(unit.guard_text([str(word) for word in command]), end="")

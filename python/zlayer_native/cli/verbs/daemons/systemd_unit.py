@@ -167,12 +167,13 @@ class Unit:
     def __post_init__(self) -> None:
         if not _USER.fullmatch(self.user):
             raise ConfigError(
-                f"--user {self.user!r}: not the name of a user; use letters, digits and ._-@"
+                f"--user {self.user!r}: not a valid user name; use letters, digits and ._-@"
             )
         for folder in self.folders:
             if not folder.is_absolute():
                 raise ConfigError(
-                    f"{str(folder)!r}: a unit starts the daemon in /; configure an absolute path"
+                    f"{str(folder)!r}: systemd starts the daemon in /, so configure an absolute"
+                    " path"
                 )
 
     def text(self) -> str:

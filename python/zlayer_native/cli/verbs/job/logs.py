@@ -38,8 +38,9 @@ def logs(
 ) -> None:
     """Print the output of a run's tasks, or of one task with all its attempts.
 
-    Each line begins with the job and the index of its task, or with the node if it is from no task.
-    Lost or unreadable output is reported on standard error, and the exit code is then 3.
+    Each line begins with the job and the index of its task, or with the node if the line does not
+    come from a task. Lost or unreadable output is reported on standard error, and the exit code is
+    then 3.
 
     Examples:
         zlayerd job logs shards 7

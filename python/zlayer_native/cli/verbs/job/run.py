@@ -50,7 +50,7 @@ def run(
         list[str], typer.Argument(metavar="COMMAND", help="The program and its arguments.")
     ],
     count: Annotated[
-        int, _option("N", "Number of tasks; each finds its index in TASK_INDEX.", "--count", "-n")
+        int, _option("N", "Number of tasks; each gets its index in TASK_INDEX.", "--count", "-n")
     ] = 1,
     parallel: Annotated[
         int | None,
@@ -100,7 +100,9 @@ def run(
     requirements: Annotated[
         str | None,
         _option(
-            "FILE", "Python requirements file: a path in the artifact, or a local path without one."
+            "FILE",
+            "Python requirements file: a path in the artifact, or a local path if there is no"
+            " artifact.",
         ),
     ] = None,
     user: Annotated[str | None, _option("NAME", "Account to run as.")] = None,
@@ -121,8 +123,8 @@ def run(
     """Run a command on the cluster, and show its output as if it were local.
 
     The exit code is the command's: 128+N after signal N, 124 after --timeout, 127 if it could not
-    be started. With several tasks it is that of the most frequent failure. Ctrl-C cancels the run.
-    Standard input is not passed on.
+    be started. With several tasks, the most frequent failure determines the exit code. Ctrl-C
+    cancels the run. Standard input is not passed on.
 
     Examples:
         zlayerd run -- hostname

@@ -149,7 +149,9 @@ class NodeChoice:
                 "an empty selector would select all nodes", param_hint="--selector"
             )
         if bool(self._names) == bool(self._selector or self.states):
-            raise typer.BadParameter("expected nodes, or --state or --selector, and not both")
+            raise typer.BadParameter(
+                "expected nodes by ID or name, or a filter (--state, --selector), but not both"
+            )
 
     def find(self, api: Api, find: Find = Directory.node, *, fresh: bool = True) -> Found:
         """Find the nodes, each once; tell which of the named ones are not there.

@@ -209,7 +209,7 @@ def unlabel(
     """
     names, found = ([], [node, *(keys or ())]) if selector or state else ([node], keys)
     if not found:
-        raise typer.BadParameter("expected keys of labels after the nodes")
+        raise typer.BadParameter("expected label keys after the nodes")
     choice = NodeChoice(names, selector, state)
     with remote.connect() as api:
         _change_labels(api, choice, {"unset": found}, form)

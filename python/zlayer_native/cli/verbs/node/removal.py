@@ -94,8 +94,8 @@ def prune(
     """Remove workers that have been Left or Unreachable for a long time, as `remove` does.
 
     The age is measured in cluster time, not by this machine's clock. Set `cluster.node_retention`
-    to have the leader remove such workers automatically. Both keep an Unreachable worker whose
-    replicas have not been given up, such as a singleton.
+    to have the leader remove such workers automatically. Neither removes an Unreachable worker that
+    still has replicas assigned, such as a singleton.
 
     Examples:
         zlayerd node prune --older-than 30d --dry-run
@@ -105,7 +105,9 @@ def prune(
     choice = NodeChoice(None, selector, state or _GONE)
     for one in choice.states:
         if one not in _GONE:
-            raise typer.BadParameter(f"{one} nodes are still live; `node remove` removes them")
+            raise typer.BadParameter(
+                f"{one} nodes are still live and can't be pruned; use `node remove`"
+            )
     check_can_ask(yes or dry_run)
     with remote.connect() as api:
         found = choice.find(api)

@@ -129,8 +129,9 @@ def add(
 ) -> None:
     """Add a running server that has this cluster's CA and is not yet a member of any cluster.
 
-    This is how a cluster of mode raft grows. The new server gets the CA from `zlayerd init --keys`,
-    and its cluster.peers must list all servers. In a worker tier, use `zlayerd server --join`.
+    Use this command to grow a cluster in raft mode. The new server gets the CA from
+    `zlayerd init --keys`, and its cluster.peers must list all servers. In a worker tier, use
+    `zlayerd server --join`.
 
     Example:
         zlayerd raft add 4 --raft 10.0.0.4:3671 --api 10.0.0.4:3669
@@ -209,8 +210,9 @@ def recover(
         bool,
         typer.Option(
             "--from-copy",
-            help="The directory is an old copy. Treat it as a backup: no ID or fence is issued"
-            " twice, replicas restart once, and singletons wait until their old runs have ended.",
+            help="The directory is an old copy. Treat it as a backup: no ID or fencing token is"
+            " issued twice, replicas restart once, and singletons wait until their old runs"
+            " have ended.",
         ),
     ] = False,
 ) -> None:

@@ -56,14 +56,15 @@ def recover_server(server: StoppedServer, *, insists: bool, is_copy: bool = Fals
         )
     if found := _reachable(others):
         raise ConfigError(
-            f"{found}: start this server, so that they form a majority; recover is for servers "
-            "that are lost for good"
+            f"{found}: start this server normally to restore quorum; use recover only if the other"
+            " servers are permanently lost"
         )
     if others and not insists:
         told = ", ".join(f"{server_id} at {addr}" for server_id, addr in others.items())
         raise ConfigError(
-            f"this gives up the servers {told}: what only they had is lost, and if they ever run"
-            " again there are two clusters; add --yes-i-lose-what-others-have"
+            f"recovery removes the servers {told}: data that only they had is lost, and starting"
+            " them again would create a second cluster; to confirm, add"
+            " --yes-i-lose-what-others-have"
         )
     return recover_alone(data_dir / "control", cluster_id, own, is_copy=is_copy)
 
@@ -88,9 +89,8 @@ def resume_cluster(file: Path, server: StoppedServer, *, insists: bool) -> int:
     data_dir, folder, control = server.data_dir, server.ca_dir, server.data_dir / "control"
     if not is_there(folder):
         raise ConfigError(
-            f"--data-dir {data_dir} holds no keys of a cluster, and a backup has none: put the"
-            f" folder cluster/ of one of its servers there, or a copy of it, as {folder}."
-            f" {_ELSEWHERE}"
+            f"--data-dir {data_dir} holds no keys of a cluster, and backups do not contain them:"
+            f" copy the cluster/ folder of one of the old servers to {folder}. {_ELSEWHERE}"
         )
     if control.exists() and any(control.iterdir()):
         raise ConfigError(
@@ -118,15 +118,16 @@ def _check_authority(folder: Path, cluster_id: str, header: BackupHeader, cas: l
     """Refuse the keys of another cluster, or of a CA that has been replaced."""
     if cluster_id != header["cluster_id"]:
         raise ConfigError(
-            f"{folder} belongs to cluster {cluster_id}, but the backup to {header['cluster_id']}"
+            f"{folder} belongs to cluster {cluster_id}, but the backup belongs to"
+            f" {header['cluster_id']}"
         )
     path = folder / CA_PEM
     with files.judged_as_after_start():
         own, *_ = parse_pem(files.read_public(path), str(path))
     if any(cas) and all(own != parse_pem(ca.encode(), "the backup")[0] for ca in cas):
         raise ConfigError(
-            f"{path} is not the CA that was in use when the backup was saved; put a copy of"
-            " cluster/ there that is as new as the backup"
+            f"{path} is not the CA that was in use when the backup was saved; use a copy of"
+            " cluster/ that is at least as recent as the backup"
         )
 
 
@@ -138,8 +139,8 @@ def _check_stopped(servers: Mapping[int, Sequence[str]]) -> None:
         if True in answers:
             raise ConfigError(
                 f"server {server_id} can be reached at {addrs[answers.index(True)]}: two clusters"
-                " with one CA would take each other's workers. Stop all of its servers; if it is"
-                " something else that answers, add --even-if-reachable"
+                " with one CA would take each other's workers. Stop all of its servers; if"
+                " another program is listening at that address, add --even-if-reachable"
             )
         if False not in answers:
             untold.append(f"server {server_id} ({', '.join(addrs) or 'no address'})")

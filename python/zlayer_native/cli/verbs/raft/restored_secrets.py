@@ -38,8 +38,9 @@ class RestoredSecrets:
         if self.lost and not may_lose:
             why = "no key" if keys is None else f"{keys} does not have the key"
             raise ConfigError(
-                f"{why} for {len(self.lost)} of the backup's secrets: name the old cluster's keys"
-                " with --keys, or add --without-secrets and put the secrets again afterwards"
+                f"{why} for {len(self.lost)} of the backup's secrets: pass the old cluster's keys"
+                " with --keys, or add --without-secrets and set the secrets again with `zlayerd"
+                " secret put`"
             )
 
     def under(self, key: SecretKey) -> list[SecretRecord]:

@@ -142,8 +142,8 @@ def _plain_file(file: Path) -> Iterator[Path]:
             while start == _MAGIC and (piece := content.read(_PIECE_BYTES)):
                 if target.tell() + len(piece) > _STREAM_BYTES_MAX:
                     raise ConfigError(
-                        f"{file}: at most {_STREAM_BYTES_MAX >> 30} GiB can be read from a pipe: "
-                        "name the backup's file"
+                        f"{file}: at most {_STREAM_BYTES_MAX >> 30} GiB can be read from a pipe:"
+                        " pass the path of the backup file instead"
                     )
                 target.write(piece)
         yield copy
@@ -204,7 +204,7 @@ def restore(
         typer.Option(
             metavar="PATH",
             help="The old cluster's keys file, or a copy of its cluster/ directory. A new cluster"
-            " needs them to take over the secrets.",
+            " needs them to decrypt the secrets.",
         ),
     ] = None,
     without_secrets: Annotated[
@@ -304,9 +304,9 @@ def _restore(
     new_id = cluster_id or new_cluster_id()
     if new_id == header["cluster_id"]:
         raise ConfigError(
-            f"--cluster-id {new_id} is the old cluster's; the new cluster needs a different id, "
-            "so that the old cluster's certificates are not valid in it. To bring the same "
-            "cluster back, leave it out and add --same-cluster"
+            f"--cluster-id {new_id} is the id of the old cluster; the new cluster needs a"
+            " different id, so that the old cluster's certificates are not valid in it. To bring"
+            " the same cluster back, leave it out and add --same-cluster"
         )
     if found := _contents(data_dir):
         raise ConfigError(
@@ -315,7 +315,7 @@ def _restore(
     if found := _contents(server.ca_dir):
         raise ConfigError(
             f"cluster.worker_ca_dir {server.ca_dir} is not empty: it holds {found}; a new cluster"
-            " has keys of its own. Move them away, or keep the cluster with --same-cluster"
+            " needs new keys. Move these files away, or keep the cluster with --same-cluster"
         )
     secrets = RestoredSecrets(file, keys, server.ca, may_lose=without_secrets)
     files.make_private_dir(data_dir)

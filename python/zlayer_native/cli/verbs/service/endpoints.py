@@ -46,7 +46,7 @@ def endpoints(
     ] = None,
     form: options.Output = Format.TABLE,
 ) -> None:
-    """Print the host:port of each replica that requests may be sent to.
+    """Print the host:port of each replica that can receive requests.
 
     With --watch, the whole list is printed at each change, followed by an empty line; -o json
     prints one document per line. With --watch and --exec, one command runs at a time, and a command
