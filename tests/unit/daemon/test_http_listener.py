@@ -18,6 +18,7 @@ import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 
+from tests.ports import free_port
 from tests.unit.api.api import EVENTS, NODES, Api, running_api
 from tests.unit.cli.certificates import self_signed
 from zlayer_native.api import Scope
@@ -111,8 +112,7 @@ async def test_silent_sockets_shut_nobody_out(many_files: None) -> None:
 async def test_a_name_is_listened_on_at_all_its_addresses_that_are_here(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    with socket.create_server(("127.77.2.1", 0)) as free:
-        port = free.getsockname()[1]
+    port = free_port()
     # The last one is for documentation: no machine has it.
     hosts = ("127.77.2.1", "127.77.2.2", "192.0.2.1")
     found = [(socket.AF_INET, socket.SOCK_STREAM, 6, "", (host, port)) for host in hosts]

@@ -9,6 +9,7 @@ import sys
 
 import pytest
 
+from tests.ports import free_port
 from tests.unit.replicas import fake_session
 from tests.unit.replicas.fake_session import Session
 from tests.unit.replicas.test_runner import Run, replica
@@ -127,8 +128,7 @@ async def test_a_missing_user_and_a_taken_port_have_their_causes(runs):
 @pytest.mark.parametrize("health", [{"tcp": True}, {"http": "/"}, {"https": "/"}])
 async def test_a_refused_probe_names_its_address_and_port(runs, health):
     session = Session()
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        port = free.getsockname()[1]
+    port = free_port()
     silent = replica(1, "exec sleep 1000", ports={"http": "auto"}, health=health)
     silent["ports"] = [port]
     session.assign(silent)
