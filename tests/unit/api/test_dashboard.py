@@ -221,6 +221,12 @@ async def test_each_kept_version_has_its_own_declaration(running: Running) -> No
     assert problem(missing, 404) == "version_not_found"
 
 
+async def test_a_job_has_no_versions_among_the_services(running: Running) -> None:
+    await change(running, "PUT", "/api/v1/jobs/batch", {"exec": ["a"]})
+    missing = await running.client.get(f"{SERVICES}/batch/versions/1")
+    assert problem(missing, 404) == "version_not_found"
+
+
 async def test_events_are_searched_backwards_in_bounded_steps(
     running: Running, monkeypatch: pytest.MonkeyPatch
 ) -> None:

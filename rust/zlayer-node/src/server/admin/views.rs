@@ -171,10 +171,10 @@ pub(crate) fn node(admin: &Admin, id: NodeId) -> Option<Vec<u8>> {
     Some(bytes(&node_view(admin, admin.common.clock.now(), record)))
 }
 
-/// The declaration of a version of a service; `None` if that version is not kept.
+/// The declaration of a version of a service; `None` if that version is not kept, or is a job's.
 pub(crate) fn service_spec(admin: &Admin, name: &str, version: u64) -> Option<Vec<u8>> {
     let service = admin.common.state.with_state(|state| state.service(name).cloned())?;
-    service.spec(version).ok().map(bytes)
+    service.spec(version).ok().filter(|_| service.job.is_none()).map(bytes)
 }
 
 /// A page of the clients with ids above `after`.
