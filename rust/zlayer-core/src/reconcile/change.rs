@@ -8,11 +8,16 @@ use crate::record::NodeId;
 use crate::rollout::{Rollout, Wait};
 use crate::service::{NewReplica, ServiceRecord, ServiceStep};
 
+/// Replicas that one entry starts at most. Chosen: an entry of the log stays below a megabyte.
+pub const STARTS_MAX: usize = 5_000;
+
 /// Next change of one service: one entry of the log. What is given up goes first, then stops, then starts.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Change {
     /// Replicas to start, each with its place.
     pub start: Vec<NewReplica>,
+    /// Replicas that the entry has no room for. Their places are held for [`Change::continued`].
+    pub later: Vec<NewReplica>,
     /// Fences of replicas to stop.
     pub stop: Vec<u64>,
     /// Fences of replicas to replace by others on other nodes, as somebody asked.
@@ -53,6 +58,7 @@ impl Change {
     pub(super) fn none(service: &ServiceRecord) -> Self {
         Self {
             start: Vec::new(),
+            later: Vec::new(),
             stop: Vec::new(),
             leave: Vec::new(),
             kill: Vec::new(),
@@ -64,6 +70,41 @@ impl Change {
             waits: Vec::new(),
             job: None,
         }
+    }
+
+    /// Make the change that goes on with the [`Change::later`] starts of the last one. Places on nodes that no longer take them
+    /// are given back; their slots are left to the next [`reconcile`](super::reconcile).
+    pub fn continued(service: &ServiceRecord, later: Vec<NewReplica>, fleet: &mut Fleet) -> Self {
+        let (mut change, mut later) = (Self::none(service), later.into_iter());
+        let versions = service.versions.iter();
+        let demands: BTreeMap<_, _> = versions.map(|(at, one)| (*at, one.spec.demand())).collect();
+        while change.start.len() < STARTS_MAX
+            && let Some(new) = later.next()
+        {
+            let node = new.grant.node;
+            let suits = demands.get(&new.version).is_some_and(|demand| fleet.suits(node, demand));
+            if suits && fleet.is_available(node) {
+                change.start.push(new);
+            } else {
+                release(service, [&new], fleet);
+            }
+        }
+        change.later = later.collect();
+        change
+    }
+
+    /// Leave the starts that the entry has no room for to later ones. Each takes whole nodes, so that a worker gets one message
+    /// and sends one report, rather than one for each entry.
+    pub(super) fn split_starts(&mut self) {
+        if self.start.len() > STARTS_MAX {
+            self.start.sort_by_key(|new| new.grant.node);
+            self.later = self.start.split_off(STARTS_MAX);
+        }
+    }
+
+    /// Return all replicas that it starts, with this entry or a later one.
+    pub fn starts(&self) -> impl Iterator<Item = &NewReplica> {
+        self.start.iter().chain(&self.later)
     }
 
     /// Whether the log has nothing to take.
@@ -94,10 +135,19 @@ impl Change {
 
     /// Give back what was granted: the change was not committed.
     pub fn undo(&self, service: &ServiceRecord, fleet: &mut Fleet) {
-        for NewReplica { version, grant, .. } in &self.start {
-            if let Some(known) = service.versions.get(version) {
-                fleet.release(service.id, &known.spec.place, grant);
-            }
+        release(service, self.starts(), fleet);
+    }
+}
+
+/// Give back the places of replicas that are not started after all.
+pub(crate) fn release<'a>(
+    service: &ServiceRecord,
+    starts: impl IntoIterator<Item = &'a NewReplica>,
+    fleet: &mut Fleet,
+) {
+    for NewReplica { version, grant, .. } in starts {
+        if let Some(known) = service.versions.get(version) {
+            fleet.release(service.id, &known.spec.place, grant);
         }
     }
 }

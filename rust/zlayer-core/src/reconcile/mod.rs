@@ -3,6 +3,7 @@
 //!
 //! [`reconcile`] is asked whenever something about a service or the nodes changed. What it grants is held in the fleet at
 //! once, so that several services can be asked before anything is committed; [`Change::undo`] gives it back.
+//! A change with more starts than an entry takes is placed once, and committed in parts ([`Change::later`]).
 //!
 //! * A lost replica is given up once its node's lease ended `lost_after` ago: whoever returns gets what is wanted then, and
 //!   stops the rest. One of a singleton is given up only when its worker has stopped it by itself for certain.
@@ -22,10 +23,10 @@ mod rebalance;
 mod reservations;
 mod slots;
 
-pub use change::{Change, JobChange};
+pub(crate) use change::release;
+pub use change::{Change, JobChange, STARTS_MAX};
 pub use job::{Surroundings, could_hold, reconcile_job};
 pub use observed::{Loss, Observed, Unconfirmed, View};
-pub use places::STARTS_MAX;
 pub use plan::{reconcile, reconcile_unheard};
 #[cfg(feature = "planted-bugs")]
 pub use planted_bug::PlanBug;

@@ -7,13 +7,10 @@ use crate::record::NodeId;
 use crate::rollout::{Preparation, SlotView, Stage, Wait, WaitFor};
 use crate::service::{Kind, NewReplica, ReplicaRecord, ServiceRecord, Spec};
 
-use super::change::Change;
+use super::change::{Change, STARTS_MAX};
 use super::departures::Departures;
 use super::planted_bug::PlanBug;
 use super::slots::Plan;
-
-/// Replicas that one change starts at most; the next one goes on. Chosen: an entry of the log stays below a megabyte.
-pub const STARTS_MAX: usize = 5_000;
 
 /// Finds the places of one change.
 pub(super) struct Places<'a> {
@@ -34,13 +31,13 @@ struct Seeker<'a> {
 
 impl<'a> Places<'a> {
     /// Find places for new replicas of one version.
-    pub(super) fn find(&mut self, version: u64, mut slots: Vec<u32>) {
+    pub(super) fn find(&mut self, version: u64, slots: Vec<u32>) {
         let Plan { service, view, .. } = *self.plan;
         let Ok(spec) = service.spec(version) else { return };
-        slots.truncate(STARTS_MAX.saturating_sub(self.change.start.len()));
+        let gone: BTreeSet<u64> = self.change.give_up.iter().copied().collect();
         // What was told to stop fills its slot until its end.
         let (slots, full): (Vec<u32>, Vec<u32>) =
-            slots.iter().partition(|slot| service.has_room(**slot, spec, &self.change.give_up));
+            slots.iter().partition(|slot| service.has_room(**slot, spec, &gone));
         self.change.pending.extend(full);
         if slots.is_empty() {
             return;

@@ -1,6 +1,6 @@
 //! The next change of a service.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::placement::Fleet;
 use crate::rollout::{Action, Order, Phase, Step, UpdatePolicy};
@@ -59,9 +59,10 @@ fn decide(
     }
     (change.give_up, change.lost) = plan.given_up();
     change.stop = service.surplus().map(|replica| replica.fence).collect();
-    change.stop.retain(|fence| !change.give_up.contains(fence));
+    let gone: BTreeSet<u64> = change.give_up.iter().copied().collect();
+    change.stop.retain(|fence| !gone.contains(fence));
     let surplus = change.stop.len();
-    let mut slots = plan.slots(fleet, &mut change);
+    let mut slots = plan.slots(fleet, &gone, &mut change);
     if !is_known {
         change.stop.truncate(surplus);
         slots.retain(|slot| slot.replicas.is_empty() && has_one_version(service));
@@ -95,6 +96,7 @@ fn decide(
     let (ended, stop) = change.stop.iter().partition(needs_none);
     change.stop = stop;
     change.give_up.extend::<Vec<u64>>(ended);
+    change.split_starts();
     change
 }
 

@@ -61,8 +61,13 @@ impl Plan<'_> {
         })
     }
 
-    /// The slots that a rollout has to bring to its target.
-    pub(super) fn slots(&self, fleet: &Fleet, change: &mut Change) -> Vec<SlotView> {
+    /// The slots that a rollout has to bring to its target, without the replicas that are `gone`.
+    pub(super) fn slots(
+        &self,
+        fleet: &Fleet,
+        gone: &BTreeSet<u64>,
+        change: &mut Change,
+    ) -> Vec<SlotView> {
         let numbers: BTreeSet<u32> = match self.spec.kind {
             _ if self.service.intent != Intent::Run => BTreeSet::new(),
             Kind::Service | Kind::Job => (0..self.service.wanted).collect(),
@@ -83,7 +88,7 @@ impl Plan<'_> {
         let mut slots = Vec::new();
         for slot in numbers {
             let replicas = self.service.slots.get(&slot).map_or(&[][..], |slot| &slot.replicas);
-            let replicas = replicas.iter().filter(|r| !change.give_up.contains(&r.fence));
+            let replicas = replicas.iter().filter(|r| !gone.contains(&r.fence));
             let mut views: Vec<ReplicaView> =
                 replicas.map(|replica| self.replica(replica, fleet)).collect();
             if self.spec.kind == Kind::PerNode {

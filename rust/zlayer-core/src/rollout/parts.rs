@@ -1,5 +1,7 @@
 //! A slot's replicas by their part in a rollout.
 
+use std::collections::BTreeSet;
+
 use super::policy::Order;
 use super::slot::{ReplicaView, SlotView};
 
@@ -13,7 +15,7 @@ pub(super) struct Parts<'a> {
 }
 
 impl<'a> Parts<'a> {
-    pub(super) fn of(view: &'a SlotView, version: u64, failed: &[u64]) -> Self {
+    pub(super) fn of(view: &'a SlotView, version: u64, failed: &BTreeSet<u64>) -> Self {
         let (ending, live): (Vec<_>, Vec<_>) = view.replicas.iter().partition(|replica| {
             replica.stopping_since().is_some() || failed.contains(&replica.fence)
         });

@@ -40,7 +40,7 @@ impl<'a> Round<'a> {
         now: MonoMs,
         policy: &'a UpdatePolicy,
         slots: &'a [SlotView],
-        failed: &[u64],
+        failed: &BTreeSet<u64>,
         step: Step,
     ) -> Self {
         let version = rollout.target();

@@ -35,8 +35,8 @@ impl Rollout {
         policy: &UpdatePolicy,
         slots: &[SlotView],
         step: &mut Step,
-    ) -> Vec<u64> {
-        let mut failed = Vec::new();
+    ) -> BTreeSet<u64> {
+        let mut failed = BTreeSet::new();
         if !self.is_active() {
             return failed;
         }
@@ -64,7 +64,7 @@ impl Rollout {
                     }
                     _ => continue,
                 };
-                failed.push(replica.fence);
+                failed.insert(replica.fence);
                 step.actions.push(Action::Stop { slot: *slot, fence: replica.fence });
                 // What had failed before somebody resumed is replaced, and counts no more.
                 let is_of_phase = self.memory.phase_since.is_none_or(|at| replica.placed >= at);

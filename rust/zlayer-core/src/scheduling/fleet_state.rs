@@ -67,6 +67,7 @@ pub(super) struct Touched {
 /// A replica that ended without having been told to.
 pub(super) struct Failed {
     pub(super) service: ServiceId,
+    pub(super) slot: u32,
     pub(super) fence: u64,
     pub(super) node: NodeId,
 }
@@ -295,7 +296,12 @@ impl FleetState {
                 self.note_cause(state, item, status, has_ended);
             }
             if has_ended && self.view.ended.insert(item.fence) && !item.stopping {
-                failed.push(Failed { service: item.service, fence: item.fence, node });
+                failed.push(Failed {
+                    service: item.service,
+                    slot: item.slot,
+                    fence: item.fence,
+                    node,
+                });
             }
             if let Some(status) = status {
                 self.observe(status, item.stopping, now);
@@ -412,6 +418,11 @@ impl FleetState {
             && !self.view.not_ready.contains(&node)
     }
 
+    /// Whether a node holds a lease, and its worker is out of contact.
+    pub(super) fn is_silent(&self, node: NodeId) -> bool {
+        self.suspect.contains(&node) || self.is_unheard(node)
+    }
+
     /// Give the replicas of a node their whole time to start or stop: its worker was out of contact until now.
     fn restart_deadlines(&mut self, state: &State, node: NodeId, now: MonoMs) {
         for item in state.assignments(node).iter().flat_map(|assigned| assigned.items()) {
@@ -429,8 +440,7 @@ impl FleetState {
         for (_, replica) in service.replicas() {
             let stage =
                 if replica.stopping { Stage::Stopping { since: now } } else { Stage::Starting };
-            let node = replica.grant.node;
-            let is_silent = self.suspect.contains(&node) || self.is_unheard(node);
+            let is_silent = self.is_silent(replica.grant.node);
             let seen = self.view.replicas.entry(replica.fence);
             let seen = seen.or_insert(Observed { placed: now, stage });
             if is_silent {
@@ -448,12 +458,9 @@ impl FleetState {
         fences: &[u64],
         now: MonoMs,
     ) {
-        for fence in fences {
-            let node = service.replica(*fence).map(|(_, replica)| replica.grant.node);
-            let is_heard = node.is_some_and(|node| {
-                let told = state.assignments(node).map(|assigned| assigned.revision());
-                told <= self.carried_out.get(&node).copied()
-            });
+        for (_, ReplicaRecord { fence, grant, .. }) in service.replicas_among(fences) {
+            let told = state.assignments(grant.node).map(|assigned| assigned.revision());
+            let is_heard = told <= self.carried_out.get(&grant.node).copied();
             if !is_heard {
                 self.view.ended.remove(fence);
             }
@@ -473,7 +480,8 @@ impl FleetState {
             self.view.successors.remove(fence);
             self.view.outcomes.remove(fence);
             self.statuses.remove(fence);
-            let Some((_, replica)) = service.replica(*fence) else { continue };
+        }
+        for (_, replica) in service.replicas_among(fences) {
             if let Ok(spec) = service.spec(replica.version) {
                 self.fleet.release(service.id, &spec.place, &replica.grant);
             }

@@ -16,6 +16,10 @@ pub struct ServiceMemory {
     pub last_failure: Option<String>,
     /// A decision is on its way into the log.
     pub in_flight: bool,
+    /// Starts that are placed, and wait for the next entries.
+    pub(super) later: Vec<NewReplica>,
+    /// A replica has failed since these were placed, so they may not be wanted any more.
+    pub(super) has_new_failure: bool,
     /// Slots for which no node has room.
     pub pending: usize,
     /// The runs of a job whose turn it is, each with the number of lanes that it has no room for.

@@ -16,6 +16,7 @@ mod decision;
 mod endpoints;
 mod fleet_state;
 mod memory;
+mod next_look;
 mod planner;
 mod queue;
 mod report;

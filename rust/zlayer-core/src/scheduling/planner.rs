@@ -9,22 +9,16 @@ use super::cause::may_be_versions;
 use super::decision::{Decision, Draft, ServiceRequest, Undecided};
 use super::fleet_state::{Failed, FleetState};
 use super::memory::ServiceMemory;
+use super::next_look::next_look;
 use super::report::NodeReport;
 use crate::command::{Command, Refusal};
 use crate::placement::Failures;
-use crate::reconcile::{Change, QueuePosition, rebalance, reconcile, reconcile_unheard};
+use crate::reconcile::{Change, QueuePosition, rebalance, reconcile, reconcile_unheard, release};
 use crate::record::NodeId;
-use crate::rollout::{Cause, Phase, Preparation, WaitFor};
-use crate::service::{Intent, Kind, ServiceRecord, ServiceVerb};
+use crate::rollout::{Cause, Phase, Preparation};
+use crate::service::{Intent, Kind, ReplicaRecord, ServiceRecord, ServiceVerb};
 use crate::state::{State, service_refusal};
 use crate::time::{MonoMs, UnixMs};
-
-/// Time after which a service is looked at again that waits for something, milliseconds. Chosen: well below what people
-/// notice, and no load.
-const LOOK_MS: u64 = 200;
-
-/// Time after which room is looked for again that others may have left, milliseconds. Chosen: it costs a look at all nodes.
-const ROOM_LOOK_MS: u64 = 2_000;
 
 /// Decides what services run where, during one leadership.
 #[derive(Debug)]
@@ -81,8 +75,7 @@ impl Planner {
         };
         for (name, memory) in &self.services {
             let is_time = memory.look_at.is_some_and(|at| at <= now);
-            let may_grow =
-                || memory.look_at.is_some() || !memory.runs.is_empty() || is_per_node(name);
+            let may_grow = || memory.pending > 0 || !memory.runs.is_empty() || is_per_node(name);
             if is_time || touched.is_room_new && may_grow() {
                 self.due.insert(name.clone());
             }
@@ -120,6 +113,8 @@ impl Planner {
         if may_load {
             self.must_load = false;
             self.fleet.load(state, now);
+            // The new fleet does not hold their places.
+            self.services.values_mut().for_each(|memory| memory.later = Vec::new());
         }
         may_load
     }
@@ -140,9 +135,10 @@ impl Planner {
 
     /// Remember where a replica has failed, and settle what is to blame.
     fn note_failure(&mut self, service: &ServiceRecord, failure: &Failed, now: MonoMs) {
-        let Failed { fence, node, .. } = *failure;
-        let what = self.describe(service, fence);
+        let Failed { slot, fence, node, .. } = *failure;
+        let what = self.describe(service, slot, fence, node);
         let memory = self.services.entry(service.name.clone()).or_default();
+        memory.has_new_failure = true;
         memory.last_failure = what.or(memory.last_failure.take());
         let FleetState { view, statuses, .. } = &mut self.fleet;
         if view.causes.get(&fence) == Some(&Cause::Passing) {
@@ -254,14 +250,26 @@ impl Planner {
             return self.decide_job(service, if_revision, request, now);
         }
         let memory = self.services.entry(service.name.clone()).or_default();
+        let mut is_as_planned = !std::mem::take(&mut memory.has_new_failure) && request.is_none();
         if let Some(rollout) = &memory.rollout {
-            if rollout.is_same_record(&service.rollout) {
+            let is_same = rollout.is_same_record(&service.rollout);
+            is_as_planned &= is_same;
+            if is_same {
                 service.rollout = rollout.clone();
             }
             if rollout.target() != service.rollout.target() {
                 memory.failures = Failures::default();
                 memory.last_failure = None;
             }
+        }
+        let later = std::mem::take(&mut memory.later);
+        if is_as_planned && !later.is_empty() {
+            let change = Change::continued(&service, later, &mut self.fleet.fleet);
+            if !change.start.is_empty() {
+                return self.conclude(service, change, if_revision, None);
+            }
+        } else {
+            release(&service, &later, &mut self.fleet.fleet);
         }
         memory.failures.forget(now);
         self.fleet.expect(&service, now);
@@ -284,14 +292,15 @@ impl Planner {
             || change.rollout.goes_back && !service.rollout.goes_back;
         if gave_up || change.rollout.failures > service.rollout.failures {
             let target = service.rollout.target();
-            let is_failed = |fence: &&u64| {
-                service.replica(**fence).is_some_and(|(_, replica)| replica.version == target)
+            let is_failed = |(_, replica): &(u32, &ReplicaRecord)| replica.version == target;
+            let is_unprepared = |(_, replica): &(u32, &ReplicaRecord)| {
+                self.fleet.view.successors.get(&replica.fence)
+                    == Some(&(target, Preparation::Failed))
             };
-            let unprepared = self.fleet.view.successors.iter().find(|(fence, next)| {
-                **next == (target, Preparation::Failed) && service.replica(**fence).is_some()
-            });
-            let what = change.stop.iter().find(is_failed).or(unprepared.map(|(fence, _)| fence));
-            let what = what.and_then(|fence| self.describe(&service, *fence));
+            let what = service.replicas_among(&change.stop).find(is_failed);
+            let what = what.or_else(|| service.replicas().find(is_unprepared));
+            let what = what
+                .and_then(|(slot, one)| self.describe(&service, slot, one.fence, one.grant.node));
             let memory = self.services.entry(service.name.clone()).or_default();
             memory.last_failure = what.or(memory.last_failure.take());
         }
@@ -301,14 +310,7 @@ impl Planner {
         if !request.as_ref().is_some_and(|request| request.dry_run) {
             memory.pending = change.pending.len();
             memory.waits.clone_from(&change.waits);
-            let lost = &self.fleet.view.lost;
-            // Only a person ends a wait without a deadline.
-            let waits = change.waits.iter().any(|wait| wait.deadline.is_some())
-                || change.waits.iter().any(|wait| matches!(wait.what, WaitFor::Restore { .. }))
-                || service.replicas().any(|(_, replica)| lost.contains_key(&replica.grant.node));
-            let look_ms = if waits { Some(LOOK_MS) } else { None };
-            let look_ms = look_ms.or((!change.pending.is_empty()).then_some(ROOM_LOOK_MS));
-            memory.look_at = look_ms.map(|ms| now.plus(ms));
+            memory.look_at = next_look(&self.fleet, &service, &change, now);
         }
         self.conclude(service, change, if_revision, request)
     }
@@ -341,11 +343,16 @@ impl Planner {
     }
 
     /// Say what a worker said last of a replica; nothing if it said nothing.
-    fn describe(&self, service: &ServiceRecord, fence: u64) -> Option<String> {
+    fn describe(
+        &self,
+        service: &ServiceRecord,
+        slot: u32,
+        fence: u64,
+        node: NodeId,
+    ) -> Option<String> {
         let detail = self.fleet.statuses.get(&fence).map(|status| status.detail.as_str());
         let detail = detail.filter(|detail| !detail.is_empty())?;
-        let (slot, replica) = service.replica(fence)?;
-        Some(format!("{}.{slot} on node {}: {detail}", service.name, replica.grant.node))
+        Some(format!("{}.{slot} on node {node}: {detail}", service.name))
     }
 
     /// Note that a decision was committed.
@@ -356,6 +363,7 @@ impl Planner {
         let memory = self.services.entry(service.name.clone()).or_default();
         memory.in_flight = false;
         memory.rollout = Some(change.rollout.clone());
+        memory.later.clone_from(&change.later);
         if memory.unsettled.take().is_some() {
             self.reserve_at = Some(now);
         }

@@ -1,6 +1,6 @@
 //! A service with its versions, slots and replicas.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -263,18 +263,25 @@ impl ServiceRecord {
                 self.record_outcome(*slot, outcome, job.at_ms);
             }
         }
-        for fence in &step.forget {
-            self.ended(*fence)?;
+        let named =
+            self.replicas_among([&step.forget, &step.stop, &step.leave].into_iter().flatten());
+        let slots: BTreeMap<u64, u32> = named.map(|(slot, one)| (one.fence, slot)).collect();
+        let slot_of = |fence| slots.get(&fence).copied().ok_or(ServiceError::NoReplica { fence });
+        for &fence in &step.forget {
+            self.remove(slot_of(fence)?, fence)?;
+        }
+        if !step.forget.is_empty() {
+            self.forget_versions();
         }
         if let Some(job) = &step.job {
             self.conclude_runs(job.at_ms);
             job.firing.into_iter().for_each(|firing| self.fire(firing, job.at_ms));
         }
-        for fence in &step.stop {
-            self.stop(*fence)?;
+        for &fence in &step.stop {
+            self.replica_mut(slot_of(fence)?, fence)?.stopping = true;
         }
-        for fence in &step.leave {
-            self.leave(*fence)?;
+        for &fence in &step.leave {
+            self.replica_mut(slot_of(fence)?, fence)?.leaving = true;
         }
         let mut started = Vec::with_capacity(step.start.len());
         for NewReplica { slot, version, grant } in &step.start {
@@ -385,18 +392,21 @@ impl ServiceRecord {
         if fence <= self.highest_fence {
             return Err(ServiceError::OldFence { fence, highest: self.highest_fence });
         }
-        if !self.has_room(slot, spec, &[]) {
+        if !self.has_room(slot, spec, &BTreeSet::new()) {
             return Err(ServiceError::SlotFull { slot });
         }
         self.highest_fence = fence;
         let replica =
             ReplicaRecord { fence, version, grant, stopping: false, leaving: false, lane: None };
-        self.slots.entry(slot).or_default().replicas.push(replica);
+        let replicas = &mut self.slots.entry(slot).or_default().replicas;
+        // A vector would make room for four, and most slots have one.
+        replicas.reserve_exact(1);
+        replicas.push(replica);
         Ok(())
     }
 
     /// Whether a slot may get one more replica once those with the fences `gone` are forgotten.
-    pub fn has_room(&self, slot: u32, spec: &Spec, gone: &[u64]) -> bool {
+    pub fn has_room(&self, slot: u32, spec: &Spec, gone: &BTreeSet<u64>) -> bool {
         let most = if spec.singleton { 1 } else { REPLICAS_PER_SLOT };
         let replicas = self.slots.get(&slot).map_or(&[][..], |slot| &slot.replicas);
         replicas.iter().filter(|replica| !gone.contains(&replica.fence)).count() < most
@@ -418,7 +428,7 @@ impl ServiceRecord {
     /// # Errors
     /// [`ServiceError::NoReplica`].
     pub fn stop(&mut self, fence: u64) -> Result<(), ServiceError> {
-        self.replica_mut(fence)?.stopping = true;
+        self.replica_mut(self.slot_of(fence)?, fence)?.stopping = true;
         Ok(())
     }
 
@@ -427,7 +437,7 @@ impl ServiceRecord {
     /// # Errors
     /// [`ServiceError::NoReplica`].
     pub fn leave(&mut self, fence: u64) -> Result<(), ServiceError> {
-        self.replica_mut(fence)?.leaving = true;
+        self.replica_mut(self.slot_of(fence)?, fence)?.leaving = true;
         Ok(())
     }
 
@@ -460,8 +470,13 @@ impl ServiceRecord {
         versions.into_iter().flatten().filter_map(|version| self.spec(version).ok())
     }
 
-    fn replica_mut(&mut self, fence: u64) -> Result<&mut ReplicaRecord, ServiceError> {
-        let mut replicas = self.slots.values_mut().flat_map(|slot| &mut slot.replicas);
+    fn slot_of(&self, fence: u64) -> Result<u32, ServiceError> {
+        self.replica(fence).map(|(slot, _)| slot).ok_or(ServiceError::NoReplica { fence })
+    }
+
+    fn replica_mut(&mut self, slot: u32, fence: u64) -> Result<&mut ReplicaRecord, ServiceError> {
+        let mut replicas =
+            self.slots.get_mut(&slot).into_iter().flat_map(|slot| &mut slot.replicas);
         let replica = replicas.find(|replica| replica.fence == fence);
         replica.ok_or(ServiceError::NoReplica { fence })
     }
@@ -471,21 +486,24 @@ impl ServiceRecord {
     /// # Errors
     /// [`ServiceError::NoReplica`].
     pub fn ended(&mut self, fence: u64) -> Result<ReplicaRecord, ServiceError> {
-        for (number, slot) in &mut self.slots {
-            if let Some(at) = slot.replicas.iter().position(|replica| replica.fence == fence) {
-                let (number, replica) = (*number, slot.replicas.remove(at));
-                if slot.replicas.is_empty() {
-                    self.slots.remove(&number);
-                }
-                self.remember(number, &replica);
-                if let (Some(job), Some(lane)) = (&mut self.job, &replica.lane) {
-                    job.take_back(lane);
-                }
-                self.forget_versions();
-                return Ok(replica);
-            }
+        let replica = self.remove(self.slot_of(fence)?, fence)?;
+        self.forget_versions();
+        Ok(replica)
+    }
+
+    fn remove(&mut self, slot: u32, fence: u64) -> Result<ReplicaRecord, ServiceError> {
+        let unknown = || ServiceError::NoReplica { fence };
+        let replicas = &mut self.slots.get_mut(&slot).ok_or_else(unknown)?.replicas;
+        let at = replicas.iter().position(|replica| replica.fence == fence).ok_or_else(unknown)?;
+        let replica = replicas.remove(at);
+        if replicas.is_empty() {
+            self.slots.remove(&slot);
         }
-        Err(ServiceError::NoReplica { fence })
+        self.remember(slot, &replica);
+        if let (Some(job), Some(lane)) = (&mut self.job, &replica.lane) {
+            job.take_back(lane);
+        }
+        Ok(replica)
     }
 
     fn remember(&mut self, slot: u32, replica: &ReplicaRecord) {
@@ -521,7 +539,17 @@ impl ServiceRecord {
         }
     }
 
-    /// Find a replica by its fence.
+    /// Find the replicas with these fences, by slot, in at most one pass over all.
+    pub fn replicas_among<'a>(
+        &self,
+        fences: impl IntoIterator<Item = &'a u64>,
+    ) -> impl Iterator<Item = (u32, &ReplicaRecord)> {
+        let fences: BTreeSet<u64> = fences.into_iter().copied().collect();
+        let count = fences.len();
+        self.replicas().filter(move |(_, replica)| fences.contains(&replica.fence)).take(count)
+    }
+
+    /// Find a replica by its fence, in a pass over all. For several, use [`ServiceRecord::replicas_among`].
     pub fn replica(&self, fence: u64) -> Option<(u32, &ReplicaRecord)> {
         self.replicas().find(|(_, replica)| replica.fence == fence)
     }

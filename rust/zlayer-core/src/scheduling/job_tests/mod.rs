@@ -1,4 +1,4 @@
-//! Tests of jobs through the planner and the control state, with model workers.
+//! Tests of jobs and services through the planner and the control state, with model workers.
 #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
 mod arrays;
@@ -7,4 +7,5 @@ mod histories;
 mod queue;
 mod rig;
 mod runs;
+mod services;
 mod worker;

@@ -9,7 +9,7 @@ use crate::job::{JobRecord, JobSpec, JobVerb, RunRecord, TaskEnd};
 use crate::record::{
     CertificateRecord, Inventory, Labels, Liveness, NodeId, PortRange, Profile, Reason, TokenRole,
 };
-use crate::scheduling::{Decision, Planner, ServiceRequest, Undecided};
+use crate::scheduling::{Decision, NodeReport, Planner, ServiceRequest, Undecided};
 use crate::service::{Run, ServiceVerb, Spec};
 use crate::state::State;
 use crate::time::{MonoMs, UnixMs};
@@ -107,7 +107,7 @@ impl Rig {
         node_id
     }
 
-    fn shift(&mut self, node_id: NodeId, to: Liveness, reason: Reason) {
+    pub(super) fn shift(&mut self, node_id: NodeId, to: Liveness, reason: Reason) {
         let (epoch, detail) = (self.state.node(node_id).unwrap().epoch, String::new());
         let item =
             Transition { node_id, epoch, to, reason, incarnation: 1, ttl_ms: 0, detail, folded: 0 };
@@ -185,15 +185,27 @@ impl Rig {
     pub(super) fn tick(&mut self) {
         self.commit_proposed();
         self.now += TICK;
+        self.tick_workers();
+        let now = MonoMs(self.now);
+        for draft in self.planner.take_due(&self.state, now) {
+            self.proposed.extend(self.planner.decide(draft, now));
+        }
+    }
+
+    /// Let all workers carry out their assignments, and report.
+    pub(super) fn tick_workers(&mut self) {
         let now = self.follow();
         let reports = self.workers.iter_mut().map(|(node, worker)| {
             (*node, worker.tick((&self.state, *node, self.now), &self.program, &mut self.starts))
         });
         let reports: Vec<_> = reports.collect();
         self.planner.take_reports(&self.state, now, &reports);
-        for draft in self.planner.take_due(&self.state, now) {
-            self.proposed.extend(self.planner.decide(draft, now));
-        }
+    }
+
+    /// Let one worker carry out its assignments, and return its report.
+    pub(super) fn report_of(&mut self, node: NodeId) -> NodeReport {
+        let worker = self.workers.get_mut(&node).unwrap();
+        worker.tick((&self.state, node, self.now), &self.program, &mut self.starts)
     }
 
     pub(super) fn pass(&mut self, ms: u64) {

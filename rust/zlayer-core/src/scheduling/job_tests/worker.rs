@@ -1,6 +1,6 @@
 //! A worker that runs lanes as the protocol asks.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::assignment::Assignment;
 use crate::job::{GangMember, Lane, TaskEnd, TaskOutcome};
@@ -51,7 +51,8 @@ impl Worker {
     ) -> NodeReport {
         let Some(assigned) = state.assignments(node) else { return NodeReport::default() };
         let mut report = NodeReport { revision: assigned.revision(), ..NodeReport::default() };
-        self.lanes.retain(|fence, _| assigned.items().any(|item| item.fence == *fence));
+        let fences: BTreeSet<u64> = assigned.items().map(|item| item.fence).collect();
+        self.lanes.retain(|fence, _| fences.contains(fence));
         for item in assigned.items() {
             let fence = item.fence;
             if let Some(refusal) = &self.refusal {

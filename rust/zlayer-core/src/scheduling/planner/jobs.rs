@@ -1,11 +1,12 @@
 //! The planner's decisions about jobs, and about the queue that they share.
 
-use super::{LOOK_MS, Planner, ROOM_LOOK_MS};
+use super::Planner;
 use crate::placement::Failures;
 use crate::reconcile::{Reservations, Surroundings, reconcile_job};
 use crate::scheduling::decision::{Decision, ServiceRequest};
 use crate::scheduling::fleet_state::FleetState;
 use crate::scheduling::memory::{ServiceMemory, Unsettled};
+use crate::scheduling::next_look::{LOOK_MS, ROOM_LOOK_MS};
 use crate::scheduling::queue::reserve;
 use crate::service::ServiceRecord;
 use crate::state::State;

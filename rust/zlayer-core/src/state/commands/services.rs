@@ -174,10 +174,8 @@ impl State {
         started: &[u64],
     ) {
         let index = self.applied_index;
-        for fence in &step.forget {
-            if let Some((_, replica)) = before.and_then(|service| service.replica(*fence)) {
-                self.assignments.remove(index, replica.grant.node, *fence);
-            }
+        for (_, replica) in before.iter().flat_map(|service| service.replicas_among(&step.forget)) {
+            self.assignments.remove(index, replica.grant.node, replica.fence);
         }
         let changed: BTreeSet<u64> = step.stop.iter().chain(started).copied().collect();
         let is_changed = |slot: u32, replica: &ReplicaRecord| {

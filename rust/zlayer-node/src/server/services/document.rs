@@ -33,7 +33,7 @@ pub(super) fn change(fleet: &FleetState, decision: &Decision) -> ServiceChanged 
         version,
         wanted: wanted(service, change),
         is_new: *is_new,
-        start: change.start.len(),
+        start: change.starts().count(),
         stop: change.stop.len(),
         r#move: change.leave.len(),
         pending: change.pending.len(),
@@ -49,7 +49,7 @@ fn wanted(service: &ServiceRecord, change: &Change) -> usize {
     if is_counted(service) {
         return service.wanted as usize;
     }
-    let new = change.start.iter().map(|replica| replica.slot).chain(change.pending.iter().copied());
+    let new = change.starts().map(|replica| replica.slot).chain(change.pending.iter().copied());
     service.slots.keys().copied().chain(new).collect::<BTreeSet<u32>>().len()
 }
 
@@ -75,7 +75,7 @@ fn notes(fleet: &FleetState, decision: &Decision, spec: &Spec) -> Vec<String> {
 /// Say that old replicas stop first, if one of them leaves no room for its successor.
 fn lack_of_room(fleet: &FleetState, decision: &Decision, spec: &Spec) -> Option<String> {
     let Decision { service, change, .. } = decision;
-    let started: BTreeSet<u32> = change.start.iter().map(|replica| replica.slot).collect();
+    let started: BTreeSet<u32> = change.starts().map(|replica| replica.slot).collect();
     let is_next = |(slot, replica): &(u32, &ReplicaRecord)| {
         let is_kept = !is_counted(service) || *slot < service.wanted;
         let is_old = replica.version != service.rollout.target() && !replica.stopping;

@@ -6,7 +6,6 @@ use std::time::Duration;
 use tokio::task::{JoinError, spawn_blocking};
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 use zlayer_core::command::{Outcome, Refusal};
-use zlayer_core::reconcile::STARTS_MAX;
 use zlayer_core::record::NodeId;
 use zlayer_core::scheduling::{Decision, NodeReport, Undecided};
 use zlayer_core::state::desired_key_of;
@@ -73,7 +72,7 @@ impl Scheduler {
                 (services.planner.pass(&services.common.state, leader, now), begin.elapsed())
             });
             let (decisions, took) = passed.await.unwrap_or_default();
-            let starts = decisions.iter().map(|decision| decision.change.start.len()).max();
+            let goes_on = decisions.iter().any(|decision| !decision.change.later.is_empty());
             for decision in decisions {
                 let services = Arc::clone(services);
                 tokio::spawn(async move {
@@ -86,20 +85,20 @@ impl Scheduler {
                     }
                 });
             }
-            if let Some(rest) = rest_after(took, starts.unwrap_or(0)) {
+            if let Some(rest) = rest_after(took, goes_on) {
                 services.common.stopping.run_until_cancelled(sleep(rest)).await;
             }
         }
     }
 }
 
-/// Return the time without a pass after one that took so long, and started at most so many replicas of one service.
+/// Return the time without a pass after one that took so long. `goes_on`: it has left starts to the next pass.
 ///
 /// One report makes a pass look at all replicas of its services, and reports and requests wait for the planner meanwhile. Without
-/// a rest, the reports on a large service would keep one core busy for as long as they come. A pass that filled an entry with
-/// starts gets none: more replicas wait for the next one, and the planner is free during the commit.
-fn rest_after(took: Duration, starts: usize) -> Option<Duration> {
-    (took > SHORT_PASS && starts < STARTS_MAX).then(|| (took * (SHARE - 1)).min(IDLE_INTERVAL))
+/// a rest, the reports on a large service would keep one core busy for as long as they come. A pass that has left starts
+/// gets none: those replicas wait for the next one, and the planner is free during the commit.
+fn rest_after(took: Duration, goes_on: bool) -> Option<Duration> {
+    (took > SHORT_PASS && !goes_on).then(|| (took * (SHARE - 1)).min(IDLE_INTERVAL))
 }
 
 /// Use the planner in a blocking thread. A panic is logged and does not stop the server: the next leader would meet the same
@@ -148,10 +147,7 @@ async fn commit(
         sleep(RETRY_INTERVAL).await;
         outcome = services.common.log.propose_if_leader(leader, command.clone()).await;
     }
-    if matches!(outcome, Err(ProposeError::LogFull { .. } | ProposeError::Overloaded)) {
-        // The planner would make the same decision again at once.
-        sleep(RETRY_INTERVAL).await;
-    }
+    pause_if_full(&outcome).await;
     let fate = match &outcome {
         Ok(Outcome::Written { .. }) => Fate::Committed,
         Ok(_) | Err(_) if unknown.is_some() => Fate::Unknown,
@@ -170,6 +166,13 @@ async fn commit(
     services.planner_wake.notify_one();
     services.decisions.send_modify(|count| *count += 1);
     outcome
+}
+
+/// Pause if the log had no room for a decision: the planner would make the same one again at once.
+async fn pause_if_full(outcome: &Result<Outcome, ProposeError>) {
+    if matches!(outcome, Err(ProposeError::LogFull { .. } | ProposeError::Overloaded)) {
+        sleep(RETRY_INTERVAL).await;
+    }
 }
 
 /// In a cluster without a vote, copy a committed decision to the other nodes; return the ids of those that lack it.
@@ -329,15 +332,29 @@ mod tests {
     #[test]
     fn only_a_long_pass_is_followed_by_a_rest_and_that_is_bounded() {
         let ms = Duration::from_millis;
-        assert_eq!(rest_after(ms(5), 0), None);
-        assert_eq!(rest_after(ms(50), 0), Some(ms(200)));
-        assert_eq!(rest_after(ms(60_000), 0), Some(ms(500)));
+        assert_eq!(rest_after(ms(5), false), None);
+        assert_eq!(rest_after(ms(50), false), Some(ms(200)));
+        assert_eq!(rest_after(ms(60_000), false), Some(ms(500)));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_log_without_room_delays_the_next_decision() {
+        for (outcome, pause) in [
+            (Err(ProposeError::LogFull { bytes: 2, max: 1 }), RETRY_INTERVAL),
+            (Err(ProposeError::Overloaded), RETRY_INTERVAL),
+            (Err(ProposeError::NoLeader), Duration::ZERO),
+            (Ok(Outcome::Written { revision: 1 }), Duration::ZERO),
+        ] {
+            let begin = Instant::now();
+            pause_if_full(&outcome).await;
+            assert_eq!(begin.elapsed(), pause, "{outcome:?}");
+        }
     }
 
     #[test]
     fn no_rest_delays_the_remaining_starts_of_a_large_change() {
         let took = Duration::from_millis(100);
-        assert_eq!(rest_after(took, STARTS_MAX), None);
-        assert!(rest_after(took, STARTS_MAX - 1).is_some());
+        assert_eq!(rest_after(took, true), None);
+        assert!(rest_after(took, false).is_some());
     }
 }

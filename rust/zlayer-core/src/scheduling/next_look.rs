@@ -1,0 +1,56 @@
+//! When a service has to be looked at again, though no report or event concerns it.
+//!
+//! A look costs a pass over all replicas. The lease of a dead machine grows with the fleet, and so does the number of services
+//! that wait for one: frequent looks at those would cost the square of the fleet's size.
+
+use crate::reconcile::Change;
+use crate::rollout::{Wait, WaitFor};
+use crate::service::ServiceRecord;
+use crate::time::MonoMs;
+
+use super::fleet_state::FleetState;
+
+/// Time after which a service is looked at again that waits for something, milliseconds. Chosen: well below what people
+/// notice.
+pub(super) const LOOK_MS: u64 = 200;
+
+/// Time after which room is looked for again that others may have left, milliseconds. Chosen: it costs a look at all nodes.
+pub(super) const ROOM_LOOK_MS: u64 = 2_000;
+
+/// Longest time between two looks at a service that waits only for nodes or deadlines, milliseconds. Chosen.
+const RARE_LOOK_MS: u64 = 10_000;
+
+/// Fewest such looks within `healthy_within_ms`: each renews the time that a slot has to find a place. Chosen.
+const RARE_LOOKS_MIN: u64 = 10;
+
+/// Return when to look at a service again after this change; none if only a report, an event or a person can change anything.
+pub(super) fn next_look(
+    fleet: &FleetState,
+    service: &ServiceRecord,
+    change: &Change,
+    now: MonoMs,
+) -> Option<MonoMs> {
+    let spec = service.spec(change.rollout.target());
+    let rare_ms = spec.map_or(0, |spec| spec.update.healthy_within_ms / RARE_LOOKS_MIN);
+    let rare_ms = rare_ms.clamp(LOOK_MS, RARE_LOOK_MS);
+    let at_deadline = |wait: &Wait| {
+        wait.deadline.map_or(rare_ms, |at| at.since(now).saturating_add(1).clamp(LOOK_MS, rare_ms))
+    };
+    let look_ms = |wait: &Wait| match wait.what {
+        WaitFor::Node { .. } | WaitFor::Settled { .. } => Some(at_deadline(wait)),
+        // The worker's return and the node's loss are events.
+        WaitFor::Health { node, .. } | WaitFor::Stop { node, .. } if fleet.is_silent(node) => {
+            Some(at_deadline(wait))
+        }
+        WaitFor::Restore { .. } => Some(LOOK_MS),
+        _ => wait.deadline.map(|_| LOOK_MS),
+    };
+    let look_ms = change.waits.iter().filter_map(look_ms).min();
+    let look_ms = if change.pending.is_empty() {
+        look_ms
+    } else {
+        // No event tells of room that another service leaves.
+        Some(look_ms.map_or(ROOM_LOOK_MS, |_| LOOK_MS))
+    };
+    look_ms.map(|ms| now.plus(ms))
+}
