@@ -97,7 +97,7 @@ def test_s17_ugly_keys_values_and_names_are_refused(text: str) -> None:
 
 
 def test_s17_ten_thousand_labels_are_refused() -> None:
-    with pytest.raises(InvalidRequest, match="10000 are too many"):
+    with pytest.raises(InvalidRequest, match="are allowed, got 10000"):
         check_labels({f"k{n}": "v" for n in range(10_000)}, BOUNDS)
 
 

@@ -81,7 +81,7 @@ def parse_ip(text: str) -> str:
         raise ValueError("it must not include a port" if has_port else "not an IP address")
     address = getattr(address, "ipv4_mapped", None) or address
     if address.is_unspecified or address.is_multicast:
-        raise ValueError(f"{address} is not an address that others can connect to")
+        raise ValueError(f"{address} can't be reached from another machine")
     return str(address)
 
 

@@ -291,7 +291,11 @@ CHECKS: list[tuple[dict[str, Any], dict[str, Any], list[str]]] = [
     (SERVER, {"worker_advertise": "0.0.0.0:1"}, ["worker_advertise: '0.0.0.0:1' is not an addre"]),
     (SERVER, {"worker_advertise": "a:0"}, ["worker_advertise: 'a:0' is not an address: port 0 "]),
     (WORKER, {"servers": ["u:p@h:1"]}, ["servers[0]: it is not an address: an address can't con"]),
-    (WORKER, {"servers": ["ftp://h:1"]}, ["servers[0]: 'ftp://h:1' is not an address: a scheme "]),
+    (
+        WORKER,
+        {"servers": ["ftp://h:1"]},
+        ["servers[0]: 'ftp://h:1' is not an address: the only supported scheme"],
+    ),
     (WORKER, {"servers": ["10.0.0.999:1"]}, ["servers[0]: '10.0.0.999:1' is not an address: not"]),
     (WORKER, {"servers": ["a b:1"]}, ["servers[0]: 'a b:1' is not an address: not a host name ("]),
     # Durations and rates.

@@ -184,7 +184,7 @@ async def test_a_fenced_replica_does_not_outlive_the_lease(programs: list[Progra
     program.session.lease_ms = 0
     program.assign(attached(1, disconnect={"stop_on_worker_after": "10ms"}))
     (found,) = await program.until("starting")
-    assert found["detail"] == "the worker has no valid lease"
+    assert found["detail"] == "the worker has no valid lease from the servers"
     program.session.lease_ms = 1_000
     await program.until("healthy")
     program.session.lease_ms = 0

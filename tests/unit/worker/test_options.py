@@ -47,7 +47,7 @@ def test_the_identity_is_below_the_data_folder_unless_it_is_set():
         ({"servers": []}, "servers: the list is empty"),
         ({"servers": "a:1"}, "is a single string"),
         ({"servers": ["a"]}, "'a': the port is missing"),
-        ({"servers": ["0.0.0.0:1"]}, "is not an address that others can connect to"),
+        ({"servers": ["0.0.0.0:1"]}, "can't be reached from another machine"),
         ({"token": "t", "token_file": "f"}, "expected one of the two"),
         ({"name": "Not A Name"}, "name: 'Not A Name'"),
         ({"labels": {"_gpu": "a100"}}, "'_gpu'='a100'"),

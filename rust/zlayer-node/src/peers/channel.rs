@@ -201,10 +201,10 @@ async fn open(
     let found = peer_identity::server_identity(session.peer_certificates(), cluster_id)
         .map_err(|error| format!("its certificate: {error}"))?;
     if found.node_id != target.id {
-        return Err(format!("its certificate is server {}'s", found.node_id));
+        return Err(format!("its certificate belongs to server {}", found.node_id));
     }
     if session.alpn_protocol() != Some(b"h2") {
-        return Err("it offers no HTTP/2".into());
+        return Err("it does not support HTTP/2".into());
     }
     let started = serving.spawn(start(socket, is_pinged)).await;
     started.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
