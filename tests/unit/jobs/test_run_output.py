@@ -45,5 +45,5 @@ async def test_each_task_has_its_own_line(lanes: int, follow: bool) -> None:
 
 
 async def test_too_many_lanes_are_not_followed() -> None:
-    with pytest.raises(InvalidRequest, match="101 lanes"):
+    with pytest.raises(InvalidRequest, match="101 output streams"):
         await read(101, follow=True)

@@ -181,7 +181,7 @@ fn whoever_answers_must_be_the_server_that_was_meant() {
     let wrong = MemberOptions { id: 3, ..second.clone() };
     match fleet.admin_request(0, AdminRequest::Add(wrong)) {
         Err(AdminError::Members(MembershipError::Unreachable { id: 3, why })) => {
-            assert!(why.contains("server 2's"), "{why}");
+            assert!(why.contains("belongs to server 2"), "{why}");
         }
         other => panic!("{other:?}"),
     }
