@@ -7,21 +7,28 @@ use std::io;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use zlayer_core::liveness::ConnectionEnd;
-use zlayer_core::liveness::host_probe::{HostProbe, HostVerdict, is_mass_silence, keepalive_secs};
+use zlayer_core::liveness::host_probe::{
+    HostProbe, HostVerdict, QUICK_PROBE_MS, is_mass_silence, keepalive_secs,
+};
 use zlayer_core::time::MonoMs;
 
 use super::connection::Connection;
+use super::meter::SocketState;
 
-/// The connections that have carried a session, by the time of the next look at them.
+/// The connections that have carried a session.
+///
+/// A large fleet needs some 1,400 looks a second, each at memory that is in no cache. So the hosts of a tick lie side by side,
+/// and a look at one that answers touches only its socket.
 #[derive(Debug, Default)]
 pub(crate) struct HostWatch {
-    added: Mutex<Vec<Weak<Connection>>>,
-    /// Only the tick uses it.
-    due: Mutex<BTreeMap<(MonoMs, u64), Host>>,
+    added: Mutex<Vec<Host>>,
+    /// By the time of the next look, rounded down to whole ticks. Only the tick uses it.
+    due: Mutex<BTreeMap<MonoMs, Vec<Host>>>,
 }
 
 #[derive(Debug)]
 struct Host {
+    socket: Arc<SocketState>,
     connection: Weak<Connection>,
     /// As it is set on the socket; 0 before the first look.
     keepalive_secs: u64,
@@ -32,46 +39,49 @@ impl HostWatch {
     /// Watch a connection until it is closed.
     pub(crate) fn add(&self, connection: &Arc<Connection>) {
         if connection.begin_host_watch() {
-            let mut added = self.added.lock().unwrap_or_else(PoisonError::into_inner);
-            added.push(Arc::downgrade(connection));
+            self.added.lock().unwrap_or_else(PoisonError::into_inner).push(Host::new(connection));
         }
     }
 
     /// Look at the hosts that are due, in a fleet of `nodes`. If most are silent, they get `user_timeout_ms`.
     pub(crate) fn tick(&self, now: MonoMs, nodes: usize, user_timeout_ms: u64) {
-        let added = std::mem::take(&mut *self.added.lock().unwrap_or_else(PoisonError::into_inner));
-        let mut hosts: Vec<_> = added.into_iter().map(Host::new).collect();
+        let mut hosts =
+            std::mem::take(&mut *self.added.lock().unwrap_or_else(PoisonError::into_inner));
         let mut due = self.due.lock().unwrap_or_else(PoisonError::into_inner);
-        while let Some(entry) = due.first_entry().filter(|entry| entry.key().0 <= now) {
-            hosts.push(entry.remove());
+        while let Some(entry) = due.first_entry().filter(|entry| *entry.key() <= now) {
+            hosts.append(&mut entry.remove());
         }
+        // A pass of its own, without system calls: the processor then fetches the sockets' states together.
+        hosts.retain(|host| host.socket.end().is_none());
         // A silent host is due at every tick.
         let silent = hosts.iter().filter(|host| host.probe.is_silent()).count();
-        let is_mass = is_mass_silence(silent, hosts.len() + due.len());
+        let is_mass = silent > 0
+            && is_mass_silence(silent, hosts.len() + due.values().map(Vec::len).sum::<usize>());
         let patience_ms = if is_mass { user_timeout_ms } else { 0 };
+        let keepalive_secs = keepalive_secs(nodes);
         for mut host in hosts {
-            let Some(connection) = host.connection.upgrade() else { continue };
             // After an error the socket is closed, or left to the user timeout.
-            if let Ok(Some(wait_ms)) = host.look(&connection, keepalive_secs(nodes), patience_ms) {
-                due.insert((now.plus(wait_ms), connection.id), host);
+            if let Ok(Some(wait_ms)) = host.look(keepalive_secs, patience_ms) {
+                let at = now.plus(wait_ms).0;
+                due.entry(MonoMs(at - at % QUICK_PROBE_MS)).or_default().push(host);
             }
         }
     }
 }
 
 impl Host {
-    fn new(connection: Weak<Connection>) -> Self {
-        Self { connection, keepalive_secs: 0, probe: HostProbe::default() }
+    fn new(connection: &Arc<Connection>) -> Self {
+        Self {
+            socket: Arc::clone(&connection.socket),
+            connection: Arc::downgrade(connection),
+            keepalive_secs: 0,
+            probe: HostProbe::default(),
+        }
     }
 
     /// Act on what the kernel has heard. Return the milliseconds until the next look, or `None` if the host is gone.
-    fn look(
-        &mut self,
-        connection: &Connection,
-        keepalive_secs: u64,
-        patience_ms: u64,
-    ) -> io::Result<Option<u64>> {
-        let tcp = &connection.socket.tcp;
+    fn look(&mut self, keepalive_secs: u64, patience_ms: u64) -> io::Result<Option<u64>> {
+        let tcp = &self.socket.tcp;
         if self.keepalive_secs != keepalive_secs {
             tcp.keep_alive_after(keepalive_secs)?;
             self.keepalive_secs = keepalive_secs;
@@ -81,11 +91,13 @@ impl Host {
             HostVerdict::Probe => {
                 // Linux answers only two keepalive probes a second, but all data.
                 tcp.keep_alive_after(keepalive_secs)?;
-                connection.ask_for_probe();
+                if let Some(connection) = self.connection.upgrade() {
+                    connection.ask_for_probe();
+                }
                 Ok(Some(0))
             }
             HostVerdict::Gone => {
-                connection.socket.note(ConnectionEnd::TimedOut);
+                self.socket.note(ConnectionEnd::TimedOut);
                 tcp.shut_down().map(|()| None)
             }
         }
@@ -141,6 +153,18 @@ mod tests {
         SockRef::from(&dead_worker).detach_filter().unwrap();
         dead_worker.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
         assert_eq!(dead_worker.read(&mut [0]).unwrap(), 0);
+    }
+
+    #[test]
+    fn a_host_that_answers_is_left_alone_until_its_next_answer_is_due() {
+        let watch = HostWatch::default();
+        let _connected = connect(&watch, 1);
+        let next_looks = || watch.due.lock().unwrap().keys().copied().collect::<Vec<_>>();
+        watch.tick(MonoMs(0), 10_000, 0);
+        let planned = next_looks();
+        assert!(matches!(planned[..], [MonoMs(1..=8_000)]), "{planned:?}");
+        watch.tick(MonoMs(planned[0].0 - 1), 10_000, 0);
+        assert_eq!(next_looks(), planned);
     }
 
     #[test]
