@@ -46,9 +46,12 @@ async def follow_ca_rotation(
         await asyncio.sleep(_LOOK_SECS)
         looks += 1
         try:
-            if core.ca() != known:
-                await core.read_barrier()  # What a server sees that catches up is long over.
             view = core.ca()
+            if view != known:
+                await core.read_barrier()  # What a server sees that catches up is long over.
+                view = core.ca()
+            elif view["rotation"] is None:
+                continue
             rotation = view["rotation"]
             if await asyncio.to_thread(take_stage, authority, folder, view):
                 _log.info("the trusted CAs have changed", trusted=authority.fingerprints())

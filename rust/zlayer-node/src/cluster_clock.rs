@@ -106,7 +106,10 @@ impl ClusterClock {
 
     /// Return the cluster's time.
     pub(crate) fn now(&self) -> UnixMs {
-        self.inner().now(self.clock.now(), Clock::unix())
+        let now = self.clock.now();
+        let inner = self.inner();
+        // Each heartbeat asks, so the wall clock is read only until a majority has agreed.
+        inner.agreed(now).unwrap_or_else(|| inner.now(now, Clock::unix()))
     }
 
     /// Whether a majority has agreed on the time since the start.
@@ -173,15 +176,20 @@ impl Reading {
 
 impl Inner {
     fn now(&self, now: MonoMs, wall: UnixMs) -> UnixMs {
-        if let Some(offset) = self.offset {
-            let time = offset.saturating_add_unsigned(now.0.min(LATEST_MS));
-            return UnixMs(u64::try_from(time).unwrap_or(0));
+        if let Some(time) = self.agreed(now) {
+            return time;
         }
         let latest = match self.stamp.0 {
             0 => LATEST_MS,
             stamp => stamp.saturating_add(START_STEP_MS),
         };
         UnixMs(if wall.0 < EARLIEST_MS { self.stamp.0 } else { wall.0.min(latest) })
+    }
+
+    /// The time that a majority has agreed on, if one has.
+    fn agreed(&self, now: MonoMs) -> Option<UnixMs> {
+        let time = self.offset?.saturating_add_unsigned(now.0.min(LATEST_MS));
+        Some(UnixMs(u64::try_from(time).unwrap_or(0)))
     }
 
     /// The offset that the servers' clocks are compared with.
