@@ -65,17 +65,18 @@ def _run_verb() -> Any:
         print(overview(), flush=True)
         return exits.OK
     from zlayer_native.process.child_process import die_with_parent
+    from zlayer_native.process.lean_imports import defer_init, without
 
     die_with_parent()
     verb = sys.argv[1] if len(sys.argv) > 1 else ""
     if verb == "worker":
-        from zlayer_native.process.lean_imports import without
-
         with without("ssl"):  # The core has the connections; 3 MB.
             import asyncio  # noqa: F401
         from zlayer_native.daemon.worker import run_worker
 
         return run_worker(sys.argv[2:])
+    for module in ("bz2", "lzma", "platform"):  # Importing typer would load them; few verbs do.
+        defer_init(module)
     try:
         from zlayer_native.cli.main import run_verb
 
