@@ -14,6 +14,7 @@ from benches.figures import (
     jobs_by,
     kills,
     memory_kib,
+    paced_by,
     paced_cpu,
     path,
     per_python,
@@ -118,6 +119,12 @@ BARS = (
         "watches",
         watches_by(NEWEST),
     ),
+    Bar(
+        "the same for clients, which like etcd's watchers have no session",
+        "at most 0.5 x",
+        "watches",
+        watches_by(NEWEST, "zlayer clients"),
+    ),
     *(
         Bar(
             f"commits while {phase} a snapshot of 512 MiB, relative to normal: p99",
@@ -157,11 +164,18 @@ BARS = (
         path("false_suspects"),
     ),
     Bar(
+        "worker's host gone until it is Suspect, in a fleet of 10,000",
+        "at most 10 s",
+        "lossy-ten-thousand",
+        lambda result: (each for run in result["runs"] for each in run["host_gone_s"]),
+    ),
+    Bar(
         "10,000 workers at the default cap: server CPU",
         "at most 1 % of a core",
         "ten-thousand",
         paced_cpu,
     ),
+    Bar("the same, relative to release 274068e", "at most 0.5 x", "paced", paced_by("274068e")),
     Bar(
         "10,000 workers back after the loss of their server",
         "at most 30 s",

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from benches.result_files import by_store, commit, newest, reports
+from benches.result_files import by_store, command, commit, newest, reports
 from zlayer_native.bench.stats import quantile
 
 Result = Mapping[str, Any]
@@ -70,7 +70,6 @@ def look(bar: Bar) -> Seen | None:
     values = sorted(bar.values(result)) if result else []
     if result is None or not values:
         return None
-    command = result.get("command") or "; ".join(result.get("commands", {}).values())
     return Seen(
         figure=quantile(values, bar.share),
         least=values[0],
@@ -78,7 +77,7 @@ def look(bar: Bar) -> Seen | None:
         runs=len(values),
         file=result["file"],
         commit=commit(result),
-        command=command.strip(),
+        command=command(result),
     )
 
 
@@ -135,14 +134,15 @@ def enrolment_ms(run: Result) -> float:
     return 1000 * run["enroll"]["server_cpu_seconds"] / run["enroll"]["count"]
 
 
-def watches_by(other: str) -> Values:
+def watches_by(other: str, ours: str = "zlayer") -> Values:
     """Return what reads our median time until a watcher has a change, by another store's."""
 
     def values(result: Result) -> Iterator[float]:
         runs: dict[str, list[Any]] = {}
         for one in result["rounds"]:
             runs.setdefault(one["store"], []).append(one.get("values"))
-        return (mine["p50_ms"] / theirs["p50_ms"] for mine, theirs in _rounds(result, runs, other))
+        both = _rounds(result, runs, other, ours)
+        return (mine["p50_ms"] / theirs["p50_ms"] for mine, theirs in both)
 
     return values
 
@@ -171,6 +171,33 @@ def paced_cpu(result: Result) -> Iterator[float]:
     """Read the server's CPU time while workers beat when told to, % of a core."""
     for report in reports(result):
         yield 100 * report["paced"]["server_cpu_seconds"] / report["paced"]["seconds"]
+
+
+def paced_by(other: str) -> Values:
+    """Return what reads our server's CPU time for a paced fleet by another installation's."""
+
+    def values(result: Result) -> Iterator[float]:
+        for own, theirs in _rounds(result, result["runs"], other):
+            yield own["cpu_percent"] / theirs["cpu_percent"]
+
+    return values
+
+
+def paced_costs(result: Result, name: str) -> dict[str, float | None]:
+    """Return an installation's medians for a paced fleet; None where probes were not sampled."""
+    cpu, probes = (
+        quantile(sorted(run[figure] for run in result["runs"][name]), 0.5)
+        for figure in ("cpu_percent", "probes_per_second")
+    )
+    beats = result["fleets"][name]["paced"]["heartbeats_per_second"]
+    kernel = None if result["probe_us"] is None else probes * result["probe_us"] / 1e4
+    return {
+        "cpu_percent": cpu,
+        "probes_per_second": probes,
+        "probes_percent": kernel,
+        "beat_us": cpu * 1e4 / beats,
+        "beat_with_probes_us": None if kernel is None else (cpu + kernel) * 1e4 / beats,
+    }
 
 
 def commits_by(other: str, depth: int, figure: str) -> Values:

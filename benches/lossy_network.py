@@ -1,8 +1,8 @@
 """False suspects under packet loss, and the time until a dead host is Suspect; needs root.
 
-A server, a swarm of workers and one real worker are hosts of a network of their own. The swarm's
-host drops a share of the packets in each direction. Meanwhile the real worker is cut off several
-times. Prints one JSON object.
+A server, a swarm of workers and a few real workers are hosts of a network of their own. The swarm's
+host drops a share of the packets in each direction. Meanwhile each real worker is cut off once.
+Prints one JSON object.
 """
 
 from __future__ import annotations
@@ -25,8 +25,9 @@ from tests.cluster.support.servers import OneServer, servers  # noqa: E402
 from tests.cluster.support.swarm import Swarm  # noqa: E402
 from tests.harness import ZLAYERD, eventually  # noqa: E402 - after the path is set
 
-SERVER, SWARM, WORKER = 1, 2, 3
-NODES, FIRST_WORKER = "/api/v1/cluster/nodes", 1000
+SERVER, SWARM = 1, 2
+#: Longest time between two keepalive probes, in the largest fleets. Cuts are spread over it.
+PROBE_CYCLE_SECS = 7.5
 #: Dropped on arrival at each end: a sender's kernel would notice a drop of its own, and repeat it.
 LOSS = """
 table inet loss {{
@@ -50,20 +51,23 @@ def dropped(network: Network, host: int) -> int:
     return int(listed.split("packets ")[1].split()[0])
 
 
-def cut_off(server: OneServer, network: Network) -> float:
-    """Cut the real worker off; return the seconds until it is Suspect, once it is back."""
+def cut_off(server: OneServer, network: Network, hosts: dict[str, int]) -> list[float]:
+    """Cut each real worker off at a random time; return the seconds until each is Suspect."""
+    after, began = server.revision(), dict[str, float]()
+    start = time.monotonic() + 2
+    times = sorted(start + random.uniform(0, PROBE_CYCLE_SECS) for _ in hosts)
+    for at, (name, host) in zip(times, hosts.items(), strict=True):
+        time.sleep(max(0, at - time.monotonic()))
+        began[name] = time.time()
+        network.split([host], [SERVER])
 
-    def state() -> str:
-        return server.get(f"{NODES}/{FIRST_WORKER}")["state"]
+    def suspects() -> dict[str, float]:
+        events = (one for one in server.events(after) if one["kind"] == "suspect")
+        return {one["node_name"]: one["at_ms"] / 1000 for one in events}
 
-    eventually(lambda: state() == "Ready", within=120, what="the worker is Ready")
-    time.sleep(2 + random.random())  # At any point between two probes.
-    after, began = server.revision(), time.time()
-    network.split([WORKER], [SERVER])
-    eventually(lambda: state() != "Ready", within=60, what="the worker is Suspect")
+    eventually(lambda: suspects().keys() >= hosts.keys(), within=60, what="all are Suspect")
     network.heal()
-    event = next(one for one in server.events(after) if one["node_name"] == "real")
-    return round(event["at_ms"] / 1000 - began, 2)
+    return [round(at - began[name], 2) for name, at in suspects().items() if name in hosts]
 
 
 def main() -> None:
@@ -72,33 +76,35 @@ def main() -> None:
     parser.add_argument("--workers", type=int, default=1000, help="workers of the swarm")
     parser.add_argument("--seconds", type=float, default=60, help="duration of the loss")
     parser.add_argument("--percent", type=float, default=2, help="loss in each direction")
-    parser.add_argument("--cuts", type=int, default=5, help="cuts of the real worker")
+    parser.add_argument("--cuts", type=int, default=5, help="real workers that are cut off")
     args = parser.parse_args()
     if problem := why_not():
         raise SystemExit(problem)
+    real = {f"real-{number}": SWARM + number for number in range(1, args.cuts + 1)}
+    total = args.workers + args.cuts
     with (
         tempfile.TemporaryDirectory() as root,
-        Network(WORKER) as network,
+        Network(SWARM + args.cuts) as network,
         servers(Path(root), 1, network) as running,
     ):
-        server, token = running[SERVER], running.token(uses=args.workers + 1)
-        running.start_worker("real", token, program=network.program(WORKER, ZLAYERD))
-        eventually(lambda: server.get(NODES)["items"], within=60, what="the worker has enrolled")
+        server, token = running[SERVER], running.token(uses=total)
+        for name, host in real.items():
+            running.start_worker(name, token, program=network.program(host, ZLAYERD))
         line = token.read_text().strip()
         with Swarm(running, args.workers, line, network.program(SWARM, [])) as swarm:
             eventually(
-                lambda: server.status()["workers"]["Ready"] > args.workers,
+                lambda: server.status()["workers"]["Ready"] == total,
                 within=600,
                 what="all workers are Ready",
             )
             after, end = server.revision(), time.monotonic() + args.seconds
             drop(network, SWARM, "", args.percent)
             drop(network, SERVER, f"ip saddr {address(SWARM)}", args.percent)
-            gone = [cut_off(server, network) for _ in range(args.cuts)]
+            gone = cut_off(server, network, real)
             time.sleep(max(0, end - time.monotonic()))
             swarm.check()
             events = [one for one in server.events(after) if one["kind"] == "suspect"]
-            false = [one["detail"] for one in events if one["node_name"] != "real"]
+            false = [one["detail"] for one in events if one["node_name"] not in real]
             lost = dropped(network, SERVER) + dropped(network, SWARM)
     result = {
         **vars(args),

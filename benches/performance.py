@@ -21,14 +21,16 @@ from benches.charts import Line, Row, lines_chart, number, rows_chart  # noqa: E
 from benches.figures import (  # noqa: E402
     Bar,
     Seen,
+    beat_us,
     beats_by,
     beats_figure,
     client_commits_by,
     look,
     memory_kib,
+    paced_costs,
 )
 from benches.peers.turns import ratios, shown  # noqa: E402
-from benches.result_files import by_store, commit, newest, reports  # noqa: E402
+from benches.result_files import by_store, command, commit, newest, reports  # noqa: E402
 from zlayer_native.bench.stats import quantile  # noqa: E402
 
 CHARTS = Path("docs/performance")
@@ -94,6 +96,24 @@ def heartbeats(charts: Charts) -> str:
     title = "Heartbeats for each server CPU-second"
     charts["heartbeats"] = rows_chart(title, "heartbeats, 1,000 mTLS connections", rows)
     return _with_source("heartbeats", title, result)
+
+
+def paced(_: Charts) -> str:
+    """Return the cost of a paced fleet with its keepalive probes, beside a saturated server's."""
+    result, saturated = newest("paced"), newest("heartbeats")
+    if result is None or saturated is None:
+        return _missing("python benches/paced.py")
+    lines = [
+        "| | server CPU | probes a second | CPU for probes | CPU for a heartbeat | with probes |",
+        "|---" * 6 + "|",
+    ]
+    units = (" %", "", " %", " µs", " µs")
+    for name in result["runs"]:
+        costs = zip(paced_costs(result, name).values(), units, strict=True)
+        lines.append(f"| {name}, paced | {' | '.join(_cell(*cost) for cost in costs)} |")
+    least = number(statistics.median(beats_figure("zlayer", beat_us)(saturated)))
+    lines.append(f"| zlayer, saturated | - | 0 | 0 % | {least} µs | {least} µs |")
+    return "\n".join([*lines, "", _source(result)])
 
 
 def commits(charts: Charts) -> str:
@@ -188,14 +208,14 @@ def headline(_: Charts) -> str:
     if beats is None or puts is None or many is None or killed is None:
         return _missing("make bench-compare bench-clients-compare bench-bars")
     (report,) = reports(many)
-    paced, took = report["paced"], killed["report"]
-    cpu = 100 * paced["server_cpu_seconds"] / paced["seconds"]
+    phase, took = report["paced"], killed["report"]
+    cpu = 100 * phase["server_cpu_seconds"] / phase["seconds"]
     memory = number(statistics.median(beats_figure("zlayer", memory_kib)(beats)))
     wrongly_lost = report["false_suspects"] + report["false_expiries"]
     beats_ratio = statistics.median(beats_by(NEWEST)(beats))
     puts_ratio = statistics.median(client_commits_by(NEWEST_TLS, 64)(puts))
     rows = {
-        f"10,000 workers for {paced['seconds'] / 60:.0f} minutes": (
+        f"10,000 workers for {phase['seconds'] / 60:.0f} minutes": (
             f"{cpu:.2f} % of a server core; {wrongly_lost} wrongly marked as down"
         ),
         "server memory for each worker": f"{memory} KiB",
@@ -273,15 +293,15 @@ def _image(name: str, title: str) -> str:
 
 
 def _source(result: Mapping[str, Any]) -> str:
-    return f"`{result['file']}`: `{result['command'].strip()}`, commit `{commit(result)}`."
+    return f"`{result['file']}`: `{command(result)}`, commit `{commit(result)}`."
 
 
 def _with_source(name: str, title: str, result: Mapping[str, Any]) -> str:
     return f"{_image(name, title)}\n\n{_source(result)}"
 
 
-def _missing(command: str) -> str:
-    return f"Not measured yet: `{command}`."
+def _missing(how: str) -> str:
+    return f"Not measured yet: `{how}`."
 
 
 #: What stands between the markers of each page.
@@ -290,6 +310,7 @@ PAGES: dict[Path, Sequence[Callable[[Charts], str]]] = {
     Path("docs/performance.md"): [
         summary,
         heartbeats,
+        paced,
         commits,
         clients,
         clients_at_follower,
