@@ -20,11 +20,9 @@
 //! those and counts them ([`Pacer::adopt`]): it fills only what they leave free, so the bound holds for the slots
 //! of both leaders together, and a worker's next slot is one TTL after the one that it held.
 
-mod bundle;
 mod free_cells;
 mod schedule;
 
-pub use bundle::bundled;
 use schedule::{BeatSchedule, Share};
 
 use crate::time::MonoMs;

@@ -14,9 +14,7 @@ use futures_core::Stream;
 use tokio::time::{Sleep, sleep};
 use tonic::{Status, Streaming};
 use zlayer_core::liveness::{Ack, ConnectionEnd, Event, SessionId};
-use zlayer_core::pacing::bundled;
 use zlayer_core::scheduling::NodeReport;
-use zlayer_core::time::MonoMs;
 use zlayer_wire::v1::{Hello, ReportStatusRequest, ReportStatusResponse};
 
 use super::call::{self, Deadline, QUOTED_MAX};
@@ -173,7 +171,7 @@ impl<I> ReportStream<I> {
         }
         match ack {
             Some(ack) if self.awaited.is_empty() && !report.leaving && self.hold.is_none() => {
-                Ok(Some(self.message(report.seq, ack, now)))
+                Ok(Some(self.message(report.seq, ack)))
             }
             // The reports that wait came before this one, so that its answer holds for them too.
             ack => {
@@ -203,7 +201,7 @@ impl<I> ReportStream<I> {
         if self.awaited.is_empty() {
             self.granted = None;
         }
-        Some(self.message(seq, ack, self.sessions.common.clock.now()))
+        Some(self.message(seq, ack))
     }
 
     /// The answer for a worker whose leaving outlived the leader that had to answer it: the one before, or the shortest
@@ -305,16 +303,17 @@ impl<I> ReportStream<I> {
         }
     }
 
-    fn message(&mut self, seq: u64, ack: Ack, now: MonoMs) -> ReportStatusResponse {
+    fn message(&mut self, seq: u64, ack: Ack) -> ReportStatusResponse {
         // A worker that has just come is not sent away.
         let move_to = if self.last.replace(ack).is_some() { self.move_to() } else { String::new() };
         // For the next leader, whoever answers now.
-        self.caller.connection.note_next_beat(now.plus(ack.next_beat_in_ms));
+        let next_beat = self.sessions.common.clock.now().plus(ack.next_beat_in_ms);
+        self.caller.connection.note_next_beat(next_beat);
         ReportStatusResponse {
             seq,
             ttl_ms: ack.ttl_ms,
             grace_ms: ack.grace_ms,
-            next_beat_in_ms: bundled(now, ack.next_beat_in_ms, ack.ttl_ms),
+            next_beat_in_ms: ack.next_beat_in_ms,
             reconnect_spread_ms: ack.reconnect_spread_ms,
             draining: self.caller.connection.draining.load(Ordering::Relaxed),
             move_to,

@@ -1,4 +1,4 @@
-//! Tests of a goodbye whose record comes late, or not at all, and of the time that an answer gives.
+//! Tests of a goodbye whose record comes late, or not at all.
 
 #![allow(clippy::unwrap_used)] // A test fails by panicking.
 
@@ -67,13 +67,4 @@ async fn a_goodbye_reaches_a_leader_that_began_while_it_was_read() {
     assert_eq!(stream.next().await.unwrap().unwrap().seq, 1);
     assert!(stream.next().await.is_none());
     assert!(shared.sessions.local.connection(session).is_none());
-}
-
-#[tokio::test]
-async fn the_worker_is_told_its_bundle_and_the_next_leader_its_slot() {
-    let (bench, _effects) = Bench::new();
-    let mut stream = goodbye(&bench);
-    let ack = Ack { ttl_ms: 200_000, grace_ms: 1, next_beat_in_ms: 5_000, reconnect_spread_ms: 0 };
-    assert_eq!(stream.message(1, ack, MonoMs(1_030)).next_beat_in_ms, 5_170);
-    assert_eq!(stream.caller.connection.next_beat(), Some(MonoMs(6_030)));
 }
