@@ -31,7 +31,7 @@ struct Seeker<'a> {
 
 impl<'a> Places<'a> {
     /// Find places for new replicas of one version.
-    pub(super) fn find(&mut self, version: u64, slots: Vec<u32>) {
+    pub(super) fn find(&mut self, version: u64, slots: &[u32]) {
         let Plan { service, view, .. } = *self.plan;
         let Ok(spec) = service.spec(version) else { return };
         let gone: BTreeSet<u64> = self.change.give_up.iter().copied().collect();

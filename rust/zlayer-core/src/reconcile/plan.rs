@@ -88,7 +88,7 @@ fn decide(
     let target = wanted.remove_entry(&change.rollout.target());
     let mut places = Places { plan: &plan, fleet, change: &mut change, spare };
     for (version, slots) in target.into_iter().chain(wanted) {
-        places.find(version, slots);
+        places.find(version, &slots);
     }
     // What has ended by itself needs no stop. A singleton gets one: its worker may lose its memory, and start it again.
     let is_singleton = service.versions.values().any(|known| known.spec.singleton);

@@ -119,7 +119,9 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<(LogRecord, Option<LogId>), CodecEr
     match get.u8()? {
         VERSION => {}
         other => {
-            return Err(format!("unsupported record version {other}; this version reads {VERSION}"));
+            return Err(format!(
+                "unsupported record version {other}; this version reads {VERSION}"
+            ));
         }
     }
     let committed = get.optional_log_id()?;
