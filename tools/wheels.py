@@ -58,7 +58,7 @@ def main() -> int:
     """Build what is asked for; return the exit code."""
     parser = ArgumentParser(description=__doc__.partition("\n")[0])
     parser.add_argument("platforms", nargs="*", metavar="PLATFORM", help=", ".join(_PLATFORMS))
-    parser.add_argument("--profile", default="dist", help="cargo's; default: %(default)s")
+    parser.add_argument("--profile", default="release", help="cargo's; default: %(default)s")
     given = parser.parse_args()
     if unknown := set(given.platforms) - set(_PLATFORMS):
         parser.error(f"no such platform: {', '.join(sorted(unknown))}")
