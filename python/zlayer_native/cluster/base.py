@@ -48,7 +48,9 @@ class ClusterOpening(ProcessBound):
     async def _open(self) -> Cluster:
         begin, self._begin = self._begin, None
         if begin is None:
-            raise ZLayerError("this `Cluster.open(…)` was used already: call `open` once more")
+            raise ZLayerError(
+                "this `Cluster.open(…)` has already been used: call `open` again for a new one"
+            )
         self._process = os.getpid()
         self._cluster = await begin()
         return self._cluster

@@ -33,7 +33,7 @@ def zlayerd(folder: Path, missing: frozenset[str], *args: str) -> tuple[int, str
     ("missing", "args"),
     [
         (LEFT_OUT, []),
-        (LEFT_OUT, ["--help"]),
+        (LEFT_OUT, ["node", "--help"]),
         (LEFT_OUT, ["node", "ls"]),
         (LEFT_OUT, ["server", "--data-dir", "data"]),
         (OF_SERVERS, ["server", "--data-dir", "data"]),
@@ -49,6 +49,12 @@ def test_what_is_missing_is_named_in_a_line(
     assert err.endswith(": `pip install zlayer-native` adds it\n")
     assert err.count("\n") == 1
     assert [path.name for path in tmp_path.iterdir()] == ["blocked"]
+
+
+def test_the_list_of_verbs_needs_none(tmp_path: Path):
+    code, out, err = zlayerd(tmp_path, LEFT_OUT, "--help")
+    assert (code, err) == (0, "")
+    assert "Run a worker." in out
 
 
 def test_a_worker_misses_none(tmp_path: Path):
