@@ -14,7 +14,7 @@ CLUSTER_TEST_PROCESSES ?= 3
 TEST_THREADS ?= 4
 PIP_INSTALL := $(BIN)/python -m pip install --quiet --disable-pip-version-check
 PYTEST := $(BIN)/pytest -q --benchmark-disable
-CARGO_TEST := RUST_TEST_THREADS=$(TEST_THREADS) $(CARGO) test --quiet --locked
+CARGO_TEST := RUST_TEST_THREADS=$(TEST_THREADS) $(CARGO) test --quiet --locked --no-fail-fast
 # Rust tests that are beside the code, but run whole clusters.
 RAFT_CLUSTER_TESTS := replicated::tests::
 PROTOS_BASELINE := proto/baseline.binpb

@@ -140,7 +140,7 @@ fn a_second_guard_in_one_directory_is_refused() {
     let dir = guarded.dir.path().to_str().expect("a path");
     assert!(start(&["start", "--dir", dir]).contains("locked by another guard"));
     assert!(start(&["start", "--dir", "here"]).contains("absolute path"));
-    assert!(start(&["start", "--colour", "red"]).contains("--colour: is not known"));
+    assert!(start(&["start", "--colour", "red"]).contains("unknown option --colour"));
     assert!(start(&["dance"]).contains("zlayer-guard start --dir"));
     guarded.connect();
 }
