@@ -180,6 +180,8 @@ fn is_idempotent(command: &Command) -> bool {
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used)] // A test fails by panicking.
+
     use super::*;
 
     fn batch(writes: Vec<Command>) -> Command {
