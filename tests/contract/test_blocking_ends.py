@@ -15,6 +15,14 @@ import zlayer_native as zl
 from zlayer_native import blocking
 from zlayer_native.errors import ForkedProcess
 config = zl.load_config(sys.argv[1])
+def core_threads():
+    # A thread that was joined is still listed until the kernel has finished its exit.
+    PF_EXITING = 4
+    for task in os.listdir("/proc/self/task"):
+        with contextlib.suppress(OSError), open(f"/proc/self/task/{task}/stat") as stat:
+            name, _, fields = stat.read().partition("(")[2].rpartition(")")
+            if name.startswith("zlayer") and not int(fields.split()[6]) & PF_EXITING:
+                yield name
 """
 
 
@@ -90,12 +98,31 @@ except KeyboardInterrupt:
     pass
 signal.setitimer(signal.ITIMER_REAL, 0)
 assert [thread.name for thread in threading.enumerate()] == ["MainThread"]
-names = []
-for task in os.listdir("/proc/self/task"):
-    with contextlib.suppress(OSError), open(f"/proc/self/task/{{task}}/comm") as comm:
-        names.append(comm.read().strip())
-assert not [name for name in names if name.startswith("zlayer")], names
+assert not (names := list(core_threads())), names
 with blocking.Cluster.open(config) as cluster:  # Nothing holds its folder.
+    cluster.wait_ready(30)
+"""
+    run(body, tmp_path)
+
+
+def test_a_close_that_is_cancelled_at_every_step_leaves_nothing(tmp_path: Path) -> None:
+    """A loop that ends cancels all tasks at once, and then each owner cancels its tasks again."""
+    body = """
+gc.disable()  # The collector would end what was left behind.
+async def hold():
+    async with zl.Cluster.open(config):
+        await asyncio.Event().wait()
+async def main():
+    holding = asyncio.create_task(hold())
+    while "zlayer-session" not in core_threads():
+        await asyncio.sleep(0.01)
+    while others := asyncio.all_tasks() - {asyncio.current_task()}:
+        for task in others:
+            task.cancel()
+        await asyncio.sleep(0)
+asyncio.run(main())
+assert not (names := list(core_threads())), names
+with blocking.Cluster.open(config) as cluster:
     cluster.wait_ready(30)
 """
     run(body, tmp_path)

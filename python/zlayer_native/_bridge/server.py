@@ -429,6 +429,9 @@ class Server(Requests):
         try:
             await in_thread(self._node.hand_over, _HAND_OVER_SECS)
             await in_thread(self._node.shutdown, timeout)
+        except asyncio.CancelledError:
+            self._node.shutdown(timeout)  # No later call would: it counts as stopped.
+            raise
         finally:
             self._detach()
             while completions := self._node.drain(DRAIN_MAX):

@@ -7,6 +7,7 @@ it.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import secrets
 from collections.abc import Awaitable, Callable
 from pathlib import Path
@@ -140,30 +141,31 @@ async def _keep_session(
             else inventory(services.ports, gpus, address=services.advertise),
         }
     )
-    runner = process_runner(
-        session, folder, node_id, gpus, data_dir=folder.parent, services=services
-    )
-    works = [_handle_events(session, runner), _renew(session, authority, node_id, pair)]
-    if services is not None:
-        works.append(runner.run())
-    tasks = [start(work) for work in (*works, _wait_outside(core))]
-    try:
-        ended, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
-        for task in ended:
-            task.result()
-    finally:
-        for task in tasks:
-            task.cancel()
-        await asyncio.wait(tasks)
-        is_outside = _is_outside(core)
-        if keeps_replicas() and not is_outside:
-            await runner.announce_restart()
-            await runner.close()
-        else:
-            await runner.stop(0.0 if services is None or is_outside else services.stop_secs)
-            await runner.close()
-            await session.leave(_LEAVE_SECS)
-        session.stop()
+    # Also when this is cancelled again while it ends, as by an event loop that closes.
+    async with contextlib.AsyncExitStack() as exits:
+        exits.callback(session.stop)
+        runner = process_runner(
+            session, folder, node_id, gpus, data_dir=folder.parent, services=services
+        )
+        exits.push_async_callback(runner.close)
+        works = [_handle_events(session, runner), _renew(session, authority, node_id, pair)]
+        if services is not None:
+            works.append(runner.run())
+        tasks = [start(work) for work in (*works, _wait_outside(core))]
+        try:
+            ended, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+            for task in ended:
+                task.result()
+        finally:
+            for task in tasks:
+                task.cancel()
+            await asyncio.wait(tasks)
+            is_outside = _is_outside(core)
+            if keeps_replicas() and not is_outside:
+                await runner.announce_restart()
+            else:
+                await runner.stop(0.0 if services is None or is_outside else services.stop_secs)
+                await session.leave(_LEAVE_SECS)
 
 
 async def _handle_events(session: Session, runner: ServiceRunner) -> None:

@@ -13,6 +13,7 @@ samples and renewals, and no heartbeat.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -199,7 +200,9 @@ class Agent:
 
     async def _run_session(self) -> None:
         lock = InstanceLock(self._settings.identity_dir)
-        try:
+        with contextlib.ExitStack() as exits:
+            exits.callback(lock.release)
+            exits.callback(self._guard_folder.release)
             if self._uses_guard and not self._guard_folder.claim():
                 self._settings = replace(self._settings, services=None)
             self.member = await self._enroller.ensure_member(self._timing.now())
@@ -211,6 +214,7 @@ class Agent:
             if self._settings.services is not None:
                 self._gpus = await find_gpus()
             session = self._session = self._start_session(self._options(identity))
+            exits.callback(session.stop)
             set_resources(session, use)  # Before the first dial, for the first report.
             try:
                 self.enrolled.set()
@@ -229,9 +233,6 @@ class Agent:
             finally:
                 await self._stop_services(session)
                 await self._leave(session)
-        finally:
-            self._guard_folder.release()
-            lock.release()
 
     @property
     def _uses_guard(self) -> bool:
@@ -325,12 +326,9 @@ class Agent:
             self.member = Membership(identity, self.member.labels)
 
     async def _leave(self, session: SessionLike) -> None:
-        try:
-            # A removed node needs no goodbye, and the session of a copy is not this one's to end.
-            if not self._left_by_thread and not _is_refused(session) and not self._keeps_replicas:
-                _log_goodbye(await session.leave(self._leave_secs(session)))
-        finally:
-            session.stop()
+        # A removed node needs no goodbye, and the session of a copy is not this one's to end.
+        if not self._left_by_thread and not _is_refused(session) and not self._keeps_replicas:
+            _log_goodbye(await session.leave(self._leave_secs(session)))
 
     def leave_blocking(self, secs: float) -> None:
         """Say goodbye from another thread, also when the event loop has ended; then cancel `run`.

@@ -169,6 +169,18 @@ async def test_to_cancel_it_is_to_leave(running: Running):
     InstanceLock(running.settings.identity_dir).release()
 
 
+async def test_the_session_ends_even_if_stopping_the_services_is_cancelled(running: Running):
+    session = await running.connected()
+
+    async def cancelled(_session):
+        raise asyncio.CancelledError
+
+    running.agent._stop_services = cancelled
+    await running.cancelled()
+    assert session.is_stopped
+    assert session.goodbyes == []  # Its replicas may still run.
+
+
 async def test_a_goodbye_that_hardly_anybody_hears_is_short(running: Running):
     await running.agent.enrolled.wait()
     await running.cancelled()
