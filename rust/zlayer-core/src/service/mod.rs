@@ -10,9 +10,11 @@ mod process;
 mod record;
 mod requirements;
 mod runs;
+mod slots;
 mod spec;
 mod step;
 mod verb;
+mod versions;
 
 pub use artifact::{Artifact, is_sha256};
 pub use error::ServiceError;

@@ -1,0 +1,185 @@
+//! The changes of a service's slots: replicas start, stop, move and end.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::placement::Allocation;
+use crate::record::NodeId;
+
+use super::error::ServiceError;
+use super::record::{FORMER_KEPT, FormerReplica, REPLICAS_PER_SLOT, ReplicaRecord, ServiceRecord};
+use super::spec::{Kind, Spec};
+use super::step::{NewReplica, ServiceStep};
+
+impl ServiceRecord {
+    /// Take a step; return the fences of the replicas that it starts.
+    ///
+    /// # Arguments
+    /// * `highest_fence` - the highest fence of all services so far; it is counted on.
+    ///
+    /// # Errors
+    /// [`ServiceError`]; the service may be changed in part, so work on a copy.
+    pub fn take_step(
+        &mut self,
+        step: &ServiceStep,
+        highest_fence: &mut u64,
+    ) -> Result<Vec<u64>, ServiceError> {
+        if let Some(rollout) = &step.rollout {
+            self.rollout = rollout.to_record();
+        }
+        if let Some(job) = &step.job {
+            for (slot, outcome) in &job.outcomes {
+                self.record_outcome(*slot, outcome, job.at_ms);
+            }
+        }
+        let named =
+            self.replicas_among([&step.forget, &step.stop, &step.leave].into_iter().flatten());
+        let slots: BTreeMap<u64, u32> = named.map(|(slot, one)| (one.fence, slot)).collect();
+        let slot_of = |fence| slots.get(&fence).copied().ok_or(ServiceError::NoReplica { fence });
+        for &fence in &step.forget {
+            self.remove(slot_of(fence)?, fence)?;
+        }
+        if !step.forget.is_empty() {
+            self.forget_versions();
+        }
+        if let Some(job) = &step.job {
+            self.conclude_runs(job.at_ms);
+            job.firing.into_iter().for_each(|firing| self.fire(firing, job.at_ms));
+        }
+        for &fence in &step.stop {
+            self.replica_mut(slot_of(fence)?, fence)?.stopping = true;
+        }
+        for &fence in &step.leave {
+            self.replica_mut(slot_of(fence)?, fence)?.leaving = true;
+        }
+        let mut started = Vec::with_capacity(step.start.len());
+        for NewReplica { slot, version, grant } in &step.start {
+            *highest_fence += 1;
+            self.start(*slot, *version, *highest_fence, grant.clone())?;
+            started.push(*highest_fence);
+        }
+        if let Some(job) = &step.job {
+            self.hand_out(job)?;
+        }
+        Ok(started)
+    }
+
+    /// Record a replica that is started.
+    ///
+    /// # Errors
+    /// [`ServiceError`]: the slot, the version or the fence can't be.
+    pub fn start(
+        &mut self,
+        slot: u32,
+        version: u64,
+        fence: u64,
+        grant: Allocation,
+    ) -> Result<(), ServiceError> {
+        let spec = self.spec(version)?;
+        // Slots of a service of one replica on each node are numbered as they come.
+        if spec.kind == Kind::Service && slot >= self.wanted {
+            return Err(ServiceError::NoSlot { slot, wanted: self.wanted });
+        }
+        if fence <= self.highest_fence {
+            return Err(ServiceError::OldFence { fence, highest: self.highest_fence });
+        }
+        if !self.has_room(slot, spec, &BTreeSet::new()) {
+            return Err(ServiceError::SlotFull { slot });
+        }
+        self.highest_fence = fence;
+        let replica =
+            ReplicaRecord { fence, version, grant, stopping: false, leaving: false, lane: None };
+        let replicas = &mut self.slots.entry(slot).or_default().replicas;
+        // A vector would make room for four, and most slots have one.
+        replicas.reserve_exact(1);
+        replicas.push(replica);
+        Ok(())
+    }
+
+    /// Whether a slot may get one more replica once those with the fences `gone` are forgotten.
+    pub fn has_room(&self, slot: u32, spec: &Spec, gone: &BTreeSet<u64>) -> bool {
+        let most = if spec.singleton { 1 } else { REPLICAS_PER_SLOT };
+        let replicas = self.slots.get(&slot).map_or(&[][..], |slot| &slot.replicas);
+        replicas.iter().filter(|replica| !gone.contains(&replica.fence)).count() < most
+    }
+
+    /// Record that a replica is to be stopped.
+    ///
+    /// # Errors
+    /// [`ServiceError::NoReplica`].
+    pub fn stop(&mut self, fence: u64) -> Result<(), ServiceError> {
+        self.replica_mut(self.slot_of(fence)?, fence)?.stopping = true;
+        Ok(())
+    }
+
+    /// Record that a replica is to be replaced by one on another node.
+    ///
+    /// # Errors
+    /// [`ServiceError::NoReplica`].
+    pub fn leave(&mut self, fence: u64) -> Result<(), ServiceError> {
+        self.replica_mut(self.slot_of(fence)?, fence)?.leaving = true;
+        Ok(())
+    }
+
+    /// Go on from a backup. Replicas get new fences, counted on from `highest_fence`, so their nodes start them once more.
+    /// Those of a singleton, and those on nodes that are not members, are forgotten. So are those of a gang: it starts whole.
+    pub fn restore(&mut self, highest_fence: &mut u64, is_member: impl Fn(NodeId) -> bool) {
+        let is_singleton = self.current_specs().any(|spec| spec.singleton);
+        let gone = self.replicas().filter(|(_, one)| {
+            let is_of_gang = one.lane.as_ref().is_some_and(|lane| lane.gang.is_some());
+            is_singleton || is_of_gang || !is_member(one.grant.node)
+        });
+        for fence in gone.map(|(_, replica)| replica.fence).collect::<Vec<_>>() {
+            // It was just listed, so it is there.
+            let _ = self.ended(fence);
+        }
+        for replica in self.slots.values_mut().flat_map(|slot| &mut slot.replicas) {
+            *highest_fence += 1;
+            replica.fence = *highest_fence;
+        }
+        self.highest_fence = if is_singleton { 0 } else { *highest_fence };
+    }
+
+    fn slot_of(&self, fence: u64) -> Result<u32, ServiceError> {
+        self.replica(fence).map(|(slot, _)| slot).ok_or(ServiceError::NoReplica { fence })
+    }
+
+    fn replica_mut(&mut self, slot: u32, fence: u64) -> Result<&mut ReplicaRecord, ServiceError> {
+        let mut replicas =
+            self.slots.get_mut(&slot).into_iter().flat_map(|slot| &mut slot.replicas);
+        let replica = replicas.find(|replica| replica.fence == fence);
+        replica.ok_or(ServiceError::NoReplica { fence })
+    }
+
+    /// Forget a replica of which no process is left; return it, for what it was given.
+    ///
+    /// # Errors
+    /// [`ServiceError::NoReplica`].
+    pub fn ended(&mut self, fence: u64) -> Result<ReplicaRecord, ServiceError> {
+        let replica = self.remove(self.slot_of(fence)?, fence)?;
+        self.forget_versions();
+        Ok(replica)
+    }
+
+    fn remove(&mut self, slot: u32, fence: u64) -> Result<ReplicaRecord, ServiceError> {
+        let unknown = || ServiceError::NoReplica { fence };
+        let replicas = &mut self.slots.get_mut(&slot).ok_or_else(unknown)?.replicas;
+        let at = replicas.iter().position(|replica| replica.fence == fence).ok_or_else(unknown)?;
+        let replica = replicas.remove(at);
+        if replicas.is_empty() {
+            self.slots.remove(&slot);
+        }
+        self.remember(slot, &replica);
+        if let (Some(job), Some(lane)) = (&mut self.job, &replica.lane) {
+            job.take_back(lane);
+        }
+        Ok(replica)
+    }
+
+    fn remember(&mut self, slot: u32, replica: &ReplicaRecord) {
+        let ReplicaRecord { fence, version, ref grant, .. } = *replica;
+        self.former.retain(|former| former.slot != slot);
+        self.former.push(FormerReplica { slot, fence, version, node: grant.node });
+        let surplus = self.former.len().saturating_sub(FORMER_KEPT);
+        self.former.drain(..surplus);
+    }
+}

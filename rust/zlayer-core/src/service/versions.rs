@@ -1,0 +1,195 @@
+//! The changes that an operator makes to a service: its declaration, versions and number of replicas.
+
+use std::collections::BTreeMap;
+
+use crate::job::JobVerb;
+use crate::labels::{NAME_RULE, is_name};
+use crate::placement::ServiceId;
+use crate::rollout::{Phase, Rollout};
+use crate::time::UnixMs;
+
+use super::error::{ServiceError, invalid};
+use super::record::{Intent, REPLICAS_MAX, ServiceRecord, VersionRecord};
+use super::spec::{Kind, Run, Spec};
+use super::verb::ServiceVerb;
+
+impl VersionRecord {
+    /// Check the declaration, and say in it which service the programs of nodes have to have asked for.
+    fn of(mut self, service: &str) -> Result<Self, ServiceError> {
+        self.spec.complete_job();
+        self.spec.check()?;
+        self.spec.place.attached = match self.spec.run {
+            Run::Attached => service.to_owned(),
+            Run::Exec(_) | Run::Python(_) => String::new(),
+        };
+        Ok(self)
+    }
+}
+
+impl ServiceRecord {
+    /// A service with its first version.
+    ///
+    /// # Errors
+    /// [`ServiceError::Invalid`] that names the field.
+    pub fn new(
+        id: ServiceId,
+        name: &str,
+        wanted: u32,
+        version: VersionRecord,
+    ) -> Result<Self, ServiceError> {
+        if !is_name(name) {
+            return invalid("name", NAME_RULE);
+        }
+        let version = version.of(name)?;
+        let (at_ms, by) = (version.at_ms, version.by.clone());
+        let mut service = Self {
+            id,
+            name: name.to_owned(),
+            revision: 0,
+            intent: Intent::Run,
+            wanted: 0,
+            versions: BTreeMap::from([(1, version)]),
+            rollout: Rollout::new(None, 1),
+            slots: BTreeMap::new(),
+            highest_fence: 0,
+            former: Vec::new(),
+            job: None,
+        };
+        service.scale(wanted)?;
+        service.skip_rollout_of_job();
+        service.follow_declaration(None, at_ms, &by)?;
+        Ok(service)
+    }
+
+    /// Carry out what a person asks, for a service that exists; what follows for its replicas is a [`super::ServiceStep`].
+    ///
+    /// # Errors
+    /// [`ServiceError`]; the service may be changed in part, so work on a copy.
+    pub fn carry_out(
+        &mut self,
+        verb: &ServiceVerb,
+        at_ms: UnixMs,
+        by: &str,
+    ) -> Result<(), ServiceError> {
+        let removes = matches!(verb, ServiceVerb::Remove | ServiceVerb::Job(JobVerb::Remove));
+        if self.intent == Intent::Remove && !removes {
+            let why = format!("{} is being removed: wait until it is gone", self.name);
+            return invalid("name", why);
+        }
+        match verb {
+            ServiceVerb::Apply { replicas, spec } => {
+                let version = VersionRecord::new(Spec::clone(spec), at_ms, by);
+                self.intent = Intent::Run;
+                let (before, former) = (self.rollout.target(), self.job_spec().cloned());
+                if self.update(version)? != before {
+                    self.follow_declaration(former.as_ref(), at_ms, by)?;
+                }
+                return self.scale(replicas.unwrap_or(self.wanted));
+            }
+            ServiceVerb::Scale { replicas } => return self.scale(*replicas),
+            ServiceVerb::ScaleBy { by } => {
+                let Some(wanted) = self.wanted.checked_add_signed(*by) else {
+                    return invalid("by", format!("{} replicas are wanted", self.wanted));
+                };
+                return self.scale(wanted);
+            }
+            ServiceVerb::Restart => {
+                let spec = self.spec(self.rollout.target())?.clone();
+                self.roll_out(VersionRecord::new(spec, at_ms, by));
+            }
+            ServiceVerb::Stop => self.intent = Intent::Stop,
+            ServiceVerb::Start => self.intent = Intent::Run,
+            ServiceVerb::Pause => self.rollout.pause(),
+            ServiceVerb::Resume => self.rollout.resume(),
+            ServiceVerb::RollBack { to: Some(to) } => return self.return_to(*to),
+            ServiceVerb::RollBack { to: None } => {
+                if !self.rollout.roll_back() {
+                    return invalid("to", "there is no version before the first");
+                }
+            }
+            // Which replicas move is for the step to say.
+            ServiceVerb::Rebalance { .. } => {}
+            ServiceVerb::Remove => self.intent = Intent::Remove,
+            ServiceVerb::Job(verb) => return self.carry_out_on_job(*verb, at_ms, by),
+        }
+        Ok(())
+    }
+
+    /// Roll a new version out; return its number. The same declaration as the one that is rolled out changes nothing.
+    ///
+    /// # Errors
+    /// [`ServiceError::Invalid`] that names the field.
+    pub fn update(&mut self, version: VersionRecord) -> Result<u64, ServiceError> {
+        let version = version.of(&self.name)?;
+        let target = self.rollout.target();
+        if let Some(current) = self.versions.get(&target) {
+            if current.spec == version.spec {
+                return Ok(target);
+            }
+            if current.spec.kind != version.spec.kind {
+                return invalid("kind", "can't change: remove the service first");
+            }
+        }
+        Ok(self.roll_out(version))
+    }
+
+    fn roll_out(&mut self, version: VersionRecord) -> u64 {
+        let number = self.newest() + 1;
+        self.versions.insert(number, version);
+        self.rollout = Rollout::new(self.proven(), number);
+        self.skip_rollout_of_job();
+        self.forget_versions();
+        number
+    }
+
+    /// A job's version is not rolled out: each run keeps the one that it was made with.
+    fn skip_rollout_of_job(&mut self) {
+        if self.job_spec().is_some() {
+            (self.rollout.from, self.rollout.phase) = (None, Phase::Done);
+        }
+    }
+
+    /// Roll a former version out again, as a new rollout.
+    ///
+    /// # Errors
+    /// [`ServiceError::NoVersion`]: it is not known any more.
+    pub fn return_to(&mut self, version: u64) -> Result<(), ServiceError> {
+        if !self.versions.contains_key(&version) {
+            let known: Vec<String> = self.versions.keys().map(u64::to_string).collect();
+            return Err(ServiceError::NoVersion { version, known: known.join(", ") });
+        }
+        let from = self.proven().filter(|from| *from != version);
+        self.rollout = Rollout::new(from, version);
+        Ok(())
+    }
+
+    /// The version that ran everywhere last; none while the first one is on its way.
+    fn proven(&self) -> Option<u64> {
+        match self.rollout.phase {
+            Phase::Done => Some(self.rollout.to),
+            _ => self.rollout.from,
+        }
+    }
+
+    /// Change the number of replicas that are wanted.
+    ///
+    /// # Errors
+    /// [`ServiceError::Invalid`]: above the limit, or no number of this service's is free to choose.
+    pub fn scale(&mut self, wanted: u32) -> Result<(), ServiceError> {
+        if wanted > REPLICAS_MAX {
+            return invalid("replicas", format!("at most {REPLICAS_MAX}, got {wanted}"));
+        }
+        let spec = self.versions.values().next_back().map(|version| &version.spec);
+        if spec.is_some_and(|spec| spec.singleton) && wanted > 1 {
+            return invalid("replicas", format!("a singleton has at most 1, got {wanted}"));
+        }
+        if spec.is_some_and(|spec| spec.kind == Kind::PerNode) && wanted != 0 {
+            return invalid("replicas", "can't be set for a per_node service");
+        }
+        if spec.is_some_and(Spec::is_job) && wanted != 0 {
+            return invalid("replicas", "can't be set for a job: use count and parallel");
+        }
+        self.wanted = wanted;
+        Ok(())
+    }
+}
