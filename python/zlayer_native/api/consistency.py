@@ -1,6 +1,6 @@
 """Consistency of reads: `?consistency=stale` (the default) or `linearizable`.
 
-A stale read answers at once with what the asked server knows, also while no server leads. Before a
+A stale read answers at once with what the asked server knows, also while there is no leader. Before a
 linearizable read the leader confirms its leadership and this server catches up with it; where that
 fails the answer is 503, never old data. The header `zlayer-consistency` of the answer names the
 level.
@@ -21,7 +21,7 @@ class Consistency(Parameters):
     """Parameter of reads that can wait until they hold all that was acknowledged before."""
 
     #: `linearizable` waits until the answer holds all that was acknowledged before, and is refused
-    #: while no server leads.
+    #: while there is no leader.
     consistency: Annotated[Literal["stale", "linearizable"], Expected("stale or linearizable")] = (
         "stale"
     )
@@ -31,7 +31,7 @@ async def wait_until_fresh(query: Consistency, core: Server) -> dict[str, str]:
     """Wait as the query demands; return the header that names the level of the read that follows.
 
     Raises:
-        NoLeader: the level is linearizable, and no server leads.
+        NoLeader: the level is linearizable, and there is no leader.
     """
     if query.consistency == "linearizable":
         await core.read_barrier()

@@ -119,23 +119,23 @@ impl SessionRefusal {
     const fn text(self) -> &'static str {
         match self {
             Self::Removed => "this node was removed from the cluster",
-            Self::Unknown => "the cluster knows no such node",
+            Self::Unknown => "this node is not registered in the cluster",
             Self::CertificateExpired => "the client certificate has expired",
-            Self::WrongNode => "the report names another node than the certificate",
-            Self::Protocol => "a report breaks the rules of the stream",
+            Self::WrongNode => "the node id in the report does not match the certificate",
+            Self::Protocol => "a report violates the session protocol",
             Self::Feature => "this server lacks a feature that the worker requires",
             Self::TooFast => "more reports than the limit",
             Self::Superseded => "another session of this node took over",
-            Self::Full => "the server holds no more sessions",
-            Self::Stopping => "the server stops",
-            Self::Aged => "the connection has reached its age: connect again",
+            Self::Full => "the server has reached its limit of sessions",
+            Self::Stopping => "the server is shutting down",
+            Self::Aged => "the connection has reached its maximum age; reconnect",
             Self::TooManyConnections => {
                 "this node has too many connections, and this was the oldest"
             }
-            Self::NoLeader => "no server leads now",
+            Self::NoLeader => "the cluster has no leader",
             Self::TooLarge => "the message is larger than the limit",
             Self::Malformed => "the message can't be decoded",
-            Self::Replaced => "another session of this process is counted in place of this one",
+            Self::Replaced => "another session of this process has replaced this one",
         }
     }
 

@@ -348,7 +348,7 @@ class Observed(TypedDict):
     """What the leader observes of a node. Another server knows it of its own connections alone."""
 
     connected: bool | None
-    """Whether it has a session; None where that is not known: no server leads."""
+    """Whether it has a session; None if that is unknown because there is no leader."""
     address: str | None
     """`host:port` of its connection."""
     ttl_ms: int
@@ -432,7 +432,7 @@ class Node(TypedDict):
     """A member."""
 
     connected: bool | None
-    """Whether it has a session; None where that is not known: no server leads."""
+    """Whether it has a session; None if that is unknown because there is no leader."""
     address: str | None
     """`host:port` of its connection."""
     ttl_ms: int

@@ -73,7 +73,7 @@ impl ServiceRecord {
     ) -> Result<(), ServiceError> {
         let removes = matches!(verb, ServiceVerb::Remove | ServiceVerb::Job(JobVerb::Remove));
         if self.intent == Intent::Remove && !removes {
-            let why = format!("{} is being removed: wait until it is gone", self.name);
+            let why = format!("{} is being removed; try again once it is gone", self.name);
             return invalid("name", why);
         }
         match verb {
@@ -89,7 +89,8 @@ impl ServiceRecord {
             ServiceVerb::Scale { replicas } => return self.scale(*replicas),
             ServiceVerb::ScaleBy { by } => {
                 let Some(wanted) = self.wanted.checked_add_signed(*by) else {
-                    return invalid("by", format!("{} replicas are wanted", self.wanted));
+                    let why = format!("can't scale by {by}: the replica count is {}", self.wanted);
+                    return invalid("by", why);
                 };
                 return self.scale(wanted);
             }
@@ -104,7 +105,7 @@ impl ServiceRecord {
             ServiceVerb::RollBack { to: Some(to) } => return self.return_to(*to),
             ServiceVerb::RollBack { to: None } => {
                 if !self.rollout.roll_back() {
-                    return invalid("to", "there is no version before the first");
+                    return invalid("to", "there is no earlier version to roll back to");
                 }
             }
             // Which replicas move is for the step to say.
@@ -127,7 +128,8 @@ impl ServiceRecord {
                 return Ok(target);
             }
             if current.spec.kind != version.spec.kind {
-                return invalid("kind", "can't change: remove the service first");
+                let why = "can't change for an existing service or job; remove it first";
+                return invalid("kind", why);
             }
         }
         Ok(self.roll_out(version))
@@ -177,11 +179,11 @@ impl ServiceRecord {
     /// [`ServiceError::Invalid`]: above the limit, or no number of this service's is free to choose.
     pub fn scale(&mut self, wanted: u32) -> Result<(), ServiceError> {
         if wanted > REPLICAS_MAX {
-            return invalid("replicas", format!("at most {REPLICAS_MAX}, got {wanted}"));
+            return invalid("replicas", format!("must be at most {REPLICAS_MAX}, got {wanted}"));
         }
         let spec = self.versions.values().next_back().map(|version| &version.spec);
         if spec.is_some_and(|spec| spec.singleton) && wanted > 1 {
-            return invalid("replicas", format!("a singleton has at most 1, got {wanted}"));
+            return invalid("replicas", format!("must be 0 or 1 for a singleton, got {wanted}"));
         }
         if spec.is_some_and(|spec| spec.kind == Kind::PerNode) && wanted != 0 {
             return invalid("replicas", "can't be set for a per_node service");

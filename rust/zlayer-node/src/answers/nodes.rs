@@ -45,7 +45,7 @@ pub(crate) struct ResourcesView {
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "Observed"))]
 pub(crate) struct ObservedView {
-    /// Whether it has a session; None where that is not known: no server leads.
+    /// Whether it has a session; None if that is unknown because there is no leader.
     pub(crate) connected: Option<bool>,
     /// `host:port` of its connection.
     pub(crate) address: Option<String>,

@@ -310,7 +310,7 @@ impl ClusterClient {
 
 fn parse_servers(servers: &[String]) -> Result<Vec<String>, NodeError> {
     if servers.is_empty() {
-        return Err(NodeError::option("servers", "lists no server"));
+        return Err(NodeError::option("servers", "must list at least one server"));
     }
     servers.iter().map(|server| parse_server(server)).collect()
 }

@@ -173,7 +173,8 @@ impl PeerChannel {
             dialled
                 .map_err(|why| DialFailure { why: format!("{target}: {why}"), at: Instant::now() })
         });
-        let ended = || Err(DialFailure { why: "the server stops".into(), at: Instant::now() });
+        let ended =
+            || Err(DialFailure { why: "the server is shutting down".into(), at: Instant::now() });
         let boxed: Pin<Box<dyn Future<Output = Dialled> + Send>> =
             Box::pin(task.map(move |dialled| dialled.unwrap_or_else(|_| ended())));
         let dial = boxed.shared();

@@ -297,7 +297,7 @@ impl Transport for PeerTransport {
         Box::pin(async move {
             match task.await {
                 Ok(in_time) => in_time.unwrap_or(Err(TransportError::TimedOut)),
-                Err(_) => Err(TransportError::Broken("the server stops".into())),
+                Err(_) => Err(TransportError::Broken("the server is shutting down".into())),
             }
         })
     }

@@ -110,10 +110,13 @@ impl SessionOptions {
     /// [`NodeError::Option`] with the first field that can't be used.
     pub fn check(&self) -> Result<Vec<String>, NodeError> {
         if self.servers.is_empty() {
-            return Err(NodeError::option("servers", "lists no server"));
+            return Err(NodeError::option("servers", "must list at least one server"));
         }
         if self.servers.len() > SERVERS_MAX {
-            return Err(NodeError::option("servers", format!("lists more than {SERVERS_MAX}")));
+            return Err(NodeError::option(
+                "servers",
+                format!("must list at most {SERVERS_MAX} servers"),
+            ));
         }
         if self.node_id == 0 {
             return Err(NodeError::option("node_id", "must be at least 1"));
@@ -135,18 +138,19 @@ pub fn parse_server(text: &str) -> Result<String, NodeError> {
         .or_else(|| trimmed.strip_prefix("http://"))
         .unwrap_or(trimmed);
     let rest = rest.strip_suffix('/').unwrap_or(rest);
-    let (host, port) = rest.rsplit_once(':').ok_or_else(|| fail("has no port"))?;
+    let (host, port) =
+        rest.rsplit_once(':').ok_or_else(|| fail("has no port; expected HOST:PORT"))?;
     let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
     let known = match bare {
         Some(v6) => v6.parse::<std::net::Ipv6Addr>().is_ok(),
         None => is_host(host),
     };
     if !known {
-        return Err(fail("has no host (an IPv6 address needs brackets)"));
+        return Err(fail("has no valid host; expected HOST:PORT, or [ADDRESS]:PORT for IPv6"));
     }
     match port.parse::<u16>() {
         Ok(port) if port > 0 => Ok(rest.to_owned()),
-        _ => Err(fail("has no port within 1..=65535")),
+        _ => Err(fail("has an invalid port; expected a number from 1 to 65535")),
     }
 }
 

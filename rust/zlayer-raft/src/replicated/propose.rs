@@ -209,7 +209,7 @@ fn outcome_of(result: Option<ClientWriteResult<Types>>) -> Result<Outcome, Propo
             Err(ProposeError::elsewhere(forward.leader_id))
         }
         Some(Err(ClientWriteError::LogEntryDiscarded(_))) => {
-            Err(ProposeError::Unknown { why: "another server leads now".into() })
+            Err(ProposeError::Unknown { why: "the leader has changed".into() })
         }
         Some(Err(error)) => Err(ProposeError::Unknown { why: error.to_string() }),
         None => Err(ProposeError::stopped(&"the engine ended before it was answered")),

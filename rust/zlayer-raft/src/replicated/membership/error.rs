@@ -212,7 +212,7 @@ impl MembershipError {
             ClientWriteError::ChangeMembershipError(_)
             | ClientWriteError::PreconditionFailed(_) => Self::InProgress,
             ClientWriteError::LogEntryDiscarded(_) => {
-                Self::Unknown { why: "another server leads now".into() }
+                Self::Unknown { why: "the leader has changed".into() }
             }
         }
     }
