@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 import shlex
 
@@ -193,6 +194,41 @@ def test_several_nodes_are_cordoned_after_their_number_is_typed(fleet, tab):
         assert [fleet.nodes()[name]["cordoned"] for name in ("w1", "w2")] == [is_cordoned] * 2
 
 
+def test_a_log_says_in_words_why_a_process_ended(tab):
+    def note(**end):
+        return f"ended: {json.dumps({**end, 'at_unix_ms': 1, 'ran_ms': 200_000})}"
+
+    def shown(stream, *pieces):
+        script = """async ([stream, pieces]) => {
+          const log = new (await import("/ui/lib/log_lines.js")).LogLines();
+          for (const text of pieces) log.add({replica: "web.0", stream, text});
+          return log.lines.map((line) => line.text);
+        }"""
+        return tab.page.evaluate(script, [stream, pieces])
+
+    whys = {
+        note(reason="code", code=3): "exit code 3",
+        note(reason="signal", signal=9): "killed by SIGKILL",
+        note(reason="signal", signal=40): "killed by signal 40",
+        note(reason="oom", limit=1 << 28): "out of memory (limit 256 MiB)",
+        note(reason="oom", limit=None): "out of memory",
+        note(reason="probe", detail="status 500"): "unhealthy: status 500",
+        note(reason="timeout", after_ms=200_000): "timed out",
+        note(reason="fence", late_ms=1): "stopped: the worker's lease has ended",
+        note(reason="stopped", killed=False): "stopped",
+        note(reason="stopped", killed=True): "killed, because it did not stop in time",
+        note(reason="spawn", detail="no such file"): "could not start: no such file",
+        note(reason="port_taken", port=80): "port 80 is in use by another process",
+        note(reason="of_a_later_release"): "of a later release",
+    }
+    text = "".join(f"{line}\n" for line in whys)
+    sentences = [f"ended after 3 min: {why}" for why in whys.values()]
+    assert shown("guard", text[:20], text[20:]) == sentences
+    assert shown("stdout", text) == list(whys)
+    others = ["ready for tasks", 'ended: {"reason":"co', "ended: null", "ended: {}"]
+    assert shown("guard", "\n".join(others) + "\n") == others
+
+
 def test_markup_in_a_label_a_log_line_and_the_url_stays_text(fleet, tab):
     injected = tab.main.locator("img, b:text-is('bold')")
     tab.show("services/web?tab=logs&since=all")
@@ -260,6 +296,8 @@ def test_a_run_shows_its_tasks_and_is_retried_and_cancelled(fleet, tab, tmp_path
         expect(caption).to_have_text(f"Task {task}{state}")
     strip.press("Enter")
     expect(tab.page.get_by_role("log")).to_contain_text("oops")
+    ended = re.compile(r"^ended after \d+ \w+: exit code 7$")
+    expect(tab.page.get_by_role("log").locator("bdi", has_text=ended).first).to_be_visible()
 
     mended.touch()
     tab.show("services/shards")  # As an event links to it.

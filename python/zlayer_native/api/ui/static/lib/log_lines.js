@@ -1,5 +1,7 @@
 // The last lines of a log, put together from the pieces that the API sends.
 
+import { readable } from "./guard_notes.js";
+
 export const LINES_MAX = 2000;
 const LINE_CHARACTERS_MAX = 4000;
 /** A terminal's colours and cursor movements. */
@@ -23,7 +25,8 @@ export class LogLines {
       let line = this.#unfinished.get(key);
       if (!line) this.lines.push((line = { ...source, id: this.#count++, text: "" }));
       // A progress bar returns to the start of its line, and writes it again.
-      const shown = (line.text + part).replace(ESCAPES, "").split(/\r+(?=[^\r])/).at(-1);
+      let shown = (line.text + part).replace(ESCAPES, "").split(/\r+(?=[^\r])/).at(-1);
+      if (isEnded && source.stream === "guard") shown = readable(shown);
       line.text = shown.length > LINE_CHARACTERS_MAX ? `${shown.slice(0, LINE_CHARACTERS_MAX)}…` : shown;
       if (isEnded) this.#unfinished.delete(key);
       else this.#unfinished.set(key, line);
