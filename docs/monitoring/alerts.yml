@@ -11,7 +11,7 @@ groups:
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: "{{ $labels.job }}: no server leads, nothing can be changed"
+          summary: "{{ $labels.job }}: the cluster has no leader and accepts no changes"
           runbook: docs/guides/monitoring.md#zlayernoleader
 
       - alert: ZlayerServerDown

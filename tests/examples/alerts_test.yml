@@ -47,7 +47,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: zlayer-a, severity: page}
             exp_annotations:
-              summary: "zlayer-a: no server leads, nothing can be changed"
+              summary: "zlayer-a: the cluster has no leader and accepts no changes"
               runbook: docs/guides/monitoring.md#zlayernoleader
 
   - name: a stopped service lacks nothing, another one does while the leader changes

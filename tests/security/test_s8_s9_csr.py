@@ -161,7 +161,9 @@ REFUSED: dict[str, Callable[[], bytes]] = {
 
 @pytest.mark.parametrize("name", REFUSED)
 def test_s8_csr_is_refused(name: str) -> None:
-    with pytest.raises(InvalidRequest, match=r"\Athe CSR is refused: ") as refused:
+    with pytest.raises(
+        InvalidRequest, match=r"\Athe certificate signing request \(CSR\) is refused: "
+    ) as refused:
         check_csr(REFUSED[name]())
     assert refused.value.code == "csr_refused"
 

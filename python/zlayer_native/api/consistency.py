@@ -1,6 +1,6 @@
 """Consistency of reads: `?consistency=stale` (the default) or `linearizable`.
 
-A stale read answers at once with what the asked server knows, also while there is no leader. Before a
+A stale read answers at once with what the asked server knows, even without a leader. Before a
 linearizable read the leader confirms its leadership and this server catches up with it; where that
 fails the answer is 503, never old data. The header `zlayer-consistency` of the answer names the
 level.

@@ -109,7 +109,7 @@ _MAP: tuple[tuple[type[errors.ZLayerError], int, str, str], ...] = (
         "bring those servers back; if they are lost for good, stop this server and run"
         " `zlayerd raft recover` there",
     ),
-    (errors.NoLeader, 503, "no_leader", "no server leads at the moment; try again"),
+    (errors.NoLeader, 503, "no_leader", "the cluster has no leader; try again"),
     (errors.CoreStopped, 503, "core_stopped", "the server is stopping; see its log"),
 )
 

@@ -39,7 +39,7 @@ async def wait_for_rollout(
                         await changed.wait()
     except TimeoutError:
         raise RolloutTimeout(
-            f"{name} is not done within {timeout:g} s, and continues: {awaited}"
+            f"timed out after {timeout:g} s waiting for {name}; its rollout continues: {awaited}"
         ) from None
     finally:
         if watching is not None:

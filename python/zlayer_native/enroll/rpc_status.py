@@ -124,7 +124,7 @@ _FIXED: dict[type[ZLayerError], RpcStatus] = {
     NotLeader: RpcStatus(
         _CODE.UNAVAILABLE, Reason.NOT_LEADER, "this server does not lead", _RETRY_SOON_MS
     ),
-    NoLeader: RpcStatus(_CODE.UNAVAILABLE, Reason.NO_LEADER, "no server leads now", _RETRY_SOON_MS),
+    NoLeader: RpcStatus(_CODE.UNAVAILABLE, Reason.NO_LEADER, "there is no leader", _RETRY_SOON_MS),
     # A retry with the same key gets the result that the first call may have had.
     OutcomeUnknown: RpcStatus(
         _CODE.UNAVAILABLE,
@@ -135,7 +135,9 @@ _FIXED: dict[type[ZLayerError], RpcStatus] = {
     Overloaded: RpcStatus(
         _CODE.RESOURCE_EXHAUSTED, Reason.OVERLOADED, "the server is overloaded", _RETRY_SOON_MS
     ),
-    CoreStopped: RpcStatus(_CODE.UNAVAILABLE, Reason.STOPPING, "the server stops", _RETRY_SOON_MS),
+    CoreStopped: RpcStatus(
+        _CODE.UNAVAILABLE, Reason.STOPPING, "the server is shutting down", _RETRY_SOON_MS
+    ),
     FeatureLevelTooLow: RpcStatus(
         _CODE.FAILED_PRECONDITION,
         Reason.FEATURE_LEVEL_TOO_LOW,

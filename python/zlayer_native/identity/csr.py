@@ -34,7 +34,7 @@ def check_csr(content: bytes) -> ec.EllipticCurvePublicKey:
         InvalidRequest: code `csr_refused`; anything about it is not as `new_csr` makes it.
     """
     if len(content) > CSR_BYTES_MAX:
-        raise _refused(f"longer than {CSR_BYTES_MAX} bytes")
+        raise _refused(f"it is longer than {CSR_BYTES_MAX} bytes")
     try:
         return _check(content)
     except InvalidRequest:
@@ -43,7 +43,7 @@ def check_csr(content: bytes) -> ec.EllipticCurvePublicKey:
         raise
     # The bytes are hostile and the parser is native code, whose panics are no `Exception`.
     except BaseException as error:
-        raise _refused("not a PKCS #10 request in DER") from error
+        raise _refused("it is not a DER-encoded PKCS #10 request") from error
 
 
 def _check(content: bytes) -> ec.EllipticCurvePublicKey:
@@ -76,4 +76,6 @@ def _check_encoding(content: bytes, key: ec.EllipticCurvePublicKey) -> None:
 
 
 def _refused(why: str) -> InvalidRequest:
-    return InvalidRequest(f"the CSR is refused: {why}", code="csr_refused")
+    return InvalidRequest(
+        f"the certificate signing request (CSR) is refused: {why}", code="csr_refused"
+    )

@@ -137,7 +137,9 @@ def verify(
             if not compat.is_signed_token(signer, content):
                 raise fault("it was not signed by this cluster")
         elif is_first:
-            raise fault("it is signed with this cluster's token.key, but its id is forged")
+            raise fault(
+                "the token has this cluster's signature, but its id does not match its content"
+            )
     except InvalidRequest as error:
         raise refused() from error
     if token.cluster_id != cluster_id:

@@ -65,6 +65,8 @@ def read_token(stream: BinaryIO, what: str) -> str:
     if len(content) > _BYTES_MAX:
         raise IdentityError(f"{what} is longer than a token")
     line = content.removeprefix(codecs.BOM_UTF8).strip()
-    if not line or not line.isascii() or b"\n" in line:
-        raise IdentityError(f"{what} does not hold one line of text")
+    if not line:
+        raise IdentityError(f"{what} is empty; it must contain the token")
+    if not line.isascii() or b"\n" in line:
+        raise IdentityError(f"{what} must contain only the token, as one line of ASCII text")
     return line.decode("ascii")

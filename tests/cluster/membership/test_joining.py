@@ -113,7 +113,7 @@ def test_one_becomes_three_five_and_three_again_under_its_workers(tmp_path: Path
 
         growing.join(2)
         growing.wait_voters(first, [1, 2, 3, 4, 5])
-        assert "5 of 5 answer, 3 needed" in first.cli("status").stdout
+        assert "5 of 5 reachable, 3 needed" in first.cli("status").stdout
 
         no_key_but_in_its_folder(growing)
         # Asked through another server; the leader itself may be among them.

@@ -212,7 +212,7 @@ async def test_a_return_that_was_asked_for_is_no_failure(
 
 async def test_wait_names_what_it_waited_for(core: FakeCore, cluster: ClusterServices) -> None:
     core.services.views["web"].update(message="health of web.1, 9 s of 300 s")
-    with pytest.raises(RolloutTimeout, match=r"web is not done within 0\.05 s.*: health of web\.1"):
+    with pytest.raises(RolloutTimeout, match=r"after 0\.05 s waiting for web.*: health of web\.1"):
         await cluster.wait("web", timeout=0.05)
 
 

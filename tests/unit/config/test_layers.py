@@ -197,7 +197,11 @@ def test_labels_of_a_variable_are_added_and_lists_replace(tmp_path: Path) -> Non
         ),
         ("ZLAYER_CLUSTER__LABELS", "a=1,a=2", "cluster.labels: a label is given twice (expected e"),
         ("ZLAYER_CLUSTER__LABELS", '{"a": "1", "a": "2"}', "cluster.labels.a: given twice (expect"),
-        ("ZLAYER_CLUSTER__LABELS", '{"a": ', "cluster.labels: the text ends early (expected a va"),
+        (
+            "ZLAYER_CLUSTER__LABELS",
+            '{"a": ',
+            "cluster.labels: unexpected end of JSON (expected a va",
+        ),
         ("ZLAYER_CLUSTER__LABELS", "[" * 99, "cluster.labels: nested deeper than 32"),
         ("ZLAYER_CLUSTER__LABELS", "{" + " " * 2**20, "cluster.labels: too long (expected at mo"),
         (

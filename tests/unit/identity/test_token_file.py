@@ -27,11 +27,22 @@ def test_standard_input_is_read(monkeypatch: pytest.MonkeyPatch) -> None:
     assert read_token_file(Path("-")) == "zlt1abc"
 
 
-@pytest.mark.parametrize("content", [b"", b"\n", b"a\nb\n", b"\xff", b"a" * 5000])
-def test_other_content_is_refused_without_being_told(tmp_path: Path, content: bytes) -> None:
+@pytest.mark.parametrize(
+    ("content", "why"),
+    [
+        (b"", "is empty"),
+        (b"\n", "is empty"),
+        (b"a\nb\n", "must contain only the token"),
+        (b"\xff", "must contain only the token"),
+        (b"a" * 5000, "is longer"),
+    ],
+)
+def test_other_content_is_refused_without_being_told(
+    tmp_path: Path, content: bytes, why: str
+) -> None:
     path = tmp_path / "token"
     path.write_bytes(content)
-    with pytest.raises(IdentityError, match=r"token (does not hold|is longer)") as refused:
+    with pytest.raises(IdentityError, match=f"token {why}") as refused:
         read_token_file(path)
     assert "aaaa" not in str(refused.value)
 

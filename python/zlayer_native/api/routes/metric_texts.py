@@ -57,7 +57,7 @@ TEXTS = {
     "raft_elections": "elections that this server took part in",
     "raft_handshakes_failed": "TLS handshakes on the raft port that failed",
     "raft_leader": "id of the leader; 0 while there is none",
-    "raft_leads": "1 while this server leads",
+    "raft_leads": "1 while this server is the leader",
     "raft_peers": "other servers",
     "raft_proposals_waiting": "commands waiting to be committed",
     "raft_records_waiting": "records waiting to be written",

@@ -28,6 +28,7 @@ _NO_SECRET = "no_token"  # noqa: S105 - a word, no secret.
 #: Seconds between two looks whether a server is ready. Chosen: one starts within a second.
 _LOOK_SECS = 0.1
 
+#: Programs read this reason in the JSON document, so only people get other words for it.
 _NO_LEADER = "no server leads"
 _STATES = ("Ready", "Suspect", "Unreachable", "Draining", "Left")
 
@@ -76,10 +77,15 @@ def status(
     _show(form, found)
     leader = found["servers"]["leader"]
     if check and found["expiry_held"] is None and leader is not None:
-        output.note(f"not checked: whether expiry is held; ask server {leader}, which leads")
+        output.note(f"not checked: whether lease expiry is held; ask the leader, server {leader}")
     if check and found["degraded"]:
-        output.note(f"degraded: {', '.join(found['degraded'])}")
+        output.note(f"degraded: {_reasons(found['degraded'])}")
         raise typer.Exit(exits.DEGRADED)
+
+
+def _reasons(reasons: list[str]) -> str:
+    """Say why the cluster is degraded."""
+    return ", ".join("there is no leader" if each == _NO_LEADER else each for each in reasons)
 
 
 def _wait_until_ready(remote: Remote, limit: int) -> None:
@@ -134,7 +140,7 @@ def _show(form: Format, found: dict[str, Any]) -> None:
 
 
 def degraded(found: dict[str, Any], servers: dict[str, Any], is_ready: bool) -> list[str]:
-    """List the reasons why the cluster is degraded; empty if it is well."""
+    """List the reasons why the cluster is degraded; empty if it is healthy."""
     workers = found["workers"]
     reasons = [f"{workers[name]} {name}" for name in ("Suspect", "Unreachable") if workers[name]]
     if found["expiry_held"]:
@@ -187,13 +193,13 @@ def _quorum(servers: dict[str, Any]) -> Cell:
         return _nodes(servers)
     needed = len(voters) // 2 + 1
     if servers["leader"] is None:
-        return Cell(f"none of {len(voters)} leads: {needed} have to answer each other", "red")
+        return Cell(f"no leader: an election needs {needed} of {len(voters)} servers", "red")
     silent = [each for each in _silent(servers) if each["voter"]]
     answer = len(voters) - len(silent)
     learners = len(servers["items"]) - len(voters)
-    more = f", {learners} learning" if learners else ""
+    more = f"; non-voters: {learners}" if learners else ""
     said = (
-        f"{answer} of {len(voters)} answer, {needed} needed; server {servers['leader']} leads{more}"
+        f"{answer} of {len(voters)} reachable, {needed} needed; leader: {servers['leader']}{more}"
     )
     return Cell(said, "yellow" if silent else "green")
 
@@ -202,7 +208,7 @@ def _nodes(servers: dict[str, Any]) -> Cell:
     """Describe the nodes of mode `static`, as the asked one sees them."""
     silent = [each["id"] for each in servers["items"] if each.get("refused")]
     answer = len(servers["items"]) - len(silent)
-    said = f"{answer} of {len(servers['items'])} answer; node {servers['leader']} leads, the lowest"
+    said = f"{answer} of {len(servers['items'])} reachable; leader: {servers['leader']}"
     return Cell(said, "yellow" if silent else "green")
 
 
@@ -214,14 +220,14 @@ def _print(found: dict[str, Any]) -> None:
     is_known = found["beats_per_second"] is not None
     connected = f", {workers['connected']} connected" if is_known else ""
     beats = f"{found['beats_per_second']}/s, at most {found['max_heartbeats_per_second']}/s"
-    unknown = Cell("not known here; ask the server that leads")
+    unknown = Cell("not known here; ask the leader")
     server = (
         f"{found['node_id']} ({found['role']}, term {found['term']}), version {found['version']},"
         f" up {text.span(found['uptime_ms'])}"
     )
     output.facts(
         [
-            ("health", Cell(", ".join(reasons), "yellow") if reasons else Cell("well", "green")),
+            ("health", Cell(_reasons(reasons), "yellow") if reasons else Cell("ok", "green")),
             ("cluster", Cell(found["cluster_id"])),
             ("server", Cell(server)),
             *([("servers", _quorum(servers))] if servers["items"] else []),

@@ -124,7 +124,7 @@ class _Reader:
 
     def _said(self) -> str:
         character = self._text[self._at : self._at + 1]
-        return f"not JSON, {character!a} stands here" if character else "the text ends early"
+        return f"invalid JSON at {character!a}" if character else "unexpected end of JSON"
 
     def _here(self) -> int:
         self._line += self._text.count("\n", self._counted, self._at)

@@ -40,7 +40,7 @@ def test_peers_are_listed_with_who_leads(zlayerd: Zlayerd, cluster: FakeCluster)
 
 def test_without_a_leader_the_list_says_so(zlayerd: Zlayerd, cluster: FakeCluster) -> None:
     cluster.state.refusal = NoLeader("there is currently no leader")
-    assert "no server leads" in zlayerd("raft", "peers").err
+    assert "has no leader" in zlayerd("raft", "peers").err
 
 
 def test_a_server_is_added(zlayerd: Zlayerd, cluster: FakeCluster) -> None:
@@ -99,7 +99,7 @@ def test_the_feature_level_is_shown_held_and_released(
 
 
 def test_leadership_is_handed_over(zlayerd: Zlayerd, cluster: FakeCluster) -> None:
-    assert zlayerd("raft", "transfer-leadership", "--to", "2").out == "server 2 leads\n"
+    assert zlayerd("raft", "transfer-leadership", "--to", "2").out == "server 2 is the leader\n"
     assert cluster.state.asked == [{"transfer": {"to": 2}}]
 
 
@@ -107,7 +107,7 @@ def test_leadership_is_handed_over(zlayerd: Zlayerd, cluster: FakeCluster) -> No
     ("error", "code", "says"),
     [
         (MembershipChangeRefused("server 9 is not a member", code="not_member"), 1, "not a member"),
-        (NoLeader("there is currently no leader"), 6, "no server leads"),
+        (NoLeader("there is currently no leader"), 6, "has no leader"),
         (NoQuorum("2 of 2 servers must answer"), 6, "raft recover"),
         (
             MembershipChangeRefused("server 2 does not", code="too_few_answer"),

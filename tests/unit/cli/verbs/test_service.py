@@ -196,7 +196,7 @@ def test_wait_names_what_it_waited_for(
 ) -> None:
     services.progress = [{"phase": "rolling", "message": "health of web.1, 9 s of 300 s"}]
     done = zlayerd("service", "apply", "-f", file, "--wait", "--timeout", "0s", code=1)
-    assert "web is not done within 0ms: health of web.1, 9 s of 300 s" in done.err
+    assert "timed out after 0ms waiting for web: health of web.1, 9 s of 300 s" in done.err
     assert "hint: the cluster keeps trying" in done.err
 
 
@@ -269,7 +269,7 @@ def test_wait_tells_of_a_server_that_was_killed(
     assert told.splitlines()[-4:-1] == [
         f"{refused}; trying again",
         "not applied: mail",
-        f"error: web: after 0ms it is not known whether it is done: {refused}",
+        f"error: timed out after 0ms waiting for web, whose status is unknown: {refused}",
     ]
 
 
@@ -282,7 +282,7 @@ def test_wait_tells_of_a_server_that_is_paused(zlayerd: Zlayerd, file: Path) -> 
         apply = ("service", "apply", "-f", file, "--wait", "--timeout", "1s", "--addr", addr)
         told = zlayerd(*apply, code=1).err
     assert told.count("trying again") == 1
-    assert "error: web: after 1s it is not known whether it is done: " in told
+    assert "error: timed out after 1s waiting for web, whose status is unknown: " in told
     assert "did not answer within 1 s" in told
 
 
@@ -428,5 +428,8 @@ def test_other_changes_wait_as_well(zlayerd: Zlayerd, services: FakeServices) ->
     assert done.err.endswith("web: done, 2 of 2 ready\n")
     services.views["web"]["ready"] = 1
     wait = ("--wait", "--timeout", "0s")
-    assert "web is not done within 0ms" in zlayerd("service", "scale", "web=+1", *wait, code=1).err
+    assert (
+        "timed out after 0ms waiting for web"
+        in zlayerd("service", "scale", "web=+1", *wait, code=1).err
+    )
     assert "--wait" in zlayerd("service", "rebalance", "web", "--dry-run", "--wait", code=2).err

@@ -17,12 +17,12 @@ def test_at_a_glance(zlayerd: Zlayerd, cluster: FakeCluster) -> None:
     cluster.state.add_node(1000, "w00")
     cluster.state.add_node(1001, "w01", "Draining")
     facts = dict(zlayerd("status").rows)
-    assert facts["health"] == "well"
+    assert facts["health"] == "ok"
     assert facts["server"] == "1 (leader, term 3), version 0.1.0, up 2h5m"
     assert facts["workers"] == "2, 2 connected"
     assert facts["states"] == "1 Ready, 1 Draining"
     assert facts["heartbeats"] == "2/s, at most 50/s"
-    assert facts["servers"] == "1 of 1 answer, 1 needed; server 1 leads"
+    assert facts["servers"] == "1 of 1 reachable, 1 needed; leader: 1"
     assert facts["commit"] == "p50 0.4ms, p99 1.2ms"
     assert facts["fsync"] == "p50 0.3ms, p99 0.9ms"
 
@@ -35,8 +35,8 @@ def test_a_follower_says_what_it_does_not_know(
     monkeypatch.setattr(cluster.state, "status", lambda: follower)
     facts = dict(zlayerd("status").rows)
     assert facts["workers"] == "1"
-    assert facts["heartbeats"] == facts["ttl"] == "not known here; ask the server that leads"
-    told = "not checked: whether expiry is held; ask server 1, which leads\n"
+    assert facts["heartbeats"] == facts["ttl"] == "not known here; ask the leader"
+    told = "not checked: whether lease expiry is held; ask the leader, server 1\n"
     assert zlayerd("status", "--check").err == told
 
 
@@ -50,7 +50,7 @@ def test_a_quorum_at_a_glance(zlayerd: Zlayerd, cluster: FakeCluster) -> None:
     ]
     servers["leader"] = 2
     done = zlayerd("status", "--check", code=3)
-    said = "2 of 3 answer, 2 needed; server 2 leads, 1 learning"
+    said = "2 of 3 reachable, 2 needed; leader: 2; non-voters: 1"
     assert dict(done.rows)["servers"] == said
     assert done.err == "degraded: server 3 does not answer\n"
     servers["joining"] = [{"id": 5, "raft_addr": "10.0.0.5:3671"}]
@@ -60,8 +60,9 @@ def test_a_quorum_at_a_glance(zlayerd: Zlayerd, cluster: FakeCluster) -> None:
     del servers["joining"]
     servers["leader"] = None
     done = zlayerd("status", "--check", code=3)
-    assert dict(done.rows)["servers"] == "none of 3 leads: 2 have to answer each other"
-    assert done.err == "degraded: no server leads\n"
+    assert dict(done.rows)["servers"] == "no leader: an election needs 2 of 3 servers"
+    assert done.err == "degraded: there is no leader\n"
+    assert dict(done.rows)["health"] == "there is no leader"
 
 
 @pytest.mark.parametrize("form", ["json", "yaml"])
@@ -167,4 +168,4 @@ def test_wait_lasts_until_the_leader_answers(
         return ask(request)
 
     monkeypatch.setattr(cluster.state.services, "ask", refuse_at_first)
-    assert dict(zlayerd("status", "--wait", "60s").rows)["health"] == "well"
+    assert dict(zlayerd("status", "--wait", "60s").rows)["health"] == "ok"

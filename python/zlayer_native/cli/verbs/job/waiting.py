@@ -107,7 +107,7 @@ def report(job: Mapping[str, Any]) -> bool:
 
 
 def _late(name: str, timeout: float, state: str) -> ApiError:
-    message = f"{name} is not done within {text.span(timeout * 1000)}: {state}"
+    message = f"timed out after {text.span(timeout * 1000)} waiting for {name}: {state}"
     hint = f"the run continues; `zlayerd job ps {name}` shows its tasks"
     return ApiError(message, code="timeout", hint=hint)
 

@@ -60,7 +60,7 @@ def _print(seen: dict[str, Any]) -> None:
         gives_way=("LAG", "API"),
     )
     if seen.get("leader") is None:
-        output.note("no server leads: this is the local view of the server that answered")
+        output.note("the cluster has no leader; this is the local view of the server that answered")
     if seen.get("is_changing"):
         output.note("the members are being changed")
     for told in seen.get("notes", ()):
@@ -269,4 +269,4 @@ def transfer_leadership(
     """
     with remote.connect() as api:
         answer = api.post(f"{RAFT}/leader", {} if to is None else {"to": to})
-    output.outcome(form, answer, answer["leader"], f"server {answer['leader']} leads")
+    output.outcome(form, answer, answer["leader"], f"server {answer['leader']} is the leader")

@@ -168,8 +168,8 @@ def _late(name: str, timeout: float, found: dict[str, Any] | None, trouble: str)
     """Make the error of a wait that was too short."""
     span = text.span(timeout * 1000)
     if found is None:
-        message = f"{name}: after {span} it is not known whether it is done: {trouble}"
+        message = f"timed out after {span} waiting for {name}, whose status is unknown: {trouble}"
     else:
-        message = f"{name} is not done within {span}: {rollout.awaited(found)}"
+        message = f"timed out after {span} waiting for {name}: {rollout.awaited(found)}"
     hint = f"the cluster keeps trying; `zlayerd service ps {name}` shows its replicas"
     return ApiError(message, code="timeout", hint=hint)

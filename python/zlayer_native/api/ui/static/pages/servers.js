@@ -21,11 +21,11 @@ export function quorum({ status, servers: { total, voters }, mode }, members = s
   if (mode === "static") {
     // They are the nodes, and are reported as missing there.
     const answering = status.workers.Ready + status.workers.Draining;
-    return { total, answering, missing: 0, note: `Node ${status.leader} leads, without a vote` };
+    return { total, answering, missing: 0, note: `Node ${status.leader} is the leader (static mode)` };
   }
   const silent = members.filter((member) => member.id !== status.leader && isSilent(member));
   const spare = voters - silent.filter((member) => member.voter).length - (Math.floor(voters / 2) + 1);
-  const note = `Server ${status.leader} leads; ${spare > 0 ? `can lose ${spare}` : "can't lose any"}`;
+  const note = `Server ${status.leader} is the leader; ${spare > 0 ? `can lose ${spare}` : "can't lose any"}`;
   return { total, answering: total - silent.length, missing: silent.length, note };
 }
 
@@ -47,7 +47,7 @@ const transfer = (member) => ({
   title: `Make ${nameOf(member)} the leader?`,
   text: "Changes wait for a moment while the leadership moves. Workers and replicas are not affected.",
   command: () => command("raft", "transfer-leadership", "--to", member.id),
-  run: async () => `Server ${(await request("raft/leader", { method: "POST", body: { to: member.id } })).leader} leads.`,
+  run: async () => `Server ${(await request("raft/leader", { method: "POST", body: { to: member.id } })).leader} is now the leader.`,
 });
 
 function contact(member, leader) {
