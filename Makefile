@@ -258,7 +258,7 @@ bench-lock-storm: build-release etcd ## 1,000 clients on one lock while holders 
 	$(BIN)/python benches/peers/lock_storm.py
 
 .PHONY: bench-bars
-bench-bars: build-release ## What needs no other store, five times each; takes 90 minutes, and needs root, strace and liburing-dev
+bench-bars: build-release ## What needs no other store, five times each; takes two and a half hours, and needs root, strace and liburing-dev
 	$(BIN)/python benches/repeated.py
 	BENCH_RESULTS=benches/results $(BIN)/pytest -q -m slow -k 'whole and not busy' tests/cluster/faults/test_failover.py tests/cluster/faults/test_swarm_failover.py
 

@@ -28,6 +28,8 @@ from tests.harness import ZLAYERD, eventually  # noqa: E402 - after the path is 
 SERVER, SWARM = 1, 2
 #: Longest time between two keepalive probes, in the largest fleets. Cuts are spread over it.
 PROBE_CYCLE_SECS = 7.5
+#: Time between two checks for a pause of the machine.
+PAUSE_CHECK_SECS = 0.1
 #: Dropped on arrival at each end: a sender's kernel would notice a drop of its own, and repeat it.
 LOSS = """
 table inet loss {{
@@ -70,6 +72,19 @@ def cut_off(server: OneServer, network: Network, hosts: dict[str, int]) -> list[
     return [round(at - began[name], 2) for name, at in suspects().items() if name in hosts]
 
 
+def longest_pause(until: float) -> float:
+    """Sleep until a monotonic time; return the most seconds by which a wake-up was late.
+
+    The kernel times its keepalive probes instead of counting them. If the whole machine stands
+    still for 5 s, a single lost probe therefore ends a connection.
+    """
+    longest = 0.0
+    while (before := time.monotonic()) < until:
+        time.sleep(PAUSE_CHECK_SECS)
+        longest = max(longest, time.monotonic() - before - PAUSE_CHECK_SECS)
+    return round(longest, 2)
+
+
 def main() -> None:
     """Measure, and print the result."""
     parser = argparse.ArgumentParser(description=__doc__)
@@ -97,20 +112,23 @@ def main() -> None:
                 within=600,
                 what="all workers are Ready",
             )
-            after, end = server.revision(), time.monotonic() + args.seconds
+            after, began, end = server.revision(), time.time(), time.monotonic() + args.seconds
             drop(network, SWARM, "", args.percent)
             drop(network, SERVER, f"ip saddr {address(SWARM)}", args.percent)
             gone = cut_off(server, network, real)
-            time.sleep(max(0, end - time.monotonic()))
+            pause = longest_pause(end)
             swarm.check()
             events = [one for one in server.events(after) if one["kind"] == "suspect"]
-            false = [one["detail"] for one in events if one["node_name"] not in real]
+            false = [one for one in events if one["node_name"] not in real]
             lost = dropped(network, SERVER) + dropped(network, SWARM)
     result = {
         **vars(args),
         "packets_dropped": lost,
         "false_suspects": len(false),
-        "their_causes": false[:5],
+        "their_causes": [
+            f"at {one['at_ms'] / 1000 - began:.1f} s: {one['detail']}" for one in false[:50]
+        ],
+        "longest_pause_s": pause,
         "host_gone_s": gone,
         "host_gone_median_s": statistics.median(gone) if gone else None,
     }

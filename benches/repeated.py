@@ -52,7 +52,7 @@ BENCHES = {
     ),
     "lossy-network": Bench(
         "false suspects among 1,000 workers at 2 % packet loss, and dead hosts among them",
-        "python benches/lossy_network.py --seconds 600",
+        "python benches/lossy_network.py --seconds 3600",
         repeats=1,
     ),
     "lossy-ten-thousand": Bench(
