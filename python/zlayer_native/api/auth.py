@@ -134,11 +134,20 @@ class ApiTokens:
         """
         try:
             document = json.loads(text)
-            if document["version"] != 1 or len(document["tokens"]) > _TOKENS_MAX:
-                raise ValueError("the API token file has an unknown version or too many tokens")
+            if document["version"] != 1:
+                raise _invalid_file("its version is not 1")
+            if len(document["tokens"]) > _TOKENS_MAX:
+                raise _invalid_file(f"it has more than {_TOKENS_MAX} tokens")
             return cls([_token_of(item) for item in document["tokens"]])
         except (ValueError, KeyError, TypeError, AttributeError, RecursionError) as error:
-            raise IdentityError(f"not a valid API token file: {type(error).__name__}") from error
+            # The error's own text could quote the file.
+            raise _invalid_file(
+                "expected JSON with version and tokens, and a name, scope and sha256 for each token"
+            ) from error
+
+
+def _invalid_file(why: str) -> IdentityError:
+    return IdentityError(f"not a valid API token file: {why}")
 
 
 def _token_of(item: dict[str, object]) -> ApiToken:

@@ -72,7 +72,7 @@ def _check_encoding(content: bytes, key: ec.EllipticCurvePublicKey) -> None:
         raise _refused("the signature is not ecdsa-with-SHA256")
     # The first byte of a bit string counts its unused bits; a signature has none.
     if not signature.startswith(b"\0"):
-        raise _refused("the signature has unused bits")
+        raise _refused("the signature is malformed: its bit string has unused bits")
 
 
 def _refused(why: str) -> InvalidRequest:

@@ -90,7 +90,7 @@ def _text(value: object, expected: str = "text") -> str:
 def _line(value: object) -> str:
     text = _text(value)
     if not text or not text.isprintable() or len(text.encode()) > _TEXT_BYTES_MAX:
-        raise field_error(f"got {shown(value)}", f"1..{_TEXT_BYTES_MAX} printable bytes")
+        raise field_error(f"got {shown(value)}", f"printable text of 1 to {_TEXT_BYTES_MAX} bytes")
     return text
 
 

@@ -53,7 +53,7 @@ pub(crate) fn certificates(
         .collect::<Result<_, _>>()
         .map_err(|error| NodeError::Identity(format!("{what}: {error}")))?;
     if certificates.is_empty() {
-        return Err(NodeError::Identity(format!("{what}: no certificate in it")));
+        return Err(NodeError::Identity(format!("{what}: no certificate in the PEM text")));
     }
     Ok(certificates)
 }

@@ -143,3 +143,17 @@ async def test_taking_a_token_out_of_the_file_revokes_it(tmp_path: Path) -> None
         assert (await api.client.get(NODES, headers=headers)).status_code == 200
         path.write_text(ApiTokens([]).to_json())
         assert problem(await api.client.get(NODES, headers=headers), 401) == "not_authenticated"
+
+
+@pytest.mark.parametrize(
+    ("text", "why"),
+    [
+        ('{"version": 2, "tokens": []}', "its version is not 1"),
+        (f'{{"version": 1, "tokens": {[0] * 257}}}', "it has more than 256 tokens"),
+        ('{"version": 1, "tokens": [{}]}', "expected JSON with version and tokens"),
+    ],
+    ids=["version", "count", "token"],
+)
+def test_the_error_says_what_is_wrong_with_the_file(text: str, why: str) -> None:
+    with pytest.raises(IdentityError, match=f"^not a valid API token file: {why}"):
+        ApiTokens.from_json(text)

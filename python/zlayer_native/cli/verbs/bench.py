@@ -303,7 +303,7 @@ def watches(
 
 @app.command("raft-server", hidden=True)
 def raft_server(
-    file: Annotated[Path, typer.Argument(help="The core's options, as JSON.")],
+    file: Annotated[Path, typer.Argument(help="JSON file with the server's options.")],
 ) -> None:
     """Run a server of `bench raft` for the parent process."""
     from zlayer_native.bench.raft_server import run

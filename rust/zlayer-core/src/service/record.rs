@@ -238,7 +238,8 @@ impl ServiceRecord {
         let mut fences: Vec<u64> = Vec::new();
         for (slot, record) in &self.slots {
             if record.replicas.is_empty() || record.replicas.len() > REPLICAS_PER_SLOT {
-                return Err(format!("slot {slot} has {} replicas", record.replicas.len()));
+                let count = record.replicas.len();
+                return Err(format!("slot {slot} has {count} replicas; expected 1 or 2"));
             }
             if !record.replicas.is_sorted_by_key(|replica| replica.fence) {
                 return Err(format!("slot {slot}: fences out of order"));

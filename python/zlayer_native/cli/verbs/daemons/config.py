@@ -94,7 +94,7 @@ def show(
 ) -> None:
     """Show the effective configuration: the file, the ZLAYER_ variables and the defaults.
 
-    Without a mode, it shows the one that `zlayerd server` would run: worker-tier.
+    If no mode is set, the output uses worker-tier, the default of `zlayerd server`.
 
     The output contains no secrets. A token given in place of a path is rejected and not printed.
 
