@@ -114,12 +114,7 @@ async fn accept(
         let (socket, address) = listener.accept(&shared.sessions.metrics.port).await;
         shared.sessions.metrics.accepted.add(1);
         let handshake = shared.port.handshakes.admit(address.ip());
-        shards.spawn(serve(
-            Arc::clone(&shared.port),
-            Arc::clone(&services),
-            socket,
-            address,
-            handshake,
-        ));
+        let (port, services) = (Arc::clone(&shared.port), Arc::clone(&services));
+        shards.spawn(|load| serve(port, services, socket, address, handshake, load));
     }
 }

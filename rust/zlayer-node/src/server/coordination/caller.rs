@@ -91,7 +91,8 @@ impl Caller {
 
     /// Remember that the caller holds or awaits the lock with this fence.
     pub(super) fn note_acquired(&self, fence: u64) {
-        let mut fences = self.connection.acquired.lock().unwrap_or_else(PoisonError::into_inner);
+        let acquired = &self.connection.extras().acquired;
+        let mut fences = acquired.lock().unwrap_or_else(PoisonError::into_inner);
         fences.insert(fence);
         if fences.len() > ACQUIRED_MAX {
             fences.pop_first();
@@ -100,7 +101,8 @@ impl Caller {
 
     /// Forget a fence; return whether the caller got it on this connection.
     pub(super) fn take_acquired(&self, fence: u64) -> bool {
-        self.connection.acquired.lock().unwrap_or_else(PoisonError::into_inner).remove(&fence)
+        let acquired = &self.connection.extras().acquired;
+        acquired.lock().unwrap_or_else(PoisonError::into_inner).remove(&fence)
     }
 
     /// As [`Caller::check`], for a lock.
@@ -174,7 +176,7 @@ impl Caller {
     /// Wait until the connection has room for so many transactions of a batch; it is theirs until the result is dropped.
     pub(super) async fn make_room(&self, transactions: usize) -> Option<SemaphorePermit<'_>> {
         // The semaphore is never closed.
-        self.connection.batched.acquire_many(transactions as u32).await.ok()
+        self.connection.extras().batched.acquire_many(transactions as u32).await.ok()
     }
 
     /// Return why the connection ends, if it does.

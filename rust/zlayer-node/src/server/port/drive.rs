@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use tokio::time::{Instant, Sleep, sleep_until};
 
-use super::nudge::Nudge;
 use super::transport::Transport;
 use crate::limits::Permit;
 use crate::refusal::SessionRefusal;
@@ -41,8 +40,7 @@ pub(crate) struct ConnectionDriver<T> {
     sessions: Arc<Sessions>,
     connection: Arc<Connection>,
     transport: T,
-    nudge: Arc<Nudge>,
-    /// Waker of `nudge`, with which transport and timer are polled.
+    /// Waker of `connection`, with which transport and timer are polled.
     waker: Waker,
     timer: Pin<Box<Sleep>>,
     phase: TimerPhase,
@@ -58,8 +56,7 @@ impl<T: Transport> ConnectionDriver<T> {
         transport: T,
         permit: Permit,
     ) -> Self {
-        let nudge = Arc::new(Nudge::default());
-        let waker = Waker::from(Arc::clone(&nudge));
+        let waker = Waker::from(Arc::clone(&connection));
         let (ends_at, ends_why) = end_of_life(&sessions, &connection);
         let timer =
             Box::pin(sleep_until(Instant::now() + sessions.common.limits.first_request_timeout()));
@@ -67,7 +64,6 @@ impl<T: Transport> ConnectionDriver<T> {
             sessions,
             connection,
             transport,
-            nudge,
             waker,
             timer,
             phase: TimerPhase::Idle,
@@ -79,8 +75,6 @@ impl<T: Transport> ConnectionDriver<T> {
 
     /// Poll transport and timer once; ready when the connection has ended.
     fn round(&mut self) -> Poll<()> {
-        // In each round: a wake-up takes the waker away, also one that comes during a poll.
-        self.connection.register(&self.waker);
         let cx = &mut Context::from_waker(&self.waker);
         if self.transport.poll(cx, &self.connection).is_ready() {
             return Poll::Ready(());
@@ -130,12 +124,12 @@ impl<T: Transport> Future for ConnectionDriver<T> {
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
         let this = &mut *self;
-        this.nudge.begin(cx.waker());
+        this.connection.nudge.begin(cx.waker());
         for _ in 0..ROUNDS_MAX {
             if this.round().is_ready() {
                 return Poll::Ready(());
             }
-            if this.nudge.rest() {
+            if this.connection.nudge.rest() {
                 return Poll::Pending;
             }
         }
@@ -150,6 +144,7 @@ impl<T> Drop for ConnectionDriver<T> {
             let (node_id, address) = (self.connection.node_id, self.connection.address);
             tracing::warn!(node_id, %address, why = %limit, "a connection was closed at a limit");
         }
+        self.connection.nudge.release();
         self.sessions.registry.remove(&self.connection);
         self.sessions.metrics.connections_closed.add(1);
     }

@@ -5,7 +5,6 @@ pub(super) mod connection_service;
 pub(super) mod drive;
 mod grpc;
 pub(super) mod joins;
-mod nudge;
 pub(super) mod serve;
 pub(super) mod shards;
 pub(super) mod sni;

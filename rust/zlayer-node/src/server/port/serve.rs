@@ -2,7 +2,6 @@
 //! or splices it to the Enrollment service.
 
 use std::net::{SocketAddr, TcpStream};
-use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -11,6 +10,7 @@ use super::compact::Compact;
 use super::connection_service::{ConnectionService, PortServices};
 use super::drive::ConnectionDriver;
 use super::grpc::Grpc;
+use super::shards::Load;
 use super::state::Port;
 use super::tls_socket::TlsSocket;
 use super::transport::WorkerSocket;
@@ -32,33 +32,22 @@ enum Routed {
     Join(tokio::net::TcpStream, Vec<u8>),
 }
 
-/// The future that drives a worker's connection.
-type Driver = Pin<Box<dyn Future<Output = ()> + Send>>;
-
-/// Serve one accepted socket until it is closed.
-pub(crate) fn serve(
+/// Serve one accepted socket until it is closed, or until a worker's connection has a task of its own.
+pub(crate) async fn serve(
     port: Arc<Port>,
     services: Arc<PortServices>,
     socket: TcpStream,
     address: SocketAddr,
     handshake: Handshake,
-) -> impl Future<Output = ()> + Send + use<> {
-    // Boxed, so that the task of a connected worker does not keep room for these arguments.
-    let opening = Box::pin(async move {
-        // Boxed too: the handshake's state is large, and a join does not need it.
-        match Box::pin(route_and_handshake(&port, socket, address, handshake)).await? {
-            Routed::Worker(socket, identity) => admit(&port, services, socket, identity, address),
-            Routed::Join(socket, first) => {
-                Box::pin(join(&port, socket, first, address)).await;
-                None
-            }
+    load: Load,
+) {
+    // Boxed: the states of a handshake and of a join are large, and neither needs the other's.
+    match Box::pin(route_and_handshake(&port, socket, address, handshake)).await {
+        Some(Routed::Worker(socket, identity)) => {
+            admit(&port, services, socket, identity, address, load);
         }
-    });
-    async move {
-        let driver = opening.await;
-        if let Some(driver) = driver {
-            driver.await;
-        }
+        Some(Routed::Join(socket, first)) => Box::pin(join(&port, socket, first, address)).await,
+        None => {}
     }
 }
 
@@ -145,18 +134,18 @@ async fn tls_handshake(
     )
 }
 
-/// Register a worker's connection, if the limits allow one more, and make the future that drives it. Boxed: it is most
-/// of the memory of a connected worker, and is never moved.
+/// Register a worker's connection, if the limits allow one more, and start the task that drives it.
 fn admit(
     port: &Port,
     services: Arc<PortServices>,
     socket: Box<WorkerSocket>,
     identity: WorkerIdentity,
     address: SocketAddr,
-) -> Option<Driver> {
+    load: Load,
+) {
     let Some(permit) = port.connections.admit(address.ip()) else {
         port.sessions.metrics.port.refused_connections.add("connections");
-        return None;
+        return;
     };
     let (id, state) = (port.sessions.registry.next_id(), socket.get_ref().state());
     let connection = Arc::new(Connection::new(id, identity, address, state));
@@ -193,14 +182,14 @@ fn admit(
     let caller = CallSource { connection: Arc::clone(&connection), usage };
     let service = ConnectionService::new(services, caller);
     let sessions = Arc::clone(&port.sessions);
-    Some(if socket.alpn_protocol() == Some(tls::COMPACT_ALPN) {
+    if socket.alpn_protocol() == Some(tls::COMPACT_ALPN) {
         sessions.metrics.compact_connections.add(1);
         let compact = Compact::new(&sessions, *socket, service);
-        Box::pin(ConnectionDriver::new(sessions, connection, compact, permit))
+        load.continue_with(ConnectionDriver::new(sessions, connection, compact, permit));
     } else {
         let grpc = Grpc::new(&sessions, *socket, service);
-        Box::pin(ConnectionDriver::new(sessions, connection, grpc, permit))
-    })
+        load.continue_with(ConnectionDriver::new(sessions, connection, grpc, permit));
+    }
 }
 
 /// Splice a connection to the Enrollment service, if the limits allow.

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread::JoinHandle;
 
+use futures_util::FutureExt;
 use tokio::runtime::{Builder, Handle};
 use tokio_util::sync::CancellationToken;
 
@@ -26,7 +27,15 @@ struct Shard {
 }
 
 /// Counts a socket on its thread until dropped.
-struct Load(Arc<AtomicUsize>);
+pub(crate) struct Load(Arc<AtomicUsize>);
+
+impl Load {
+    /// Go on serving the socket in a new task on this thread, so that the memory of the present task is freed.
+    pub(crate) fn continue_with(self, serve: impl Future<Output = ()> + Send + 'static) {
+        // Not an async block, which would hold the future twice.
+        tokio::spawn(serve.map(move |()| drop(self)));
+    }
+}
 
 impl Drop for Load {
     fn drop(&mut self) {
@@ -54,16 +63,15 @@ impl Shards {
         Ok(started)
     }
 
-    /// Run a socket's future on the thread that serves the fewest sockets.
-    pub(crate) fn spawn(&self, serve: impl Future<Output = ()> + Send + 'static) {
+    /// Run a socket's future on the thread that serves the fewest sockets. It has to keep its [`Load`] while the socket is open.
+    pub(crate) fn spawn<F: Future<Output = ()> + Send + 'static>(
+        &self,
+        serve: impl FnOnce(Load) -> F,
+    ) {
         let least = self.shards.iter().min_by_key(|shard| shard.load.load(Ordering::Relaxed));
         let Some(shard) = least else { return };
         shard.load.fetch_add(1, Ordering::Relaxed);
-        let load = Load(Arc::clone(&shard.load));
-        shard.handle.spawn(async move {
-            let _load = load;
-            serve.await;
-        });
+        shard.handle.spawn(serve(Load(Arc::clone(&shard.load))));
     }
 }
 

@@ -3,10 +3,9 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
-use std::task::Waker;
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::task::Wake;
 
-use futures_util::task::AtomicWaker;
 use tokio::sync::Semaphore;
 use zlayer_core::liveness::{ConnectionEnd, SessionId};
 use zlayer_core::record::NodeId;
@@ -15,6 +14,7 @@ use zlayer_core::time::{MonoMs, UnixMs};
 use zlayer_wire::v1::{LogRequest, Resources};
 
 use super::meter::SocketState;
+use super::nudge::Nudge;
 use crate::limits::SharedRate;
 use crate::options::ServerLimits;
 use crate::peer_identity::WorkerIdentity;
@@ -61,20 +61,38 @@ pub(crate) struct Connection {
     host_watched: AtomicBool,
     /// Whether its watch is to send a message, to find out if the host is there.
     probe: AtomicBool,
-    /// Requests for output that its watch has not sent yet.
-    log_requests: Mutex<VecDeque<LogRequest>>,
     /// Number of streams that keep the connection open.
     held_open: AtomicU32,
     /// Whether calls on locks and values were made.
     makes_calls: AtomicBool,
     /// Whether one was made since the timer was set.
     called: AtomicBool,
+    /// Made at the first use.
+    extras: OnceLock<Box<Extras>>,
+    /// Wakes the task that drives the connection.
+    pub(crate) nudge: Nudge,
+}
+
+/// The state of a connection that heartbeats and assignments do not need.
+#[derive(Debug)]
+pub(crate) struct Extras {
+    /// Requests for output that its watch has not sent yet.
+    log_requests: Mutex<VecDeque<LogRequest>>,
     /// Room for the transactions of its batches that are being carried out.
     pub(crate) batched: Semaphore,
     /// Fences of the locks that were acquired on it, and not released.
     pub(crate) acquired: Mutex<BTreeSet<u64>>,
-    /// Waker of the task that drives the connection.
-    waker: AtomicWaker,
+}
+
+/// A connection is the waker of its own socket, timers and streams.
+impl Wake for Connection {
+    fn wake(self: Arc<Self>) {
+        self.nudge.wake();
+    }
+
+    fn wake_by_ref(self: &Arc<Self>) {
+        self.nudge.wake();
+    }
 }
 
 impl Connection {
@@ -107,21 +125,30 @@ impl Connection {
             assignments_changed: AtomicBool::new(false),
             host_watched: AtomicBool::new(false),
             probe: AtomicBool::new(false),
-            log_requests: Mutex::default(),
             held_open: AtomicU32::new(0),
             makes_calls: AtomicBool::new(false),
             called: AtomicBool::new(false),
-            batched: Semaphore::new(BATCHED_MAX),
-            acquired: Mutex::default(),
-            waker: AtomicWaker::new(),
+            extras: OnceLock::new(),
+            nudge: Nudge::default(),
         }
+    }
+
+    /// Return the state for locks, batches and requests for output.
+    pub(crate) fn extras(&self) -> &Extras {
+        self.extras.get_or_init(|| {
+            Box::new(Extras {
+                log_requests: Mutex::default(),
+                batched: Semaphore::new(BATCHED_MAX),
+                acquired: Mutex::default(),
+            })
+        })
     }
 
     /// End every stream with this refusal, and close the connection soon after. The first call decides.
     pub(crate) fn end(&self, why: SessionRefusal) {
         let first = self.ending.compare_exchange(0, why as u8, Ordering::AcqRel, Ordering::Relaxed);
         if first.is_ok() {
-            self.waker.wake();
+            self.nudge.wake();
         }
     }
 
@@ -158,12 +185,7 @@ impl Connection {
 
     /// Wake the connection's task, because an answer has come.
     pub(crate) fn wake(&self) {
-        self.waker.wake();
-    }
-
-    /// Set the waker of the connection's task, which is woken by changes from outside.
-    pub(crate) fn register(&self, waker: &Waker) {
-        self.waker.register(waker);
+        self.nudge.wake();
     }
 
     /// Occupy the connection with a session; false if it has one.
@@ -212,7 +234,7 @@ impl Connection {
     /// Note that the node's leaving is durable.
     pub(crate) fn note_left(&self) {
         self.left.store(true, Ordering::Release);
-        self.waker.wake();
+        self.nudge.wake();
     }
 
     /// Whether the node's leaving is durable.
@@ -223,7 +245,7 @@ impl Connection {
     /// Note that the node's assignments have changed.
     pub(crate) fn note_assignments(&self) {
         self.assignments_changed.store(true, Ordering::Release);
-        self.waker.wake();
+        self.nudge.wake();
     }
 
     /// Whether the node's assignments may have changed since the last call.
@@ -240,7 +262,7 @@ impl Connection {
     /// Have its watch send a message that changes nothing, which the host has to acknowledge.
     pub(crate) fn ask_for_probe(&self) {
         self.probe.store(true, Ordering::Release);
-        self.waker.wake();
+        self.nudge.wake();
     }
 
     /// Whether a probe was asked for since the last call.
@@ -260,13 +282,14 @@ impl Connection {
 
     /// Have the node's watch ask for output of a replica.
     pub(crate) fn ask_for_logs(&self, request: LogRequest) {
-        self.log_requests.lock().unwrap_or_else(PoisonError::into_inner).push_back(request);
+        let requests = &self.extras().log_requests;
+        requests.lock().unwrap_or_else(PoisonError::into_inner).push_back(request);
         self.note_assignments();
     }
 
     /// Take the next request for output.
     pub(crate) fn next_log_request(&self) -> Option<LogRequest> {
-        self.log_requests.lock().unwrap_or_else(PoisonError::into_inner).pop_front()
+        self.extras.get()?.log_requests.lock().unwrap_or_else(PoisonError::into_inner).pop_front()
     }
 
     /// Note a call on locks or values.

@@ -20,7 +20,6 @@ const BATCH_MAX: usize = 1_000;
 
 /// A session on one of this server's connections.
 struct LocalSession {
-    node: NodeId,
     incarnation: u64,
     connection: Arc<Connection>,
     /// The present leader has been told of the session.
@@ -64,7 +63,8 @@ pub(crate) struct LocalSessions {
 
 #[derive(Default)]
 struct Inner {
-    sessions: HashMap<SessionId, LocalSession>,
+    /// Boxed: up to half of a table's slots are empty.
+    sessions: HashMap<SessionId, Box<LocalSession>>,
     /// A leader receives updates. Otherwise none are gathered: the next leader gets every session.
     is_relaying: bool,
     updates: RelaySessionsRequest,
@@ -91,7 +91,7 @@ impl Inner {
 fn opened(session: SessionId, entry: &LocalSession) -> OpenSession {
     OpenSession {
         session: session.0,
-        node_id: entry.node,
+        node_id: entry.connection.node_id,
         incarnation: entry.incarnation,
         goes_on: entry.flags.acked,
         address: entry.connection.address.to_string(),
@@ -116,7 +116,6 @@ impl LocalSessions {
     /// Add a session.
     pub(crate) fn open(&self, session: SessionId, incarnation: u64, connection: &Arc<Connection>) {
         let entry = LocalSession {
-            node: connection.node_id,
             incarnation,
             connection: Arc::clone(connection),
             announced: false,
@@ -124,7 +123,7 @@ impl LocalSessions {
             acks: VecDeque::new(),
             resources: None,
         };
-        self.inner().sessions.insert(session, entry);
+        self.inner().sessions.insert(session, Box::new(entry));
     }
 
     /// Note that this server, as the leader, has answered a session's newest report, and all that waited before it.
@@ -213,20 +212,20 @@ impl LocalSessions {
 
     /// The node of each session.
     pub(crate) fn nodes(&self) -> Vec<NodeId> {
-        self.inner().sessions.values().map(|entry| entry.node).collect()
+        self.inner().sessions.values().map(|entry| entry.connection.node_id).collect()
     }
 
     /// All sessions, for this server's own engine.
     pub(crate) fn all(&self) -> Vec<SessionInfo> {
         let inner = self.inner();
-        let info = |(session, entry): (&SessionId, &LocalSession)| SessionInfo {
+        let infos = inner.sessions.iter().map(|(session, entry)| SessionInfo {
             session: *session,
-            node: entry.node,
+            node: entry.connection.node_id,
             incarnation: entry.incarnation,
             flags: entry.flags,
             next_beat: entry.connection.next_beat(),
-        };
-        let mut all: Vec<_> = inner.sessions.iter().map(info).collect();
+        });
+        let mut all: Vec<_> = infos.collect();
         // Ids grow in the order of opening, and of two sessions of one node the newer one must come last.
         all.sort_unstable_by_key(|info| info.session);
         all

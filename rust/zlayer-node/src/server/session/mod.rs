@@ -11,6 +11,7 @@ pub(super) mod log_requests;
 pub(super) mod material_requests;
 pub(super) mod meter;
 pub(super) mod metrics;
+mod nudge;
 pub(super) mod registry;
 pub(super) mod remote_sessions;
 pub(crate) mod replica_connections;

@@ -26,20 +26,32 @@ const CATCH_UP_INTERVAL: Duration = Duration::from_millis(20);
 /// Looks until a revision counts as one that the cluster never had. Chosen: ten seconds.
 const CATCH_UP_LOOKS: u32 = 500;
 
+/// What a watch waits for before its first response.
+struct Opening {
+    /// Revision that the worker has seen.
+    last_revision: u64,
+    /// Done when this server has applied what the cluster had acknowledged before this watch began.
+    fresh: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
+    /// The next look, while this server is behind what the worker has seen, and the looks that are left.
+    catch_up: Option<(Pin<Box<Sleep>>, u32)>,
+}
+
+/// How far a watch has come.
+enum Progress {
+    /// Boxed: it lasts a moment, and the watch for hours.
+    Opening(Box<Opening>),
+    /// The revision that the worker has.
+    Sent(u64),
+}
+
 /// The assignments of one worker.
 pub(crate) struct AssignmentStream {
     sessions: Arc<Sessions>,
     connection: Arc<Connection>,
     deadline: Option<Pin<Box<Sleep>>>,
-    /// Revision that the worker has; none before the first response.
-    sent: Option<u64>,
-    last_revision: u64,
+    progress: Progress,
     /// Parts of a response that are to be sent.
     parts: VecDeque<WatchAssignmentsResponse>,
-    /// Done when this server has applied what the cluster had acknowledged before this watch began.
-    fresh: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
-    /// The next look, while this server is behind what the worker has seen, and the looks that are left.
-    catch_up: Option<(Pin<Box<Sleep>>, u32)>,
     /// Whether there may be requests for output.
     has_requests: bool,
     /// The servers that the worker was told of on this stream.
@@ -63,15 +75,13 @@ impl AssignmentStream {
         let deadline = deadline.map(Deadline::sleep);
         let fresh: Pin<Box<dyn Future<Output = ()> + Send>> =
             Box::pin(sessions.freshness.confirm());
+        let opening = Opening { last_revision, fresh: Some(fresh), catch_up: None };
         Self {
-            fresh: Some(fresh),
             sessions,
             connection,
             deadline,
-            sent: None,
-            last_revision,
+            progress: Progress::Opening(Box::new(opening)),
             parts: VecDeque::new(),
-            catch_up: None,
             has_requests: false,
             servers_sent: Arc::default(),
             renewals_seen: 0,
@@ -80,10 +90,19 @@ impl AssignmentStream {
         }
     }
 
+    /// Revision that the worker has; none before the first response.
+    fn sent(&self) -> Option<u64> {
+        match self.progress {
+            Progress::Opening(_) => None,
+            Progress::Sent(revision) => Some(revision),
+        }
+    }
+
     /// The next response, if there is one.
     fn next(&mut self, cx: &mut Context<'_>) -> Option<WatchAssignmentsResponse> {
         if self.first_release.is_some() {
-            return self.sent.replace(0).is_none().then(compat::no_assignments);
+            let before = std::mem::replace(&mut self.progress, Progress::Sent(0));
+            return matches!(before, Progress::Opening(_)).then(compat::no_assignments);
         }
         if self.parts.is_empty() && self.must_look(cx) {
             self.look();
@@ -101,7 +120,7 @@ impl AssignmentStream {
                 None => self.has_requests = false,
             }
         }
-        self.sent?;
+        self.sent()?;
         let list = &self.sessions.server_list;
         if self.connection.take_probe() || list.differs_from(&self.servers_sent) {
             let servers = list.load();
@@ -120,7 +139,7 @@ impl AssignmentStream {
 
     /// A response that leaves the assignments as they are.
     fn beside(&self, kind: Kind) -> WatchAssignmentsResponse {
-        let revision = self.sent.unwrap_or(0);
+        let revision = self.sent().unwrap_or(0);
         WatchAssignmentsResponse {
             revision,
             kind: Some(kind),
@@ -134,16 +153,16 @@ impl AssignmentStream {
     /// applied what the cluster has, and what the worker has seen, and not before the log has the worker's return. From then on
     /// the leader gives nothing of it to others.
     fn must_look(&mut self, cx: &mut Context<'_>) -> bool {
-        if self.sent.is_some() {
+        let Progress::Opening(opening) = &mut self.progress else {
             return self.connection.take_assignments_changed();
-        }
-        if let Some(fresh) = &mut self.fresh {
+        };
+        if let Some(fresh) = &mut opening.fresh {
             if fresh.as_mut().poll(cx).is_pending() {
                 return false;
             }
-            self.fresh = None;
+            opening.fresh = None;
         }
-        let looks = match &mut self.catch_up {
+        let looks = match &mut opening.catch_up {
             Some((next, looks)) => {
                 if next.as_mut().poll(cx).is_pending() {
                     return false;
@@ -157,30 +176,31 @@ impl AssignmentStream {
             let is_lost = matches!(liveness, Some(Liveness::Unreachable | Liveness::Left));
             (state.applied_index(), is_lost)
         });
-        if !is_lost && (applied >= self.last_revision || looks == 0) {
-            self.catch_up = None;
+        if !is_lost && (applied >= opening.last_revision || looks == 0) {
             return true;
         }
         let mut next = Box::pin(sleep(CATCH_UP_INTERVAL));
         // Registers the waker.
         let _ = next.as_mut().poll(cx);
-        self.catch_up = Some((next, looks.saturating_sub(1)));
+        opening.catch_up = Some((next, looks.saturating_sub(1)));
         false
     }
 
     fn look(&mut self) {
         // Before the state is read: what changes after that is noticed.
         self.connection.take_assignments_changed();
-        let (node, since) = (self.connection.node_id, self.sent);
+        let (since, is_first) = match &self.progress {
+            Progress::Opening(opening) => (opening.last_revision, true),
+            Progress::Sent(revision) => (*revision, false),
+        };
         let mut found = self.sessions.common.state.with_state(|state| {
             self.connection.expect_reports(state, &self.sessions.common.limits);
-            responses(state, node, since.unwrap_or(self.last_revision), since.is_none())
+            responses(state, self.connection.node_id, since, is_first)
         });
         if let Some(last) = found.last_mut() {
             last.source_address = self.connection.source_address();
-            self.sent = Some(last.revision);
         }
-        self.sent.get_or_insert(self.last_revision);
+        self.progress = Progress::Sent(found.last().map_or(since, |last| last.revision));
         self.has_requests = true;
         self.parts = found.into();
     }

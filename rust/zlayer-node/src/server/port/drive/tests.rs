@@ -1,4 +1,4 @@
-//! Tests of wake-ups that come while a connection's task is being polled.
+//! Tests of a connection's task: its size, and wake-ups that come while it is being polled.
 
 #![allow(clippy::unwrap_used)] // A test fails by panicking.
 
@@ -10,6 +10,7 @@ use hyper::rt::Executor;
 
 use super::*;
 use crate::server::coordination::service::coordination;
+use crate::server::port::compact::Compact;
 use crate::server::port::connection_service::{ConnectionService, PortServices};
 use crate::server::port::grpc::Grpc;
 use crate::server::port::tls_socket::tests::{connected_over, pair};
@@ -17,6 +18,7 @@ use crate::server::relay::forward::Forwarder;
 use crate::server::session::connection::{CallSource, NodeUsage};
 use crate::server::session::meter::Metered;
 use crate::server::session::service::control_plane;
+use crate::server::session::watch::AssignmentStream;
 use crate::server::shared::Shared;
 use crate::server::tests::Bench;
 
@@ -35,6 +37,17 @@ impl Wake for WakeCount {
     fn wake(self: Arc<Self>) {
         self.0.fetch_add(1, Ordering::Relaxed);
     }
+}
+
+/// Each worker pays for these. State that few connections need, or only at their start, belongs in a box.
+#[test]
+fn the_state_of_a_quiet_connection_stays_small() {
+    // tokio rounds a task up to a multiple of 128 bytes: this is the most that fits in 1,920.
+    let driver = size_of::<ConnectionDriver<Compact>>();
+    assert!(driver <= 1_808, "{driver}");
+    let (connection, watch) = (size_of::<Connection>(), size_of::<AssignmentStream>());
+    assert!(connection <= 168, "{connection}");
+    assert!(watch <= 104, "{watch}");
 }
 
 #[tokio::test]
@@ -62,7 +75,7 @@ async fn an_answer_during_a_poll_does_not_take_the_wake_up_of_the_next_one() {
     driver.transport.new_streams.execute(poll_fn(move |_| {
         if counted.fetch_add(1, Ordering::Relaxed) == 0 {
             // As another thread does that brings an answer of the leader.
-            answered.wake();
+            Connection::wake(&answered);
         }
         Poll::<()>::Pending
     }));

@@ -1,12 +1,11 @@
-//! A waker for futures that are polled inside another task: a wake-up during the poll makes the task poll them again,
-//! a later one wakes the task.
+//! Wake-ups of futures that are polled inside another task: one during the poll makes the task poll them again, a later
+//! one wakes the task.
 //!
 //! A beat passes from the connection to its stream and back. If each step woke the task through the runtime, it would
-//! be scheduled three times a beat; with this waker it only polls once more.
+//! be scheduled three times a beat; this way it only polls once more.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
-use std::task::{Wake, Waker};
+use std::task::Waker;
 
 use futures_util::task::AtomicWaker;
 
@@ -39,23 +38,25 @@ impl Nudge {
         }
         rests
     }
-}
 
-impl Wake for Nudge {
-    fn wake(self: Arc<Self>) {
-        self.wake_by_ref();
-    }
-
-    fn wake_by_ref(self: &Arc<Self>) {
+    /// Ask for another round, and wake the task if it sleeps.
+    pub(crate) fn wake(&self) {
         if self.state.swap(DIRTY, Ordering::AcqRel) == IDLE {
             self.task.wake();
         }
+    }
+
+    /// Let go of a task that has ended: its memory is freed only with its last waker.
+    pub(crate) fn release(&self) {
+        drop(self.task.take());
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
     use std::sync::atomic::AtomicUsize;
+    use std::task::Wake;
 
     use super::*;
 
@@ -72,15 +73,23 @@ mod tests {
     fn the_task_is_woken_only_from_rest() {
         let woken = Arc::new(Count::default());
         let task = Waker::from(Arc::clone(&woken));
-        let nudge = Arc::new(Nudge::default());
-        let inner = Waker::from(Arc::clone(&nudge));
+        let nudge = Nudge::default();
         nudge.begin(&task);
-        inner.wake_by_ref();
+        nudge.wake();
         assert!(!nudge.rest(), "woken from inside: one more round");
         assert!(nudge.rest());
         assert_eq!(woken.0.load(Ordering::Relaxed), 0);
-        inner.wake_by_ref();
-        inner.wake_by_ref();
+        nudge.wake();
+        nudge.wake();
         assert_eq!(woken.0.load(Ordering::Relaxed), 1, "woken from outside: once");
+    }
+
+    #[test]
+    fn a_task_that_has_ended_is_not_kept() {
+        let (task, nudge) = (Arc::new(Count::default()), Nudge::default());
+        nudge.begin(&Waker::from(Arc::clone(&task)));
+        assert_eq!(Arc::strong_count(&task), 2);
+        nudge.release();
+        assert_eq!(Arc::strong_count(&task), 1);
     }
 }
