@@ -75,7 +75,7 @@ def missing(members: MembersView, node_id: int, raft_addr: str) -> str:
         return ""
     if not members["items"]:
         return (
-            f"this server is no member yet: no server has reached it at {raft_addr}; can the others"
+            f"this server is not a member yet: no server has reached it at {raft_addr}; can the others"
             " connect there? If their cluster is formed already, add this one with `zlayerd raft"
             " add`, unless it joined with a token"
         )
@@ -85,7 +85,8 @@ def missing(members: MembersView, node_id: int, raft_addr: str) -> str:
         for item in members["items"]
         if item["id"] != node_id
     ]
-    return f"no server leads: this one needs a majority with {', '.join(others) or 'itself'}"
+    peers = ", ".join(others) or "itself"
+    return f"the cluster has no leader: this server needs a majority with {peers}"
 
 
 def unreachable_name(raft_addr: str) -> str:

@@ -42,7 +42,7 @@ def _quick(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def test_a_list(zlayerd: Zlayerd, services: FakeServices) -> None:
-    waits = "waiting for health of api.1, 41 s of 300 s"
+    waits = "health of api.1, 41 s of 300 s"
     services.add("api", phase="rolling", ready=1, pending=1, message=waits)
     header, first, second = zlayerd("service", "ls").rows
     assert header == ["NAME", "KIND", "STATE", "READY", "PENDING", "VERSION", "WAITS FOR"]
@@ -106,12 +106,12 @@ def test_inspect_shows_what_did_not_count_after_a_cut(
 def test_ps_says_where_replicas_are_and_why_some_are_not(
     zlayerd: Zlayerd, services: FakeServices
 ) -> None:
-    services.add("web", wanted=3, pending=1, message="waiting for room for web.2")
+    services.add("web", wanted=3, pending=1, message="a node for web.2")
     done = zlayerd("service", "ps", "web")
     assert done.rows[1][:4] == ["web.0", "w00", "healthy", "1m1s ago"]
     assert done.rows[1][6:8] == ["http=20001", "10.0.0.10"]
     assert done.rows[-1] == ["3", "memory", "memory: wants 8 GiB, free 3.1 GiB (node 1003)"]
-    assert "waiting for room for web.2\n1 of 3 replicas can't be placed\n" in done.err
+    assert "waiting for a node for web.2\n1 of 3 replicas can't be placed\n" in done.err
     assert "no workers" not in done.err
     why = zlayerd("service", "ps", "web", "--why").rows
     assert why[-1] == ["1003", "w03", "memory", "memory: wants 8 GiB, free 3.1 GiB"]
@@ -314,7 +314,7 @@ def test_diff_compares_with_every_default(
         "-  http: auto",
         "+  http: 80",
     ]
-    assert done.err == "web: not as in the file\n"
+    assert done.err == "the cluster differs from the file: web\n"
     assert services.changes == []
 
 

@@ -120,7 +120,7 @@ def replicas(form: Format, service: Mapping[str, Any]) -> None:
 def _draw_replicas(service: Mapping[str, Any], wide: bool) -> None:
     _REPLICAS.draw(service["replicas"], wide)
     for awaited in service["waits"]:
-        output.note(awaited)
+        output.note(f"waiting for {awaited}")
     if service["pending"]:
         output.note(f"{service['pending']} of {service['wanted']} replicas can't be placed")
         if not service["reasons"]:

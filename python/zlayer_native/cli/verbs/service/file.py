@@ -167,7 +167,7 @@ def diff(remote: ChangingRemote, file: _Files) -> None:
             output.note(line)
         raise typer.Exit(exits.USAGE) from None  # 1 says that something differs.
     if differing:
-        output.note(f"{', '.join(differing)}: not as in the file")
+        output.note(f"the cluster differs from the file: {', '.join(differing)}")
         raise typer.Exit(1)
 
 
