@@ -36,9 +36,10 @@ SIGN_IN_PATH = "/api/v1/sign-in"
 #: Bytes of a request body. Chosen: the largest honest one is a token with 32 labels, some 4 KiB.
 BODY_BYTES_MAX = 64 * 1024
 
-#: Bytes of a body below these paths: room for the largest value, and for a whole service file.
+#: Bytes of a body below these paths: room for the largest value or secret, or a service file.
 _LARGER_BODIES = {
     "/api/v1/values/": REQUEST_BYTES_MAX,
+    "/api/v1/secrets/": REQUEST_BYTES_MAX,
     "/api/v1/services/": SOURCE_BYTES_MAX,
     "/api/v1/jobs/": SOURCE_BYTES_MAX,
 }

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import base64
 import os
 import signal
 import subprocess
@@ -101,6 +102,16 @@ def test_failures_are_grouped_and_only_they_run_again(running: Cluster, tmp_path
     assert ran == sorted([*range(10), 2, 3, 4, 6, 8])
     kinds = [event["kind"] for event in running.events() if event.get("service") == "array"]
     assert {"run_started", "run_failed", "run_succeeded"} <= set(kinds)
+
+
+def test_the_largest_secret_reaches_a_task(running: Cluster) -> None:
+    def put(size: int) -> int:
+        body = {"value": base64.b64encode(b"x" * size).decode()}
+        return running.client.put("/api/v1/secrets/largest", json=body).status_code
+
+    assert (put(65_536), put(65_537)) == (200, 400)
+    words = ["--secret", "WORD=largest", "sh", "-c", "echo ${#WORD}"]
+    assert running.cli("run", *words) == "65536\n"
 
 
 def test_a_lane_prepares_its_artifact_and_secrets_once(running: Cluster, tmp_path: Path) -> None:
