@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import time
 from collections.abc import Callable
 from typing import Any
 
@@ -411,6 +412,7 @@ def test_a_drain_waits_until_nothing_is_left(zlayerd: Zlayerd, cluster: FakeClus
     done = zlayerd("node", "drain", 1000, 1001, "--deadline", "0s", code=3)
     assert done.out.splitlines() == ["draining 1000 (w00)", "draining 1001 (w01)"]
     assert "replicas left: 2 on 1001 (w01)" in done.err
+    assert "`zlayerd job ls`" in done.err  # `service ls` does not list the lanes of jobs.
     assert zlayerd("node", "drain", 1001, "--detach").err == ""
     cluster.state.nodes[1001]["replicas"] = 0
     assert zlayerd("node", "drain", 1001).err == ""
@@ -423,6 +425,17 @@ def test_a_drain_has_a_reason(zlayerd: Zlayerd, cluster: FakeCluster) -> None:
     assert dict(zlayerd("node", "inspect", "w00").rows)["draining"].startswith(told)
     zlayerd("node", "undrain", "w00")
     assert cluster.state.nodes[1000]["drain"] is None
+
+
+@pytest.mark.parametrize(("state", "days"), [("Draining", "3d"), ("Unreachable", "9d")])
+def test_since_is_that_of_the_state_shown(
+    zlayerd: Zlayerd, cluster: FakeCluster, state: str, days: str
+) -> None:
+    now, day = int(time.time() * 1000) - 60_000, 86_400_000
+    drain = {"by": "admin", "reason": "", "force": False, "since_ms": now - 3 * day}
+    cluster.state.nodes[1000].update(state=state, since_ms=now - 9 * day, drain=drain)
+    assert zlayerd("node", "ls").rows[1][4].startswith(days)
+    assert dict(zlayerd("node", "inspect", "w00").rows)["since"].startswith(days)
 
 
 def test_a_node_gets_another_name(zlayerd: Zlayerd, cluster: FakeCluster) -> None:

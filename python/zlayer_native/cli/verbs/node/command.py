@@ -71,13 +71,19 @@ def _drain(drain: dict[str, Any]) -> str:
     return f"{told}: {drain['reason']}" if drain["reason"] else told
 
 
+def _since_ms(node: dict[str, Any]) -> int:
+    """Return when a node entered the state that is shown; its `since_ms` ignores drains."""
+    drain = node["drain"] if node["state"] == "Draining" else None
+    return int(max(node["since_ms"], drain["since_ms"]) if drain else node["since_ms"])
+
+
 def _row(node: dict[str, Any], wide: bool) -> list[Cell]:
     row = [
         Cell(node["id"]),
         Cell(node["name"]),
         _state(node),
         Cell(_drain(node["drain"]) if node["drain"] else node["reason"]),
-        Cell(text.since(node["since_ms"])),
+        Cell(text.since(_since_ms(node))),
         Cell(text.ago(node["last_beat_ago_ms"])),
         Cell(text.span(node["ttl_ms"])),
         Cell(text.labels(node["labels"])),
@@ -152,7 +158,7 @@ def _print(found: dict[str, Any], now_ms: float) -> None:
             ("role", Cell(found["role"])),
             ("state", _state(found)),
             ("reason", Cell(_reason(found, now_ms))),
-            ("since", _moment(found["since_ms"])),
+            ("since", _moment(_since_ms(found))),
             ("enrolled", _moment(found["enrolled_ms"])),
             ("draining", Cell(_draining(found))),
             ("labels", Cell(text.labels(found["labels"]))),

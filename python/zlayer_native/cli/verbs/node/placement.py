@@ -92,9 +92,7 @@ def _wait_until_empty(api: Api, nodes: list[dict[str, Any]], limit: int | None) 
         counts = ", ".join(f"{node['replicas']} on {node['id']} ({node['name']})" for node in left)
         if left and counts != told:
             told = counts
-            output.note(
-                f"replicas left: {counts}; `zlayerd service ls` shows what they are waiting for"
-            )
+            output.note(f"replicas left: {counts}; see `zlayerd service ls` and `zlayerd job ls`")
         if end is not None and time.monotonic() >= end:
             return False
         time.sleep(_PERIOD_SECS)
