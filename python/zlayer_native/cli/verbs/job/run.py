@@ -146,7 +146,7 @@ def run(
         "place": {"max_per_node": max_per_node},
         "env": _variables(env or []),
         "env_from_secret": options.labels(secret, "--secret"),
-        "requirements": requirements if artifact or not requirements else _packages(requirements),
+        "requirements": requirements and _requirements(requirements, artifact),
         "user": user,
         "workdir": workdir,
         "temporary": True,
@@ -180,6 +180,17 @@ def _variables(values: list[str]) -> dict[str, str]:
             raise typer.BadParameter(f"{name} is not set; write {name}=VALUE", param_hint="--env")
         found[name] = wanted if equals else os.environ[name]
     return found
+
+
+def _requirements(file: str, artifact: Path | None) -> str | list[str]:
+    """Return the job's `requirements`. A file in the artifact may be given by its local path."""
+    if artifact is None:
+        return _packages(file)
+    local, root = Path(os.path.abspath(file)), os.path.abspath(artifact)
+    is_packed = os.path.isfile(local) and os.path.isdir(root) and local.is_relative_to(root)
+    if is_packed and (os.path.isabs(file) or not os.path.exists(artifact / file)):
+        return local.relative_to(root).as_posix()
+    return file
 
 
 def _packages(file: str) -> list[str]:
