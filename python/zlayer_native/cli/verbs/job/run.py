@@ -6,6 +6,7 @@ than a short command.
 
 from __future__ import annotations
 
+import contextlib
 import os
 from pathlib import Path
 from typing import Annotated, Any
@@ -186,10 +187,11 @@ def _requirements(file: str, artifact: Path | None) -> str | list[str]:
     """Return the job's `requirements`. A file in the artifact may be given by its local path."""
     if artifact is None:
         return _packages(file)
-    local, root = Path(os.path.abspath(file)), os.path.abspath(artifact)
-    is_packed = os.path.isfile(local) and os.path.isdir(root) and local.is_relative_to(root)
-    if is_packed and (os.path.isabs(file) or not os.path.exists(artifact / file)):
-        return local.relative_to(root).as_posix()
+    given = Path(file)
+    # ValueError: it is outside the artifact. The worker reports a file that it can't find.
+    with contextlib.suppress(OSError, ValueError):
+        if given.is_file() and (given.is_absolute() or not (artifact / given).exists()):
+            return (given.parent.resolve().relative_to(artifact.resolve()) / given.name).as_posix()
     return file
 
 
