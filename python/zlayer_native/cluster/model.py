@@ -41,7 +41,8 @@ class Node:
         name: display name of the node.
         state: `Ready`, `Suspect`, `Unreachable`, `Draining` or `Left`.
         reason: why the node is in that state.
-        since_ms: when it entered that state, in Unix milliseconds of the leader's clock.
+        since_ms: when it entered that state, in Unix milliseconds of the leader's clock. Starting
+            or ending a drain does not change it.
         labels: node labels (key to value), used to place replicas.
         incarnation: random number of the node's latest process; 0 before the first.
         cordoned: whether it is closed to new replicas.

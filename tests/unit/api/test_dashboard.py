@@ -13,6 +13,7 @@ from tests.unit.api.api import NODES, problem
 from tests.unit.api.live import Frames, frames
 from tests.unit.api.over_core import Running, api_over_core
 from tests.unit.api.test_auth import DASHBOARD_ROUTES, SERVICES
+from tests.unit.core_views import node_view
 from zlayer_native._bridge.session import Session
 from zlayer_native.api import Scope
 from zlayer_native.api.dashboard import live_view, node_index, paging
@@ -69,6 +70,13 @@ async def test_every_route_wants_the_scope_read(running: Running) -> None:
         assert problem(refused, 403) == "not_allowed"
         allowed = await running.client.get(path, headers=running.bearer(Scope.READ))
         assert allowed.status_code == 200, allowed.text
+
+
+def test_a_draining_node_is_sorted_by_the_start_of_its_drain() -> None:
+    drain = {"by": "admin", "reason": "", "force": False, "since_ms": 900}
+    for state, since_ms in (("Draining", 900), ("Unreachable", 100)):
+        node = node_view(1000, "w1", state, since_ms=100, drain=drain)
+        assert node_index.NodeRow.of(node).since_ms == since_ms
 
 
 async def test_nodes_are_searched_sorted_and_paged(running: Running) -> None:

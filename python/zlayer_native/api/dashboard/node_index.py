@@ -59,9 +59,10 @@ class NodeRow(NamedTuple):
         state, cordoned, name = node["state"], node["cordoned"], node["name"]
         letter = "C" if state == "Ready" and cordoned else state[0]
         keys = natural(name), natural(node["profile"].get("version", "")), _LETTERS.index(letter)
-        return cls(
-            node["id"], state, letter, node["since_ms"], cordoned, name, node["labels"], *keys
-        )
+        since_ms, drain = node["since_ms"], node["drain"]
+        if drain and state == "Draining":
+            since_ms = max(since_ms, drain["since_ms"])
+        return cls(node["id"], state, letter, since_ms, cordoned, name, node["labels"], *keys)
 
 
 _description = attrgetter("name", "labels", "version_key")

@@ -11,7 +11,7 @@ import { EventTable, useEvents } from "../parts/events.js";
 import { NodeState } from "../parts/fleet.js";
 import { PAGE_ROWS, Pager, Table, pageOffset } from "../parts/table.js";
 import { nodeActions } from "./node_actions.js";
-import { Labels, cpuUse, memoryUse, nodeNote } from "./nodes.js";
+import { Labels, cpuUse, memoryUse, nodeNote, stateSince } from "./nodes.js";
 
 const EVENTS = 15;
 
@@ -37,7 +37,7 @@ function Note({ node }) {
 
 const membership = (node) => [
   ["Id", `${node.id} (${node.role})`],
-  ["In this state since", html`${dateTime(node.since_ms)} <span class="muted">(<${When} ms=${node.since_ms} />)</span>`],
+  ["In this state since", html`${dateTime(stateSince(node))} <span class="muted">(<${When} ms=${stateSince(node)} />)</span>`],
   ["Last heartbeat", node.last_beat_ago_ms != null && `${duration(node.last_beat_ago_ms)} ago`],
   ["Lease left", node.lease_remaining_ms != null && duration(node.lease_remaining_ms)],
   ["Address", node.ip ?? node.address],

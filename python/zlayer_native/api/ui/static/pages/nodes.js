@@ -22,6 +22,11 @@ export function nodeNote(node) {
   return node.drain?.reason ? `${progress} Reason: ${node.drain.reason}.` : progress;
 }
 
+/** When a node entered the state that is shown; its `since_ms` ignores drains. */
+export function stateSince(node) {
+  return node.state === "Draining" ? Math.max(node.since_ms, node.drain?.since_ms ?? 0) : node.since_ms;
+}
+
 /** A node's labels; each links to the nodes that have it. */
 export function Labels({ labels, most = Infinity }) {
   const all = Object.entries(labels).map(([key, value]) => `${key}=${value}`);
@@ -43,7 +48,7 @@ export const memoryUse = ({ resources, profile }) =>
 const COLUMNS = [
   { name: "Name", sort: "name", isName: true, cell: (node) => nodeLink(node.id, node.name) },
   { name: "State", sort: "state", cell: (node) => html`<span title=${nodeNote(node)}><${NodeState} node=${node} /></span>` },
-  { name: "Since", sort: "since", kind: "muted wide", cell: (node) => html`<${When} ms=${node.since_ms} />` },
+  { name: "Since", sort: "since", kind: "muted wide", cell: (node) => html`<${When} ms=${stateSince(node)} />` },
   { name: "Heartbeat", kind: "muted wide", cell: (node) => (node.last_beat_ago_ms == null ? "–" : `${duration(node.last_beat_ago_ms)} ago`) },
   { name: "Replicas", sort: "replicas", kind: "number", cell: (node) => number(node.replicas) },
   { name: "CPU cores", kind: "wide", cell: cpuUse },

@@ -12,7 +12,7 @@ import { EventTable, useEvents } from "../parts/events.js";
 import { FleetMap, NodeState } from "../parts/fleet.js";
 import { troubles } from "../parts/frame.js";
 import { Table } from "../parts/table.js";
-import { nodeNote } from "./nodes.js";
+import { nodeNote, stateSince } from "./nodes.js";
 import { quorum, useMembers } from "./servers.js";
 import { firstCause } from "./service_why.js";
 import { Health } from "./services.js";
@@ -102,7 +102,7 @@ function Attention({ jobs }) {
       key: `node ${node.id}`,
       name: nodeLink(node.id, node.name),
       state: html`<${NodeState} node=${node} />`,
-      why: html`${nodeNote(node)} <span class="muted"><${When} ms=${node.drain?.since_ms ?? node.since_ms} /></span>`,
+      why: html`${nodeNote(node)} <span class="muted"><${When} ms=${stateSince(node)} /></span>`,
     })),
     ...(jobs?.items ?? []).map(({ name, run }) => ({
       key: `job ${name}`,
