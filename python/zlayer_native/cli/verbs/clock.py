@@ -35,7 +35,8 @@ def clock(remote: Remote, form: options.Output = Format.TABLE) -> None:
             raise OlderServer("the clocks of the servers")
         members = api.get("/api/v1/raft/peers")["items"]
     servers = _servers(measured, members)
-    advice = _advice(measured["agreed"], servers)
+    do_disagree = not measured["agreed"] and not lacks_measurements(measured, members)
+    advice = _advice(do_disagree, servers)
     found = {**measured, "servers": servers, "advice": advice}
     output.show(form, found, (each["id"] for each in servers), lambda _: _print(found))
 
@@ -50,6 +51,13 @@ def _print(found: dict[str, Any]) -> None:
 def wrong_clocks(measured: dict[str, Any]) -> list[dict[str, Any]]:
     """List the measured servers whose clock is more than `SKEW_MS` from the cluster's time."""
     return [each for each in measured["servers"] if abs(each["skew_ms"] or 0) > SKEW_MS]
+
+
+def lacks_measurements(measured: dict[str, Any], members: list[dict[str, Any]]) -> bool:
+    """Whether too few voters were measured for a majority, as at the start or without a quorum."""
+    voters = {each["id"] for each in members if each["voter"]}
+    known = voters & {each["id"] for each in measured["servers"]}
+    return bool(voters) and len(known) <= len(voters) // 2
 
 
 def signed_span(skew_ms: int) -> str:
@@ -82,10 +90,10 @@ def _row(server: dict[str, Any]) -> list[Cell]:
     ]
 
 
-def _advice(is_agreed: bool, servers: list[dict[str, Any]]) -> list[str]:
+def _advice(do_disagree: bool, servers: list[dict[str, Any]]) -> list[str]:
     """Say what to do, a line for each matter; empty if all clocks are right."""
     lines = []
-    if not is_agreed:
+    if do_disagree:
         lines.append(
             "no majority of the servers' clocks agrees: the cluster's time runs independently "
             "until a majority does; synchronise the clocks with NTP"

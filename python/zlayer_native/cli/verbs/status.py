@@ -12,7 +12,7 @@ from zlayer_native.api_client.client import Api, is_passing
 from zlayer_native.api_client.connection import Remote
 from zlayer_native.cli import options, output
 from zlayer_native.cli.output import Cell, Format, watching
-from zlayer_native.cli.verbs.clock import signed_span, wrong_clocks
+from zlayer_native.cli.verbs.clock import lacks_measurements, signed_span, wrong_clocks
 from zlayer_native.cli.verbs.service.health import degraded_services
 from zlayer_native.cli.verbs.service.lookup import list_services
 from zlayer_native.errors import ApiError, Unreachable
@@ -181,6 +181,8 @@ def _clocks(found: dict[str, Any]) -> Cell:
         listed = [f"server {each['id']} by {signed_span(each['skew_ms'])}" for each in wrong]
         return Cell(f"wrong: {', '.join(listed)}", "yellow")
     if not clock["agreed"]:
+        if lacks_measurements(clock, found["servers"]["items"]):
+            return Cell("not compared yet: too few servers have been measured")
         return Cell("no majority of the servers' clocks agrees", "yellow")
     skew_ms = max((abs(each["skew_ms"] or 0) for each in clock["servers"]), default=0)
     return Cell(f"within {text.span(skew_ms)} of each other", "green")

@@ -71,6 +71,17 @@ def test_a_wrong_clock_and_one_that_is_not_known_are_named_with_what_to_do(
 
 
 @pytest.mark.usefixtures("measured")
+def test_clocks_that_were_not_measured_are_not_said_to_disagree(
+    zlayerd: Zlayerd, cluster: FakeCluster
+) -> None:
+    cluster.state.clock.update(agreed=False, servers=[{"id": 1, "skew_ms": None, "rtt_ms": 0}])
+    advice = zlayerd("clock").err
+    assert "server 2 has not been measured" in advice
+    assert "NTP" not in advice
+    assert dict(zlayerd("status").rows)["clocks"].startswith("not compared yet")
+
+
+@pytest.mark.usefixtures("measured")
 def test_clocks_that_do_not_agree_are_said(zlayerd: Zlayerd, cluster: FakeCluster) -> None:
     cluster.state.clock["agreed"] = False
     assert "no majority of the servers' clocks agrees" in zlayerd("clock").err
