@@ -31,10 +31,7 @@ async def wait_drained(core: Server, node_id: int, timeout: float | None) -> Non
                     left = _replicas(core, node_id)
                     if not left:
                         return
-                    awaited = (
-                        f"{left} replicas are left; `services.list()` shows what they are waiting "
-                        "for"
-                    )
+                    awaited = f"{left} replicas are left; see `services.list()` and `jobs.list()`"
                 await asyncio.sleep(_PERIOD_SECS)
     except TimeoutError:
         raise DrainTimeout(

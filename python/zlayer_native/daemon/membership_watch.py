@@ -75,9 +75,9 @@ def missing(members: MembersView, node_id: int, raft_addr: str) -> str:
         return ""
     if not members["items"]:
         return (
-            f"this server is not a member yet: no server has reached it at {raft_addr}; can the others"
-            " connect there? If their cluster is formed already, add this one with `zlayerd raft"
-            " add`, unless it joined with a token"
+            f"this server is not a member yet: no server has reached it at {raft_addr}; can the"
+            " others connect there? If their cluster is formed already, add this one with"
+            " `zlayerd raft add`, unless it joined with a token"
         )
     others = [
         f"{item['id']} at {item['raft_addr']}"
