@@ -29,8 +29,9 @@ _INFO = {
     "title": "zlayer-native",
     "version": "1",
     "license": {"name": "Apache-2.0", "identifier": "Apache-2.0"},
-    "description": "The HTTP API of a server. GET answers HEAD, too. Answers may get new fields:"
-    " ignore those that you do not know. Unknown parameters and fields of requests are refused.",
+    "description": "The HTTP API of a server. Every GET route also supports HEAD. Responses may"
+    " gain new fields: ignore those that you do not know. Unknown request parameters and fields"
+    " are rejected.",
 }
 _TOKEN = {
     "type": "http",
@@ -41,7 +42,7 @@ _TOKEN = {
 _MONITOR_TOKEN = {
     "type": "http",
     "scheme": "bearer",
-    "description": "An API token of scope monitor, the lowest.",
+    "description": "An API token with the lowest scope, monitor.",
 }
 
 #: Schemas of the parameters in paths.
@@ -58,16 +59,16 @@ _IN_PATHS: dict[str, dict[str, Any]] = {
 
 #: What errors mean, wherever they come.
 _ERRORS = {
-    400: "The request can't be meant: `detail` names the parameter or field.",
-    401: "There is no valid token.",
-    403: "The token's scope does not allow it, or a browser sent it for another site.",
-    404: "There is no such thing.",
-    409: "The cluster refuses it; nothing was changed.",
+    400: "The request is invalid: `detail` names the parameter or field.",
+    401: "The token is missing or invalid.",
+    403: "The token's scope does not allow the request, or it is a cross-site browser request.",
+    404: "The resource does not exist.",
+    409: "The cluster rejected the request; nothing was changed.",
     413: "The body is too large.",
-    421: "The server does not answer to that Host.",
-    429: "Too many ask for it at the same time; nothing was changed.",
-    500: "The server could not do it: see its log.",
-    503: "Not now: the `code` says why, and whether it may have been done.",
+    421: "The server does not accept this `Host` header.",
+    429: "Too many concurrent requests; nothing was changed.",
+    500: "Internal server error; see the server's log.",
+    503: "Temporarily unavailable: `code` says why, and whether the request may have taken effect.",
 }
 
 
@@ -155,7 +156,7 @@ def _answers(route: ApiRoute, schemas: Schemas) -> dict[str, Any]:
         if headers := _headers(route):
             answer["headers"] = headers
     if route.is_conditional:
-        answers["304"] = {"description": "The header `If-None-Match` has the answer's `ETag`."}
+        answers["304"] = {"description": "Not modified: `If-None-Match` matches the `ETag`."}
     return answers
 
 
@@ -163,11 +164,11 @@ def _headers(route: ApiRoute) -> dict[str, Any]:
     query = route.hints.get("query", Parameters)
     told = {}
     if issubclass(query, Consistency):
-        told[HEADER] = "The consistency of the read."
+        told[HEADER] = "The consistency level of the read."
     if "after" in query.model_fields:
-        told["link"] = 'The next page, as `<address>; rel="next"`; not on the last one.'
+        told["link"] = 'The next page, as `<address>; rel="next"`; omitted on the last page.'
     if route.is_conditional:
-        told["etag"] = "Changes with the answer."
+        told["etag"] = "Changes whenever the response changes."
     return {
         name: {"description": text, "schema": {"type": "string"}} for name, text in told.items()
     }

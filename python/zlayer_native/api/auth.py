@@ -58,7 +58,7 @@ class ApiToken:
     sha256: str
     #: Unix seconds; None: until it is taken out of the file.
     expires_s: int | None = None
-    #: What it may do besides with values, locks and elections, such as `kv:rw:app/`.
+    #: Permissions in addition to the scope, such as `kv:rw:app/`.
     grants: tuple[str, ...] = ()
     #: Whether the caller is a browser's session, which stands for this token.
     is_session: bool = False

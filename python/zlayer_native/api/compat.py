@@ -31,7 +31,7 @@ _METRICS = {
 
 
 class ErrorMember(TypedDict):
-    """Deprecated: the problem document has the same."""
+    """Deprecated: repeats the fields of the problem document."""
 
     code: str
     message: str

@@ -20,7 +20,7 @@ HEADER = "zlayer-consistency"
 class Consistency(Parameters):
     """Parameter of reads that can wait until they hold all that was acknowledged before."""
 
-    #: `linearizable` waits until the answer holds all that was acknowledged before, and is refused
+    #: `linearizable` waits until the response reflects every write acknowledged earlier, and fails
     #: while there is no leader.
     consistency: Annotated[Literal["stale", "linearizable"], Expected("stale or linearizable")] = (
         "stale"

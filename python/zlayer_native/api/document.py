@@ -29,7 +29,7 @@ The dashboard is at /ui/; `zlayerd ui` signs you in.
 
 
 async def index(request: Request) -> PlainTextResponse:
-    """Answer with a list of the routes, for people."""
+    """List the routes as plain text."""
     routes = [route for route in request.app.routes if isinstance(route, ApiRoute)]
     rows = [("METHOD", "PATH", "SCOPE", "")]
     for route in sorted(routes, key=lambda route: route.path_format):
@@ -46,5 +46,5 @@ def _scope_shown(needed: Scope | None) -> str:
 
 
 async def openapi(request: Request) -> Json[dict[str, Any]]:
-    """Answer with the OpenAPI document of this API."""
+    """Get the OpenAPI document of this API."""
     return Json(Document(await asyncio.to_thread(PATH.read_bytes)))

@@ -37,7 +37,7 @@ class Body(BaseModel):
 class Page(Parameters):
     """Parameters of lists that come in pages."""
 
-    #: Items of the page at most.
+    #: Maximum number of items per page.
     limit: Annotated[int, Whole(1, PAGE_MAX)] = PAGE_DEFAULT
 
 

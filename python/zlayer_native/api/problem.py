@@ -15,19 +15,19 @@ _DETAIL_CHARACTERS_MAX = 500
 
 
 class ProblemDocument(OldProblemFields):
-    """An error, as RFC 9457 has it."""
+    """An error in RFC 9457 format."""
 
-    #: `code` tells errors apart, so that no address has to stand for each.
+    #: The same for all errors; use `code` to distinguish them.
     type: Literal["about:blank"]
-    #: The status in words.
+    #: Reason phrase of the HTTP status.
     title: str
-    #: The answer's status.
+    #: HTTP status code.
     status: int
-    #: The error, for people.
+    #: Human-readable error message.
     detail: str
-    #: Stable name of the error, for programs.
+    #: Stable, machine-readable error code.
     code: str
-    #: The way out; "" if there is none to name.
+    #: Suggested fix; empty if there is none.
     hint: str
 
 

@@ -23,8 +23,9 @@ _MARK = re.compile(r"[0-9a-f]{16}")
 class Marks(parsing.Parameters):
     """Parameter of streams that can be resumed."""
 
-    #: Make each `id` of a stream `REVISION-MARK`, and begin with the event `position`, which has
-    #: only that. A reader that comes back with such an id is told of a restore since then.
+    #: Format each stream `id` as `REVISION-MARK`, and start with a `position` event that has only
+    #: an id. A client that reconnects with such an id is notified if the cluster has since been
+    #: restored.
     marks: fields.Switch = False
 
 

@@ -18,16 +18,16 @@ STEP_SECS, POINTS_MAX = 10, 360
 
 
 class HistoryColumns(TypedDict):
-    """Figures over time, oldest first. All lists are as long as `at_ms`; null is unknown."""
+    """Metrics over time, oldest first. Each list is as long as `at_ms`; null means unknown."""
 
     step_ms: int
     at_ms: list[int]
-    #: Nodes in this state, as the next three.
+    #: Number of ready nodes; `suspect`, `unreachable` and `draining` count those states.
     ready: list[int]
     suspect: list[int]
     unreachable: list[int]
     draining: list[int]
-    #: Known only while this server led.
+    #: Heartbeats per second; null while this server was not the leader.
     beats_per_second: list[int | None]
     commit_p99_us: list[int]
     fsync_p99_us: list[int]

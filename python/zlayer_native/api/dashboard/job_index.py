@@ -28,7 +28,7 @@ _JOBS_LEVEL = 4
 
 
 class JobRow(JobSummary):
-    """A job at a glance, with its state."""
+    """A summary of a job, with its state."""
 
     #: The state of its newest run; `scheduled` if it has none.
     state: JobState

@@ -31,7 +31,7 @@ _LETTERS = "USDCLR"
 class FleetMap(TypedDict):
     """The state of every node."""
 
-    #: The ids in order, as runs: the first id of each, and how many it has.
+    #: Node ids in ascending order, as ranges: the first id and the length of each range.
     ids: list[list[int]]
     #: A letter for each id: `R`eady, `S`uspect, `U`nreachable, `D`raining, `L`eft, or `C` for a
     #: node that is ready and cordoned.

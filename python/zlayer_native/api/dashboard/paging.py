@@ -29,9 +29,9 @@ Search = Annotated[str, Field(max_length=200), fields.Expected("at most 200 char
 class Window(parsing.Parameters):
     """Which part of a list."""
 
-    #: Items to skip.
+    #: Number of items to skip.
     offset: Annotated[int, fields.Whole(0, fields.ID_MAX)] = 0
-    #: Items of the page at most; fewer where they are large.
+    #: Maximum number of items per page; a page has fewer if the items are large.
     limit: Annotated[int, fields.Whole(1, LIMIT_MAX)] = LIMIT_DEFAULT
 
     def of(self, items: Sequence[T]) -> Sequence[T]:
@@ -47,9 +47,9 @@ class Window(parsing.Parameters):
 class Listing(Window):
     """Which part of a list that can be searched and sorted."""
 
-    #: Only items whose name contains this, in upper or lower case.
+    #: Only items whose name contains this text (case-insensitive).
     q: Search = ""
-    #: Direction of the order.
+    #: Sort direction.
     order: Annotated[Literal["asc", "desc"], fields.Expected("asc or desc")] = "asc"
 
     def of(self, items: Sequence[T]) -> Sequence[T]:
@@ -63,9 +63,9 @@ class Listing(Window):
 class Position(TypedDict):
     """Where a page stands in its list."""
 
-    #: Items that pass all filters.
+    #: Number of items that match all filters.
     total: int
-    #: Where the next page begins; null on the last one.
+    #: Offset of the next page; null on the last page.
     next_offset: int | None
 
 

@@ -17,15 +17,15 @@ _PAGE = 1000
 
 
 class ServiceRow(ServiceSummary):
-    """A service at a glance, with its health."""
+    """A summary of a service, with its health."""
 
-    #: `down`: no replica is healthy; `failed`: the last update is held, or was rolled back;
+    #: `down`: no replica is healthy; `failed`: the last update is on hold or was rolled back;
     #: `degraded`: some replicas are missing.
     health: Health
 
 
 class ServiceCounts(TypedDict):
-    """Services by health, and the replicas of those that are to run."""
+    """Service counts by health, and replica counts of the services that are not stopped."""
 
     total: int
     down: int

@@ -19,45 +19,45 @@ class ServerCounts(TypedDict):
     """The servers of the cluster."""
 
     total: int
-    #: 0 in the modes without a vote.
+    #: Number of voters; 0 in modes that have no voting.
     voters: int
 
 
 class FleetSummary(TypedDict):
-    """The cluster at a glance, as the asked server sees it."""
+    """A summary of the cluster, as seen by the responding server."""
 
     now_ms: int
     #: Mode of the cluster, such as `static`.
     mode: str
     status: Status
     servers: ServerCounts
-    #: Null until a leader has listed them.
+    #: Service counts; null until a leader has listed the services.
     services: ServiceCounts | None
-    #: Whether `services` is from an earlier time, since no leader answers.
+    #: Whether `services` is stale because no leader responds.
     services_stale: bool
-    #: Origins of other servers, for a page that has lost this one.
+    #: Origins of the other servers, for the dashboard to use if this one is unreachable.
     other_urls: list[str]
 
 
 class DashboardUpdate(TypedDict):
-    """What has changed since the update before."""
+    """The changes since the previous update."""
 
-    #: It is the first, or some were missed: anything may have changed.
+    #: True for the first update and after missed updates: anything may have changed.
     reset: bool
     summary: FleetSummary
-    #: All nodes: after a reset, when nodes came or went, and when very many changed.
+    #: All nodes; sent after a reset, when nodes were added or removed, or when many changed.
     map: FleetMap | None
-    #: Without `map`: the id and the new letter of each node whose letter changed.
+    #: When there is no `map`: the id and new state letter of each node whose letter changed.
     nodes: list[tuple[int, str]]
     #: Whether anything about a node changed, such as a label.
     nodes_changed: bool
-    #: Services that changed or were removed; null if there are too many to name.
+    #: Services that changed or were removed; null if there are too many to list.
     services: list[str] | None
     #: Whether a job, a run or a task changed.
     jobs: bool
     #: The newest events, oldest first.
     events: list[Event]
-    #: Number of events before those, which are left out.
+    #: Number of earlier events omitted from `events`.
     events_skipped: int
 
 

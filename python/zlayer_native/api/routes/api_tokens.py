@@ -28,33 +28,33 @@ _Ttl = Annotated[int | None, fields.Whole(10, _TTL_MAX)]
 
 
 class NewApiToken(parsing.Body):
-    """An API token to make."""
+    """An API token to create."""
 
-    #: What the audit log calls whoever has the secret.
+    #: Name that identifies the token's user in the audit log.
     name: fields.Name
-    #: What it may do; each scope includes those before it.
+    #: The token's scope; each scope includes the ones before it.
     scope: Annotated[ApiScope, fields.Expected("none, monitor, read, operate or admin")] = "none"
-    #: What it may do besides with values, locks and elections, such as `kv:rw:app/`.
+    #: Permissions in addition to the scope, such as `kv:rw:app/`.
     grants: fields.Grants = Field(default_factory=list)
-    #: Seconds that the secret is good; left out: until it is revoked.
+    #: Seconds the secret is valid for; if omitted, it is valid until revoked.
     ttl_secs: _Ttl = None
 
 
 class Rotation(parsing.Body):
-    """How to change a secret."""
+    """Options for rotating an API token's secret."""
 
-    #: Seconds that the new secret is good; left out: until it is revoked.
+    #: Seconds the new secret is valid for; if omitted, it is valid until revoked.
     ttl_secs: _Ttl = None
-    #: Seconds that the secret before it stays good.
+    #: Seconds the previous secret remains valid.
     keep_secs: Annotated[int, fields.Whole(0, _KEEP_MAX)] = 0
 
 
 class ApiTokenMade(TypedDict):
-    """A new secret. No other answer has it."""
+    """A new secret. It is returned only once."""
 
     name: str
     secret: str
-    #: None: it is good until it is revoked.
+    #: Expiry time; null if the secret is valid until revoked.
     expires_ms: int | None
 
 
@@ -64,14 +64,14 @@ class RemoteAccess(TypedDict):
     cluster_id: str
     #: URLs of the servers, this one first.
     urls: list[str]
-    #: The CAs of this server's certificate, PEM; empty where the operator provides it.
+    #: CAs of this server's certificate, in PEM; empty if the operator provides the certificate.
     ca_pem: str
 
 
 class ApiTokenCreated(ApiTokenMade):
-    """A new API token. No other answer has its secret."""
+    """A new API token. Its secret is returned only once."""
 
-    #: Null where this server's API is not open to other machines.
+    #: Null if this server's API is not reachable from other machines.
     access: RemoteAccess | None
 
 
@@ -91,16 +91,16 @@ class ApiTokenHandlers:
         self._cluster_id = cluster_id
 
     async def index(self, request: Request, query: Consistency) -> Json[ApiTokensPage]:
-        """Answer with all API tokens; no secret.
+        """List all API tokens, without their secrets.
 
-        Those with a `server_id` are the secrets that servers made for the operators of their
-        machines: good at every server, and gone with theirs.
+        Entries with a `server_id` are secrets that servers created for their local operators. Each
+        is valid at every server, until the server that created it is removed.
         """
         headers = await wait_until_fresh(query, self._core)
         return Json(self._core.api_tokens(), headers)
 
     async def create(self, request: Request, body: NewApiToken) -> Created[ApiTokenCreated]:
-        """Make an API token. The answer is the only place that shows its secret."""
+        """Create an API token. Its secret is returned only in this response."""
         if body.name == "admin":
             raise parsing.invalid_field(
                 "name", "the name admin is reserved for the servers' own secrets"
@@ -120,7 +120,7 @@ class ApiTokenHandlers:
         return Created({**_made(body.name, secret, command["secret"]), "access": access})
 
     async def rotate(self, request: Request, body: Rotation) -> Json[ApiTokenMade]:
-        """Give an API token another secret, which only this answer shows."""
+        """Rotate an API token's secret. The new secret is returned only in this response."""
         name, secret = request.path_params["name"], new_secret()
         hashed = self._hashed(secret, body.ttl_secs)
         keep_until_ms = self._after(body.keep_secs)
@@ -139,7 +139,7 @@ class ApiTokenHandlers:
         return Json(_made(name, secret, hashed))
 
     async def revoke(self, request: Request) -> Json[ApiTokenRevoked]:
-        """Revoke an API token: every server refuses its secrets once it knows of it."""
+        """Revoke an API token. Each server rejects its secrets once the change reaches it."""
         name = request.path_params["name"]
         with _named():
             await self._core.propose(by_caller(request, {"type": "revoke_api_token", "name": name}))

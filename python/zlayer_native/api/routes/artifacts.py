@@ -21,7 +21,7 @@ _PROGRESS_BYTES = 64 << 10
 
 
 class ArtifactOffer(parsing.Body):
-    """An artifact that the caller has."""
+    """An artifact that the caller wants to upload."""
 
     #: Its size in bytes.
     size: Annotated[int, fields.Whole(0, 2**53 - 1)]
@@ -32,7 +32,7 @@ class ArtifactStored(TypedDict):
 
     sha256: str
     size: int
-    #: True if a majority of the servers has it on disk; false if it has to be uploaded.
+    #: True if a majority of the servers have it on disk; false if it must be uploaded.
     is_stored: bool
 
 
@@ -50,24 +50,24 @@ class Artifacts:
         self._core = core
 
     async def index(self, request: Request) -> Json[ArtifactsInUse]:
-        """Answer with the stored artifacts that kept versions of services use."""
+        """List the stored artifacts that retained service versions use."""
         await self._core.read_barrier()
         return Json(await self._core.admin_request({"artifacts": {}}))
 
     async def offer(self, request: Request, body: ArtifactOffer) -> Json[ArtifactStored]:
-        """Ask whether an artifact has to be uploaded.
+        """Check whether an artifact must be uploaded.
 
-        If the upload would be refused for its size or for a full disk, so is this request.
+        This request fails if the upload would be rejected for its size or because a disk is full.
         """
         artifact = self._artifact(request)
         is_stored = await artifact.offer(body.size)
         return Json({"sha256": artifact.sha256, "size": body.size, "is_stored": is_stored})
 
     async def upload(self, request: Request) -> Json[ArtifactStored]:
-        """Upload an artifact. The body is the file, and needs a `Content-Length`.
+        """Upload an artifact. The body is the file; `Content-Length` is required.
 
-        The answer comes once a majority of the servers has it on disk. It is deleted again after
-        `artifacts.keep_unused` unless a service uses it.
+        The request returns once a majority of the servers have the artifact on disk. The artifact
+        is deleted after `artifacts.keep_unused` unless a service uses it.
         """
         artifact = self._artifact(request)
         if "content-length" not in request.headers:
@@ -77,7 +77,7 @@ class Artifacts:
         return Json({"sha256": artifact.sha256, "size": size, "is_stored": True})
 
     async def download(self, request: Request) -> ArtifactContent:
-        """Answer with the bytes of an artifact."""
+        """Download an artifact."""
         path = await self._artifact(request).file()
         return ArtifactContent(path, media_type=ArtifactContent.media_type)
 

@@ -23,16 +23,16 @@ _NODES_SHOWN = 100
 
 
 class Spread(parsing.Body):
-    """How fast members follow."""
+    """How quickly members renew their certificates."""
 
-    #: Seconds within which they renew their certificates, each at a random time.
+    #: Seconds within which members renew their certificates, each at a random time.
     spread_secs: Annotated[int, fields.Whole(0, 12 * 3600)] = 600
 
 
 class Advance(parsing.Body):
-    """Which stage to end."""
+    """The rotation stage to end."""
 
-    #: The stage that was seen: a rotation that went on by itself meanwhile stays as it is.
+    #: The stage that the caller last saw. If the rotation has advanced since, nothing changes.
     stage: Annotated[CaStage, fields.Expected("trust or sign")]
 
 
@@ -41,34 +41,34 @@ class CaCertificate(TypedDict):
 
     #: SHA-256, hex.
     fingerprint: str
-    #: Unix milliseconds.
+    #: Expiry time, in Unix milliseconds.
     not_after_ms: int
     #: Whether it signs certificates.
     signs: bool
 
 
 class RotationMissing(TypedDict):
-    """Who has to follow before a rotation goes on."""
+    """The servers, nodes and tokens that the rotation is waiting for."""
 
     servers: list[int]
-    #: The first hundred; workers and clients.
+    #: Ids of the first 100 workers and clients.
     nodes: list[int]
     node_count: int
-    #: Ids of tokens that name the old CA alone, and admit machines still.
+    #: Ids of still usable tokens that reference only the old CA.
     tokens: list[str]
 
 
 class RotationAnswer(TypedDict):
-    """A rotation that is under way."""
+    """A CA rotation in progress."""
 
-    #: `trust`: all are told to trust the next CA; `sign`: it signs.
+    #: `trust`: all members are told to trust the new CA; `sign`: the new CA signs certificates.
     stage: CaStage
     started_ms: int
     missing: RotationMissing
 
 
 class CaAnswer(TypedDict):
-    """The CAs that this server trusts, and the rotation."""
+    """The CAs that this server trusts, and any rotation in progress."""
 
     certificates: list[CaCertificate]
     rotation: RotationAnswer | None
@@ -82,14 +82,15 @@ class Ca:
         self._authority = options.authority
 
     async def show(self, request: Request, query: Consistency) -> Json[CaAnswer]:
-        """Answer with the trusted CAs, and with who keeps a rotation from going on."""
+        """Get the trusted CAs, and what a rotation in progress is waiting for."""
         headers = await wait_until_fresh(query, self._core)
         return Json(self._answer(self._present()), headers)
 
     async def rotate(self, request: Request, body: Spread) -> Json[CaAnswer]:
-        """Begin to replace the CA. It goes on by itself; nobody has to enrol again for it.
+        """Start a CA rotation. It advances automatically; no member has to enrol again.
 
-        First all members are told to trust the next CA, then it signs, then the old one ends.
+        First all members are told to trust the new CA, then the new CA starts signing, and finally
+        the old CA is retired.
         """
         authority = self._present()
         ca = await asyncio.to_thread(authority.make_next_ca)
@@ -108,14 +109,14 @@ class Ca:
         return Json(self._answer(authority))
 
     async def advance(self, request: Request, body: Advance) -> Json[CaAnswer]:
-        """Go on without the nodes and tokens that are missing: they have to enrol again."""
+        """Advance the rotation without the missing nodes and tokens; those nodes must re-enrol."""
         authority = self._present()
         command = by_caller(request, {"type": "advance_ca_rotation", "stage": body.stage})
         await self._core.propose(command)
         return Json(self._answer(authority))
 
     async def cancel(self, request: Request) -> Json[CaAnswer]:
-        """Stay with the CA that signs, while the next one has signed nothing."""
+        """Cancel the rotation and keep the current CA, if the new CA has not signed anything."""
         authority = self._present()
         await self._core.propose(by_caller(request, {"type": "cancel_ca_rotation"}))
         return Json(self._answer(authority))

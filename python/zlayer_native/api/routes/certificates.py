@@ -30,29 +30,29 @@ _LOOK_SECS = 300.0
 class CertificateView(TypedDict):
     """A certificate, and when it is renewed."""
 
-    #: `ca`; of a server: `server` for workers and servers, `join` for enrolment, `http` of its API;
-    #: `node`, `client`.
+    #: `ca`, `node`, `client`, or one of a server's certificates: `server` (shown to workers and
+    #: servers), `join` (enrolment) or `http` (API).
     kind: Literal["ca", "server", "join", "http", "node", "client"]
-    #: Of the server, node or client; None for a CA.
+    #: Id of the server, node or client; null for a CA.
     id: int | None
-    #: Name of the same; of a CA its fingerprint.
+    #: Name of the server, node or client; for a CA, its fingerprint.
     name: str
-    #: Unix milliseconds; None where the server did not show it.
+    #: Expiry time, in Unix milliseconds; null if the server did not present the certificate.
     not_after_ms: int | None
-    #: `itself`: its owner renews it by itself; `ca_rotate`: `zlayerd ca rotate` replaces it;
-    #: `operator`: it is a file that somebody has to replace.
+    #: `itself`: its owner renews it automatically; `ca_rotate`: `zlayerd ca rotate` replaces it;
+    #: `operator`: an operator must replace the file.
     renewed_by: RenewedBy
-    #: About when it is renewed, if that happens by itself; Unix milliseconds.
+    #: Approximate time of the automatic renewal, if any, in Unix milliseconds.
     renewed_ms: int | None
-    #: Why its end is not known.
+    #: Why the expiry time is unknown.
     error: str
 
 
 class CertificatesAnswer(TypedDict):
-    """CAs and servers' certificates, then those of nodes and clients, the nearest end first."""
+    """CA and server certificates, then node and client certificates, earliest expiry first."""
 
     items: list[CertificateView]
-    #: Certificates of nodes and clients that end later than those listed.
+    #: Number of node and client certificates omitted; they expire later than those listed.
     left_out: int
 
 
@@ -64,9 +64,10 @@ class Certificates:
         self._options = options
 
     async def index(self, request: Request, query: Page) -> Json[CertificatesAnswer]:
-        """Answer with the certificates of the CA and of all servers, and `limit` of members'.
+        """List the certificates of the CA, of all servers, and of up to `limit` other members.
 
-        Each server is asked for the one that it shows. Of nodes and clients, those that end first.
+        Each server is queried for the certificate it presents. For nodes and clients, the
+        certificates that expire first are listed.
         """
         shown = await self._options.certificates()
         members = [*await self._nodes(), *await self._clients()]

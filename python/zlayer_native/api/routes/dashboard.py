@@ -26,17 +26,17 @@ class DashboardHandlers:
         self._streams = Events(core, stopping)
 
     async def summary(self, request: Request) -> Json[FleetSummary]:
-        """Answer with the status, and with the services counted by health."""
+        """Get the cluster status and the service counts by health."""
         view = self._dashboard.view()
         await view.wait_for_services()
         return paging.answer(view.summary())
 
     async def stream(self, request: Request) -> Json[DashboardUpdate] | EventStream:
-        """Answer with what changes in the cluster, as a stream if the caller accepts one.
+        """Get cluster updates, as a stream if the caller accepts one.
 
-        Each part has the `event` `update`, and a `DashboardUpdate` as `data`. There are at most two
-        a second, and at least one in two seconds. A stream does not resume: it begins with a
-        reset. A caller that accepts no stream gets that first part alone.
+        Each message has `event: update` and a `DashboardUpdate` as `data`. There are at most two
+        per second, and at least one every two seconds. Streams do not resume: each starts with a
+        reset. A caller that does not accept a stream gets only that first update.
         """
         if accepts_stream(request):
             return self._streams.new_stream(self._send_updates)
@@ -48,5 +48,5 @@ class DashboardHandlers:
                 await send_chunk(send, b"event: update\ndata: %b\n\n" % update)
 
     async def history(self, request: Request) -> Json[HistoryColumns]:
-        """Answer with some figures of the last hour, or of the time since this server started."""
+        """Get key metrics for the last hour, or since this server started if that is shorter."""
         return paging.answer(self._dashboard.history.columns())

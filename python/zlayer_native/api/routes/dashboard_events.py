@@ -26,11 +26,11 @@ _KEPT_MAX = 64
 class EventSearch(parsing.Parameters):
     """Which events to find."""
 
-    #: Only revisions below this: `next_before` of the page before.
+    #: Only revisions below this one; pass `next_before` from the previous page.
     before: Annotated[int, fields.Whole(0, fields.ID_MAX)] = fields.ID_MAX
-    #: Events of the page at most.
+    #: Maximum number of events per page.
     limit: Annotated[int, fields.Whole(1, paging.LIMIT_MAX)] = paging.LIMIT_DEFAULT
-    #: Only events of one of these classes.
+    #: Only events in one of these classes.
     classes: list[Annotated[EventClass, fields.Expected(f"one of {', '.join(CLASSES)}")]] = Field(
         alias="class", default_factory=list
     )
@@ -38,11 +38,11 @@ class EventSearch(parsing.Parameters):
     kind: list[Annotated[EventKind, fields.Expected("a kind of event, such as suspect")]] = Field(
         default_factory=list
     )
-    #: Only events of this node.
+    #: Only events about this node.
     node_id: Annotated[int | None, fields.Whole(1, fields.ID_MAX)] = None
-    #: Only events of this service.
+    #: Only events about this service.
     service: fields.NameOrEmpty = ""
-    #: Only events with this text in a name, the detail or the actor, in upper or lower case.
+    #: Only events with this text in a name, the detail or the actor (case-insensitive).
     q: paging.Search = ""
 
     def matches(self, event: Event) -> bool:
@@ -60,7 +60,7 @@ class EventsFound(TypedDict):
     """Events, newest first."""
 
     items: list[Event]
-    #: Where the search goes on, also if this page is empty; null at the end of the log.
+    #: Pass as `before` to continue, even if this page is empty; null at the end of the log.
     next_before: int | None
 
 
@@ -73,7 +73,7 @@ class DashboardEvents:
         self._kept: dict[str, tuple[int, EventsFound]] = {}
 
     async def index(self, request: Request, query: EventSearch) -> Json[EventsFound]:
-        """Search the event log backwards. One request looks at 10,000 events at most."""
+        """Search the event log, newest first. One request scans at most 10,000 events."""
         newest = min(parse(self._core.events(0, 1))["revision"], query.before - 1)
         revision, page = self._kept.pop(request.url.query, (0, None))
         if page is None or not 0 <= newest - revision <= _BATCH:

@@ -31,9 +31,9 @@ class JobsFound(paging.Position):
     """A page of jobs."""
 
     items: list[JobRow]
-    #: Jobs in each state that pass the other filters.
+    #: Number of jobs in each state that match the other filters.
     counts: dict[str, int]
-    #: Whether they are from an earlier time, since no leader answers.
+    #: Whether the items are stale because no leader responds.
     stale: bool
 
 
@@ -44,7 +44,7 @@ class DashboardJobs:
         self._dashboard = dashboard
 
     async def index(self, request: Request, query: JobSearch) -> Json[JobsFound]:
-        """Answer with a page of jobs, searched and sorted, and with their counts by state."""
+        """Search and sort jobs; return one page and the counts by state."""
         jobs = self._dashboard.view().jobs
         await jobs.wait_listed()
         if jobs.rows is None:

@@ -27,7 +27,7 @@ class NodeSearch(paging.Listing):
 
     #: What to sort by; `state` puts the worst first.
     sort: Annotated[NodeSort, fields.Expected("id, name, state, since, replicas or version")] = "id"
-    #: Only nodes that this selects, such as `gpu=a100,zone in (eu-1,eu-2),!spot`.
+    #: Only nodes that match this selector, such as `gpu=a100,zone in (eu-1,eu-2),!spot`.
     selector: str = ""
     #: Only nodes in one of these states.
     state: list[Annotated[NodeState, fields.Expected(f"one of {', '.join(STATES)}")]] = Field(
@@ -41,12 +41,12 @@ class NodesFound(paging.Position):
     """A page of nodes."""
 
     items: list[Node]
-    #: Nodes in each state that pass the other filters.
+    #: Number of nodes in each state that match the other filters.
     counts: dict[str, int]
 
 
 class NodeReplicas(paging.Position):
-    """A page of a node's replicas, by service and slot."""
+    """A page of a node's replicas, sorted by service and slot."""
 
     items: list[ReplicaOnNode]
 
@@ -60,13 +60,13 @@ class DashboardNodes:
         self._pages = SharedReads[Document[NodesFound]]()
 
     async def map(self, request: Request) -> Json[FleetMap]:
-        """Answer with the state of every node, in one letter each."""
+        """Get the state of every node, as one letter each."""
         nodes = self._dashboard.view().nodes
         await nodes.refresh()
         return paging.answer(fleet_map(nodes.letters()))
 
     async def index(self, request: Request, query: NodeSearch) -> Json[NodesFound]:
-        """Answer with a page of nodes, searched and sorted, and with their counts by state."""
+        """Search and sort nodes; return one page and the counts by state."""
         selector = checked_selector(query.selector)
         view = self._dashboard.view()
         if query.sort == "replicas":
@@ -96,7 +96,7 @@ class DashboardNodes:
         return paging.encoded(page)
 
     async def replicas(self, request: Request, query: paging.Window) -> Json[NodeReplicas]:
-        """Answer with a page of the replicas that are assigned to a node."""
+        """List the replicas assigned to a node."""
         node_id = node_id_of(request)
         if self._core.node(node_id) is None:
             raise no_node(node_id)

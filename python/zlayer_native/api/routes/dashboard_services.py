@@ -50,7 +50,7 @@ class ServiceSearch(paging.Listing):
         Literal["name", "health", "wanted", "ready", "version"],
         fields.Expected("name, health, wanted, ready or version"),
     ] = "name"
-    #: Only services with one of these healths.
+    #: Only services with one of these health values.
     health: list[Annotated[Health, fields.Expected(f"one of {', '.join(HEALTHS)}")]] = Field(
         default_factory=list
     )
@@ -60,9 +60,9 @@ class ServicesFound(paging.Position):
     """A page of services."""
 
     items: list[ServiceRow]
-    #: Services of each health that pass the other filters.
+    #: Number of services with each health value that match the other filters.
     counts: dict[str, int]
-    #: Whether they are from an earlier time, since no leader answers.
+    #: Whether the items are stale because no leader responds.
     stale: bool
 
 
@@ -73,7 +73,7 @@ class ReplicaSearch(paging.Window):
     state: list[Annotated[ReplicaState, fields.Expected(f"one of {', '.join(_STATES)}")]] = Field(
         default_factory=list
     )
-    #: Only those that requests may be sent to.
+    #: Only replicas that can receive requests.
     endpoints: fields.Switch = False
 
 
@@ -82,15 +82,15 @@ class ServiceWithReplicas(ServiceRow, paging.Position):
 
     versions: list[VersionView]
     replicas: list[ReplicaView]
-    #: The last 50 replicas that have ended, the newest at the end.
+    #: The last 50 replicas that ended, newest last.
     former: list[FormerReplica]
-    #: What is waited for, each with its deadline; the first 50.
+    #: What the service is waiting for, with deadlines; only the first 50 entries.
     waits: list[str]
-    #: Number of changes that wait for another one.
+    #: Number of changes queued behind another change.
     changes_waiting: int
-    #: Why replicas have no place.
+    #: Why replicas cannot be placed.
     reasons: list[ReasonCount]
-    #: All replicas by state.
+    #: Number of replicas in each state.
     counts: dict[str, int]
     by_version: list[VersionCount]
     #: Number of endpoints.
@@ -105,10 +105,10 @@ class ReasonSearch(paging.Window):
 
 
 class ReasonsFound(paging.Position):
-    """A page of the nodes that take no further replica, by id."""
+    """A page of the nodes on which no more replicas can be placed, sorted by id."""
 
     items: list[NodeReason]
-    #: All such nodes by reason.
+    #: Number of such nodes for each reason.
     counts: dict[str, int]
 
 
@@ -121,7 +121,7 @@ class DashboardServices:
         self._reads = SharedReads[CountedService]()
 
     async def index(self, request: Request, query: ServiceSearch) -> Json[ServicesFound]:
-        """Answer with a page of services, searched and sorted, and with their counts by health."""
+        """Search and sort services; return one page and the counts by health."""
         services = self._dashboard.view().services
         await services.wait_listed()
         if services.counts is None:
@@ -145,7 +145,7 @@ class DashboardServices:
         return paging.answer(page)
 
     async def show(self, request: Request, query: ReplicaSearch) -> Json[ServiceWithReplicas]:
-        """Answer with one service, its replicas counted, and a page of them."""
+        """Get a service, with its replica counts and a page of its replicas."""
         service = await self._read(request, why=False)
         view = service.view
         replicas = view["replicas"]
@@ -169,7 +169,7 @@ class DashboardServices:
         return paging.answer(cast("ServiceWithReplicas", shown))
 
     async def why(self, request: Request, query: ReasonSearch) -> Json[ReasonsFound]:
-        """Answer with a page of the nodes that take no further replica, each with the reason."""
+        """List the nodes on which no more replicas can be placed, each with the reason."""
         nodes = (await self._read(request, why=True)).view["nodes"]
         counts = Counter(one["reason"] for one in nodes)
         if query.reason:

@@ -22,21 +22,21 @@ from zlayer_native.errors import InvalidRequest
 class EndpointsParameters(parsing.Parameters):
     """Which port of a service."""
 
-    #: Name of the port; may be left out if the service has only one.
+    #: Name of the port; optional if the service has only one.
     port: fields.NameOrEmpty = ""
 
 
 class TargetsParameters(parsing.Parameters):
     """Which endpoints Prometheus scrapes."""
 
-    #: Name of the port; services without it are left out.
+    #: Name of the port; services without this port are omitted.
     port: fields.Name
     #: Only this service.
     service: fields.NameOrEmpty = ""
 
 
 class EndpointShown(TypedDict):
-    """One port of a replica that requests may be sent to."""
+    """One port of a replica that can receive requests."""
 
     #: `host:port`, with an IPv6 address in brackets.
     endpoint: str
@@ -51,16 +51,16 @@ class EndpointShown(TypedDict):
 
 
 class EndpointsShown(TypedDict):
-    """The endpoints of a service, in order of slot."""
+    """The endpoints of a service, sorted by slot."""
 
     service: str
-    #: Name of the port; null if none was asked for and the service has no replicas.
+    #: Name of the port; null if none was requested and the service has no replicas.
     port: str | None
     items: list[EndpointShown]
 
 
 class TargetGroup(TypedDict):
-    """One endpoint, in the form of Prometheus' HTTP service discovery."""
+    """One endpoint, in the Prometheus HTTP service discovery format."""
 
     targets: list[str]
     labels: dict[str, str]
@@ -76,11 +76,11 @@ class Discovery:
     async def endpoints(
         self, request: Request, query: EndpointsParameters
     ) -> Json[EndpointsShown] | EventStream:
-        """Answer with the endpoints of a service; as a stream if the caller accepts one.
+        """List the endpoints of a service, as a stream if the caller accepts one.
 
-        A stream has the event `endpoints` with the same document: at the start, and again whenever
-        they change. It goes on when the service is removed, and ends if this server reaches no
-        leader.
+        A stream sends the same document as an `endpoints` event, at the start and whenever the
+        endpoints change. It stays open if the service is removed, and ends if this server cannot
+        reach a leader.
         """
         name, port = service_name(request), query.port or None
         if accepts_stream(request):
@@ -102,10 +102,10 @@ class Discovery:
     async def prometheus(
         self, request: Request, query: TargetsParameters
     ) -> Json[list[TargetGroup]]:
-        """Answer with the endpoints of all services at one port, for `http_sd_configs`.
+        """List the endpoints of all services for one port name, for `http_sd_configs`.
 
-        Each has the labels `__meta_zlayer_service`, `_replica`, `_version`, `_node`, `_node_id` and
-        `_port`.
+        Each target has the labels `__meta_zlayer_service`, `_replica`, `_version`, `_node`,
+        `_node_id` and `_port`.
         """
         names = [query.service] if query.service else []
         groups: list[TargetGroup] = [

@@ -52,28 +52,28 @@ _Why = Literal["ahead_of_the_log", "other_history", "no_longer_kept"]
 class EventsParameters(parsing.Page, Consistency, Marks):
     """Which events, as a page or as a stream."""
 
-    #: Only revisions above this; of a stream, the header `Last-Event-ID` comes first.
+    #: Only revisions above this one. For a stream, the `Last-Event-ID` header takes precedence.
     after: Annotated[int, fields.Whole(0, fields.ID_MAX)] = 0
-    #: Only revisions below this, and of those the newest. Not for a stream.
+    #: Only the newest revisions below this one. Not valid for a stream.
     before: Annotated[int | None, fields.Whole(0, fields.ID_MAX)] = None
-    #: Whether to answer with a stream. Without it the header `Accept` decides.
+    #: Whether to return a stream. If omitted, the `Accept` header decides.
     follow: Annotated[
         Literal["0", "1", "false", "true"] | None, fields.Expected("true or false")
     ] = None
-    #: Only events of one of these classes.
+    #: Only events in one of these classes.
     classes: list[Annotated[EventClass, fields.Expected(f"one of {', '.join(CLASSES)}")]] = Field(
         alias="class", default_factory=list
     )
 
 
 class Lost(TypedDict):
-    """Events that a reader can't get any more."""
+    """A range of events that is no longer available to the client."""
 
-    #: The revision that the reader had.
+    #: The last revision that the client had received.
     after: int
-    #: Where the reader goes on: 0 if it has read another log.
+    #: The revision after which the stream resumes; 0 if the client had read a different log.
     resumes_after: int
-    #: From this revision on nothing is missing; of what is older, some is kept.
+    #: The log is complete from this revision on; only some older events are retained.
     complete_from: int
     #: Revision of the newest event.
     revision: int
@@ -81,7 +81,7 @@ class Lost(TypedDict):
 
 
 class EventsAnswer(EventsPage):
-    """A page of events by revision."""
+    """A page of events, sorted by revision."""
 
     lost: Lost | None
 
@@ -100,12 +100,12 @@ class Events:
     async def index(
         self, request: Request, query: EventsParameters
     ) -> Json[EventsAnswer] | EventStream:
-        """Answer with events above `after`, oldest first; as a stream if the caller accepts one.
+        """List events after revision `after`, oldest first; as a stream if the caller accepts one.
 
-        With `before`, a page holds the newest events below it, and the next page older ones. Each
-        part of a stream has `id`, the revision, `event`, the kind, and `data`, an `Event`; or the
-        event `lost` with a `Lost`. A server that is behind the reader catches up first, and
-        answers 503 while it can't.
+        With `before`, a page holds the newest events below that revision, and the next page holds
+        older ones. Each stream message has `id` (the revision), `event` (the kind) and `data` (an
+        `Event`), or is a `lost` event with a `Lost` as data. A server that is behind the client
+        catches up first, and returns 503 while it cannot.
         """
         after, classes = query.after, [name for name in CLASSES if name in query.classes]
         if _wants_stream(request, query):

@@ -41,18 +41,18 @@ _LANES_MAX = 10_000
 class JobsParameters(parsing.Page):
     """Which jobs to list."""
 
-    #: Only names above this: the last one of the page before.
+    #: Only names after this one; pass the last name of the previous page.
     after: fields.NameOrEmpty = ""
 
 
 class RunParameters(parsing.Parameters):
     """Which run, and how long to wait for news of it."""
 
-    #: Number of the run; the newest, unless it is given.
+    #: Number of the run; defaults to the newest.
     run: Annotated[int | None, fields.Whole(1, fields.ID_MAX)] = None
     #: Only the task with this index.
     task: Annotated[int | None, fields.Whole(0, COUNT_MAX - 1)] = None
-    #: The `revision` of the answer before.
+    #: The `revision` from the previous response.
     after_revision: Annotated[int, fields.Whole(0, fields.ID_MAX)] = 0
     #: Wait up to this many milliseconds for a revision above `after_revision`.
     wait_ms: Annotated[int, fields.Whole(0, WAIT_MS_MAX)] = 0
@@ -61,33 +61,34 @@ class RunParameters(parsing.Parameters):
 class JobParameters(RunParameters):
     """What to say of a job."""
 
-    #: Say for every node why it takes no task.
+    #: Include, for every node, the reason why no task can be placed on it.
     why: fields.Switch = False
-    #: Lanes to list at most; live ones come first.
+    #: Maximum number of lanes to list; running lanes come first.
     max_lanes: Annotated[int, fields.Whole(0, _LANES_MAX)] = 100
 
 
 class JobLogsParameters(RunParameters):
     """Which part of the output."""
 
-    #: Unix time to begin at, milliseconds.
+    #: Start time, in Unix milliseconds.
     since_ms: Annotated[int, fields.Whole(0, fields.ID_MAX)] = 0
-    #: Those of the answer before: the output goes on where it ended.
+    #: The `cursors` from the previous response; the output continues from there.
     cursors: Annotated[
-        str, Field(pattern=PATTERN), fields.Expected("those of an earlier answer")
+        str, Field(pattern=PATTERN), fields.Expected("the cursors of an earlier response")
     ] = ""
-    #: End the part early, so that the answer stays below 256 KiB.
+    #: Return less output, so that the response stays below 256 KiB.
     brief: fields.Switch = False
-    #: Read only this batch of 100 lanes, from 0. A run with more lanes needs it, or `task`.
+    #: Read only this batch of 100 lanes, counting from 0. For a run with more than 100 lanes,
+    #: `batch` or `task` is required.
     batch: Annotated[int | None, fields.Whole(0, _LANES_MAX)] = None
 
 
 class JobApplyParameters(parsing.Parameters):
     """How to declare a job."""
 
-    #: Change nothing; the answer says what would be.
+    #: Change nothing; only report what would happen.
     dry_run: fields.Switch = False
-    #: Change only this revision of the job; 0 stands for one that does not exist.
+    #: Apply only if the job has this revision; 0 means that the job must not exist.
     if_revision: Annotated[int | None, fields.Whole(0, fields.ID_MAX)] = None
 
 
@@ -99,11 +100,11 @@ class ChosenRun(parsing.Body):
 
 
 class JobShown(JobDetails):
-    """All that is known of a job and one of its runs."""
+    """Full details of a job and one of its runs."""
 
-    #: What is declared; it can be declared again.
+    #: The declaration, in a form that can be submitted again.
     spec: JobDocument
-    #: Number of the run's lanes, of which `lanes` may have only the first.
+    #: Total number of lanes in the run; `lanes` may list only the first ones.
     lane_count: int
 
 
@@ -114,14 +115,14 @@ class Jobs:
         self._core = core
 
     async def index(self, request: Request, query: JobsParameters) -> Json[JobsPage]:
-        """Answer with a page of jobs in order of name, each with its newest run."""
+        """List jobs, sorted by name, each with its newest run."""
         page = await self._core.admin_request(
             {"jobs": {"after": query.after, "limit": query.limit}}
         )
         return Json(page, next_page(request, query.limit, [job["name"] for job in page["items"]]))
 
     async def show(self, request: Request, query: JobParameters) -> Json[JobShown]:
-        """Answer with one job: what is declared, its runs, and the failures and lanes of one run.
+        """Get a job: its declaration, its runs, and the failures and lanes of one run.
 
         To follow a run, repeat the request with `after_revision` and `wait_ms` until the run has
         `ended_ms`.
@@ -139,10 +140,10 @@ class Jobs:
         )
 
     async def logs(self, request: Request, query: JobLogsParameters) -> Json[RunOutput]:
-        """Answer with the next part of a run's output, and the `cursors` for the part after it.
+        """Read the next part of a run's output, with the `cursors` to continue from.
 
-        With `wait_ms` the answer also waits for output. All has been read when the run has
-        `ended_ms` and `more` is false.
+        With `wait_ms`, the request also waits for new output. The output is complete when the run
+        has `ended_ms` and `more` is false.
         """
         position = cast("Position", query.model_dump(exclude_none=True))
         part = await read_run_output(self._core, _job_name(request), position)
@@ -151,10 +152,10 @@ class Jobs:
     async def apply(
         self, request: Request, query: JobApplyParameters, body: JobDocument
     ) -> Json[JobChanged] | Created[JobChanged]:
-        """Declare a job. One that is new or changed gets a run, unless it has a schedule.
+        """Create or update a job. A new or changed job starts a run, unless it has a schedule.
 
-        The same declaration again starts nothing, and is answered with the newest run. `name` and
-        `kind` may be left out of the body.
+        Submitting the same declaration again starts nothing and returns the newest run. `name` and
+        `kind` are optional in the body.
         """
         name = _job_name(request)
         job = read_workload(Job, name, body)
@@ -174,11 +175,11 @@ class Jobs:
         return Json(await self._as_caller(request).cancel(body.run))
 
     async def retry(self, request: Request, body: ChosenRun) -> Json[JobChanged]:
-        """Run the tasks again that did not succeed in the run `run`, or in the newest."""
+        """Retry the tasks that did not succeed in the run `run`, or in the newest run."""
         return Json(await self._as_caller(request).retry(body.run))
 
     async def remove(self, request: Request) -> Json[JobChanged]:
-        """Stop all tasks, then forget the job and its runs."""
+        """Stop all tasks, then delete the job and its runs."""
         await _check_no_body(request, "remove")
         return Json(await self._as_caller(request).remove())
 

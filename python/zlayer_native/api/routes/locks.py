@@ -23,39 +23,39 @@ _WAIT_MS_MAX = 10_000
 
 
 class WantedLock(parsing.Body):
-    """Who wants the lock."""
+    """A request to acquire a lock."""
 
-    #: Random id of this acquisition: a repeat with the same one has the same answer.
+    #: Random id of this acquisition; a retry with the same id gets the same response.
     holder: Annotated[str, Field(pattern="^[0-9a-f]{32}$"), fields.Expected("32 hex digits")]
-    #: Who it is for, for people.
+    #: Human-readable name of the owner.
     owner: Annotated[str, Field(max_length=128)] = ""
-    #: Milliseconds without a renewal after which the lock is free again.
+    #: Milliseconds without a renewal after which the lock is released.
     ttl_ms: Annotated[int, fields.Whole(_TTL_MS_MIN, _TTL_MS_MAX)] = 30_000
-    #: Wait in the queue while another one holds it; renew it as a lock that is held.
+    #: Join the queue if the lock is held. A place in the queue must be renewed like a held lock.
     queue: fields.Switch = False
 
 
 class Renewal(parsing.Body):
-    """What to renew."""
+    """The lease to renew."""
 
-    #: Fence under which the lock is held, or will be.
+    #: Fencing token with which the lock is held, or will be held.
     fence: Annotated[int, fields.Whole(1, fields.ID_MAX)]
-    #: Milliseconds to wait for the turn of a waiter; well below the TTL.
+    #: For a queued caller, milliseconds to wait for the lock; keep this well below the TTL.
     wait_ms: Annotated[int, fields.Whole(0, _WAIT_MS_MAX)] = 0
 
 
 class FenceParameters(parsing.Parameters):
     """What to release."""
 
-    #: Fence under which the lock is held, or will be.
+    #: Fencing token with which the lock is held, or will be held.
     fence: Annotated[int, fields.Whole(1, fields.ID_MAX)]
 
 
 class LockClaim(TypedDict):
-    """What the caller has of a lock."""
+    """The state of the caller's claim on a lock."""
 
     name: str
-    #: Grows from holder to holder; 0 for `gone`.
+    #: Fencing token, which increases with each holder; 0 if `claim` is `gone`.
     fence: int
     claim: Literal["held", "waiting", "gone"]
 
@@ -67,12 +67,12 @@ class Locks:
         self._core = core
 
     async def index(self, request: Request, query: Consistency) -> Json[LocksPage]:
-        """Answer with all locks that are held, and with those who wait."""
+        """List all held locks and their waiters."""
         headers = await wait_until_fresh(query, self._core)
         return Json(self._core.locks(), headers)
 
     async def acquire(self, request: Request, body: WantedLock) -> Json[LockClaim]:
-        """Acquire a lock, or a place in its queue. Who asks first is served first."""
+        """Acquire a lock or join its queue, which is first come, first served."""
         name = request.path_params["lock"]
         command: AcquireLock = {
             "type": "acquire_lock",
@@ -89,9 +89,9 @@ class Locks:
         return Json({"name": name, "fence": outcome["fence"], "claim": claim})
 
     async def renew(self, request: Request, body: Renewal) -> Json[LockClaim]:
-        """Renew the lease of a lock that is held or waited for: it has its whole TTL again.
+        """Renew the lease of a held lock or of a place in its queue, for the full TTL.
 
-        Of one that is waited for, the answer may come once it is held.
+        For a queued caller, the response can wait until the lock is acquired.
         """
         lock: HeldLock = {"name": request.path_params["lock"], "fence": body.fence}
         renewed = await self._core.admin_request({"renew_locks": {"items": [lock]}})
@@ -101,7 +101,7 @@ class Locks:
         return Json({**lock, "claim": claim})
 
     async def release(self, request: Request, query: FenceParameters) -> Json[LockClaim]:
-        """Release a lock, or leave its queue; once more is no error."""
+        """Release a lock or leave its queue. Repeating the request is not an error."""
         name = request.path_params["lock"]
         lock: HeldLock = {"name": name, "fence": query.fence}
         await self._core.propose({"type": "release_locks", "items": [lock]})

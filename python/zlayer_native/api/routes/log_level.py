@@ -18,13 +18,13 @@ _LEVEL_MAX = 2048
 
 
 class Level(parsing.Body):
-    """A level of the log."""
+    """A log level."""
 
     level: Annotated[str, Field(max_length=_LEVEL_MAX), Expected(EXPECTED)]
 
 
 class LevelChanged(TypedDict):
-    """The level that holds now."""
+    """The log level now in effect."""
 
     level: str
 
@@ -36,7 +36,7 @@ class LogLevels:
         self._set_level = options.set_log_level
 
     async def put(self, request: Request, body: Level) -> Json[LevelChanged]:
-        """Change the level until the server starts or reads its configuration again."""
+        """Set the log level until the server restarts or reloads its configuration."""
         try:
             self._set_level(body.level)
         except ValueError as error:

@@ -51,9 +51,9 @@ _ID = re.compile(r"[1-9][0-9]{0,17}")
 class NodesParameters(parsing.Page, Consistency):
     """Which nodes to list."""
 
-    #: Only ids above this: the last one of the page before.
+    #: Only ids above this one; pass the last id of the previous page.
     after: Annotated[int, fields.Whole(0, fields.ID_MAX)] = 0
-    #: Only nodes that this selects, such as `gpu=a100,zone in (eu-1,eu-2),!spot`.
+    #: Only nodes that match this selector, such as `gpu=a100,zone in (eu-1,eu-2),!spot`.
     selector: str | None = None
     #: Only nodes with all of these labels, each as `key=value`.
     label: list[str] = Field(default_factory=list)
@@ -66,31 +66,31 @@ class NodesParameters(parsing.Page, Consistency):
 class RemovalParameters(parsing.Parameters):
     """How to remove a node."""
 
-    #: Remove it even if it is connected and runs a singleton. The singleton starts elsewhere at
-    #: once, and runs twice until the machine has stopped it.
+    #: Remove the node even if it is connected and runs a singleton. The singleton starts elsewhere
+    #: immediately, so two copies run until the removed machine stops its copy.
     force: fields.Switch = False
 
 
 class Draining(parsing.Body):
-    """Whether a node drains, and how."""
+    """Whether to drain a node, and how."""
 
     draining: fields.Switch
-    #: Stop its replicas at once, before their successors run elsewhere.
+    #: Stop the node's replicas immediately, before their replacements run elsewhere.
     force: fields.Switch = False
-    #: Why, for people; it is kept with the node.
+    #: Human-readable reason, stored with the node.
     reason: Annotated[str, fields.Expected("text")] = ""
 
 
 class Cordoned(parsing.Body):
-    """Whether new replicas are kept from a node."""
+    """Whether to stop placing new replicas on a node."""
 
     cordoned: fields.Switch
 
 
 class LabelsChange(parsing.Body):
-    """Which labels of a node change."""
+    """The node labels to set and remove."""
 
-    #: New values.
+    #: Labels to add or overwrite.
     set: fields.Labels = Field(default_factory=dict)
     #: Keys of the labels to remove.
     unset: Annotated[list[fields.LabelKey], fields.Expected("a list of keys")] = Field(
@@ -99,7 +99,7 @@ class LabelsChange(parsing.Body):
 
 
 class NewName(parsing.Body):
-    """Another name for a worker or a client."""
+    """A new name for a worker or a client."""
 
     name: fields.Name
 
@@ -119,7 +119,7 @@ class NodeRemoved(TypedDict):
 
 
 class NodeDraining(TypedDict):
-    """Whether the node drains."""
+    """Whether the node is draining."""
 
     id: int
     draining: bool
@@ -128,12 +128,12 @@ class NodeDraining(TypedDict):
 class ClientsParameters(parsing.Page, Consistency):
     """Which clients to list."""
 
-    #: Only ids above this: the last one of the page before.
+    #: Only ids above this one; pass the last id of the previous page.
     after: Annotated[int, fields.Whole(0, fields.ID_MAX)] = 0
 
 
 class NodeCordoned(TypedDict):
-    """Whether new replicas are kept from the node."""
+    """Whether the node is cordoned: no new replicas are placed on it."""
 
     id: int
     cordoned: bool
@@ -172,9 +172,9 @@ class Nodes:
         return NodeOperations(self._core, actor.name(request))
 
     async def index(self, request: Request, query: NodesParameters) -> Json[NodesPage]:
-        """Answer with a page of nodes in order of id.
+        """List nodes, sorted by id.
 
-        What a server that does not lead can't observe itself, such as heartbeats, the leader says.
+        A follower gets what it cannot observe itself, such as heartbeats, from the leader.
         """
         found: NodesQuery = {"after_id": query.after, "limit": query.limit}
         if query.state:
@@ -191,7 +191,7 @@ class Nodes:
         return Json(content, headers | next_page(request, query.limit, ids))
 
     async def show(self, request: Request, query: Consistency) -> Json[Node]:
-        """Answer with one node."""
+        """Get a node."""
         node_id = node_id_of(request)
         headers = await wait_until_fresh(query, self._core)
         document = self._core.node(node_id)
@@ -202,13 +202,13 @@ class Nodes:
         return Json(node if is_completed else document, headers)
 
     async def remove(self, request: Request, query: RemovalParameters) -> Json[NodeRemoved]:
-        """Remove a node for good: its stream is closed and its certificates are refused."""
+        """Remove a node permanently: its stream is closed and its certificates are rejected."""
         node_id = node_id_of(request)
         await self._as_caller(request).remove(node_id, force=query.force)
         return Json({"id": node_id, "removed": True})
 
     async def drain(self, request: Request, body: Draining) -> Json[NodeDraining]:
-        """Switch draining: nothing new is placed on a draining node, and what runs there moves."""
+        """Start or stop draining a node: its replicas move, and no new ones are placed on it."""
         node_id, draining = node_id_of(request), body.draining
         if not draining and (body.force or body.reason):
             raise parsing.invalid_field(
@@ -220,31 +220,31 @@ class Nodes:
         return Json({"id": node_id, "draining": draining})
 
     async def cordon(self, request: Request, body: Cordoned) -> Json[NodeCordoned]:
-        """Keep new replicas from a node, or let them come again; those that run there stay."""
+        """Cordon or uncordon a node. A cordoned node keeps its replicas but gets no new ones."""
         node_id, cordoned = node_id_of(request), body.cordoned
         await self._as_caller(request).cordon(node_id, on=cordoned)
         return Json({"id": node_id, "cordoned": cordoned})
 
     async def label(self, request: Request, body: LabelsChange) -> Json[LabelsChanged]:
-        """Change labels of a node: `set` has new values, `unset` the keys to remove."""
+        """Change a node's labels: `set` holds new values, `unset` the keys to remove."""
         node_id = node_id_of(request)
         await self._as_caller(request).label(node_id, body.set, body.unset)
         return Json({"id": node_id, "set": body.set, "unset": body.unset})
 
     async def rename(self, request: Request, body: NewName) -> Json[Renamed]:
-        """Change the name of a worker or a client. Others may have the same."""
+        """Rename a worker or a client. Names do not have to be unique."""
         node_id = node_id_of(request)
         await self._as_caller(request).rename(node_id, body.name)
         return Json({"id": node_id, "name": body.name})
 
     async def grant(self, request: Request, body: GrantsChange) -> Json[GrantsChanged]:
-        """Change what a worker or a client may ask the cluster for."""
+        """Add or remove grants (permissions) of a worker or a client."""
         node_id = node_id_of(request)
         await self._as_caller(request).grant(node_id, body.add, body.remove)
         return Json({"id": node_id, "add": body.add, "remove": body.remove})
 
     async def clients(self, request: Request, query: ClientsParameters) -> Json[ClientsPage]:
-        """Answer with a page of clients in order of id."""
+        """List clients, sorted by id."""
         headers = await wait_until_fresh(query, self._core)
         page = self._core.clients(query.after, query.limit)
         ids = [client["id"] for client in parse(page)["items"]]

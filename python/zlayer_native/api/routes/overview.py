@@ -44,7 +44,7 @@ _OF_LEADER = frozenset(
 
 
 class CoreHealth(TypedDict):
-    """Whether the core runs."""
+    """Whether the server's core is running."""
 
     status: Literal["ok", "stopped"]
 
@@ -70,27 +70,27 @@ class Overview:
         self._nodes = NodeCertificates(core)
 
     async def health(self, request: Request) -> Json[CoreHealth] | Unavailable[CoreHealth]:
-        """Answer 200 while the core runs: restart the process when this says otherwise."""
+        """Check liveness: 200 while the core is running; otherwise restart the process."""
         if self._core.failed.done():
             return Unavailable({"status": "stopped"})
         return Json({"status": "ok"})
 
     async def ready(self, request: Request) -> Json[Readiness] | Unavailable[Readiness]:
-        """Answer 200 when workers can enrol and report: send no traffic otherwise."""
+        """Check readiness: 200 if workers can enrol and report; otherwise send no traffic."""
         if self._core.failed.done() or not self._options.is_ready():
             return Unavailable({"status": "not ready"})
         return Json({"status": "ready"})
 
     async def status(self, request: Request, query: Consistency) -> Json[Status]:
-        """Answer with the cluster's status, as this server sees it."""
+        """Get the cluster status, as seen by this server."""
         headers = await wait_until_fresh(query, self._core)
         return Json(shown_status(self._core), headers)
 
     async def metrics(self, request: Request) -> Metrics:
-        """Answer with Prometheus text.
+        """Get metrics in the Prometheus text format.
 
-        No series names a worker: 10,000 workers stay 50 series. The leader's has series of each
-        service.
+        There are no per-worker series, so their number does not grow with the workers. The leader
+        also exports series for each service.
         """
         status = parse(self._core.status())
         metrics = {**self._core.metrics(), **self._options.metrics()}

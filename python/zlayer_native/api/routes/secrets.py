@@ -18,12 +18,12 @@ from zlayer_native.operations.secrets import SecretOperations, SecretStored, Sec
 class NewSecret(parsing.Body):
     """A secret's value."""
 
-    #: Base64 of 1 byte to 64 KiB.
+    #: The value in Base64; 1 byte to 64 KiB before encoding.
     value: str
 
 
 class SecretsAnswer(TypedDict):
-    """All secrets, by name."""
+    """All secrets, sorted by name."""
 
     items: list[SecretSummary]
 
@@ -47,7 +47,7 @@ class Secrets:
         return Json({"items": await self._operations(request).summaries()})
 
     async def put(self, request: Request, body: NewSecret) -> Json[SecretStored]:
-        """Create or change a secret. Services that use another value of it get a new version."""
+        """Create or update a secret. Services that use a different value get a new version."""
         try:
             value = base64.b64decode(body.value, validate=True)
         except ValueError:
@@ -55,7 +55,7 @@ class Secrets:
         return Json(await self._operations(request).put(request.path_params["name"], value))
 
     async def remove(self, request: Request) -> Json[SecretRemoved]:
-        """Remove a secret. While a service uses it, that is refused with `secret_in_use`."""
+        """Delete a secret. Fails with `secret_in_use` while a service uses it."""
         name = request.path_params["name"]
         await self._operations(request).remove(name)
         return Json({"name": name, "removed": True})

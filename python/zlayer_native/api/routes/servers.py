@@ -40,38 +40,38 @@ class NewServer(parsing.Body):
     """A server to add."""
 
     id: Annotated[int, fields.Whole(1, SERVER_ID_MAX)]
-    #: Address that the other servers dial.
+    #: Address that the other servers connect to.
     raft_addr: fields.DialAddress
     #: Address of its HTTP API.
     api_addr: fields.DialAddress
-    #: Whether it only gets the log, and never votes.
+    #: Whether the server only receives the log and never votes.
     learner: fields.Switch = False
 
 
 class RemovalParameters(parsing.Parameters):
     """How to remove a server."""
 
-    #: Remove it also if too few servers would answer afterwards.
+    #: Remove the server even if too few reachable servers would remain for a quorum.
     even_without_quorum: fields.Switch = False
 
 
 class Successor(parsing.Body):
-    """The next leader."""
+    """The server to transfer leadership to."""
 
-    #: Id of the server; 0 for the voter whose log is the most complete.
+    #: Id of the server; 0 selects the most up-to-date voter.
     to: Annotated[int, fields.Whole(0, SERVER_ID_MAX)] = 0
 
 
 class Held(parsing.Body):
-    """Whether the feature level stays where it is."""
+    """Whether to hold the feature level at its current value."""
 
     held: fields.Switch
 
 
 class ServerList(MembersView):
-    """The servers of the cluster, by id."""
+    """The servers of the cluster, sorted by id."""
 
-    #: How `cluster.peers` of the server that answers differs, and what to do about it.
+    #: How the responding server's `cluster.peers` differs from this list, and how to fix that.
     notes: NotRequired[list[str]]
 
 
@@ -97,7 +97,7 @@ class Servers:
         self._peer_notes = options.peer_notes
 
     async def index(self, request: Request) -> Json[ServerList]:
-        """Answer with the servers as the leader sees them; as this server does without a leader."""
+        """List the servers as seen by the leader, or by this server if there is no leader."""
         try:
             members = await self._core.admin_request({"members": {}})
         except NoLeader:
@@ -108,7 +108,7 @@ class Servers:
         return Json(answer)
 
     async def add(self, request: Request, body: NewServer) -> Created[ServerAdded]:
-        """Add a server as a learner, then make a voter of it once it has caught up."""
+        """Add a server as a learner, then promote it to voter once it has caught up."""
         member: MemberOptions = {
             "id": body.id,
             "raft_addr": body.raft_addr,
@@ -120,9 +120,9 @@ class Servers:
         return Created({**member, "voter": not body.learner})
 
     async def remove(self, request: Request, query: RemovalParameters) -> Json[ServerRemoved]:
-        """Remove a server for good: its id is never used again.
+        """Remove a server permanently; its id is never reused.
 
-        Refused where too few servers would answer afterwards, unless `even_without_quorum=true`.
+        Fails if too few reachable servers would remain, unless `even_without_quorum=true`.
         """
         server_id = parsing.whole_number("id", request.path_params["server_id"], 1, SERVER_ID_MAX)
         removal: AdminRequestRemoveFields = {"id": server_id, "actor": actor.name(request)}
@@ -151,16 +151,16 @@ class Servers:
         return not members["is_changing"] and server_id not in ids
 
     async def transfer(self, request: Request, body: Successor) -> Json[Transferred]:
-        """Transfer the leadership to a server, or to the most up-to-date voter."""
+        """Transfer leadership to a given server, or to the most up-to-date voter."""
         return Json(await self._core.admin_request({"transfer": {"to": body.to or None}}))
 
     async def feature_level(self, request: Request, query: Consistency) -> Json[FeatureLevel]:
-        """Answer with the active feature level and what each server speaks."""
+        """Get the active feature level and the levels that each server supports."""
         headers = await wait_until_fresh(query, self._core)
         return Json(parse(self._core.status())["feature_level"], headers)
 
     async def hold_feature_level(self, request: Request, body: Held) -> Json[FeatureLevel]:
-        """Hold the feature level where it is, or release it; answer with it as it is then."""
+        """Hold the feature level at its current value, or release it; return the new state."""
         command: HoldFeatureLevel = {"type": "hold_feature_level", "held": body.held}
         await self._core.propose(actor.by_caller(request, command))
         # The leader has applied it; this server may be behind.
@@ -168,7 +168,7 @@ class Servers:
         return Json(parse(self._core.status())["feature_level"])
 
     async def snapshot(self, request: Request) -> Backup:
-        """Answer with a backup of the control state. It holds no key and no token line."""
+        """Download a backup of the control state. It contains no private keys or token strings."""
         path = self._scratch / f"{BACKUP_PREFIX}{secrets.token_hex(8)}"
         saving = start(self._core.admin_request({"snapshot": {"path": str(path)}}))
         try:

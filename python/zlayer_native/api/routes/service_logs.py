@@ -28,21 +28,21 @@ _SLOT_MAX = (1 << 32) - 1
 class LogsParameters(parsing.Parameters):
     """Which part of the output."""
 
-    #: Only of the replica in this slot.
+    #: Only output of the replica in this slot.
     slot: Annotated[int | None, fields.Whole(0, fields.ID_MAX)] = None
-    #: Only of the replica with this fence, whether it has ended or not.
+    #: Only output of the replica with this fence, even if it has ended.
     fence: Annotated[int | None, fields.Whole(1, fields.ID_MAX)] = None
     #: With `slot` and `fence`: read that replica on this node, even if the service was removed.
     node_id: Annotated[int | None, fields.Whole(1, fields.ID_MAX)] = None
-    #: Unix time to begin at, milliseconds.
+    #: Start time, in Unix milliseconds.
     since_ms: Annotated[int, fields.Whole(0, fields.ID_MAX)] = 0
-    #: Of the last replica of each slot that has ended.
+    #: Read the output of the most recently ended replica in each slot.
     previous: fields.Switch = False
-    #: End the part early, so that the answer stays below 256 KiB.
+    #: Return less output, so that the response stays below 256 KiB.
     brief: fields.Switch = False
-    #: Those of the answer before: the output goes on where it ended.
+    #: The `cursors` from the previous response; the output continues from there.
     cursors: Annotated[
-        str, Field(pattern=PATTERN), fields.Expected("those of an earlier answer")
+        str, Field(pattern=PATTERN), fields.Expected("the cursors of an earlier response")
     ] = ""
 
 
@@ -54,10 +54,10 @@ class ServiceLogs:
         self._ahead = ReadAhead()
 
     async def show(self, request: Request, query: LogsParameters) -> Json[Output]:
-        """Answer with the next part of the output, and the `cursors` for the part after it.
+        """Read the next part of a service's output, with the `cursors` to continue from.
 
-        `slot` names one replica, `since_ms` a Unix time to begin at; with `previous=true` it is of
-        the last replica of each slot that has ended, such as one that failed in an update.
+        `slot` selects one replica, and `since_ms` a start time. `previous=true` reads the most
+        recently ended replica in each slot, such as one that failed during an update.
         """
         if query.node_id is not None:
             return _answer(await self._read_last(service_name(request), query.node_id, query))

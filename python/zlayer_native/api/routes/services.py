@@ -46,28 +46,28 @@ ServiceDocument: TypeAlias = Annotated[dict[str, Any], DocumentedAs(Service)]
 class ServicesParameters(parsing.Page):
     """Which services to list."""
 
-    #: Only names above this: the last one of the page before.
+    #: Only names after this one; pass the last name of the previous page.
     after: fields.NameOrEmpty = ""
 
 
 class ServiceParameters(parsing.Parameters):
     """What to say of a service."""
 
-    #: Say for every node that has no replica why.
+    #: Include, for every node without a replica, the reason why it has none.
     why: fields.Switch = False
 
 
 class ApplyParameters(parsing.Parameters):
     """How to declare a service."""
 
-    #: Change nothing; the answer says what would be.
+    #: Change nothing; only report what would happen.
     dry_run: fields.Switch = False
-    #: Change only this revision of the service; 0 stands for one that does not exist.
+    #: Apply only if the service has this revision; 0 means that the service must not exist.
     if_revision: Annotated[int | None, fields.Whole(0, fields.ID_MAX)] = None
 
 
 class NewScale(parsing.Body):
-    """A number of replicas, or a difference: one of the two."""
+    """Either a number of replicas or a relative change, not both."""
 
     model_config = ConfigDict(json_schema_extra={"minProperties": 1, "maxProperties": 1})
 
@@ -84,41 +84,41 @@ class NamedScale(parsing.Body):
 
 
 class Target(parsing.Body):
-    """A version to return to."""
+    """The version to roll back to."""
 
-    #: The one before, unless it is given.
+    #: Defaults to the previous version.
     to: Annotated[int | None, fields.Whole(1, fields.ID_MAX)] = None
 
 
 class RebalanceParameters(parsing.Parameters):
     """Whether replicas are moved."""
 
-    #: Move nothing; the answer says what would be.
+    #: Move nothing; only report what would happen.
     dry_run: fields.Switch = False
 
 
 class Moves(parsing.Body):
-    """How many replicas are moved."""
+    """How many replicas to move."""
 
     max_moves: Annotated[int, fields.Whole(1, REPLICAS_MAX)] = 10
 
 
 class SupersededShown(TypedDict):
-    """What a part of a cut network had declared, in static mode, and what did not count."""
+    """In mode `static`, a declaration made during a network partition and later superseded."""
 
-    #: Id of the node that led that part.
+    #: Id of the node that led that side of the partition.
     leader: int
     at_ms: int
-    #: It can be declared again; null if the service had been removed there.
+    #: The declaration, which can be submitted again; null if that side removed the service.
     spec: ServiceDocument | None
 
 
 class ServiceShown(ServiceDetails):
-    """All that is known of a service."""
+    """Full details of a service."""
 
-    #: What is declared; it can be declared again.
+    #: The declaration, in a form that can be submitted again.
     spec: ServiceDocument
-    #: Null unless a cut network left two declarations and nobody has changed the service since.
+    #: Null unless a network partition left two declarations and the service is unchanged since.
     superseded: SupersededShown | None
 
 
@@ -127,7 +127,7 @@ class VersionShown(TypedDict):
 
     name: str
     version: int
-    #: What was declared, without the number of replicas, which belongs to no version.
+    #: The declaration, without the number of replicas, which is not versioned.
     spec: ServiceDocument
 
 
@@ -141,12 +141,12 @@ class Services:
     async def index(
         self, request: Request, query: ServicesParameters
     ) -> Json[ServicesPage] | EventStream:
-        """Answer with a page of services in order of name; as a stream if the caller accepts one.
+        """List services, sorted by name; as a stream if the caller accepts one.
 
-        A stream tells of each service with its replicas: at the begin, and again whenever they
-        change. Each part has `event`, `service` or `removed`, and `data`, a `ServiceState`. A
-        reader that comes back with `Last-Event-ID` gets `reset`, all services, and `listed`: a
-        service that was not among them has been removed.
+        A stream sends each service with its replicas at the start, and again whenever they change.
+        Each message has `event` (`service` or `removed`) and `data` (a `ServiceState`). A client
+        that reconnects with `Last-Event-ID` receives `reset`, all services, then `listed`; any
+        service not among them has been removed.
         """
         if accepts_stream(request):
             return self._events.new_stream(lambda send: self._watch(request, (), send))
@@ -173,11 +173,12 @@ class Services:
     async def show(
         self, request: Request, query: ServiceParameters
     ) -> Json[ServiceShown] | EventStream:
-        """Answer with one service: what is declared, its versions, replicas, and what is awaited.
+        """Get a service: its declaration, versions and replicas, and what it is waiting for.
 
-        With `why=true`, also with the reason of every node that has no replica. As a stream, if the
-        caller accepts one, as that of all services. A token that has only the grant `services:read`
-        gets the declaration without the values of `env` and the arguments of `exec`.
+        `why=true` adds the reason for every node that has no replica. If the caller accepts a
+        stream, the format is that of the stream of all services. A token with only the grant
+        `services:read` gets the declaration without the values of `env` and the arguments of
+        `exec`.
         """
         if accepts_stream(request):
             names = [service_name(request)]
@@ -195,7 +196,7 @@ class Services:
         return Json({**found, "spec": declared, "superseded": superseded})
 
     async def version(self, request: Request) -> Json[VersionShown]:
-        """Answer with the declaration of one of the versions that are kept."""
+        """Get the declaration of a retained version of a service."""
         name = service_name(request)
         version = parsing.whole_number("version", request.path_params["version"], 1, fields.ID_MAX)
         spec = self._core.service_spec(name, version)
@@ -212,11 +213,10 @@ class Services:
     async def apply(
         self, request: Request, query: ApplyParameters, body: ServiceDocument
     ) -> Json[ServiceChanged] | Created[ServiceChanged]:
-        """Declare a service: make it, or roll out what is new.
+        """Create a service, or update it and roll out the changes.
 
-        With `dry_run=true` nothing is changed, and the answer says what would be; with
-        `if_revision=N` only that revision of the service is changed. `name` may be left out of the
-        body.
+        `dry_run=true` changes nothing and reports what would happen. With `if_revision=N`, the
+        change applies only if the service has that revision. `name` is optional in the body.
         """
         name = service_name(request)
         service = read_workload(Service, name, body)
@@ -227,21 +227,21 @@ class Services:
         return Created(done) if done["is_new"] and not query.dry_run else Json(done)
 
     async def scale(self, request: Request, body: NewScale) -> Json[ServiceChanged]:
-        """Change the number of replicas: to `replicas`, or by the difference `by`."""
+        """Scale a service to `replicas`, or up or down by `by`."""
         if (body.replicas is None) == (body.by is None):
             raise parsing.invalid_field("body", 'expected {"replicas": 6} or {"by": -1}')
         return Json(await self._as_caller(request).scale(body.replicas, body.by))
 
     async def scale_named(self, request: Request, body: NamedScale) -> Json[ServiceChanged]:
-        """Change the number of replicas of the service that the body names.
+        """Scale the service named in the body.
 
-        For programs that know this path; `POST /api/v1/services/{name}/scale` does the same.
+        For clients that already use this path; equivalent to `POST /api/v1/services/{name}/scale`.
         """
         change = ServiceOperations(self._core, actor.name(request), _checked(body.service))
         return Json(await change.scale(body.replicas))
 
     async def roll_back(self, request: Request, body: Target) -> Json[ServiceChanged]:
-        """Return to the version `to`, or to the one before."""
+        """Roll back to the version `to`, or to the previous version."""
         return Json(await self._as_caller(request).roll_back(body.to))
 
     async def rebalance(
@@ -249,7 +249,7 @@ class Services:
     ) -> Json[ServiceChanged]:
         """Move replicas to other nodes where that spreads the service more evenly.
 
-        They move as in an update: a few at a time, each once its successor is healthy.
+        Replicas move as in an update: a few at a time, each once its replacement is healthy.
         """
         return Json(await self._as_caller(request, query.dry_run).rebalance(body.max_moves))
 
@@ -266,15 +266,15 @@ class Services:
         return await self._plain(request, "start")
 
     async def pause(self, request: Request) -> Json[ServiceChanged]:
-        """Update no further replica for now."""
+        """Pause an update: no more replicas are updated until it is resumed."""
         return await self._plain(request, "pause")
 
     async def resume(self, request: Request) -> Json[ServiceChanged]:
-        """Go on with an update that was paused or is held."""
+        """Resume an update that is paused or on hold."""
         return await self._plain(request, "resume")
 
     async def remove(self, request: Request) -> Json[ServiceChanged]:
-        """Stop all replicas, then forget the service."""
+        """Stop all replicas, then delete the service."""
         return await self._plain(request, "remove")
 
     async def _plain(self, request: Request, verb: PlainVerb) -> Json[ServiceChanged]:

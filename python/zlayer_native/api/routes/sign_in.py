@@ -19,16 +19,16 @@ _TTL, _TTL_MAX = 12 * 3600, 30 * 24 * 3600
 
 
 class NewSignInCode(parsing.Body):
-    """The session that a code is for."""
+    """The session that a sign-in code will create."""
 
-    #: The most that it may do. It never has more than the token that asks, and no grants.
+    #: Maximum scope of the session. It never exceeds that of the calling token, and has no grants.
     scope: Annotated[Literal["read", "operate"], fields.Expected("read or operate")] = "operate"
-    #: Seconds that it lasts from now, unless the token ends before.
+    #: Seconds the session is valid for, from now, unless the token expires first.
     ttl_secs: Annotated[int, fields.Whole(10, _TTL_MAX)] = _TTL
 
 
 class SignInCode(TypedDict):
-    """A code that can be used once, at the server that made it."""
+    """A one-time code, valid only at the server that issued it."""
 
     code: str
     expires_ms: int
@@ -41,28 +41,28 @@ class CodeToUse(parsing.Body):
 
 
 class SignedIn(TypedDict):
-    """A new session. No other answer has its secret."""
+    """A new session. Its secret is returned only once."""
 
     #: Use it as a bearer token, at any server.
     secret: str
-    #: Name of the API token behind it.
+    #: Name of the API token that the session derives from.
     name: str
     scope: ApiScope
     expires_ms: int | None
 
 
 class Identity(TypedDict):
-    """The caller, and what it may do."""
+    """The caller's identity and permissions."""
 
     #: Name of the API token.
     name: str
     scope: ApiScope
     grants: list[str]
-    #: Whether it may change services, jobs and nodes.
+    #: Whether the caller may change services, jobs and nodes.
     can_operate: bool
-    #: Whether it is a browser's session.
+    #: Whether the caller is a browser session.
     is_session: bool
-    #: Null: until it is revoked.
+    #: Expiry time; null if valid until revoked.
     expires_ms: int | None
 
 
@@ -74,7 +74,7 @@ class SignIn:
         self._codes = codes
 
     async def new_code(self, request: Request, body: NewSignInCode) -> Created[SignInCode]:
-        """Make a one-time code with which a browser signs in, at `/ui/#code=CODE`."""
+        """Create a one-time code for signing in with a browser at `/ui/#code=CODE`."""
         token: ApiToken = request.scope["state"]["token"]
         if token.is_session:
             raise Problem(
@@ -107,7 +107,7 @@ class SignIn:
         )
 
     async def whoami(self, request: Request) -> Json[Identity]:
-        """Answer with the caller's name and rights."""
+        """Get the caller's name and permissions."""
         return Json(_identity(request.scope["state"]["token"]))
 
 

@@ -43,53 +43,53 @@ _WITHOUT_TOKENS = (
 _IdBeginning = Annotated[
     str,
     Field(pattern="^[0-9a-f]{0,32}$"),
-    fields.Expected("the hex digits that an id begins with"),
+    fields.Expected("an id or id prefix in hex digits"),
 ]
 
 
 class TokensParameters(parsing.Page, Consistency):
     """Which tokens to list."""
 
-    #: Only ids above this, in the order of text: the last one of the page before.
+    #: Only ids after this one in lexical order; pass the last id of the previous page.
     after: _IdBeginning = ""
-    #: Only ids that begin so.
+    #: Only ids with this prefix.
     prefix: _IdBeginning = ""
 
 
 class TokenNodesParameters(parsing.Page, Consistency):
     """Which of the nodes that a token admitted."""
 
-    #: Only ids above this: the last one of the page before.
+    #: Only ids above this one; pass the last id of the previous page.
     after: Annotated[int, fields.Whole(0, fields.ID_MAX)] = 0
 
 
 class NewToken(parsing.Body):
-    """A token to make."""
+    """A bootstrap token to create."""
 
-    #: What people call it.
+    #: Human-readable name of the token.
     name: fields.NameOrEmpty = ""
-    #: What machines become with it.
+    #: Role of the machines that enrol with the token.
     role: Annotated[Role, fields.Expected("worker, server or client")] = "worker"
-    #: Seconds that it admits; a server may allow less (`cluster.token_max_ttl`).
+    #: Seconds the token is valid for; a server may set a lower limit (`cluster.token_max_ttl`).
     ttl_secs: Annotated[int, fields.Whole(TTL_MIN, TTL_MAX)] = TTL_DEFAULT
-    #: Whether it admits as long as the server allows, in place of `ttl_secs`.
+    #: Use the longest lifetime that the server allows, instead of `ttl_secs`.
     longest: fields.Switch = False
-    #: Machines that it admits; at most 16 for servers.
+    #: Number of machines that can enrol with the token; at most 16 for servers.
     uses: Annotated[int, fields.Whole(1, USES_MAX)] = 1
-    #: Labels that its nodes get.
+    #: Labels applied to the nodes that enrol with the token.
     labels: fields.Labels = Field(default_factory=dict)
-    #: Keys of labels that its nodes may give themselves.
+    #: Label keys that these nodes may set themselves.
     labels_allowed: fields.LabelKeys = Field(default_factory=list)
-    #: What its workers or clients may ask the cluster for, such as `kv:rw:app/`.
+    #: Permissions of the workers or clients that enrol with the token, such as `kv:rw:app/`.
     grants: fields.Grants = Field(default_factory=list)
 
 
 class TokenMade(OldTokenFields):
-    """A new token. No other answer has its line."""
+    """A new bootstrap token. The token string is returned only once."""
 
     jti: str
     name: str
-    #: The token's line, a secret.
+    #: The token string; keep it secret.
     token: str
     cluster_id: str
     expires_ms: int
@@ -98,7 +98,7 @@ class TokenMade(OldTokenFields):
     labels: dict[str, str]
     labels_allowed: list[str]
     grants: list[str]
-    #: `host:port` that workers dial, of each server; the one that was asked comes first.
+    #: Each server's `host:port` for workers to connect to; the responding server is first.
     join_addresses: list[str]
 
 
@@ -128,7 +128,7 @@ class Tokens:
         self._ttl_max = ttl_max
 
     async def index(self, request: Request, query: TokensParameters) -> Json[TokensPage]:
-        """Answer with a page of tokens in order of id; no secret."""
+        """List bootstrap tokens, sorted by id, without their secrets."""
         wanted: TokensQuery = {"after": query.after, "prefix": query.prefix, "limit": query.limit}
         headers = await wait_until_fresh(query, self._core)
         page = self._core.tokens(wanted)
@@ -136,7 +136,7 @@ class Tokens:
         return Json(page, headers | next_page(request, query.limit, ids))
 
     async def show(self, request: Request, query: Consistency) -> Json[Token]:
-        """Answer with one token; no secret."""
+        """Get a bootstrap token, without its secret."""
         jti = _jti(request)
         headers = await wait_until_fresh(query, self._core)
         found = parse(self._core.tokens({"prefix": jti}))["items"]  # A page alone has `uses`.
@@ -145,7 +145,7 @@ class Tokens:
         return Json(found[0], headers)
 
     async def nodes(self, request: Request, query: TokenNodesParameters) -> Json[TokenNodesPage]:
-        """Answer with a page of the ids of nodes or servers that a token admitted, in order."""
+        """List the ids of the nodes or servers that enrolled with a token, in ascending order."""
         jti = _jti(request)
         headers = await wait_until_fresh(query, self._core)
         page = self._core.token_nodes(jti, query.after, query.limit)
@@ -154,13 +154,13 @@ class Tokens:
         return Json(page, headers | next_page(request, query.limit, parse(page)["items"]))
 
     async def revoke(self, request: Request) -> Json[TokenRevoked]:
-        """Revoke a token: from the answer on it admits nobody."""
+        """Revoke a bootstrap token. Once this returns, no machine can enrol with it."""
         jti = _jti(request)
         await self._core.propose(by_caller(request, {"type": "revoke_token", "jti": jti}))
         return Json({"jti": jti, "revoked": True})
 
     async def create(self, request: Request, body: NewToken) -> Created[TokenMade]:
-        """Create a token. The answer is the only place that shows its line."""
+        """Create a bootstrap token. The token string is returned only in this response."""
         if not self._join_address:
             told = "this cluster's mode has no workers"
             if body.role == "server":

@@ -29,33 +29,33 @@ _VALUE_CHARACTERS_MAX = (VALUE_BYTES_MAX + 2) // 3 * 4
 class ValuesParameters(Marks):
     """Which values, as a page or as a stream."""
 
-    #: Only keys that begin so.
+    #: Only keys with this prefix.
     prefix: str = ""
-    #: Only keys after this one: the last one of the page before. Not for a stream.
+    #: Only keys after this one; pass the last key of the previous page. Not valid for a stream.
     after: str = ""
-    #: Only what has changed since this revision. Of a stream alone; the header `Last-Event-ID`
-    #: comes first.
+    #: Only changes since this revision. For streams only; the `Last-Event-ID` header takes
+    #: precedence.
     after_revision: Annotated[int, fields.Whole(0, fields.ID_MAX)] = 0
 
 
 class ValueParameters(parsing.Parameters):
     """A condition on a key."""
 
-    #: Only if the key has this revision.
+    #: Delete only if the key has this revision.
     if_revision: Annotated[int | None, fields.Whole(0, fields.ID_MAX)] = None
 
 
 class NewValue(parsing.Body):
     """A value to write."""
 
-    #: Base64; at most 64 KiB are written.
+    #: The value in Base64; at most 64 KiB before encoding.
     value: str
-    #: Only if the key has this revision; 0: only if there is no such key.
+    #: Write only if the key has this revision; 0 means that the key must not exist.
     if_revision: Annotated[int | None, fields.Whole(0, fields.ID_MAX)] = None
 
 
 class ValuesAnswer(TypedDict):
-    """Values in the order of their keys; none: there are no more."""
+    """A page of values, sorted by key. An empty page marks the end."""
 
     items: list[ValueDocument]
 
@@ -64,7 +64,7 @@ class ValueWritten(TypedDict):
     """A key that was written or deleted."""
 
     key: str
-    #: The new revision; of a deleted key the one that it had, 0 if there was no such key.
+    #: The new revision. For a deleted key, its last revision, or 0 if the key did not exist.
     revision: int
 
 
@@ -78,12 +78,13 @@ class Values:
     async def index(
         self, request: Request, query: ValuesParameters
     ) -> Json[ValuesAnswer] | EventStream:
-        """Answer with a page of values; as a stream if the caller accepts one.
+        """List values, as a stream if the caller accepts one.
 
-        A stream begins with the values that there are. Each part has `event`, `put` or `deleted`,
-        and `data`, the change. After `reset` come all values anew: what is not among them has been
-        deleted. `revision` ends what belongs together. `id` is the revision to go on after: 0
-        inside a listing or a transaction, so that a reader that is cut off there gets a `reset`.
+        A stream starts with the existing values. Each message has `event` (`put` or `deleted`) and
+        `data` (the change). After a `reset` event, all values are sent again; any key not among
+        them has been deleted. A `revision` event ends a group of related messages. `id` is the
+        revision to resume after. It is 0 inside a listing or a transaction, so a client that is
+        disconnected there gets a `reset`.
         """
         if accepts_stream(request):
             reader = Resumption.of(request, query, query.after_revision)
@@ -115,7 +116,7 @@ class Values:
             self._core.close_watch(watch)
 
     async def show(self, request: Request) -> Json[ValueDocument]:
-        """Answer with one value."""
+        """Get a value."""
         key = request.path_params["key"]
         found = await self._core.get_value(key, stale=False)
         if found is None:
@@ -123,7 +124,7 @@ class Values:
         return Json(found)
 
     async def put(self, request: Request, body: NewValue) -> Json[ValueWritten]:
-        """Write a value; it is on a majority of the servers' disks then."""
+        """Write a value. On success, it is on disk on a majority of the servers."""
         key = request.path_params["key"]
         if len(body.value) > _VALUE_CHARACTERS_MAX or (value := _decoded(body.value)) is None:
             expected = f"expected base64 of at most {VALUE_BYTES_MAX // 1024} KiB"
@@ -132,7 +133,7 @@ class Values:
         return Json({"key": key, "revision": revision})
 
     async def delete(self, request: Request, query: ValueParameters) -> Json[ValueWritten]:
-        """Delete a key; one that is not there is no error."""
+        """Delete a key. Deleting a key that does not exist is not an error."""
         key = request.path_params["key"]
         revision = await self._core.delete_value(key, query.if_revision)
         return Json({"key": key, "revision": revision})
