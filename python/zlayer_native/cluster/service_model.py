@@ -94,7 +94,7 @@ class ServiceVersion:
 @public
 @dataclass(frozen=True)
 class ServiceSummary:
-    """A service at a glance.
+    """A summary of a service.
 
     Attributes:
         name: name of the service.

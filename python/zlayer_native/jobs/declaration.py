@@ -25,7 +25,7 @@ _GANG_VARIABLES = (
 
 
 class JobSchedule(Block):
-    """When a job runs by itself. A text stands for `cron`; the servers check line and zone."""
+    """A job's schedule. A string is shorthand for `cron`; the servers validate it and the zone."""
 
     cron: Line
     zone: Line = "UTC"
@@ -41,7 +41,7 @@ class JobSchedule(Block):
 
 
 class Backoff(Block):
-    """How long a task that failed waits for its next attempt."""
+    """How long a failed task waits before its next attempt."""
 
     delay: Duration = "1s"
     factor: Annotated[int | float, decimal(1000, 1_000_000)] = 2
@@ -52,21 +52,21 @@ class Backoff(Block):
 class Job(Workload):
     """A job: a program that runs until it has succeeded, once or many times.
 
-    The keys that say what is run, and where, are those of `Service`.
+    The keys that define what to run, and where, are the same as in `Service`.
 
     Attributes:
-        name: name of the job. Jobs and services share one set of names.
-        count: tasks of a run; each gets `TASK_INDEX`, from 0.
-        parallel: most tasks that run at once; 0 for as many as fit.
-        retries: further attempts of a task that failed. A lost node costs none.
-        backoff: the delay before such an attempt.
+        name: name of the job. Jobs and services share one namespace.
+        count: number of tasks per run; each gets a `TASK_INDEX`, starting at 0.
+        parallel: maximum number of tasks that run at once; 0 means as many as fit.
+        retries: how many times a failed task is retried. Losing a node does not use up a retry.
+        backoff: the delay before a retry.
         timeout: time limit of one attempt.
-        priority: runs with a higher one get free nodes first.
+        priority: runs with a higher priority get free nodes first.
         gang: all tasks start together or not at all, and if one fails, all start again.
-        schedule: a cron line, or `{cron, zone, overlap, catch_up}`.
-        keep_runs: finished runs that are kept.
+        schedule: a cron expression, or `{cron, zone, overlap, catch_up}`.
+        keep_runs: number of finished runs to keep.
         keep_for: how long a finished run is kept, unless it is the newest.
-        temporary: the job removes itself `keep_for` after its last run.
+        temporary: remove the job automatically once `keep_for` has passed since its last run.
     """
 
     noun: ClassVar[str] = "job"

@@ -9,15 +9,15 @@ from zlayer_native.services.lines import Output
 
 
 class RunOutput(Output):
-    """A part of the output of a run's tasks, by time."""
+    """A part of the output of a run's tasks, sorted by time."""
 
-    #: The run, as it was before this part was read; null if the job has had none.
+    #: State of the run before this part was read; null if the job has never run.
     run: RunSummary | None
-    #: Revision of the job, for the parameter `after_revision`.
+    #: Revision of the job; pass it as `after_revision`.
     revision: int
-    #: More output can be read at once.
+    #: Whether more output is available immediately.
     more: bool
-    #: Number of batches of 100 lanes that the run has.
+    #: Number of batches of 100 lanes in the run.
     batches: int
 
 

@@ -19,20 +19,20 @@ _PAGE = 1000
 
 
 class JobChanged(TypedDict):
-    """What a change of a job did, or would do."""
+    """The result of a change to a job, or of a dry run."""
 
     name: str
     #: Revision of the job.
     revision: int
     version: int
     is_new: bool
-    #: Number of the run that the change made or concerned; null if there is none.
+    #: Number of the run that the change created or affected; null if there is none.
     run: int | None
-    #: Why nodes take no task of that run.
+    #: Why tasks of that run cannot be placed.
     reasons: list[ReasonCount]
-    #: Remarks for people.
+    #: Human-readable notes.
     notes: list[str]
-    #: Mode `static`: ids of nodes that do not have the change yet.
+    #: In mode `static`, ids of the nodes that have not received the change yet.
     partial: list[int]
 
 

@@ -18,25 +18,25 @@ class SecretSummary(TypedDict):
     """A secret, without its value."""
 
     name: str
-    #: Number of values that it has had.
+    #: Version of the secret: the number of values it has had.
     version: int
     updated_ms: int
     updated_by: str
     #: Names of the services that use it.
     services: list[str]
-    #: False if it came from a backup without that cluster's keys: put it again.
+    #: False if it was restored from a backup without the original cluster's keys; set it again.
     is_readable: bool
 
 
 class SecretStored(TypedDict):
-    """What putting a secret has changed."""
+    """The result of writing a secret."""
 
     name: str
-    #: Number of values that it has had.
+    #: Version of the secret: the number of values it has had.
     version: int
-    #: False if it had this value already.
+    #: False if the secret already had this value.
     changed: bool
-    #: Names of the services that got a new version, and now replace their replicas.
+    #: Names of the services that got a new version and are now replacing their replicas.
     restarted: list[str]
 
 

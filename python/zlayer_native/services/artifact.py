@@ -76,14 +76,14 @@ def _name(value: object) -> str:
 
 
 class Artifact(Block):
-    """The file or folder that holds the program. A text stands for `path`.
+    """The file or folder that holds the program. A string is shorthand for `path`.
 
     Attributes:
         path: a folder, file, wheel or archive on the machine that applies the service. `apply`
             uploads it, and replaces this key with `sha256`, `size` and `name`.
         url: where workers download the file.
         sha256: SHA-256 of the file.
-        size: bytes of a file that the servers store.
+        size: size in bytes of a file that the servers store.
         name: file name, whose suffix says how to unpack it; defaults to the end of the URL's path.
     """
 

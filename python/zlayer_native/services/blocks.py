@@ -54,7 +54,7 @@ class Block(Model):
 
 
 class Place(Block):
-    """Where replicas prefer to be."""
+    """Placement preferences for replicas."""
 
     affinity: Annotated[Literal["spread", "pack", "pin"], choice("spread", "pack", "pin")] = (
         "spread"
@@ -65,7 +65,7 @@ class Place(Block):
 
 
 class Resources(Block):
-    """What one replica needs of a node."""
+    """The resources that one replica needs."""
 
     cpu: Cores = 0
     memory: Size = "0B"
@@ -74,7 +74,7 @@ class Resources(Block):
 
 
 class Health(Block):
-    """How the health of a replica is found out: by one of `http`, `https`, `tcp` and `exec`."""
+    """A replica's health check: one of `http`, `https`, `tcp` or `exec`."""
 
     http: UrlPath | None = None
     https: UrlPath | None = None
@@ -98,7 +98,7 @@ class Health(Block):
 
 
 class Restart(Block):
-    """When a replica that ended is started again on its node."""
+    """When a replica that has exited is restarted on its node."""
 
     on: Annotated[Literal["always", "failure", "never"], choice("always", "failure", "never")] = (
         "always"
@@ -121,7 +121,7 @@ class Restart(Block):
 
 
 class Update(Block):
-    """How one version follows another."""
+    """How a new version is rolled out."""
 
     parallel: Count = 1
     order: Annotated[Literal["start_first", "stop_first"], choice("start_first", "stop_first")] = (
@@ -142,7 +142,7 @@ class Stop(Block):
 
 
 class Disconnect(Block):
-    """What follows when a node is lost."""
+    """What happens to replicas when their node is lost."""
 
     lost_after: Duration = "2m"
     stop_on_worker_after: DurationOrNever = "never"

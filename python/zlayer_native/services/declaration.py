@@ -35,18 +35,19 @@ _OF_PROCESSES = (
 
 @public
 class Service(Workload):
-    """A service: its name, how a replica is run, and the rules for it.
+    """A service: its name, how to run a replica, and the rules for managing its replicas.
 
     Attributes:
         name: name of the service in the cluster.
-        kind: `service` has `replicas` of them; `per_node` has one on each eligible node.
-        replicas: how many; None keeps the number, and is 1 for a new service.
+        kind: `service` runs the number of replicas in `replicas`; `per_node` runs one on each
+            eligible node.
+        replicas: number of replicas; if unset, the current number, or 1 for a new service.
         artifact: the folder or file that holds the program; replicas start in it.
         requirements: Python packages that each worker installs: a file in the artifact, or a list.
-        exec: the program and its arguments; no shell reads them.
+        exec: the program and its arguments; they are not passed through a shell.
         python: `module:function`, in place of `exec`.
         attached: programs that embed a `Worker` run the replicas, in place of `exec`.
-        env_from_secret: variables whose values are secrets, each with the name of its secret.
+        env_from_secret: environment variables set from secrets, each mapped to a secret's name.
         files: files in `$REPLICA_FILES`, by name: `{from: PATH}`, `{secret: NAME}`, `{text: …}` or
             `{base64: …}`.
         allow: grants of each replica's own identity, such as `services:read` or `kv:rw:api/`.

@@ -23,12 +23,13 @@ class Missing(TypedDict):
 
 
 class Piece(Missing):
-    """Output of a replica: a piece as it was read, or a line without its end."""
+    """Output of a replica: a chunk as it was read, or a line without its newline."""
 
     at_ms: int
-    #: `stdout`, `stderr`, `guard` for what the guard says of the replica, or `missing` for a gap.
+    #: `stdout`, `stderr`, `guard` for messages from the replica's guard process, or `missing` for a
+    #: gap.
     stream: str
-    #: Tells the replicas of a slot apart, such as the old and the new one in an update.
+    #: Distinguishes the replicas of a slot, such as the old and the new one during an update.
     fence: NotRequired[int]
     #: Index of the task that wrote it; only in the output of a job.
     task: NotRequired[int]
@@ -38,28 +39,28 @@ class Progress(TypedDict):
     """How far the output of a replica has been read."""
 
     fence: int
-    #: Where it runs or ran; left out for a replica that the cluster has forgotten.
+    #: The replica's slot; omitted if the cluster no longer has a record of the replica.
     slot: NotRequired[int]
     node_id: NotRequired[int]
     node_name: NotRequired[str]
-    #: Position in its log after this part.
+    #: Position in the replica's log after this part.
     position: int
-    #: Position of the log's end; null if it was not found out for this part.
+    #: Position of the end of the log; null if it was not determined for this part.
     end: int | None
     #: The replica has ended, and all of its log has been read.
     ended: bool
-    #: It can't be read now; `errors` says why. The next part tries again at the same position.
+    #: The log cannot be read now; see `errors`. The next request retries at the same position.
     failed: bool
-    #: Output that was asked for is lost; an item of the stream `missing` stands in its place.
+    #: Some requested output is lost; an item with the stream `missing` marks the gap.
     gap: bool
 
 
 class Output(TypedDict):
-    """A part of the output of all replicas, by time."""
+    """A part of the output of all replicas, sorted by time."""
 
     items: list[Piece]
     errors: list[Missing]
-    #: Where the next part begins, for the parameter of that name.
+    #: Where the next part starts; pass it as the `cursors` parameter.
     cursors: str
     replicas: NotRequired[list[Progress]]
 
