@@ -58,7 +58,7 @@ pub enum Reason {
     Removed,
 }
 
-/// What a machine says of itself at enrolment; 0 and "" stand for unknown.
+/// What a machine reports about itself at enrolment; 0 and "" mean unknown.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
@@ -77,7 +77,7 @@ pub struct Profile {
     pub disk_bytes: u64,
 }
 
-/// What a worker has for replicas of services.
+/// The resources that a worker offers to replicas.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
@@ -94,14 +94,14 @@ pub struct Inventory {
     pub devices: Vec<Device>,
     /// Ports that are handed out to replicas.
     pub ports: PortRange,
-    /// Services that the worker's program runs itself, sorted: it takes no others. Without any the worker starts
-    /// processes.
+    /// Services that the worker's own program runs, sorted; the worker accepts no others. If there are none, the worker
+    /// runs replicas as processes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub attached: Vec<String>,
-    /// Highest feature level of the services that the worker can run; absent: 3.
+    /// Highest feature level of the services that the worker can run; 3 if omitted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub feature_level: Option<u32>,
-    /// IP address at which others reach its replicas; absent where it is not known.
+    /// IP address at which the worker's replicas are reachable; omitted if unknown.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub address: String,
 }
@@ -117,7 +117,7 @@ pub struct Device {
     pub id: String,
 }
 
-/// Ports from the first to the last, both included; 0 for none.
+/// An inclusive range of ports; 0 means no ports.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
@@ -225,18 +225,18 @@ impl NodeRecord {
     }
 }
 
-/// Why and how a node drains.
+/// Why and how a node is being drained.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "Drain"))]
 #[serde(deny_unknown_fields)]
 pub struct DrainRecord {
-    /// Name of the API token, or `host:pid` of a program; empty if it is not known.
+    /// Who started the drain: an API token's name, or a program's `host:pid`; empty if unknown.
     pub by: String,
-    /// What was given as the reason; may be empty.
+    /// The reason given for the drain; may be empty.
     pub reason: String,
     /// Time of the order.
     pub since_ms: UnixMs,
-    /// Replicas stop at once, and do not wait for their successors.
+    /// Whether replicas stop immediately, without waiting for their replacements.
     pub force: bool,
 }
 
@@ -385,12 +385,12 @@ pub struct LockRecord {
     pub fence: u64,
     /// When it was granted.
     pub since_ms: UnixMs,
-    /// The next holder first; not there without any.
+    /// The queue, next holder first; omitted if empty.
     #[serde(default, skip_serializing_if = "VecDeque::is_empty")]
     pub waiters: VecDeque<LockWaiter>,
 }
 
-/// Somebody who waits for a lock.
+/// A caller that is waiting for a lock.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
@@ -401,7 +401,7 @@ pub struct LockWaiter {
     pub owner: String,
     /// Time without a renewal after which it leaves the queue, or the lock is free again, milliseconds.
     pub ttl_ms: u64,
-    /// Fence under which it will hold the lock.
+    /// Fencing token with which the waiter will hold the lock.
     pub fence: u64,
 }
 

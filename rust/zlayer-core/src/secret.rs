@@ -27,7 +27,7 @@ pub struct SealedSecret {
 pub struct SecretRecord {
     /// Name of the secret.
     pub name: String,
-    /// Number of values that it has had.
+    /// Version of the secret: the number of values it has had.
     pub version: u64,
     /// Time of the last change.
     pub updated_ms: UnixMs,

@@ -189,9 +189,9 @@ pub struct RaftOptions {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct MemberOptions {
-    /// 1..=999.
+    /// Server id, from 1 to 999.
     pub id: u64,
-    /// `host:port` that the other servers dial.
+    /// `host:port` that the other servers connect to.
     pub raft_addr: String,
     /// `host:port` of its HTTP API.
     #[serde(default)]

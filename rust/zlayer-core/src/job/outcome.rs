@@ -11,15 +11,15 @@ use serde::{Deserialize, Serialize};
 pub enum TaskEnd {
     /// With exit code 0.
     Succeeded,
-    /// With this other exit code.
+    /// The task exited with this non-zero code.
     Exit(i32),
-    /// By the signal with this number.
+    /// The task was killed by the signal with this number.
     Signal(u8),
     /// It was stopped at its timeout.
     TimedOut,
     /// The kernel killed it at its memory limit.
     OutOfMemory,
-    /// Its program could not be started, for this reason.
+    /// The task's program could not be started, for this reason.
     NotStarted(String),
     /// It was stopped from outside. This costs no retry.
     Interrupted,

@@ -29,13 +29,13 @@ pub struct JobRecord {
     pub planned_ms: Option<UnixMs>,
     /// What became of runs so far.
     pub totals: RunTotals,
-    /// When an instant of the schedule was last missed or skipped.
+    /// When a scheduled run was last missed or skipped.
     pub last_missed_ms: Option<UnixMs>,
     /// When a run last succeeded.
     pub last_success_ms: Option<UnixMs>,
 }
 
-/// Numbers of runs since a job was made.
+/// Run counts since the job was created.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
@@ -46,9 +46,9 @@ pub struct RunTotals {
     pub failed: u64,
     /// Runs that were cancelled.
     pub cancelled: u64,
-    /// Instants of the schedule that passed while no server could start a run.
+    /// Scheduled runs that were missed because no server could start them.
     pub missed: u64,
-    /// Instants that were left out because an earlier run had not ended.
+    /// Scheduled runs that were skipped because an earlier run had not ended.
     pub skipped: u64,
 }
 

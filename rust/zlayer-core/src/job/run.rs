@@ -31,7 +31,7 @@ pub struct RunRecord {
     pub count: u32,
     /// Name of the operator who asked for it; empty for a run of the schedule.
     pub by: String,
-    /// The instant of the schedule that it stands for.
+    /// The time for which the run was scheduled.
     pub scheduled_ms: Option<UnixMs>,
     /// When it was made or reopened: its age in the queue.
     pub created_ms: UnixMs,

@@ -8,21 +8,21 @@ use super::timetable::Timetable;
 /// Longest time by which a run may be late, milliseconds: a year.
 const CATCH_UP_MAX_MS: u64 = 366 * 24 * 3_600_000;
 
-/// When a job runs by itself.
+/// A job's schedule.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Schedule {
     /// Minute, hour, day of the month, month and day of the week, as in a crontab, or a name such as `@daily`. With six
-    /// fields, the first is the second.
+    /// fields, the first field gives the seconds.
     pub cron: String,
-    /// IANA name of the time zone that `cron` is read in, such as `Europe/Berlin`.
+    /// IANA name of the time zone in which `cron` is evaluated, such as `Europe/Berlin`.
     #[serde(default = "utc")]
     pub zone: String,
     /// What happens when a run is due and the previous one has not ended.
     #[serde(default)]
     pub overlap: Overlap,
-    /// How late a run may still start, as after an outage, milliseconds. A run that would be later is missed.
+    /// How late a run may still start, for example after an outage, in milliseconds. A later run counts as missed.
     #[serde(default = "catch_up_ms")]
     pub catch_up_ms: u64,
 }

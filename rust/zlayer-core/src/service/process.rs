@@ -110,7 +110,7 @@ pub enum Scheme {
     Https,
 }
 
-/// When a replica that ended is started again on its node.
+/// When a replica that has exited is restarted on its node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]

@@ -67,10 +67,10 @@ pub struct Spec {
     /// What a replica needs, and where.
     #[serde(default)]
     pub place: Demand,
-    /// How one version follows another.
+    /// How a new version is rolled out.
     #[serde(default)]
     pub update: UpdatePolicy,
-    /// What follows when a node is lost.
+    /// What happens to replicas when their node is lost.
     #[serde(default)]
     pub disconnect: Disconnect,
     /// The file that holds the program; none if the program is installed on the workers.
@@ -125,7 +125,7 @@ pub enum Run {
     Attached,
 }
 
-/// What follows when a node is lost.
+/// What happens to replicas when their node is lost.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]

@@ -14,7 +14,7 @@ pub(crate) struct ArtifactFile {
     pub(crate) path: PathBuf,
 }
 
-/// An artifact that a kept version of a service names.
+/// An artifact used by a retained version of a service.
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct ArtifactInUse {
@@ -24,14 +24,14 @@ pub(crate) struct ArtifactInUse {
     pub(crate) size: u64,
     /// Names of the services that use it.
     pub(crate) services: Vec<String>,
-    /// Whether the server that answered has a copy.
+    /// Whether the responding server has a copy.
     pub(crate) is_here: bool,
 }
 
-/// The artifacts that kept versions name.
+/// The artifacts used by retained service versions.
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct ArtifactsInUse {
-    /// In order of hash.
+    /// Sorted by hash.
     pub(crate) items: Vec<ArtifactInUse>,
 }

@@ -14,7 +14,7 @@ pub(crate) struct NodeDocument {
     pub(crate) reason: String,
     pub(crate) since_ms: u64,
     pub(crate) labels: HashMap<String, String>,
-    /// Decimal digits: it has 64 bits, and many JSON readers keep 53.
+    /// A decimal string, because the value has 64 bits and many JSON parsers keep only 53.
     pub(crate) incarnation: String,
     pub(crate) cordoned: bool,
     pub(crate) replicas: u32,
@@ -22,7 +22,7 @@ pub(crate) struct NodeDocument {
     pub(crate) ip: Option<String>,
 }
 
-/// Nodes by id.
+/// A page of nodes, sorted by id.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct NodeDocuments {

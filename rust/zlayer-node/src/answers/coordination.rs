@@ -17,7 +17,7 @@ pub(crate) struct ValuesPage(pub(crate) Page<ValueRecord>);
 #[derive(Serialize, schemars::JsonSchema)]
 pub(crate) struct ValueDocument {
     pub(crate) key: String,
-    /// Base64.
+    /// The value in Base64.
     pub(crate) value: zlayer_core::record::Value,
     pub(crate) revision: u64,
     pub(crate) created_revision: u64,

@@ -9,66 +9,66 @@ use zlayer_core::time::UnixMs;
 
 use super::services::{NodeReason, ReasonCount, ShownState};
 
-/// A job at a glance.
+/// A summary of a job.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct JobSummary {
     pub(crate) name: String,
-    /// Rises with each change of the job, its runs or its tasks.
+    /// Increases with each change to the job, its runs or its tasks.
     pub(crate) revision: u64,
     pub(crate) version: u64,
-    /// Tasks of each new run.
+    /// Number of tasks in each new run.
     pub(crate) count: u32,
     pub(crate) gang: bool,
     pub(crate) priority: i32,
-    /// It is removed some time after its last run.
+    /// Whether the job is removed automatically some time after its last run.
     pub(crate) temporary: bool,
-    /// It is removed once its tasks have stopped.
+    /// Whether the job is being removed; removal completes once its tasks have stopped.
     pub(crate) removing: bool,
     pub(crate) schedule: Option<Schedule>,
     pub(crate) next_run_ms: Option<UnixMs>,
     /// Runs that have not ended.
     pub(crate) active_runs: usize,
     pub(crate) totals: RunTotals,
-    /// When an instant of the schedule was last missed or skipped.
+    /// When a scheduled run was last missed or skipped.
     pub(crate) last_missed_ms: Option<UnixMs>,
     pub(crate) last_success_ms: Option<UnixMs>,
     /// State of the newest run that has ended.
     pub(crate) last_result: Option<RunState>,
-    /// The run that was asked for, or the newest; None before the first.
+    /// The requested run, or else the newest; null before the first run.
     pub(crate) run: Option<RunSummary>,
 }
 
-/// A run at a glance. `succeeded`, `failed`, `running` and `pending` add up to `count`.
+/// A summary of a run. `succeeded`, `failed`, `running` and `pending` add up to `count`.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct RunSummary {
     pub(crate) run: u64,
     pub(crate) version: u64,
     pub(crate) state: RunState,
-    /// Who asked for it; empty for a run of the schedule.
+    /// Who started the run; empty for a scheduled run.
     pub(crate) by: String,
-    /// The instant of the schedule that it stands for.
+    /// The time for which the run was scheduled.
     pub(crate) scheduled_ms: Option<UnixMs>,
     pub(crate) created_ms: UnixMs,
     pub(crate) started_ms: Option<UnixMs>,
     pub(crate) ended_ms: Option<UnixMs>,
     pub(crate) count: u32,
     pub(crate) succeeded: u32,
-    /// Tasks that failed and have no retry left.
+    /// Tasks that failed and have no retries left.
     pub(crate) failed: u32,
     pub(crate) running: u32,
-    /// Tasks that wait; in a run that has ended, those that never finished.
+    /// Tasks that are waiting; in a run that has ended, the tasks that never finished.
     pub(crate) pending: u32,
-    /// Failed attempts that were followed by another.
+    /// Failed attempts that were retried.
     pub(crate) retried: u64,
-    /// Estimate of the time until its end.
+    /// Estimated time until the run ends.
     pub(crate) left_ms: Option<u64>,
-    /// What it waits for, or why it gave up.
+    /// What the run is waiting for, or why it was abandoned.
     pub(crate) message: Option<String>,
 }
 
-/// A page of jobs in order of name.
+/// A page of jobs, sorted by name.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct JobsPage {
@@ -81,15 +81,15 @@ pub(crate) struct JobsPage {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct FailureView {
     pub(crate) end: TaskEnd,
-    /// The same for people, such as `exit code 1`.
+    /// Human-readable form of `end`, such as `exit code 1`.
     pub(crate) text: String,
     pub(crate) count: u32,
-    /// First and last index of each range; only the first 100 ranges.
+    /// The failed tasks as ranges, each with its first and last index; only the first 100 ranges.
     pub(crate) tasks: Vec<[u32; 2]>,
     pub(crate) example: FailureExample,
 }
 
-/// The first attempt that failed for good in some way.
+/// The first attempt that failed in this way and was not retried.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct FailureExample {
@@ -109,10 +109,10 @@ pub(crate) struct LaneView {
     pub(crate) node_id: NodeId,
     /// Empty for a node that was removed.
     pub(crate) node_name: String,
-    /// None once it has ended.
+    /// Null once the lane has ended.
     pub(crate) state: Option<ShownState>,
     pub(crate) detail: String,
-    /// Index of the task that it runs.
+    /// Index of the task that the lane is running.
     pub(crate) task: Option<u32>,
     pub(crate) attempt: Option<u32>,
 }
@@ -134,9 +134,9 @@ pub(crate) enum TaskState {
 pub(crate) struct TaskView {
     pub(crate) index: u32,
     pub(crate) state: TaskState,
-    /// None for a task that succeeded.
+    /// Null for a task that succeeded.
     pub(crate) attempt: Option<u32>,
-    /// How it failed.
+    /// How the task failed.
     pub(crate) text: Option<String>,
 }
 
@@ -146,24 +146,24 @@ pub(crate) struct TaskView {
 pub(crate) struct JobDetails {
     #[serde(flatten)]
     pub(crate) summary: JobSummary,
-    /// The runs that are kept, the newest first.
+    /// The retained runs, newest first.
     pub(crate) runs: Vec<RunSummary>,
     /// Failed tasks of the run by cause, the most frequent first.
     pub(crate) failures: Vec<FailureView>,
-    /// Lanes of the run by fence: all that run, and the latest of those that have ended.
+    /// Lanes of the run, sorted by fence: all running lanes, and those that ended most recently.
     pub(crate) lanes: Vec<LaneView>,
-    /// The tasks of the run in at most 500 letters, each for `ceil(count / 500)` of them: `F` if any failed, else `R` if any
-    /// runs, else `P` if any is pending, else `S`.
+    /// The run's tasks as at most 500 letters, one per `ceil(count / 500)` tasks: `F` if any failed, else `R` if any is
+    /// running, else `P` if any is pending, else `S`.
     pub(crate) strip: String,
-    /// The task that was asked for.
+    /// The requested task.
     pub(crate) task: Option<TaskView>,
-    /// Why no further lane fits.
+    /// Why no more lanes can be placed.
     pub(crate) reasons: Vec<ReasonCount>,
-    /// Empty unless it was asked for.
+    /// The reason for each node; empty unless requested with `why`.
     pub(crate) nodes: Vec<NodeReason>,
 }
 
-/// All that is known of a job and one of its runs.
+/// Full details of a job and one of its runs.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct JobView {

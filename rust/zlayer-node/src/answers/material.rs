@@ -12,7 +12,7 @@ use super::page::Page;
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct SecretView<'a> {
     pub(crate) name: &'a str,
-    /// Number of values that it has had.
+    /// Version of the secret: the number of values it has had.
     pub(crate) version: u64,
     pub(crate) updated_ms: UnixMs,
     pub(crate) updated_by: &'a str,
@@ -22,7 +22,7 @@ pub(crate) struct SecretView<'a> {
     pub(crate) services: Vec<&'a str>,
 }
 
-/// All secrets, by name.
+/// All secrets, sorted by name.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct SecretsPage<'a>(pub(crate) Page<SecretView<'a>>);

@@ -17,7 +17,8 @@ pub(crate) enum MemberRole {
     Node,
 }
 
-/// A server. `matched`, `lag`, `silent_ms` and `refused` are None unless the leader answers, and for the leader.
+/// A server. `matched`, `lag`, `silent_ms` and `refused` are set only in the leader's response, and are null for the
+/// leader itself.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct Member {
@@ -26,35 +27,35 @@ pub(crate) struct Member {
     pub(crate) name: String,
     pub(crate) raft_addr: String,
     pub(crate) api_addr: String,
-    /// `host:port` that workers dial; empty where there are none, or it is not known.
+    /// `host:port` that workers connect to; empty if the cluster has no workers or the address is unknown.
     pub(crate) worker_addr: String,
     pub(crate) voter: bool,
     /// `node` in mode `static`, which has no voters.
     pub(crate) role: MemberRole,
-    /// Index of the last log entry that it has.
+    /// Index of the last log entry that the server has.
     pub(crate) matched: Option<u64>,
-    /// Log entries that it lacks.
+    /// Number of log entries by which the server is behind.
     pub(crate) lag: Option<u64>,
-    /// Milliseconds since it answered the leader.
+    /// Milliseconds since the server last responded to the leader.
     pub(crate) silent_ms: Option<u64>,
-    /// Why it refuses the leader's connection.
+    /// Why the server refuses the leader's connection.
     pub(crate) refused: Option<String>,
-    /// Mode `static`: how it sees the others. Absent if it does not answer, or is too old to say.
+    /// In mode `static`, the node's view of the others. Omitted if it does not respond or its version is too old.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) view: Option<MemberSight>,
 }
 
-/// How a node of mode `static` sees the others.
+/// A node's view of the other nodes, in mode `static`.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct MemberSight {
-    /// Id of the node that it takes for the leader.
+    /// Id of the node that it considers the leader.
     pub(crate) leader: NodeId,
-    /// Ids of the nodes that did not answer its last probe.
+    /// Ids of the nodes that did not respond to its last probe.
     pub(crate) misses: Vec<NodeId>,
 }
 
-/// A server that has enrolled and is no member yet.
+/// A server that has enrolled but is not yet a member.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct JoiningServer {
@@ -62,32 +63,34 @@ pub(crate) struct JoiningServer {
     pub(crate) raft_addr: String,
 }
 
-/// The servers of the cluster, by id.
+/// The servers of the cluster, sorted by id.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct MembersView {
     pub(crate) items: Vec<Member>,
-    /// Of the leader alone.
+    /// Enrolled servers that are not yet members; only in the leader's response.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) joining: Option<Vec<JoiningServer>>,
-    /// Whether a change of the members is under way.
+    /// Whether a membership change is in progress.
     pub(crate) is_changing: bool,
-    /// In mode `static`, while the nodes' lists of peers differ.
+    /// Present in mode `static` while the nodes' peer lists differ.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) peer_lists: Option<PeerListsView>,
     pub(crate) leader: Option<NodeId>,
     pub(crate) term: u64,
 }
 
-/// The nodes whose `cluster.peers` differ from those of the node that answers.
+/// The nodes whose `cluster.peers` differs from that of the responding node.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct PeerListsView {
-    /// All of them.
+    /// All nodes whose lists differ.
     pub(crate) different: Vec<NodeId>,
-    /// Those whose lists differ by more than one node, or that are too old to say. This node does not act as the leader.
+    /// Nodes whose lists differ by more than one node, or whose version is too old to report a list. While there are
+    /// any, the responding node does not act as the leader.
     pub(crate) too_different: Vec<NodeId>,
-    /// Those whose lists lack this node and no other. It does not lead, and runs no replicas.
+    /// Nodes whose lists lack only the responding node. While there are any, the responding node does not lead and runs
+    /// no replicas.
     pub(crate) excluded_by: Vec<NodeId>,
 }
 

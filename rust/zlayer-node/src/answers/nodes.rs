@@ -32,7 +32,7 @@ impl NodeState {
     }
 }
 
-/// What a worker used when it reported last.
+/// A worker's resource usage at its last report.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "ResourceUse"))]
 pub(crate) struct ResourcesView {
@@ -45,9 +45,9 @@ pub(crate) struct ResourcesView {
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "Observed"))]
 pub(crate) struct ObservedView {
-    /// Whether it has a session; None if that is unknown because there is no leader.
+    /// Whether the node has a session; null if unknown because there is no leader.
     pub(crate) connected: Option<bool>,
-    /// `host:port` of its connection.
+    /// Remote `host:port` of the node's connection.
     pub(crate) address: Option<String>,
     pub(crate) ttl_ms: u64,
     pub(crate) next_beat_in_ms: Option<u64>,
@@ -56,7 +56,7 @@ pub(crate) struct ObservedView {
     pub(crate) resources: Option<ResourcesView>,
 }
 
-/// A member.
+/// A node of the cluster.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "Node"))]
 pub(crate) struct NodeView {
@@ -65,37 +65,38 @@ pub(crate) struct NodeView {
     pub(crate) role: TokenRole,
     pub(crate) state: NodeState,
     pub(crate) reason: Reason,
-    /// More about the reason, for people, such as how its connection ended; may be empty.
+    /// Human-readable detail on `reason`, such as how the connection ended; may be empty.
     pub(crate) detail: String,
     pub(crate) since_ms: UnixMs,
     pub(crate) enrolled_ms: UnixMs,
     pub(crate) draining: bool,
-    /// Who drains it and why; None for a node that does not drain.
+    /// Who started the drain and why; null if the node is not draining.
     pub(crate) drain: Option<DrainRecord>,
-    /// No new replica is placed on it.
+    /// Whether the node is cordoned: no new replicas are placed on it.
     pub(crate) cordoned: bool,
-    /// Replicas that are assigned to it; a draining node is drained once there are none.
+    /// Number of replicas assigned to the node; a drain is complete when this is 0.
     pub(crate) replicas: usize,
-    /// Services with a replica that is pinned to it: a drain stops that replica, and does not move it. Absent if there are none.
+    /// Services with a replica pinned to the node; a drain stops such a replica instead of moving it. Omitted if there
+    /// are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) pinned_services: Vec<String>,
     pub(crate) labels: Labels,
     pub(crate) profile: Profile,
-    /// What it has for replicas of services; None if it runs none.
+    /// The resources that the node offers to replicas; null if it does not run replicas.
     pub(crate) inventory: Option<Inventory>,
-    /// Its IP address: the advertised one, or else the one that its connection comes from. None if it is not known.
+    /// The node's advertised IP address, or else the source address of its connection; null if unknown.
     pub(crate) ip: Option<String>,
-    /// What it may ask the cluster for.
+    /// The node's permissions.
     pub(crate) grants: Vec<Grant>,
     pub(crate) token_jti: String,
-    /// Decimal digits: it has 64 bits, and many JSON readers keep 53.
+    /// A decimal string, because the value has 64 bits and many JSON parsers keep only 53.
     pub(crate) incarnation: String,
     pub(crate) certificate_not_after_ms: Option<UnixMs>,
     #[serde(flatten)]
     pub(crate) observed: ObservedView,
 }
 
-/// Nodes by id.
+/// A page of nodes, sorted by id.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct NodesPage(pub(crate) Page<NodeView>);
@@ -113,17 +114,17 @@ pub(crate) struct ClientView {
     pub(crate) certificate_not_after_ms: Option<UnixMs>,
 }
 
-/// Clients by id.
+/// A page of clients, sorted by id.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct ClientsPage(pub(crate) Page<ClientView>);
 
-/// An entry of the event log. `node_id` is 0 where it concerns no node.
+/// An entry in the event log. `node_id` is 0 if the event is not about a node.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "Event"))]
 pub(crate) struct EventView {
     pub(crate) class: EventClass,
-    /// Name of the service; "" if it concerns none.
+    /// Name of the service; empty if the event is not about a service.
     pub(crate) service: String,
     pub(crate) revision: u64,
     pub(crate) at_ms: UnixMs,
@@ -132,9 +133,9 @@ pub(crate) struct EventView {
     pub(crate) node_name: String,
     pub(crate) reason: Option<Reason>,
     pub(crate) detail: String,
-    /// Name of the API token it was caused with; empty for what the cluster did by itself.
+    /// Name of the API token that caused the event; empty for the cluster's own actions.
     pub(crate) actor: String,
-    /// Changes of the node's liveness since its last event that have none of their own.
+    /// Number of liveness changes since the node's previous event that were not logged as separate events.
     pub(crate) folded: u32,
 }
 
@@ -174,11 +175,11 @@ impl From<EventRecord> for EventView {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct EventsPage {
     pub(crate) items: Vec<EventView>,
-    /// Revision that the page is of.
+    /// Revision at which the page was read.
     pub(crate) revision: u64,
-    /// From this revision on every event of the asked classes is kept; of older ones some are.
+    /// All events of the requested classes are retained from this revision on; only some older ones are.
     pub(crate) first_kept: u64,
-    /// Said by a server that does not lead: the page may be behind.
+    /// Set by a server that is not the leader: the page may be stale.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) consistency: Option<Stale>,
 }

@@ -15,9 +15,9 @@ pub(crate) enum Stale {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline))]
 pub(crate) struct Page<T> {
     pub(crate) items: Vec<T>,
-    /// Revision that the page is of.
+    /// Revision at which the page was read.
     pub(crate) revision: u64,
-    /// Said by a server that does not lead: the page may be behind.
+    /// Set by a server that is not the leader: the page may be stale.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) consistency: Option<Stale>,
 }

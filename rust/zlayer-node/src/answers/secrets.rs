@@ -11,7 +11,7 @@ use zlayer_core::time::UnixMs;
 
 use super::page::Page;
 
-/// A bootstrap token's record; the token line is stored nowhere.
+/// The record of a bootstrap token. The token string itself is never stored.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "Token"))]
 pub(crate) struct TokenView {
@@ -21,46 +21,46 @@ pub(crate) struct TokenView {
     pub(crate) expires_ms: UnixMs,
     pub(crate) role: TokenRole,
     pub(crate) uses_max: u32,
-    /// Keys that it admitted so far; `TokenNodesPage` lists their machines.
+    /// Number of keys enrolled with the token so far; `TokenNodesPage` lists their machines.
     pub(crate) use_count: usize,
     pub(crate) labels: Labels,
     pub(crate) labels_allowed: Vec<String>,
     pub(crate) grants: Vec<Grant>,
     pub(crate) revoked: bool,
-    /// Deprecated: read `use_count`, or the token's nodes. Id of each admitted machine by the hash of its key; left out
-    /// where a page would have more than 150,000.
+    /// Deprecated: use `use_count`, or list the token's nodes. Maps the key hash of each enrolled machine to its id;
+    /// omitted if a page would have more than 150,000 entries.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) uses: Option<BTreeMap<String, NodeId>>,
 }
 
-/// Tokens by id.
+/// A page of bootstrap tokens, sorted by id.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct TokensPage(pub(crate) Page<TokenView>);
 
-/// Ids of the nodes or servers that a token admitted, in order, also of removed ones.
+/// Ids of the nodes or servers that enrolled with a token, including removed ones, in ascending order.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct TokenNodesPage(pub(crate) Page<NodeId>);
 
-/// An API token. Its secret is stored nowhere.
+/// An API token. Its secret is never stored.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "SecretHolder"))]
 pub(crate) struct ApiTokenView<'a> {
     pub(crate) name: &'a str,
-    /// Server that made the secret for its own machine; None for a token that somebody made.
+    /// Id of the server that created the secret for local use; null for a token that a user created.
     pub(crate) server_id: Option<NodeId>,
     pub(crate) scope: ApiScope,
-    /// What it may do besides with values, locks and elections.
+    /// Permissions in addition to the scope.
     pub(crate) grants: &'a [Grant],
     pub(crate) created_ms: UnixMs,
-    /// End of the secret; None: until it is revoked.
+    /// Expiry time of the secret; null if it is valid until revoked.
     pub(crate) expires_ms: Option<UnixMs>,
-    /// Until when the secret before the last rotation may be used, if it may.
+    /// Expiry time of the secret from before the last rotation; null if there is no grace period.
     pub(crate) previous_expires_ms: Option<UnixMs>,
 }
 
-/// All API tokens, by name; then the servers that have a secret of their own.
+/// All API tokens, sorted by name, followed by the servers that have a secret of their own.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct ApiTokensPage<'a>(pub(crate) Page<ApiTokenView<'a>>);
@@ -69,7 +69,7 @@ pub(crate) struct ApiTokensPage<'a>(pub(crate) Page<ApiTokenView<'a>>);
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "CaRotation"))]
 pub(crate) struct RotationView<'a> {
-    /// `trust`: all are told to trust the next CA; `sign`: it signs.
+    /// `trust`: all members are told to trust the new CA; `sign`: the new CA signs certificates.
     pub(crate) stage: CaStage,
     pub(crate) started_ms: UnixMs,
     /// Certificate of the CA before, PEM.

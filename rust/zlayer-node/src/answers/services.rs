@@ -65,19 +65,19 @@ impl ShownState {
     }
 }
 
-/// Why a replica is not on some nodes. The counts of a list add up to the number of nodes.
+/// Why a replica is not placed on a group of nodes. The counts in a list add up to the number of nodes.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct ReasonCount {
     #[cfg_attr(feature = "schema", schemars(with = "String"))]
     pub(crate) reason: ReasonKind,
     pub(crate) nodes: u64,
-    /// The reason with figures, of the node `node_id`, which is one of them.
+    /// The reason with concrete figures for one of these nodes, `node_id`.
     pub(crate) text: String,
     pub(crate) node_id: NodeId,
 }
 
-/// What a change did, or would do.
+/// The result of a change, or of a dry run.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct ServiceChanged {
@@ -87,24 +87,24 @@ pub(crate) struct ServiceChanged {
     pub(crate) version: u64,
     pub(crate) wanted: usize,
     pub(crate) is_new: bool,
-    /// Replicas to start, to stop, and those that have no place.
+    /// Number of replicas to start; `stop` counts those to stop, and `pending` those that cannot be placed.
     pub(crate) start: usize,
     pub(crate) stop: usize,
-    /// Replicas that are replaced by others on other nodes.
+    /// Number of replicas that are replaced by replicas on other nodes.
     pub(crate) r#move: usize,
     pub(crate) pending: usize,
     pub(crate) reasons: Vec<ReasonCount>,
-    /// Remarks for people.
+    /// Human-readable notes.
     pub(crate) notes: Vec<String>,
-    /// Mode `static`: ids of nodes that do not have the change yet; they get it when they are back.
+    /// In mode `static`, ids of the nodes that have not received the change yet; they receive it when they reconnect.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) partial: Vec<NodeId>,
-    /// Of a job: the run that the change made, or is about.
+    /// For a job, the run that the change created or affected.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) run: Option<u64>,
 }
 
-/// A service at a glance.
+/// A summary of a service.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "ServiceSummary"))]
 pub(crate) struct ServiceOverview {
@@ -121,14 +121,14 @@ pub(crate) struct ServiceOverview {
     pub(crate) version: u64,
     pub(crate) phase: ShownPhase,
     pub(crate) paused: bool,
-    /// Version that a rollback returns to; None if there is none, or if it is on its way there.
+    /// Version that a rollback would restore; null if there is none, or if the service is already returning to it.
     pub(crate) rollback_to: Option<u64>,
     pub(crate) revision: u64,
-    /// What is waited for first, with its deadline, and the newest failure of an update that failed.
+    /// The first thing that the service is waiting for, with its deadline, and the latest error of a failed update.
     pub(crate) message: Option<String>,
 }
 
-/// A page of services in order of name.
+/// A page of services, sorted by name.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct ServicesPage {
@@ -136,7 +136,7 @@ pub(crate) struct ServicesPage {
     pub(crate) revision: u64,
 }
 
-/// A version that is kept.
+/// A retained version of a service.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct VersionView {
@@ -183,7 +183,7 @@ pub(crate) struct FormerView {
     pub(crate) node_name: String,
 }
 
-/// Why a replica is not on a node.
+/// Why a replica is not placed on a node.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct NodeReason {
@@ -202,18 +202,18 @@ pub(crate) struct ServiceDetails {
     pub(crate) summary: ServiceOverview,
     pub(crate) versions: Vec<VersionView>,
     pub(crate) replicas: Vec<ReplicaView>,
-    /// The last replica of each slot that has ended, the newest at the end.
+    /// The most recently ended replica of each slot, newest last.
     pub(crate) former: Vec<FormerView>,
-    /// All that is waited for, each with its deadline.
+    /// Everything that the service is waiting for, with deadlines.
     pub(crate) waits: Vec<String>,
-    /// Number of changes that wait for another one.
+    /// Number of changes queued behind another change.
     pub(crate) changes_waiting: usize,
     pub(crate) reasons: Vec<ReasonCount>,
-    /// Empty unless it was asked for.
+    /// The reason for each node; empty unless requested with `why`.
     pub(crate) nodes: Vec<NodeReason>,
 }
 
-/// All that is known of a service.
+/// Full details of a service.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct ServiceView {

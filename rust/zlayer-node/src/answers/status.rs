@@ -39,7 +39,7 @@ pub(crate) enum ReadFrom {
     Stale,
 }
 
-/// Nodes by state, their sum, and how many have a session (None: see `Status`).
+/// Node counts by state, their total, and the number with a session (null if the server is not the leader).
 #[derive(Default, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct WorkerCounts {
@@ -57,26 +57,26 @@ pub(crate) struct WorkerCounts {
     pub(crate) connected: Option<u64>,
 }
 
-/// Where the time of commits went: sums since the start, in microseconds, one after another.
+/// Time spent in each consecutive stage of a commit, in microseconds, summed since the server started.
 ///
-/// Counted by the leader of several servers for the commits that it proposed.
+/// Measured by the leader of a multi-server cluster, for the commits that it proposed.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "CommitStages"))]
 pub(crate) struct CommitTimes {
     pub(crate) commits: u64,
-    /// From the proposal to the log's thread.
+    /// From the proposal until the log thread receives the entry.
     pub(crate) engine_us: u64,
-    /// Until the leader's disk has the entry, or a quorum of the others if they are quicker.
+    /// Until the entry is on the leader's disk, or on a quorum of the followers if they are faster.
     pub(crate) log_us: u64,
-    /// Until a quorum has it: the way to the others, their disks, and the way back.
+    /// Until a quorum has the entry: the network round trip and the followers' disk writes.
     pub(crate) others_us: u64,
-    /// Until it is applied.
+    /// Until the entry is applied.
     pub(crate) apply_us: u64,
-    /// Until the caller has the answer.
+    /// Until the caller has the result.
     pub(crate) hand_over_us: u64,
 }
 
-/// The control log of the asked server.
+/// The control log of the responding server.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct LogStatus {
@@ -91,7 +91,7 @@ pub(crate) struct LogStatus {
     pub(crate) fsync_p99_us: u64,
 }
 
-/// Another server, as the asked one sees it.
+/// Another server, as seen by the responding server.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "Peer"))]
 pub(crate) struct PeerView {
@@ -105,14 +105,14 @@ pub(crate) struct PeerView {
     pub(crate) refused: Option<String>,
 }
 
-/// A server's wall clock, as the asked server measured it.
+/// A server's wall clock, as measured by the responding server.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct ServerClock {
     pub(crate) id: NodeId,
-    /// Its time minus the cluster's, milliseconds; None before the servers have agreed.
+    /// The server's time minus the cluster's time, in milliseconds; null until the servers have agreed on a time.
     pub(crate) skew_ms: Option<i64>,
-    /// Round trip of the measurement, milliseconds.
+    /// Round-trip time of the measurement, in milliseconds.
     pub(crate) rtt_ms: u64,
 }
 
@@ -120,14 +120,14 @@ pub(crate) struct ServerClock {
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct ClusterTime {
-    /// Unix milliseconds.
+    /// Expiry time, in Unix milliseconds.
     pub(crate) time_ms: UnixMs,
-    /// Whether a majority of the servers' clocks agrees just now.
+    /// Whether a majority of the servers' clocks currently agree.
     pub(crate) agreed: bool,
     pub(crate) servers: Vec<ServerClock>,
 }
 
-/// Feature levels that a server speaks, both ends included.
+/// The inclusive range of feature levels that a server supports.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct ServerLevels {
@@ -136,19 +136,19 @@ pub(crate) struct ServerLevels {
     pub(crate) max: FeatureLevel,
 }
 
-/// The cluster's active feature level. `servers` is empty where a server is alone.
+/// The cluster's active feature level. `servers` is empty in a single-server cluster.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "FeatureLevel"))]
 pub(crate) struct LevelView {
     pub(crate) level: FeatureLevel,
-    /// Whether an operator holds it where it is.
+    /// Whether an operator has held the level at its current value.
     pub(crate) held: bool,
     pub(crate) servers: Vec<ServerLevels>,
 }
 
-/// The cluster at a glance, as the asked server sees it.
+/// A summary of the cluster, as seen by the responding server.
 ///
-/// What the leader alone knows of the workers' heartbeats is None in the answer of another server.
+/// Only the leader tracks worker heartbeats, so those fields are null in the responses of other servers.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "Status"))]
 pub(crate) struct StatusView {
@@ -158,7 +158,7 @@ pub(crate) struct StatusView {
     pub(crate) role: ServerRole,
     pub(crate) term: u64,
     pub(crate) leader: Option<NodeId>,
-    /// Mode `static`: other nodes that some healthy node takes for the leader; the network is cut.
+    /// In mode `static`, other nodes that some healthy node considers the leader, which indicates a network partition.
     pub(crate) other_leaders: Vec<NodeId>,
     pub(crate) consistency: ReadFrom,
     pub(crate) elections: u64,

@@ -25,7 +25,7 @@ pub enum ClientRequest {
     },
     /// Read a page of values. Answered by a list of them.
     ListValues {
-        /// Only keys that begin so.
+        /// Only keys with this prefix.
         prefix: String,
         /// Only keys after this one.
         after: String,

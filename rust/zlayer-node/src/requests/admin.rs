@@ -35,7 +35,7 @@ pub enum AdminRequest {
     Remove {
         /// Id of the server.
         id: u64,
-        /// Remove it also if too few servers would answer afterwards.
+        /// Remove the server even if too few reachable servers would remain for a quorum.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         even_without_quorum: bool,
         /// Who asked for it, for the event; may be empty.

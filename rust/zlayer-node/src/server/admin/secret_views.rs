@@ -5,7 +5,7 @@ use super::views::{bytes, consistency};
 use crate::answers::material::{SecretView, SecretsPage};
 use crate::answers::page::Page;
 
-/// All secrets, by name.
+/// All secrets, sorted by name.
 pub(crate) fn secrets(admin: &Admin) -> Vec<u8> {
     admin.common.state.with_state(|state| {
         let mut users = state.secret_users();

@@ -35,7 +35,7 @@ pub(crate) struct HealthDocument {
     pub(super) version: String,
     /// Whether it has looked at all others since it started, and does not stop.
     pub(super) ready: bool,
-    /// Id of the node that it takes for the leader.
+    /// Id of the node that it considers the leader.
     pub(super) leader: NodeId,
     /// Hash of its desired state, as text.
     pub(super) desired: String,
