@@ -69,7 +69,7 @@ def restarted(
                     return  # Whoever owns the core sees that.
                 except Exception as error:
                     _log.error(
-                        "a background task has failed; it starts again",
+                        "a background task has failed; restarting it",
                         exc_info=error,
                         task=what,
                         seconds=wait,

@@ -109,7 +109,7 @@ async def announce_address(core: Server, own: MemberOptions) -> None:
                 return
             try:
                 await core.admin_request({"move": own})
-                _log.info("the cluster knows this server's new address", **own)
+                _log.info("saved this server's new address in the cluster", **own)
             except (NoLeader, OutcomeUnknown, MembershipChangeRefused):
                 pass  # Tried again below.
             except ZLayerError as error:

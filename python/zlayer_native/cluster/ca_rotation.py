@@ -65,7 +65,7 @@ async def follow_ca_rotation(
             elif looks % _LOOKS_OF_LEADER == 0 and core.members()["leader"] == node_id:
                 await _lead_on(core, view)
         except IdentityError as error:
-            _log.error("this server can't follow the rotation of the CA", why=str(error))
+            _log.error("this server can't apply the CA rotation's current stage", why=str(error))
         except ZLayerError as error:
             _log.debug("the CA rotation can't advance yet", why=str(error))
 

@@ -139,8 +139,8 @@ async def _remove(core: Server, node: Node, server_id: int, told: set[int]) -> N
         except Refused as error:
             why = str(error)
         else:
-            _log.info("a node was gone for longer than node_retention, and is removed", **about)
+            _log.info("removed a node that was gone for longer than node_retention", **about)
             return
     if node["id"] not in told:
         told.add(node["id"])
-        _log.warning("a node is gone for longer than node_retention, and stays", **about, why=why)
+        _log.warning("can't remove a node that is past node_retention", **about, why=why)

@@ -186,7 +186,7 @@ async def _first_certificate(
         try:
             return _new_certificate(authority, node_id)
         except IdentityError as error:
-            _log.warning("this server's own session can't have a certificate", why=str(error))
+            _log.warning("can't issue a certificate for this server's own session", why=str(error))
             await sleep(_LOOK_SECS)
 
 

@@ -65,7 +65,7 @@ async def open_authority(folder: Path, servers: int, ca: CaConfig) -> Authority:
     passphrase = await asyncio.to_thread(read_passphrase, ca)  # Perhaps from another machine.
     authority = Authority.open_or_create(folder, passphrase=passphrase)
     if authority.seal(folder):
-        _log.info("the CA's keys are sealed now; older copies of the folder have them in the clear")
+        _log.info("encrypted the CA's keys; older copies of the folder hold them in plaintext")
     # Its validity is backdated, so only the end shows when it was made.
     made = authority.certificates[0].not_valid_after_utc - CA_LIFE
     if made - datetime.now(UTC) > BACKDATE:

@@ -131,7 +131,7 @@ def _warn_if_elsewhere(config: Config, placement: Placement) -> None:
     is_named = placement.api_addr and not is_loopback(split(placement.api_addr)[0])
     if is_named and not placement.is_open and not config.http.advertise:
         _log.warning(
-            "the HTTP API is not at api_addr, because http.bind keeps it on this machine;"
+            "the HTTP API is not listening at api_addr, because http.bind is local only;"
             " leave http.bind out to open it",
             api_addr=placement.api_addr,
             bind=config.http.bind,

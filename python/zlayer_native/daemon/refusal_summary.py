@@ -37,7 +37,7 @@ async def summarize_refusals(
         now = _counts(metrics())
         added = {name: count - before.get(name, 0) for name, count in now.items()}
         if refused := {name: count for name, count in added.items() if count > 0}:
-            _log.info("turned away within a minute", **refused)
+            _log.info("refusals in the last minute", **refused)
         before = now
 
 

@@ -290,7 +290,7 @@ class EnrollmentService:
         if answer.reason is Reason.INTERNAL:
             _log.error("an enrolment call failed", exc_info=error)
         elif answer.reason is Reason.CANNOT_SIGN:
-            _log.error("nothing can be signed", why=str(error))
+            _log.error("can't sign certificates", why=str(error))
         elif isinstance(error, IdentityCopied):
             # Not by `_log_rate`, which others can use up; a node's renewals have their own rate.
             _log.warning(

@@ -45,7 +45,7 @@ async def find_gpus(*, secs: float = _DRIVER_SECS) -> Gpus:
         _log.warning("GPU detection failed, so services get no GPUs on this node", why=str(error))
         return {}
     for problem in answer["problems"]:
-        _log.warning("NVML does not answer for all GPUs", why=problem)
+        _log.warning("NVML could not query some GPUs", why=problem)
     gpus, visible = answer["gpus"], os.environ.get("CUDA_VISIBLE_DEVICES")
     if visible is None:
         return {name: index for gpu in gpus for name, index in _devices(gpu).items()}
@@ -77,7 +77,7 @@ def _visible(gpus: Sequence[Mapping[str, Any]], visible: str) -> Iterator[Gpus]:
             yield named[0]
         else:
             if entry not in ("", "-1"):
-                _log.warning("CUDA_VISIBLE_DEVICES names a GPU that is not here", entry=entry)
+                _log.warning("CUDA_VISIBLE_DEVICES names an unknown GPU", entry=entry)
             return
 
 
@@ -87,7 +87,7 @@ def _has_extra() -> bool:
         return True
     if _CONTROL_DEVICE.exists():
         _log.warning(
-            "this machine has GPUs that services can't be given: install zlayer-native[gpu], and"
+            "this machine has GPUs that services can't use: install zlayer-native[gpu], and"
             " start again"
         )
     return False

@@ -116,9 +116,9 @@ class AttachedReplica:
             if not call.ended.done():
                 await asyncio.wait({call.ended}, timeout=self.stop_secs)
             if not call.ended.done():
-                text = f"the handler runs on {self.stop_secs:g} s after it was asked to return"
+                text = f"the handler is still running {self.stop_secs:g} s after the stop request"
                 if not call.cancel():
-                    text += ": a thread ends by itself, or with the program"
+                    text += ": a thread runs until it returns or the program exits"
                 _log.warning(text, replica=self.name)
                 self._note("stopping", text)
             return await call.ended

@@ -215,7 +215,7 @@ class GuardDriver:
                 self.changed.set()
         except GuardGone:
             if not self._is_ending:
-                _log.warning("the guard has ended, and every replica with it")
+                _log.warning("the guard exited, which stopped all replicas")
             # It takes all of them along.
             self._guard = None
             self._lanes.outlive_guard(self._states)
@@ -230,7 +230,7 @@ async def _keep_up_to_date(guard: GuardClient) -> None:
         program = find_guard()
         if not is_run_by(guard.hello["pid"], program):
             await guard.upgrade(program)
-            _log.info("the guard is upgraded", program=str(program))
+            _log.info("upgraded the guard", program=str(program))
     except GuardGone:
         await guard.close()
         raise

@@ -110,7 +110,7 @@ class ServiceRunner:
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(secs):
                 if secs > 0 and self.has_replicas:
-                    _log.info("replicas are moved to other nodes before this one stops", secs=secs)
+                    _log.info("moving replicas to other nodes before stopping", secs=secs)
                 self._is_draining = True
                 while self.has_replicas:
                     await self._try_step()

@@ -84,7 +84,7 @@ def runnable(services: ServiceSettings | None) -> ServiceSettings | None:
         _check_user(services.user)
     if services is None or services.handlers or not (why := why_no_pidfd() or _why_no_guard()):
         return services
-    _log.warning("this node can't run replicas, and gets none", why=why)
+    _log.warning("this node can't run replicas, so none are placed on it", why=why)
     return None
 
 

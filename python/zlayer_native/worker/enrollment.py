@@ -203,7 +203,7 @@ class Enroller:
             await self._registrar.change_name(identity, name, on_failure)
         except ZLayerError as error:
             _log.error(
-                "this machine keeps its name: an operator can set the one that is configured",
+                "this machine keeps its name: an operator can set the configured name",
                 command=f"zlayerd node rename {identity.node_id} {name}",
                 why=str(error),
             )

@@ -34,7 +34,7 @@ class GuardFolder:
         except FolderInUse as error:
             if self.path.exists():
                 raise
-            _log.warning("this node can't run replicas, and gets none", why=str(error))
+            _log.warning("this node can't run replicas, so none are placed on it", why=str(error))
             return False
         except IdentityError as error:
             # Such as a read-only folder. A replica's start reports it as a fault of the node.

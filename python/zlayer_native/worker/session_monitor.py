@@ -79,7 +79,7 @@ class SessionMonitor:
             elif event["type"] == "logs":
                 self._on_logs(event)
             elif event["type"] == "renewal":
-                _log.info("the cluster changes its CA and asks for another certificate")
+                _log.info("the cluster is rotating its CA and requested a certificate renewal")
                 self._on_renewal(event["within_ms"] / 1000)
             else:
                 self._handle(event)

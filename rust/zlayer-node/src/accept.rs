@@ -145,7 +145,10 @@ impl Listener {
                 }
                 Ok(accepted) => return accepted,
                 Err(error) if is_shortage(&error) => {
-                    tracing::warn!(%error, "accepting is paused: out of file descriptors or memory");
+                    tracing::warn!(
+                        %error,
+                        "not accepting connections: out of file descriptors or memory"
+                    );
                     metrics.refused_connections.add(NO_DESCRIPTORS);
                     self.shed();
                     tokio::time::sleep(SHORTAGE_PAUSE).await;

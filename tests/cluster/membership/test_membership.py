@@ -48,7 +48,7 @@ def test_a_removal_that_would_lose_the_quorum_is_refused_and_a_removed_server_en
         # What the core did is in the daemon's one log.
         assert leader.process is not None
         assert leader.process.terminate() == 0
-        for line in ("election won", "the members have changed", "the server stops"):
+        for line in ("election won", "the members have changed", "the server is stopping"):
             assert line in leader.process.text()
 
 

@@ -27,7 +27,7 @@ async def test_a_line_a_minute_says_what_was_turned_away() -> None:
         await summarize_refusals(lambda: counts, sleep)
     assert lines == [
         {
-            "event": "turned away within a minute",
+            "event": "refusals in the last minute",
             "log_level": "info",
             "sessions_refused_unknown": 3,
             "http_closed_first_byte": 2,

@@ -170,7 +170,7 @@ async def test_a_thread_that_does_not_return_is_told_of(programs: list[Program])
     program.assign(attached(1, stop={"timeout": "10ms"}))
     await program.until("healthy")
     program.assign()
-    late = "the handler runs on 0.01 s after it was asked to return: a thread"
+    late = "the handler is still running 0.01 s after the stop request: a thread"
     reports = program.session.reports
     await program.session.until(lambda _: reports[-1]["replicas"][0]["detail"].startswith(late))
     assert reports[-1]["replicas"][0]["state"] == "stopping"

@@ -54,7 +54,7 @@ class TlsFiles:
             self.not_after = _not_after(self._files[0])
             self._context = context
         except ConfigError as error:
-            _log.error("the https certificate is not replaced", why=str(error))
+            _log.error("the https certificate could not be reloaded", why=str(error))
         else:
             _log.info("the https certificate was read", cert_file=str(cert_file))
         self._seen = seen

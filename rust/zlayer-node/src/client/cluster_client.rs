@@ -318,7 +318,7 @@ fn parse_servers(servers: &[String]) -> Result<Vec<String>, NodeError> {
 /// Run a task that locks depend on until the client stops. If it panics the client stops, which tells every holder and waiter.
 async fn stop_on_panic(stopping: CancellationToken, task: impl Future<Output = ()>) {
     if AssertUnwindSafe(stopping.run_until_cancelled(task)).catch_unwind().await.is_err() {
-        tracing::error!("the client stops: a task of its locks panicked");
+        tracing::error!("stopping the client: a lock task panicked");
         stopping.cancel();
     }
 }

@@ -92,7 +92,7 @@ async fn log_turned_away(shared: &Shared) -> Infallible {
         sleep(LOG_INTERVAL).await;
         for (port, metrics, turned_away) in &mut ports {
             if let Some(counts) = turned_away.since_last(metrics) {
-                tracing::warn!(%counts, "the {port} port turned connections away");
+                tracing::warn!(%counts, "the {port} port rejected connections");
             }
         }
     }

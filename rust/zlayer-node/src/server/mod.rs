@@ -440,7 +440,7 @@ impl ServerNode {
     pub fn shutdown(&self, timeout: Duration) {
         let running = self.running.lock().unwrap_or_else(PoisonError::into_inner).take();
         let Some(running) = running else { return };
-        tracing::info!("the server stops");
+        tracing::info!("the server is stopping");
         self.shared().common.stopping.cancel();
         running.join(timeout);
         tracing::info!("the server has stopped");

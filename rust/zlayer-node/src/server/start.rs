@@ -97,7 +97,7 @@ impl RunningControl {
     pub(super) fn join(self, timeout: Duration) {
         // Disconnects also if the thread panicked; the only other error is the timeout.
         if self.ended.recv_timeout(timeout) == Err(RecvTimeoutError::Timeout) {
-            tracing::warn!("the server's threads did not end in time; they are left behind");
+            tracing::warn!("the server's threads did not stop in time; abandoning them");
         } else {
             let _ = self.thread.join();
         }

@@ -251,7 +251,7 @@ impl Replicated {
             }
         });
         if ended.recv_timeout(END_WAIT).is_err() {
-            tracing::warn!("the engine does not end; it is left behind");
+            tracing::warn!("the Raft engine did not stop in time; abandoning it");
         }
         // Ends the supervisor.
         stop.send_replace(true);

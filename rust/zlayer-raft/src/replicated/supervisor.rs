@@ -236,12 +236,12 @@ impl Supervisor {
             let change = raft.change_membership_if(goal, false, [unchanged]);
             match timeout(FINISH_LIMIT, change).await {
                 Ok(Ok(_)) => {
-                    tracing::info!("an interrupted membership change is finished");
+                    tracing::info!("completed an interrupted membership change");
                 }
                 Ok(Err(error)) => {
                     tracing::warn!(%error, "retrying an interrupted membership change");
                 }
-                Err(_) => tracing::warn!("an interrupted membership change takes long; retrying"),
+                Err(_) => tracing::warn!("an interrupted membership change timed out; retrying"),
             }
         });
     }

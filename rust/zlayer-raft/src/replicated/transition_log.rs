@@ -61,7 +61,9 @@ impl TransitionLog {
             }
         } else if let Some(asked) = self.campaign.take() {
             match metrics.current_leader {
-                Some(leader) => tracing::info!(term, leader, "election lost: another server leads"),
+                Some(leader) => {
+                    tracing::info!(term, leader, "election lost: another server is the leader");
+                }
                 None => {
                     tracing::info!(
                         asked,
@@ -77,14 +79,10 @@ impl TransitionLog {
         if self.leadership.leader != now.leader || self.leadership.own != now.own {
             match (now.leader, self.leadership.leader) {
                 (Some(leader), _) if now.own.is_none() => {
-                    tracing::info!(leader, term = now.term, "this server follows");
+                    tracing::info!(leader, term = now.term, "this server is following the leader");
                 }
                 (None, Some(before)) => {
-                    tracing::warn!(
-                        before,
-                        term = now.term,
-                        "no server leads, as far as this one knows"
-                    );
+                    tracing::warn!(before, term = now.term, "this server has no known leader");
                 }
                 _ => {}
             }
@@ -104,10 +102,10 @@ impl TransitionLog {
                 tracing::warn!(
                     server = id,
                     silent_ms = silent.as_millis() as u64,
-                    "a server does not answer"
+                    "a server is not responding"
                 );
             } else if silent <= LOST_AFTER && self.lost.remove(&id) {
-                tracing::info!(server = id, "a server answers again");
+                tracing::info!(server = id, "a server is responding again");
             }
         }
     }

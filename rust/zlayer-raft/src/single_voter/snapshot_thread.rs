@@ -51,7 +51,10 @@ impl SnapshotThread {
             Ok(saved) => {
                 self.counts.saved.fetch_add(1, Ordering::Relaxed);
                 for complaint in &saved.complaints {
-                    tracing::warn!(complaint, "an older snapshot does not count, or stays");
+                    tracing::warn!(
+                        complaint,
+                        "an older snapshot is unusable or could not be removed"
+                    );
                 }
                 self.wal.purge(saved.purge_to);
                 tracing::info!(index, "snapshot saved");

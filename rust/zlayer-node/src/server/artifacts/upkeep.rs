@@ -71,7 +71,11 @@ impl Artifacts {
                     return;
                 }
                 if !logged.contains(sha256) {
-                    tracing::warn!(?services, %error, "this server lacks an artifact, and keeps trying");
+                    tracing::warn!(
+                        ?services,
+                        %error,
+                        "this server is missing an artifact; retrying the download"
+                    );
                 }
                 memory.missing.insert(sha256.clone());
             }

@@ -27,7 +27,7 @@ pub(super) fn evaluate(common: &Common, static_cluster: Option<&StaticCluster>) 
                 tracing::warn!(by_ms, "the cluster's time jumped to follow the servers' clocks");
             }
             ClockChange::Wrong(server, skew_ms) => {
-                tracing::warn!(server, skew_ms, "a server's clock is wrong: set it");
+                tracing::warn!(server, skew_ms, "a server's clock is wrong: correct it");
             }
             ClockChange::Right(server) => {
                 tracing::info!(server, "a server's clock is right again");

@@ -80,7 +80,10 @@ impl EventFollower {
                 .with_state(|state| state.events_after(self.seen, EVENTS_MAX));
             let full = page.events.len() == EVENTS_MAX;
             if self.seen + 1 < page.first_kept {
-                tracing::warn!(after = self.seen, "events were dropped before they were followed");
+                tracing::warn!(
+                    after = self.seen,
+                    "events were compacted before they were processed; resynchronizing"
+                );
                 self.resync_all();
             }
             for event in &page.events {

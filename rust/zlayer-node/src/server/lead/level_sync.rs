@@ -71,7 +71,7 @@ impl LevelSync {
             Ok(_) => {
                 tracing::info!(
                     feature_level = to,
-                    "the feature level is raised: every server speaks it"
+                    "raised the feature level: every server supports it"
                 );
                 Ok(())
             }

@@ -46,12 +46,12 @@ impl MembershipStep {
     /// What an operator reads when the step is done.
     fn done(&self) -> &'static str {
         match self {
-            Self::Note { .. } => "the control state has the server's addresses",
+            Self::Note { .. } => "recorded the server's addresses",
             Self::Add { .. } => "the server was added as a learner",
-            Self::Promote => "the server is a voter",
+            Self::Promote => "the server was promoted to voter",
             Self::Remove => "the server was removed",
-            Self::Record => "the removal of the server is recorded",
-            Self::RemoveNode => "the node of the removed server is removed",
+            Self::Record => "recorded the removal of the server",
+            Self::RemoveNode => "removed the node of the removed server",
         }
     }
 }

@@ -208,7 +208,10 @@ impl Ticker {
             };
             match released {
                 Ok(_) => {
-                    tracing::info!(count, "locks are free again: their holders did not renew them");
+                    tracing::info!(
+                        count,
+                        "released expired locks: their holders did not renew them"
+                    );
                 }
                 Err(error) => {
                     tracing::warn!(%error, "expired locks could not be freed; retrying");
@@ -274,7 +277,7 @@ impl Ticker {
     /// Stop deciding, and drop what is not proposed yet.
     fn step_down(&mut self) {
         if matches!(self.state, LeadershipState::Leader(_)) {
-            tracing::info!("this server no longer leads");
+            tracing::info!("this server is no longer the leader");
         }
         self.sessions.leases.engine.end_leadership();
         self.sessions.leases.locks.end();
@@ -305,7 +308,7 @@ impl Ticker {
         self.correct_stamp();
         self.awaited_servers.begin(server_nodes(&self.sessions));
         let sessions = self.sessions.local.all();
-        tracing::info!(term = id.term, sessions = sessions.len(), "this server leads");
+        tracing::info!(term = id.term, sessions = sessions.len(), "this server is now the leader");
         for info in sessions {
             adopt_session(&self.sessions, info);
         }
@@ -339,7 +342,7 @@ impl Ticker {
                 tracing::warn!(
                     due = held.due,
                     leases = held.leases,
-                    "expiry is held: too many leases are due at once; nobody is declared unreachable"
+                    "expiry is held: too many leases are due at once; no node is marked unreachable"
                 );
                 let command = Command::HoldExpiry { due: held.due, leases: held.leases };
                 let Some(leader) = self.state.leader_id() else { return };

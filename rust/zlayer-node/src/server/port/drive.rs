@@ -142,7 +142,12 @@ impl<T> Drop for ConnectionDriver<T> {
     fn drop(&mut self) {
         if let Some(limit) = self.connection.socket.end().filter(|end| end.is_limit()) {
             let (node_id, address) = (self.connection.node_id, self.connection.address);
-            tracing::warn!(node_id, %address, why = %limit, "a connection was closed at a limit");
+            tracing::warn!(
+                node_id,
+                %address,
+                why = %limit,
+                "closed a connection that exceeded a limit"
+            );
         }
         self.connection.nudge.release();
         self.sessions.registry.remove(&self.connection);

@@ -219,8 +219,10 @@ async fn join(port: &Port, socket: tokio::net::TcpStream, first: Vec<u8>, addres
     match ended {
         SpliceEnd::Done => tracing::debug!(%address, "join connection done"),
         SpliceEnd::Unavailable => tracing::warn!(
-            "a connection for enrolment was refused: the Enrollment service does not listen"
+            "refused an enrolment connection: the Enrollment service is not listening"
         ),
-        other => tracing::info!(%address, why = other.kind(), "a connection for enrolment was cut"),
+        other => {
+            tracing::info!(%address, why = other.kind(), "an enrolment connection was aborted");
+        }
     }
 }

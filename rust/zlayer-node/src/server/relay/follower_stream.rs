@@ -130,7 +130,7 @@ impl FollowerStream {
     fn note_silence(&mut self, is_silent: bool) {
         if !is_silent {
             if self.stall.take().is_some() {
-                tracing::info!(server = self.from, "a follower with workers answers again");
+                tracing::info!(server = self.from, "a follower with workers is responding again");
             }
             return;
         }
@@ -140,7 +140,7 @@ impl FollowerStream {
             tracing::warn!(
                 server,
                 sessions,
-                "a follower does not answer: its workers get more time"
+                "a follower is not responding; extending its workers' leases"
             );
             Stall { began: now, extended: now }
         });

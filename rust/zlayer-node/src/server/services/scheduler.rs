@@ -110,7 +110,7 @@ pub(crate) async fn plan<T: Send + 'static>(
     let planning = Arc::clone(services);
     spawn_blocking(move || work(&planning)).await.inspect_err(|error| {
         if error.is_panic() {
-            tracing::error!(%error, "the planner of services failed, and reads them all again");
+            tracing::error!(%error, "the service planner failed; reloading all services");
             services.planner.reload();
         }
     })

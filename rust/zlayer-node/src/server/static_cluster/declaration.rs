@@ -102,7 +102,7 @@ async fn share_earlier_state(cluster: &StaticCluster, common: &Common) {
         let items = vec![DesiredState { item, lineage: lineage.clone(), superseded: None }];
         let shared = common.log.propose(Command::Adopt { items }).await;
         if !matches!(shared, Ok(Outcome::Done)) {
-            tracing::warn!(?shared, "earlier state is not copied to the other nodes");
+            tracing::warn!(?shared, "existing state could not be copied to the other nodes");
         }
     }
 }
@@ -116,7 +116,7 @@ async fn watch_leader(cluster: &StaticCluster, common: &Common) {
         let now = cluster.update_leadership(&common.state, log, common.clock.now());
         if now != leader {
             leader = now;
-            tracing::info!(leader, "the lowest node that is alive leads");
+            tracing::info!(leader, "the live node with the lowest id is now the leader");
         }
         let named = cluster.observations.view().other_leaders(leader);
         if named != others {
@@ -126,7 +126,11 @@ async fn watch_leader(cluster: &StaticCluster, common: &Common) {
         let lasts = common.clock.now().since(since) > 4 * cluster.options.interval_ms;
         let disagree = if lasts && cluster.lists.is_listed() { others.clone() } else { Vec::new() };
         if cluster.set_other_leaders(&disagree) && !disagree.is_empty() {
-            tracing::warn!(leader, others = ?disagree, "the network is cut: its parts have leaders of their own");
+            tracing::warn!(
+                leader,
+                others = ?disagree,
+                "the network is partitioned: each side has its own leader"
+            );
             let mut leaders = disagree;
             leaders.push(leader);
             leaders.sort_unstable();

@@ -185,7 +185,7 @@ impl PeerProbe {
         if let Some(left) = self.session.take_if(|known| Some(known.incarnation) == incarnation) {
             self.sessions.leases.engine.handle(Event::Leaving { node: id, session: left.id });
             self.cluster.observations.bad(id, STARTING);
-            tracing::info!(node = id, "a node stops");
+            tracing::info!(node = id, "a node is stopping");
         }
     }
 

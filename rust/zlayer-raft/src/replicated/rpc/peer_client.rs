@@ -156,7 +156,7 @@ impl PeerClient {
         let is_new = before.is_none_or(|(at, of)| *of != kind || at.elapsed() > LOG_PAUSE);
         if is_new {
             logged.insert(from, (now, kind));
-            tracing::warn!(peer = from, %refusal, "a server refuses this one");
+            tracing::warn!(peer = from, %refusal, "a peer rejected this server");
         }
     }
 
@@ -181,7 +181,11 @@ impl PeerClient {
         let Some(refusal) = self.acknowledged.note_missing(to, vote, missing) else {
             return Ok(());
         };
-        tracing::error!(peer = to, %refusal, "a server has lost entries; it gets no more");
+        tracing::error!(
+            peer = to,
+            %refusal,
+            "a server has lost log entries; stopping replication to it"
+        );
         Err(PeerError::Refused(refusal))
     }
 

@@ -293,7 +293,7 @@ impl RpcServer {
         let answer = answer.map_err(|error| stopped(&error))?;
         // A server that is cut off asks by pre-votes again and again.
         if !answer.vote_granted && envelope.kind != RequestKind::PreVote {
-            tracing::info!(candidate = envelope.from, term, "this server refuses its vote");
+            tracing::info!(candidate = envelope.from, term, "rejected a vote request");
         }
         Ok(envelope::answer(|put| messages::put_voted(put, &answer)))
     }
@@ -319,7 +319,7 @@ impl RpcServer {
         let snapshot = Snapshot { meta, snapshot: handle.map_err(|error| stopped(&error))?? };
         let installed = self.raft.install_full_snapshot(vote, snapshot).await;
         if installed.is_ok() {
-            tracing::info!(index, "a snapshot of the leader is installed");
+            tracing::info!(index, "installed a snapshot from the leader");
         }
         installed.map(PieceAnswer::Done).map_err(|error| stopped(&error))
     }

@@ -73,10 +73,7 @@ pub(super) fn take_over(
     log.purge(last).map_err(|why| OpenError::Record { why })?;
     begin(&wal, &mut log, LogHeader { store, vote: Some(vote), purged: Some(last) })?;
     wal.purge(log.dead_up_to());
-    tracing::info!(
-        index = last.index,
-        "the log of a single voter is a replicated one from here on"
-    );
+    tracing::info!(index = last.index, "converted the single-voter log to a replicated log");
     Ok(LoadedLog { wal, log, contents: SnapshotContents { applied, state }, snapshot_store })
 }
 

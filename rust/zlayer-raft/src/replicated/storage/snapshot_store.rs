@@ -85,7 +85,10 @@ impl SnapshotStore {
             (purge_to, length) = match self.snapshots.save_with(index, pace, write) {
                 Ok(Saved { bytes, purge_to, complaints }) => {
                     for complaint in complaints {
-                        tracing::warn!(complaint, "an older snapshot does not count, or stays");
+                        tracing::warn!(
+                            complaint,
+                            "an older snapshot is unusable or could not be removed"
+                        );
                     }
                     (purge_to, bytes)
                 }
