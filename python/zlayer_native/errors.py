@@ -259,7 +259,7 @@ class ArtifactError(ZLayerError):
     """An artifact could not be stored or fetched.
 
     `reason` is `missing` (no server has it), `unavailable` (too few servers answer), `refused`,
-    `too_large`, `disk` or `corrupt` (the bytes have another hash).
+    `too_large`, `disk` or `corrupt` (the content does not match its hash).
     """
 
     def __init__(self, message: str, *, reason: str = "unavailable") -> None:

@@ -1,8 +1,8 @@
 """The same cluster for code without asyncio: `with blocking.Cluster.open(config) as cluster: …`.
 
-An event loop in a thread of its own runs a `zlayer_native.Cluster`; calls wait for it. A body can't
-be cancelled from another thread, so a lock has an event `lost` to look at, and leaving the block
-raises `LockLost` if the lock was lost.
+A `zlayer_native.Cluster` runs on an event loop in a background thread, and calls block until it
+answers. A `with` block can't be cancelled from another thread, so check the lock's `lost` event;
+leaving the block raises `LockLost` if the lock was lost.
 """
 
 import importlib

@@ -45,7 +45,7 @@ class ClusterJobs(ProcessBound):
         return self._loop.run(self._jobs.cancel(name, run))
 
     def retry(self, name: str, run: int | None = None) -> JobChange:
-        """Run the tasks again that did not succeed in a run, by default the newest."""
+        """Retry the tasks that did not succeed in a run, by default the newest run."""
         return self._loop.run(self._jobs.retry(name, run))
 
     def remove(self, name: str) -> JobChange:
@@ -57,7 +57,7 @@ class ClusterJobs(ProcessBound):
         return self._loop.run(self._jobs.list())
 
     def get(self, name: str, run: int | None = None) -> JobView:
-        """Return a job's declaration and runs, and the failures of one, by default the newest."""
+        """Return a job's declaration and runs, and one run's failures (default: the newest)."""
         return self._loop.run(self._jobs.get(name, run))
 
     def wait(

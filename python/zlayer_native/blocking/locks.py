@@ -57,7 +57,7 @@ class Lock(ProcessBound):
     def fence(self) -> int:
         """Fencing token of this acquisition; increases with each new holder.
 
-        After a release it stays that of the last acquisition.
+        After a release, this is still the token of the last acquisition.
 
         Raises:
             ZLayerError: the lock has not been acquired.

@@ -49,7 +49,7 @@ class ClusterServices(ProcessBound):
     def scale(
         self, name: str, replicas: int | None = None, *, by: int | None = None
     ) -> ServiceChange:
-        """Set the number of replicas of a service, or change it by a difference."""
+        """Set the number of replicas of a service, or change it by a relative amount."""
         return self._loop.run(self._services.scale(name, replicas, by=by))
 
     def restart(self, name: str) -> ServiceChange:

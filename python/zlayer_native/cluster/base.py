@@ -109,8 +109,8 @@ class Cluster(ProcessBound, ABC):
                 data directory. Either can be a dict in the file's form.
 
         Raises:
-            ConfigError: the configuration can't be used; with a line for each problem.
-            NotSupported: this mode, or a worker's role, has no `Cluster`.
+            ConfigError: the configuration is invalid; the message has a line for each problem.
+            NotSupported: `Cluster` is not available in this mode, or in the worker role.
             IdentityError: the CA's files, or the data directory, can't be used.
             CoreError: a port or the control log can't be used.
         """

@@ -75,7 +75,7 @@ class Leadership(ProcessBound):
         return None
 
     async def resign(self) -> None:
-        """Give the leadership up, unless the term is over."""
+        """Give up the leadership. Does nothing if the term has ended."""
         if not self._is_over:
             self._is_over = True
             await self._lock.release()

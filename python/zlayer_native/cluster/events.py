@@ -25,7 +25,7 @@ class NodeEvent:
 
     Attributes:
         node: the node as it was known when the event was read.
-        revision: revision of the event; grows from event to event.
+        revision: revision of the event; increases with each event.
         reason: why, such as `connection lost`.
     """
 
@@ -66,7 +66,7 @@ class NodeRemoved(NodeEvent):
 
 @public
 class NodeChanged(NodeEvent):
-    """The node enrolled, or an operator drains or cordons it, or changed its labels or name.
+    """The node enrolled, or its drain status, cordon status, labels or name changed.
 
     `reason` says which, such as `labels_changed`.
     """

@@ -32,8 +32,8 @@ class KeyValue:
     Attributes:
         key: 1..256 bytes of printable ASCII.
         value: at most 64 KiB.
-        revision: grows with every write of the cluster; what `if_revision` compares with.
-        created_revision: revision of the write that made the key.
+        revision: cluster-wide revision of the key's last write; what `if_revision` compares with.
+        created_revision: revision of the write that created the key.
     """
 
     key: str
@@ -43,7 +43,7 @@ class KeyValue:
 
     @classmethod
     def of(cls, record: ValueDocument) -> KeyValue:
-        """Create an instance from a value as the HTTP API has it."""
+        """Create an instance from a value in the HTTP API's format."""
         value = base64.b64decode(record["value"])
         return cls(record["key"], value, record["revision"], record["created_revision"])
 
@@ -70,8 +70,8 @@ class ValueChange:
 class KV(ProcessBound):
     """A small replicated store, for configuration, cursors, registrations. Not a database.
 
-    Reads are linearizable unless `stale=True`, which reads what this process, or the server that it
-    talks to, knows now. Every call raises `NotGranted` on a worker or client that lacks the grant.
+    Reads are linearizable unless `stale=True`, which reads the local state of this process or of
+    its server. Every call raises `NotGranted` on a worker or client that lacks the grant.
     """
 
     def __init__(self, core: Coordination, lifetime: Lifetime) -> None:

@@ -89,7 +89,7 @@ class Lock(ProcessBound):
     def fence(self) -> int:
         """The fencing token to pass to the resource that the lock protects.
 
-        After a release it stays that of the last acquisition.
+        After a release, this is still the token of the last acquisition.
 
         Raises:
             ZLayerError: the lock has not been acquired.
@@ -125,7 +125,7 @@ class Lock(ProcessBound):
         )
 
     async def acquire(self) -> None:
-        """Acquire the lock; losing it cancels no task until `guard`. Raises as `__aenter__`."""
+        """Acquire the lock; a loss cancels a task only after `guard`. Raises as `__aenter__`."""
         if self._is_in_use:
             raise ZLayerError(
                 f"lock {self.name}: this object is already in use; release it first, or create"
@@ -155,7 +155,7 @@ class Lock(ProcessBound):
         self._cancel_body()
 
     async def ended(self) -> str | None:
-        """Wait until it is no longer held; return why it was lost, None if it was released."""
+        """Wait until the lock is no longer held; return why it was lost, or None if released."""
         return None if self._held is None else await asyncio.shield(self._held.ended)
 
     def guard(self) -> None:

@@ -44,9 +44,9 @@ class Node:
         since_ms: when it entered that state, in Unix milliseconds of the leader's clock. Starting
             or ending a drain does not change it.
         labels: node labels (key to value), used to place replicas.
-        incarnation: random number of the node's latest process; 0 before the first.
+        incarnation: random number that identifies the node's latest process; 0 before the first.
         cordoned: whether it is closed to new replicas.
-        replicas: how many are assigned to it.
+        replicas: number of replicas assigned to it.
         address: IP address of the node and its replicas; empty if it is not known.
     """
 

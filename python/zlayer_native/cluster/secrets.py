@@ -24,7 +24,7 @@ class Secret:
         updated: time of the last change.
         updated_by: who made the last change.
         services: names of the services that use it.
-        is_readable: False if it came from a backup without that cluster's keys: put it again.
+        is_readable: False if restored from a backup without that cluster's keys; `put` it again.
     """
 
     name: str

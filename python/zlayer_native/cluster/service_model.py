@@ -145,7 +145,7 @@ class ServiceView(ServiceSummary):
         versions: versions that are kept, the oldest first.
         replicas: its replicas, in order of slot.
         waits: everything that the service is waiting for, each with its deadline.
-        changes_waiting: number of changes that wait for another one.
+        changes_waiting: number of changes that are queued behind another change.
         reasons: why replicas can't be placed; empty if all are placed.
     """
 

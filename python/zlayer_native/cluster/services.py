@@ -65,11 +65,11 @@ class ClusterServices(ProcessBound):
                 service.
             dry_run: change nothing; the result shows what would happen, and why replicas can't be
                 placed.
-            if_revision: change it only if it has this revision; 0: only if there is none yet.
+            if_revision: required current revision; 0 means that the service must not exist yet.
 
         Raises:
-            ConfigError: the declaration can't be used; with a line for each problem.
-            RevisionMismatch: the service has another revision.
+            ConfigError: the declaration is invalid; the message has a line for each problem.
+            RevisionMismatch: the service has a different revision.
             ArtifactError: its artifact could not be stored on a majority of the servers.
         """
         declared = await prepared(self._core, Service, service, upload=not dry_run)
@@ -84,7 +84,7 @@ class ClusterServices(ProcessBound):
         Args:
             name: name of the service.
             replicas: the new number of replicas.
-            by: a difference in place of the number, such as 2 or -1.
+            by: a relative change instead of `replicas`, such as 2 or -1.
         """
         if (replicas is None) == (by is None):
             raise TypeError(f"scale {name}: expected either a number of replicas or `by`")

@@ -16,7 +16,7 @@ from zlayer_native.config.reporting.field_errors import errors_of, field_error, 
 class CaConfig(Model):
     """Settings of the cluster's CA: with a passphrase its keys are encrypted on this server's disk.
 
-    Without either key, the systemd credential `zlayerd.ca-passphrase` is taken if there is one.
+    If neither setting is given, the systemd credential `zlayerd.ca-passphrase` is used if present.
 
     Attributes:
         passphrase_file: file that contains the passphrase.

@@ -56,20 +56,20 @@ class ClusterMode(Model):
 
         Args:
             path: a YAML, TOML or JSON file, or None for no file. It may hold the block alone.
-            env: the environment; None takes this process's own.
+            env: the environment; None uses `os.environ`.
             flags: values by dotted key, such as `{"cluster.heartbeat_min_ttl": "15s"}`.
 
         Raises:
-            ConfigError: with a line for each problem.
+            ConfigError: the block is invalid; the message has a line for each problem.
         """
         return ClusterMode.loader(path, env=env, flags=flags)
 
     @classmethod
     def parse(cls, data: Mapping[str, Any]) -> ClusterMode:
-        """Read a `cluster` block from plain data; the class is the one that its mode says.
+        """Read a `cluster` block from plain data; its `mode` selects the class.
 
         Raises:
-            ConfigError: with a line for each problem.
+            ConfigError: the block is invalid; the message has a line for each problem.
         """
         try:
             return ClusterMode.model_validate(data)
@@ -78,11 +78,11 @@ class ClusterMode(Model):
 
     @classmethod
     def single_node(cls) -> ClusterMode:
-        """Return the mode `single-node`: this node alone, which always leads."""
+        """Return the mode `single-node`: one node, which is always the leader."""
         return cls.parse({"mode": "single-node"})
 
     def adaptive_ttl_config(self) -> AdaptiveTtlConfig | None:
-        """Return how long workers may stay silent, as the core's type; None without workers."""
+        """Return the workers' heartbeat TTL settings; None in a mode without workers."""
         return None
 
     def is_worker_tier_server(self) -> bool:

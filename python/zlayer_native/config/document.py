@@ -67,7 +67,7 @@ def host_name() -> str:
 
 @registry.block("the block dns")
 class DnsConfig(Model):
-    """Settings of a server's DNS port, which answers for the endpoints of services.
+    """Settings of a server's DNS port, which resolves service names to endpoints.
 
     Attributes:
         bind: `ip:port` to listen on, for UDP and TCP; without it there is no DNS port. Anybody who
@@ -79,7 +79,7 @@ class DnsConfig(Model):
 
 @registry.block("the block http")
 class HttpConfig(Model):
-    """Settings of the HTTP API. It takes bearer tokens, so it leaves this machine only under TLS.
+    """Settings of the HTTP API. It uses bearer tokens, so remote access always uses TLS.
 
     Attributes:
         bind: `host:port` to listen on. Unless this or `advertise` is set, the API also listens at
@@ -157,9 +157,9 @@ class ServicesConfig(Model):
             before stopping them; 0 stops them immediately.
         user: account of the replicas whose service names no `user`; the daemon must run as root.
             Without it they run as the daemon's user, and can read its keys.
-        max_unpacked_size: most bytes that an artifact may unpack to on this node.
-        max_unpacked_files: most files and folders that an artifact may have on this node.
-        cache_size: room for the artifacts and environments that no replica uses.
+        max_unpacked_size: maximum unpacked size of an artifact on this node, in bytes.
+        max_unpacked_files: maximum number of files and folders in an artifact on this node.
+        cache_size: disk space for cached artifacts and environments that no replica uses.
     """
 
     enabled: Switch = True

@@ -90,14 +90,15 @@ def load_config(
 
     Args:
         path: a YAML, TOML or JSON file, `-` for standard input, or None for no file.
-        env: the environment, of which `ZLAYER_…` is read; None takes this process's own.
+        env: the environment, of which `ZLAYER_…` is read; None uses `os.environ`.
         flags: values by dotted key, such as `{"cluster.heartbeat_min_ttl": "15s"}`. A value of None
             means that the flag was not given; a `Flag` also carries the flag's name.
         implied: like `flags`, with the lowest precedence; used only if nothing else sets
             `cluster.mode`.
 
     Raises:
-        ConfigError: with a line for each problem: place, key, what is wrong, what was expected.
+        ConfigError: the configuration is invalid. Each problem has a line: location, key, what is
+            wrong, what was expected.
     """
     return resolve(path, env=env, flags=flags, implied=implied).config
 

@@ -57,7 +57,7 @@ class Static(ClusterMode):
 
     @property
     def quorum(self) -> int:
-        """Number of healthy nodes with which the leader acts."""
+        """Number of healthy nodes that the leader needs to make changes."""
         return len(self.peers) // 2 + 1 if self.act_with == "majority" else int(self.act_with)
 
     @field_validator("failure_threshold")

@@ -60,7 +60,7 @@ class WorkerTierRole(enum.StrEnum):
 
 @registry.union
 class WorkerTier(ClusterMode):
-    """Mode `worker-tier`: what servers and workers share. Makes the class of its `role`.
+    """Mode `worker-tier`: settings common to servers and workers. `role` selects the subclass.
 
     Every attribute can be read whatever the role is: those of the other role are None or empty.
 
@@ -124,7 +124,7 @@ class WorkerTier(ClusterMode):
         return value
 
     def adaptive_ttl_config(self) -> AdaptiveTtlConfig:
-        """Return how long workers may stay silent, as the core's own type."""
+        """Return the workers' heartbeat TTL settings."""
         from zlayer_native._bridge.lease import AdaptiveTtlConfig
 
         return AdaptiveTtlConfig(

@@ -31,9 +31,9 @@ class WorkerState:
         node_id: id of this node.
         server: `host:port` of the server that it is connected to.
         is_draining: whether no new work is placed on it.
-        ttl_ms: milliseconds from one heartbeat to the next, at most.
+        ttl_ms: maximum time between heartbeats, in milliseconds.
         next_beat_in_ms: milliseconds until the next heartbeat.
-        lease_left_ms: milliseconds until the lease ends, at least.
+        lease_left_ms: minimum time until the lease expires, in milliseconds.
         beats: heartbeats sent.
         acks: heartbeats answered.
         reconnects: sessions after the first.

@@ -73,8 +73,8 @@ class Worker(WorkerCoordination):
         ports: first and last port that replicas of attached services are given. Workers on one
             machine need different ones.
         drain_timeout: seconds that `stop` gives the cluster to move such replicas to other nodes.
-        advertise: IP address at which others reach such replicas; None for the one that the
-            connection to a server comes from.
+        advertise: IP address at which others reach such replicas; None for the source address
+            of the connection to a server.
 
     Raises:
         ConfigError: an address, a name, a label or the ports can't be used; or two tokens were
@@ -236,7 +236,7 @@ class Worker(WorkerCoordination):
         self._finish()
 
     def wait_ready(self, timeout: float | None = None) -> bool:
-        """Wait until a server answers, `timeout` seconds at most; return whether one did.
+        """Wait up to `timeout` seconds for a server to answer; return whether one did.
 
         Raises:
             EnrollmentError: the membership has ended; `state().last_error` says why.

@@ -23,9 +23,9 @@ from zlayer_native.operations.jobs import JobOperations, list_jobs, read_job
 class ClusterJobs(ProcessBound):
     """The cluster's jobs. Usable on any server, not only the leader.
 
-    Every method raises `NoLeader` while there is no leader. One that names a job raises
-    `JobNotFound`, and `InvalidRequest` for a run that is not kept. A change raises `OutcomeUnknown`
-    when it may have been made.
+    Every method raises `NoLeader` while there is no leader. A method that takes a job name can
+    raise `JobNotFound`, or `InvalidRequest` for a run that is not retained. A change raises
+    `OutcomeUnknown` when it may have been made.
     """
 
     def __init__(self, core: Server) -> None:
@@ -43,18 +43,18 @@ class ClusterJobs(ProcessBound):
     ) -> JobChange:
         """Create or update a job, and start a run unless it has a schedule.
 
-        The same declaration again starts nothing; use `trigger` for that. A local `artifact` is
+        Reapplying the same declaration starts no run; use `trigger` for that. A local `artifact` is
         packed and uploaded first.
 
         Args:
             job: a `Job`, its equivalent as plain data, or the path of a file with one job.
             dry_run: change nothing; the result shows what would happen.
-            if_revision: change it only if it has this revision; 0: only if there is none yet.
+            if_revision: required current revision; 0 means that the job must not exist yet.
 
         Raises:
-            ConfigError: the declaration can't be used; with a line for each problem.
-            InvalidRequest: its schedule is not valid, or a service has its name.
-            RevisionMismatch: the job has another revision.
+            ConfigError: the declaration is invalid; the message has a line for each problem.
+            InvalidRequest: its schedule is not valid, or a service has the same name.
+            RevisionMismatch: the job has a different revision.
             ArtifactError: its artifact could not be stored on a majority of the servers.
         """
         declared = await prepared(self._core, Job, job, upload=not dry_run)
@@ -70,7 +70,7 @@ class ClusterJobs(ProcessBound):
         return JobChange.of(await self._operations(name).cancel(run))
 
     async def retry(self, name: str, run: int | None = None) -> JobChange:
-        """Run the tasks again that did not succeed in a run, by default the newest."""
+        """Retry the tasks that did not succeed in a run, by default the newest run."""
         return JobChange.of(await self._operations(name).retry(run))
 
     async def remove(self, name: str) -> JobChange:
@@ -82,7 +82,7 @@ class ClusterJobs(ProcessBound):
         return [*map(JobSummary.of, await list_jobs(self._core))]
 
     async def get(self, name: str, run: int | None = None) -> JobView:
-        """Return a job's declaration and runs, and the failures of one, by default the newest."""
+        """Return a job's declaration and runs, and one run's failures (default: the newest)."""
         return JobView.of(await read_job(self._core, name, run=run))
 
     async def wait(

@@ -21,11 +21,11 @@ class JobChange:
 
     Attributes:
         name: name of the job.
-        run: number of the run that the change made or concerned; None if there is none.
+        run: number of the run that the change created or affected; None if there is none.
         version: newest version of the job.
         revision: revision of the job; what `if_revision` compares with.
         is_new: whether the change created the job.
-        reasons: why nodes take no task of the run.
+        reasons: why the run's tasks can't be placed on nodes.
         notes: human-readable remarks, such as that a gang can never fit.
         partial: ids of the nodes that do not have the change yet; only in static mode.
     """
@@ -56,18 +56,18 @@ class JobRun:
         version: version of the job that it runs.
         state: `queued`, `running`, `cancelling`, `succeeded`, `failed` or `cancelled`.
         by: who started it.
-        scheduled_ms: the time of the schedule that it is for; None if somebody started it.
-        created_ms: when it was made.
+        scheduled_ms: the time that it was scheduled for; None if it was started manually.
+        created_ms: when it was created.
         started_ms: when its first task was handed out.
         ended_ms: when it ended; None until then.
         count: number of its tasks: the sum of the next four.
         succeeded: tasks that succeeded.
         failed: tasks that failed and have no attempt left.
-        running: tasks that run now.
-        pending: tasks that wait; in a run that has ended, those that never finished.
+        running: tasks that are running.
+        pending: tasks that are waiting; in a run that has ended, those that never finished.
         retried: failed attempts that were tried again.
         left_ms: estimate of the milliseconds until it ends.
-        message: why it waits or gave up.
+        message: why the run is waiting or was abandoned.
     """
 
     run: int
@@ -100,7 +100,7 @@ class TaskFailure:
 
     Attributes:
         text: the cause, such as `exit code 1`.
-        exit_code: as a shell gives it: 128 + N for signal N, 124 for a timeout, 127 for a program
+        exit_code: as in a shell: 128 + N for signal N, 124 for a timeout, 127 for a program
             that could not be started.
         count: number of tasks.
         tasks: their indices, as up to 100 ranges.
@@ -157,10 +157,10 @@ class JobView(JobSummary):
     """A job with its declaration and its runs.
 
     Attributes:
-        job: the declaration with every default; it can be applied again.
+        job: the declaration, including defaults; can be passed to `apply`.
         runs: the runs that are kept, newest first.
         failures: the failed tasks of `run` by cause, the most frequent first.
-        reasons: why nodes take no task of `run`.
+        reasons: why the tasks of `run` can't be placed on nodes.
     """
 
     job: Job = field(hash=False)
