@@ -54,7 +54,7 @@ class SecretRecord(TypedDict):
     name: str
     """Name of the secret."""
     version: int
-    """Number of values that it has had."""
+    """Version of the secret: the number of values it has had."""
     updated_ms: int
     """Time of the last change."""
     updated_by: str
@@ -157,28 +157,31 @@ class AdminRequestReadLogs(TypedDict):
 
 
 class JoiningServer(TypedDict):
-    """A server that has enrolled and is no member yet."""
+    """A server that has enrolled but is not yet a member."""
 
     id: int
     raft_addr: str
 
 
 class PeerListsView(TypedDict):
-    """The nodes whose `cluster.peers` differ from those of the node that answers."""
+    """The nodes whose `cluster.peers` differs from that of the responding node."""
 
     different: list[int]
-    """All of them."""
+    """All nodes whose lists differ."""
     too_different: list[int]
     """
-    Those whose lists differ by more than one node, or that are too old to say. This node does
-    not act as the leader.
+    Nodes whose lists differ by more than one node, or whose version is too old to report a
+    list. While there are any, the responding node does not act as the leader.
     """
     excluded_by: list[int]
-    """Those whose lists lack this node and no other. It does not lead, and runs no replicas."""
+    """
+    Nodes whose lists lack only the responding node. While there are any, the responding node
+    does not lead and runs no replicas.
+    """
 
 
 class ArtifactInUse(TypedDict):
-    """An artifact that a kept version of a service names."""
+    """An artifact used by a retained version of a service."""
 
     sha256: str
     """SHA-256 of the file."""
@@ -187,7 +190,7 @@ class ArtifactInUse(TypedDict):
     services: list[str]
     """Names of the services that use it."""
     is_here: bool
-    """Whether the server that answered has a copy."""
+    """Whether the responding server has a copy."""
 
 
 class AdminRequestFormFields(TypedDict):
@@ -206,7 +209,7 @@ class AdminRequestRemoveFields(TypedDict):
     actor: NotRequired[str]
     """Who asked for it, for the event; may be empty."""
     even_without_quorum: NotRequired[bool]
-    """Remove it also if too few servers would answer afterwards."""
+    """Remove the server even if too few reachable servers would remain for a quorum."""
 
 
 class AdminRequestTransferFields(TypedDict):
@@ -250,12 +253,12 @@ MemberRole: TypeAlias = Literal["leader", "voter", "learner", "node"]
 
 
 class MemberSight(TypedDict):
-    """How a node of mode `static` sees the others."""
+    """A node's view of the other nodes, in mode `static`."""
 
     leader: int
-    """Id of the node that it takes for the leader."""
+    """Id of the node that it considers the leader."""
     misses: list[int]
-    """Ids of the nodes that did not answer its last probe."""
+    """Ids of the nodes that did not respond to its last probe."""
 
 
 ArtifactVerb: TypeAlias = Literal["find", "fetch", "admit", "replicate"]
@@ -263,10 +266,10 @@ ArtifactVerb: TypeAlias = Literal["find", "fetch", "admit", "replicate"]
 
 
 class ArtifactsInUse(TypedDict):
-    """The artifacts that kept versions name."""
+    """The artifacts used by retained service versions."""
 
     items: list[ArtifactInUse]
-    """In order of hash."""
+    """Sorted by hash."""
 
 
 class AdminRequestForm(TypedDict):
@@ -349,8 +352,8 @@ class AdminRequestSnapshot(TypedDict):
 
 class Member(TypedDict):
     """
-    A server. `matched`, `lag`, `silent_ms` and `refused` are None unless the leader answers,
-    and for the leader.
+    A server. `matched`, `lag`, `silent_ms` and `refused` are set only in the leader's
+    response, and are null for the leader itself.
     """
 
     id: int
@@ -359,20 +362,26 @@ class Member(TypedDict):
     raft_addr: str
     api_addr: str
     worker_addr: str
-    """`host:port` that workers dial; empty where there are none, or it is not known."""
+    """
+    `host:port` that workers connect to; empty if the cluster has no workers or the address is
+    unknown.
+    """
     voter: bool
     role: MemberRole
     """`node` in mode `static`, which has no voters."""
     matched: int | None
-    """Index of the last log entry that it has."""
+    """Index of the last log entry that the server has."""
     lag: int | None
-    """Log entries that it lacks."""
+    """Number of log entries by which the server is behind."""
     silent_ms: int | None
-    """Milliseconds since it answered the leader."""
+    """Milliseconds since the server last responded to the leader."""
     refused: str | None
-    """Why it refuses the leader's connection."""
+    """Why the server refuses the leader's connection."""
     view: NotRequired[MemberSight]
-    """Mode `static`: how it sees the others. Absent if it does not answer, or is too old to say."""
+    """
+    In mode `static`, the node's view of the others. Omitted if it does not respond or its
+    version is too old.
+    """
 
 
 class ArtifactRequest(TypedDict):
@@ -390,17 +399,17 @@ class ArtifactRequest(TypedDict):
 
 
 class MembersView(TypedDict):
-    """The servers of the cluster, by id."""
+    """The servers of the cluster, sorted by id."""
 
     items: list[Member]
     joining: NotRequired[list[JoiningServer]]
-    """Of the leader alone."""
+    """Enrolled servers that are not yet members; only in the leader's response."""
     is_changing: bool
-    """Whether a change of the members is under way."""
+    """Whether a membership change is in progress."""
     leader: int | None
     term: int
     peer_lists: NotRequired[PeerListsView]
-    """In mode `static`, while the nodes' lists of peers differ."""
+    """Present in mode `static` while the nodes' peer lists differ."""
 
 
 class AdminRequestArtifact(TypedDict):

@@ -35,7 +35,7 @@ class NodeDocument(TypedDict):
     since_ms: int
     labels: dict[str, str]
     incarnation: str
-    """Decimal digits: it has 64 bits, and many JSON readers keep 53."""
+    """A decimal string, because the value has 64 bits and many JSON parsers keep only 53."""
     cordoned: bool
     replicas: int
     ip: str | None
@@ -67,7 +67,7 @@ class ClientRequestGetValueFields(TypedDict):
 
 class ClientRequestListValuesFields(TypedDict):
     prefix: str
-    """Only keys that begin so."""
+    """Only keys with this prefix."""
     after: str
     """Only keys after this one."""
     stale: NotRequired[bool]
@@ -110,7 +110,7 @@ PlainWantedMaterial: TypeAlias = Literal["identity"]
 
 
 class NodeDocuments(TypedDict):
-    """Nodes by id."""
+    """A page of nodes, sorted by id."""
 
     items: list[NodeDocument]
     revision: int

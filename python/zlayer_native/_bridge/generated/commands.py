@@ -437,7 +437,7 @@ class CertificateRecord(TypedDict):
 
 
 class Profile(TypedDict):
-    """What a machine says of itself at enrolment; 0 and "" stand for unknown."""
+    """What a machine reports about itself at enrolment; 0 and "" mean unknown."""
 
     os: NotRequired[str]
     arch: NotRequired[str]

@@ -61,7 +61,7 @@ class ValueDocument(TypedDict):
 
     key: str
     value: str
-    """Base64."""
+    """The value in Base64."""
     revision: int
     created_revision: int
 

@@ -14,14 +14,14 @@ class Device(TypedDict):
 
 
 class PortRange(TypedDict):
-    """Ports from the first to the last, both included; 0 for none."""
+    """An inclusive range of ports; 0 means no ports."""
 
     first: int
     last: int
 
 
 class Inventory(TypedDict):
-    """What a worker has for replicas of services."""
+    """The resources that a worker offers to replicas."""
 
     os: str
     arch: str
@@ -30,11 +30,11 @@ class Inventory(TypedDict):
     devices: list[Device]
     ports: PortRange
     address: NotRequired[str]
-    """IP address at which others reach its replicas; absent where it is not known."""
+    """IP address at which the worker's replicas are reachable; omitted if unknown."""
     attached: NotRequired[list[str]]
     """
-    Services that the worker's program runs itself, sorted: it takes no others. Without any
-    the worker starts processes.
+    Services that the worker's own program runs, sorted; the worker accepts no others. If
+    there are none, the worker runs replicas as processes.
     """
     feature_level: NotRequired[int | None]
-    """Highest feature level of the services that the worker can run; absent: 3."""
+    """Highest feature level of the services that the worker can run; 3 if omitted."""

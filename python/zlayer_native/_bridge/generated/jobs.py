@@ -37,7 +37,7 @@ class JobQuery(TypedDict):
 
 
 class RunTotals(TypedDict):
-    """Numbers of runs since a job was made."""
+    """Run counts since the job was created."""
 
     succeeded: int
     """Runs that succeeded."""
@@ -46,9 +46,9 @@ class RunTotals(TypedDict):
     cancelled: int
     """Runs that were cancelled."""
     missed: int
-    """Instants of the schedule that passed while no server could start a run."""
+    """Scheduled runs that were missed because no server could start them."""
     skipped: int
-    """Instants that were left out because an earlier run had not ended."""
+    """Scheduled runs that were skipped because an earlier run had not ended."""
 
 
 RunState: TypeAlias = Literal["queued", "running", "cancelling", "succeeded", "failed", "cancelled"]
@@ -56,31 +56,31 @@ RunState: TypeAlias = Literal["queued", "running", "cancelling", "succeeded", "f
 
 
 class RunSummary(TypedDict):
-    """A run at a glance. `succeeded`, `failed`, `running` and `pending` add up to `count`."""
+    """A summary of a run. `succeeded`, `failed`, `running` and `pending` add up to `count`."""
 
     run: int
     version: int
     state: RunState
     by: str
-    """Who asked for it; empty for a run of the schedule."""
+    """Who started the run; empty for a scheduled run."""
     scheduled_ms: int | None
-    """The instant of the schedule that it stands for."""
+    """The time for which the run was scheduled."""
     created_ms: int
     started_ms: int | None
     ended_ms: int | None
     count: int
     succeeded: int
     failed: int
-    """Tasks that failed and have no retry left."""
+    """Tasks that failed and have no retries left."""
     running: int
     pending: int
-    """Tasks that wait; in a run that has ended, those that never finished."""
+    """Tasks that are waiting; in a run that has ended, the tasks that never finished."""
     retried: int
-    """Failed attempts that were followed by another."""
+    """Failed attempts that were retried."""
     left_ms: int | None
-    """Estimate of the time until its end."""
+    """Estimated time until the run ends."""
     message: str | None
-    """What it waits for, or why it gave up."""
+    """What the run is waiting for, or why it was abandoned."""
 
 
 class LaneView(TypedDict):
@@ -92,15 +92,15 @@ class LaneView(TypedDict):
     node_name: str
     """Empty for a node that was removed."""
     state: ReplicaState | None
-    """None once it has ended."""
+    """Null once the lane has ended."""
     detail: str
     task: int | None
-    """Index of the task that it runs."""
+    """Index of the task that the lane is running."""
     attempt: int | None
 
 
 class FailureExample(TypedDict):
-    """The first attempt that failed for good in some way."""
+    """The first attempt that failed in this way and was not retried."""
 
     task: int
     attempt: int
@@ -114,32 +114,32 @@ TaskState: TypeAlias = Literal["pending", "running", "succeeded", "failed"]
 
 
 class JobSummary(TypedDict):
-    """A job at a glance."""
+    """A summary of a job."""
 
     name: str
     revision: int
-    """Rises with each change of the job, its runs or its tasks."""
+    """Increases with each change to the job, its runs or its tasks."""
     version: int
     count: int
-    """Tasks of each new run."""
+    """Number of tasks in each new run."""
     gang: bool
     priority: int
     temporary: bool
-    """It is removed some time after its last run."""
+    """Whether the job is removed automatically some time after its last run."""
     removing: bool
-    """It is removed once its tasks have stopped."""
+    """Whether the job is being removed; removal completes once its tasks have stopped."""
     schedule: Schedule | None
     next_run_ms: int | None
     active_runs: int
     """Runs that have not ended."""
     totals: RunTotals
     last_missed_ms: int | None
-    """When an instant of the schedule was last missed or skipped."""
+    """When a scheduled run was last missed or skipped."""
     last_success_ms: int | None
     last_result: RunState | None
     """State of the newest run that has ended."""
     run: RunSummary | None
-    """The run that was asked for, or the newest; None before the first."""
+    """The requested run, or else the newest; null before the first run."""
 
 
 class FailureView(TypedDict):
@@ -147,10 +147,10 @@ class FailureView(TypedDict):
 
     end: TaskEnd
     text: str
-    """The same for people, such as `exit code 1`."""
+    """Human-readable form of `end`, such as `exit code 1`."""
     count: int
     tasks: list[list[int]]
-    """First and last index of each range; only the first 100 ranges."""
+    """The failed tasks as ranges, each with its first and last index; only the first 100 ranges."""
     example: FailureExample
 
 
@@ -160,13 +160,13 @@ class TaskView(TypedDict):
     index: int
     state: TaskState
     attempt: int | None
-    """None for a task that succeeded."""
+    """Null for a task that succeeded."""
     text: str | None
-    """How it failed."""
+    """How the task failed."""
 
 
 class JobsPage(TypedDict):
-    """A page of jobs in order of name."""
+    """A page of jobs, sorted by name."""
 
     items: list[JobSummary]
     revision: int
@@ -177,89 +177,89 @@ class JobDetails(TypedDict):
 
     name: str
     revision: int
-    """Rises with each change of the job, its runs or its tasks."""
+    """Increases with each change to the job, its runs or its tasks."""
     version: int
     count: int
-    """Tasks of each new run."""
+    """Number of tasks in each new run."""
     gang: bool
     priority: int
     temporary: bool
-    """It is removed some time after its last run."""
+    """Whether the job is removed automatically some time after its last run."""
     removing: bool
-    """It is removed once its tasks have stopped."""
+    """Whether the job is being removed; removal completes once its tasks have stopped."""
     schedule: Schedule | None
     next_run_ms: int | None
     active_runs: int
     """Runs that have not ended."""
     totals: RunTotals
     last_missed_ms: int | None
-    """When an instant of the schedule was last missed or skipped."""
+    """When a scheduled run was last missed or skipped."""
     last_success_ms: int | None
     last_result: RunState | None
     """State of the newest run that has ended."""
     run: RunSummary | None
-    """The run that was asked for, or the newest; None before the first."""
+    """The requested run, or else the newest; null before the first run."""
     runs: list[RunSummary]
-    """The runs that are kept, the newest first."""
+    """The retained runs, newest first."""
     failures: list[FailureView]
     """Failed tasks of the run by cause, the most frequent first."""
     lanes: list[LaneView]
-    """Lanes of the run by fence: all that run, and the latest of those that have ended."""
+    """Lanes of the run, sorted by fence: all running lanes, and those that ended most recently."""
     strip: str
     """
-    The tasks of the run in at most 500 letters, each for `ceil(count / 500)` of them: `F` if
-    any failed, else `R` if any runs, else `P` if any is pending, else `S`.
+    The run's tasks as at most 500 letters, one per `ceil(count / 500)` tasks: `F` if any
+    failed, else `R` if any is running, else `P` if any is pending, else `S`.
     """
     task: TaskView | None
-    """The task that was asked for."""
+    """The requested task."""
     reasons: list[ReasonCount]
-    """Why no further lane fits."""
+    """Why no more lanes can be placed."""
     nodes: list[NodeReason]
-    """Empty unless it was asked for."""
+    """The reason for each node; empty unless requested with `why`."""
 
 
 class JobView(TypedDict):
-    """All that is known of a job and one of its runs."""
+    """Full details of a job and one of its runs."""
 
     name: str
     revision: int
-    """Rises with each change of the job, its runs or its tasks."""
+    """Increases with each change to the job, its runs or its tasks."""
     version: int
     count: int
-    """Tasks of each new run."""
+    """Number of tasks in each new run."""
     gang: bool
     priority: int
     temporary: bool
-    """It is removed some time after its last run."""
+    """Whether the job is removed automatically some time after its last run."""
     removing: bool
-    """It is removed once its tasks have stopped."""
+    """Whether the job is being removed; removal completes once its tasks have stopped."""
     schedule: Schedule | None
     next_run_ms: int | None
     active_runs: int
     """Runs that have not ended."""
     totals: RunTotals
     last_missed_ms: int | None
-    """When an instant of the schedule was last missed or skipped."""
+    """When a scheduled run was last missed or skipped."""
     last_success_ms: int | None
     last_result: RunState | None
     """State of the newest run that has ended."""
     run: RunSummary | None
-    """The run that was asked for, or the newest; None before the first."""
+    """The requested run, or else the newest; null before the first run."""
     runs: list[RunSummary]
-    """The runs that are kept, the newest first."""
+    """The retained runs, newest first."""
     failures: list[FailureView]
     """Failed tasks of the run by cause, the most frequent first."""
     lanes: list[LaneView]
-    """Lanes of the run by fence: all that run, and the latest of those that have ended."""
+    """Lanes of the run, sorted by fence: all running lanes, and those that ended most recently."""
     strip: str
     """
-    The tasks of the run in at most 500 letters, each for `ceil(count / 500)` of them: `F` if
-    any failed, else `R` if any runs, else `P` if any is pending, else `S`.
+    The run's tasks as at most 500 letters, one per `ceil(count / 500)` tasks: `F` if any
+    failed, else `R` if any is running, else `P` if any is pending, else `S`.
     """
     task: TaskView | None
-    """The task that was asked for."""
+    """The requested task."""
     reasons: list[ReasonCount]
-    """Why no further lane fits."""
+    """Why no more lanes can be placed."""
     nodes: list[NodeReason]
-    """Empty unless it was asked for."""
+    """The reason for each node; empty unless requested with `why`."""
     spec: Spec

@@ -118,9 +118,9 @@ class MemberOptions(TypedDict):
     """Id and addresses of a server."""
 
     id: int
-    """1..=999."""
+    """Server id, from 1 to 999."""
     raft_addr: str
-    """`host:port` that the other servers dial."""
+    """`host:port` that the other servers connect to."""
     api_addr: NotRequired[str]
     """`host:port` of its HTTP API."""
 

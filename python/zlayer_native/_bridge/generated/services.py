@@ -60,12 +60,15 @@ PlainVerb: TypeAlias = Literal["restart", "stop", "start", "pause", "resume", "r
 
 
 class ReasonCount(TypedDict):
-    """Why a replica is not on some nodes. The counts of a list add up to the number of nodes."""
+    """
+    Why a replica is not placed on a group of nodes. The counts in a list add up to the number
+    of nodes.
+    """
 
     reason: str
     nodes: int
     text: str
-    """The reason with figures, of the node `node_id`, which is one of them."""
+    """The reason with concrete figures for one of these nodes, `node_id`."""
     node_id: int
 
 
@@ -78,7 +81,7 @@ Phase: TypeAlias = Literal["rolling", "done", "rolling_back", "rolled_back", "he
 
 
 class VersionView(TypedDict):
-    """A version that is kept."""
+    """A retained version of a service."""
 
     version: int
     at_ms: int
@@ -99,7 +102,7 @@ class FormerReplica(TypedDict):
 
 
 class NodeReason(TypedDict):
-    """Why a replica is not on a node."""
+    """Why a replica is not placed on a node."""
 
     node_id: int
     node_name: str
@@ -216,7 +219,7 @@ class ReplicaItem(TypedDict):
 
 
 class ServiceChanged(TypedDict):
-    """What a change did, or would do."""
+    """The result of a change, or of a dry run."""
 
     name: str
     revision: int
@@ -225,21 +228,24 @@ class ServiceChanged(TypedDict):
     wanted: int
     is_new: bool
     start: int
-    """Replicas to start, to stop, and those that have no place."""
+    """
+    Number of replicas to start; `stop` counts those to stop, and `pending` those that cannot
+    be placed.
+    """
     stop: int
     move: int
-    """Replicas that are replaced by others on other nodes."""
+    """Number of replicas that are replaced by replicas on other nodes."""
     pending: int
     reasons: list[ReasonCount]
     notes: list[str]
-    """Remarks for people."""
+    """Human-readable notes."""
     partial: NotRequired[list[int]]
     """
-    Mode `static`: ids of nodes that do not have the change yet; they get it when they are
-    back.
+    In mode `static`, ids of the nodes that have not received the change yet; they receive it
+    when they reconnect.
     """
     run: NotRequired[int]
-    """Of a job: the run that the change made, or is about."""
+    """For a job, the run that the change created or affected."""
 
 
 class LogsPart(TypedDict):
@@ -284,7 +290,7 @@ class VerbRebalance(TypedDict):
 
 
 class ServiceSummary(TypedDict):
-    """A service at a glance."""
+    """A summary of a service."""
 
     name: str
     kind: ServiceKind
@@ -299,12 +305,15 @@ class ServiceSummary(TypedDict):
     phase: Phase
     paused: bool
     rollback_to: int | None
-    """Version that a rollback returns to; None if there is none, or if it is on its way there."""
+    """
+    Version that a rollback would restore; null if there is none, or if the service is already
+    returning to it.
+    """
     revision: int
     message: str | None
     """
-    What is waited for first, with its deadline, and the newest failure of an update that
-    failed.
+    The first thing that the service is waiting for, with its deadline, and the latest error
+    of a failed update.
     """
 
 
@@ -350,7 +359,7 @@ class ItemOfServiceReplica(TypedDict):
 
 
 class ServicesPage(TypedDict):
-    """A page of services in order of name."""
+    """A page of services, sorted by name."""
 
     items: list[ServiceSummary]
     revision: int
@@ -372,28 +381,31 @@ class ServiceDetails(TypedDict):
     phase: Phase
     paused: bool
     rollback_to: int | None
-    """Version that a rollback returns to; None if there is none, or if it is on its way there."""
+    """
+    Version that a rollback would restore; null if there is none, or if the service is already
+    returning to it.
+    """
     revision: int
     message: str | None
     """
-    What is waited for first, with its deadline, and the newest failure of an update that
-    failed.
+    The first thing that the service is waiting for, with its deadline, and the latest error
+    of a failed update.
     """
     versions: list[VersionView]
     replicas: list[ReplicaView]
     former: list[FormerReplica]
-    """The last replica of each slot that has ended, the newest at the end."""
+    """The most recently ended replica of each slot, newest last."""
     waits: list[str]
-    """All that is waited for, each with its deadline."""
+    """Everything that the service is waiting for, with deadlines."""
     changes_waiting: int
-    """Number of changes that wait for another one."""
+    """Number of changes queued behind another change."""
     reasons: list[ReasonCount]
     nodes: list[NodeReason]
-    """Empty unless it was asked for."""
+    """The reason for each node; empty unless requested with `why`."""
 
 
 class ServiceView(TypedDict):
-    """All that is known of a service."""
+    """Full details of a service."""
 
     name: str
     kind: ServiceKind
@@ -408,24 +420,27 @@ class ServiceView(TypedDict):
     phase: Phase
     paused: bool
     rollback_to: int | None
-    """Version that a rollback returns to; None if there is none, or if it is on its way there."""
+    """
+    Version that a rollback would restore; null if there is none, or if the service is already
+    returning to it.
+    """
     revision: int
     message: str | None
     """
-    What is waited for first, with its deadline, and the newest failure of an update that
-    failed.
+    The first thing that the service is waiting for, with its deadline, and the latest error
+    of a failed update.
     """
     versions: list[VersionView]
     replicas: list[ReplicaView]
     former: list[FormerReplica]
-    """The last replica of each slot that has ended, the newest at the end."""
+    """The most recently ended replica of each slot, newest last."""
     waits: list[str]
-    """All that is waited for, each with its deadline."""
+    """Everything that the service is waiting for, with deadlines."""
     changes_waiting: int
-    """Number of changes that wait for another one."""
+    """Number of changes queued behind another change."""
     reasons: list[ReasonCount]
     nodes: list[NodeReason]
-    """Empty unless it was asked for."""
+    """The reason for each node; empty unless requested with `why`."""
     spec: Spec
     superseded: Superseded | None
     """None unless a cut network left two declarations and nobody has changed the service since."""

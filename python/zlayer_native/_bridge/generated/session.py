@@ -172,19 +172,19 @@ Preparation: TypeAlias = Literal["under_way", "ready", "failed"]
 
 
 class TaskEndExit(TypedDict):
-    """With this other exit code."""
+    """The task exited with this non-zero code."""
 
     exit: int
 
 
 class TaskEndSignal(TypedDict):
-    """By the signal with this number."""
+    """The task was killed by the signal with this number."""
 
     signal: int
 
 
 class TaskEndNotStarted(TypedDict):
-    """Its program could not be started, for this reason."""
+    """The task's program could not be started, for this reason."""
 
     not_started: str
 

@@ -25,7 +25,7 @@ class Logs(TypedDict):
 
 
 class Disconnect(TypedDict):
-    """What follows when a node is lost."""
+    """What happens to replicas when their node is lost."""
 
     lost_after_ms: NotRequired[int]
     """Time from the end of the node's lease until its replicas count as lost, milliseconds."""
@@ -158,7 +158,7 @@ Run: TypeAlias = RunExec | RunPython | PlainRun
 
 
 class Restart(TypedDict):
-    """When a replica that ended is started again on its node."""
+    """When a replica that has exited is restarted on its node."""
 
     on: NotRequired[RestartOn]
     """After which ends."""
@@ -244,21 +244,21 @@ Requirements: TypeAlias = RequirementsFile | RequirementsList
 
 
 class Schedule(TypedDict):
-    """When a job runs by itself."""
+    """A job's schedule."""
 
     cron: str
     """
     Minute, hour, day of the month, month and day of the week, as in a crontab, or a name such
-    as `@daily`. With six fields, the first is the second.
+    as `@daily`. With six fields, the first field gives the seconds.
     """
     zone: NotRequired[str]
-    """IANA name of the time zone that `cron` is read in, such as `Europe/Berlin`."""
+    """IANA name of the time zone in which `cron` is evaluated, such as `Europe/Berlin`."""
     overlap: NotRequired[Overlap]
     """What happens when a run is due and the previous one has not ended."""
     catch_up_ms: NotRequired[int]
     """
-    How late a run may still start, as after an outage, milliseconds. A run that would be
-    later is missed.
+    How late a run may still start, for example after an outage, in milliseconds. A later run
+    counts as missed.
     """
 
 
@@ -379,9 +379,9 @@ class Spec(TypedDict):
     place: NotRequired[Demand]
     """What a replica needs, and where."""
     update: NotRequired[UpdatePolicy]
-    """How one version follows another."""
+    """How a new version is rolled out."""
     disconnect: NotRequired[Disconnect]
-    """What follows when a node is lost."""
+    """What happens to replicas when their node is lost."""
     allow: NotRequired[list[str]]
     """Grants of each replica's own identity; without any, a replica has no identity."""
     artifact: NotRequired[Artifact | None]

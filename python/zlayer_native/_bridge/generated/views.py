@@ -55,7 +55,7 @@ Stale: TypeAlias = Literal["stale"]
 
 
 class ResourceUse(TypedDict):
-    """What a worker used when it reported last."""
+    """A worker's resource usage at its last report."""
 
     cpu_millicores: int
     memory_bytes: int
@@ -75,7 +75,7 @@ class ClientView(TypedDict):
 
 
 class Token(TypedDict):
-    """A bootstrap token's record; the token line is stored nowhere."""
+    """The record of a bootstrap token. The token string itself is never stored."""
 
     jti: str
     name: str
@@ -88,35 +88,38 @@ class Token(TypedDict):
     grants: list[str]
     revoked: bool
     use_count: int
-    """Keys that it admitted so far; `TokenNodesPage` lists their machines."""
+    """Number of keys enrolled with the token so far; `TokenNodesPage` lists their machines."""
     uses: NotRequired[dict[str, int]]
     """
-    Deprecated: read `use_count`, or the token's nodes. Id of each admitted machine by the
-    hash of its key; left out where a page would have more than 150,000.
+    Deprecated: use `use_count`, or list the token's nodes. Maps the key hash of each enrolled
+    machine to its id; omitted if a page would have more than 150,000 entries.
     """
 
 
 class SecretHolder(TypedDict):
-    """An API token. Its secret is stored nowhere."""
+    """An API token. Its secret is never stored."""
 
     name: str
     server_id: int | None
-    """Server that made the secret for its own machine; None for a token that somebody made."""
+    """
+    Id of the server that created the secret for local use; null for a token that a user
+    created.
+    """
     scope: ApiScope
     grants: list[str]
-    """What it may do besides with values, locks and elections."""
+    """Permissions in addition to the scope."""
     created_ms: int
     expires_ms: int | None
-    """End of the secret; None: until it is revoked."""
+    """Expiry time of the secret; null if it is valid until revoked."""
     previous_expires_ms: int | None
-    """Until when the secret before the last rotation may be used, if it may."""
+    """Expiry time of the secret from before the last rotation; null if there is no grace period."""
 
 
 class CaRotation(TypedDict):
     """A rotation of the CA that is under way."""
 
     stage: CaStage
-    """`trust`: all are told to trust the next CA; `sign`: it signs."""
+    """`trust`: all members are told to trust the new CA; `sign`: the new CA signs certificates."""
     started_ms: int
     previous: str
     """Certificate of the CA before, PEM."""
@@ -131,7 +134,7 @@ class SecretView(TypedDict):
 
     name: str
     version: int
-    """Number of values that it has had."""
+    """Version of the secret: the number of values it has had."""
     updated_ms: int
     updated_by: str
     key_id: str
@@ -166,7 +169,7 @@ ReadFrom: TypeAlias = Literal["leader", "stale"]
 
 
 class Peer(TypedDict):
-    """Another server, as the asked one sees it."""
+    """Another server, as seen by the responding server."""
 
     id: int
     raft_addr: str
@@ -179,7 +182,10 @@ class Peer(TypedDict):
 
 
 class WorkerCounts(TypedDict):
-    """Nodes by state, their sum, and how many have a session (None: see `Status`)."""
+    """
+    Node counts by state, their total, and the number with a session (null if the server is
+    not the leader).
+    """
 
     Ready: int
     Suspect: int
@@ -191,15 +197,15 @@ class WorkerCounts(TypedDict):
 
 
 class Drain(TypedDict):
-    """Why and how a node drains."""
+    """Why and how a node is being drained."""
 
     by: str
-    """Name of the API token, or `host:pid` of a program; empty if it is not known."""
+    """Who started the drain: an API token's name, or a program's `host:pid`; empty if unknown."""
     reason: str
-    """What was given as the reason; may be empty."""
+    """The reason given for the drain; may be empty."""
     since_ms: int
     force: bool
-    """Replicas stop at once, and do not wait for their successors."""
+    """Whether replicas stop immediately, without waiting for their replacements."""
 
 
 EventBase = TypedDict(
@@ -261,27 +267,30 @@ PlainMaterialOrder: TypeAlias = Literal["identity"]
 
 
 class LockWaiter(TypedDict):
-    """Somebody who waits for a lock."""
+    """A caller that is waiting for a lock."""
 
     holder: str
     owner: str
     ttl_ms: int
     fence: int
-    """Fence under which it will hold the lock."""
+    """Fencing token with which the waiter will hold the lock."""
 
 
 class ServerClock(TypedDict):
-    """A server's wall clock, as the asked server measured it."""
+    """A server's wall clock, as measured by the responding server."""
 
     id: int
     skew_ms: int | None
-    """Its time minus the cluster's, milliseconds; None before the servers have agreed."""
+    """
+    The server's time minus the cluster's time, in milliseconds; null until the servers have
+    agreed on a time.
+    """
     rtt_ms: int
-    """Round trip of the measurement, milliseconds."""
+    """Round-trip time of the measurement, in milliseconds."""
 
 
 class ServerLevels(TypedDict):
-    """Feature levels that a server speaks, both ends included."""
+    """The inclusive range of feature levels that a server supports."""
 
     id: int
     min: int
@@ -290,22 +299,26 @@ class ServerLevels(TypedDict):
 
 class CommitStages(TypedDict):
     """
-    Where the time of commits went: sums since the start, in microseconds, one after another.
+    Time spent in each consecutive stage of a commit, in microseconds, summed since the server
+    started.
 
-    Counted by the leader of several servers for the commits that it proposed.
+    Measured by the leader of a multi-server cluster, for the commits that it proposed.
     """
 
     commits: int
     engine_us: int
-    """From the proposal to the log's thread."""
+    """From the proposal until the log thread receives the entry."""
     log_us: int
-    """Until the leader's disk has the entry, or a quorum of the others if they are quicker."""
+    """
+    Until the entry is on the leader's disk, or on a quorum of the followers if they are
+    faster.
+    """
     others_us: int
-    """Until a quorum has it: the way to the others, their disks, and the way back."""
+    """Until a quorum has the entry: the network round trip and the followers' disk writes."""
     apply_us: int
-    """Until it is applied."""
+    """Until the entry is applied."""
     hand_over_us: int
-    """Until the caller has the answer."""
+    """Until the caller has the result."""
 
 
 class MaterialOrderSecretFields(TypedDict):
@@ -348,9 +361,9 @@ class Observed(TypedDict):
     """What the leader observes of a node. Another server knows it of its own connections alone."""
 
     connected: bool | None
-    """Whether it has a session; None if that is unknown because there is no leader."""
+    """Whether the node has a session; null if unknown because there is no leader."""
     address: str | None
-    """`host:port` of its connection."""
+    """Remote `host:port` of the node's connection."""
     ttl_ms: int
     next_beat_in_ms: int | None
     lease_remaining_ms: int | None
@@ -359,42 +372,45 @@ class Observed(TypedDict):
 
 
 class ClientsPage(TypedDict):
-    """Clients by id."""
+    """A page of clients, sorted by id."""
 
     revision: int
-    """Revision that the page is of."""
+    """Revision at which the page was read."""
     consistency: NotRequired[Stale]
-    """Said by a server that does not lead: the page may be behind."""
+    """Set by a server that is not the leader: the page may be stale."""
     items: list[ClientView]
 
 
 class TokensPage(TypedDict):
-    """Tokens by id."""
+    """A page of bootstrap tokens, sorted by id."""
 
     revision: int
-    """Revision that the page is of."""
+    """Revision at which the page was read."""
     consistency: NotRequired[Stale]
-    """Said by a server that does not lead: the page may be behind."""
+    """Set by a server that is not the leader: the page may be stale."""
     items: list[Token]
 
 
 class TokenNodesPage(TypedDict):
-    """Ids of the nodes or servers that a token admitted, in order, also of removed ones."""
+    """
+    Ids of the nodes or servers that enrolled with a token, including removed ones, in
+    ascending order.
+    """
 
     revision: int
-    """Revision that the page is of."""
+    """Revision at which the page was read."""
     consistency: NotRequired[Stale]
-    """Said by a server that does not lead: the page may be behind."""
+    """Set by a server that is not the leader: the page may be stale."""
     items: list[int]
 
 
 class ApiTokensPage(TypedDict):
-    """All API tokens, by name; then the servers that have a secret of their own."""
+    """All API tokens, sorted by name, followed by the servers that have a secret of their own."""
 
     revision: int
-    """Revision that the page is of."""
+    """Revision at which the page was read."""
     consistency: NotRequired[Stale]
-    """Said by a server that does not lead: the page may be behind."""
+    """Set by a server that is not the leader: the page may be stale."""
     items: list[SecretHolder]
 
 
@@ -409,32 +425,32 @@ class CaView(TypedDict):
 
 
 class SecretsPage(TypedDict):
-    """All secrets, by name."""
+    """All secrets, sorted by name."""
 
     items: list[SecretView]
     revision: int
-    """Revision that the page is of."""
+    """Revision at which the page was read."""
     consistency: NotRequired[Stale]
-    """Said by a server that does not lead: the page may be behind."""
+    """Set by a server that is not the leader: the page may be stale."""
 
 
 class ValuesPage(TypedDict):
     """Values by key."""
 
     revision: int
-    """Revision that the page is of."""
+    """Revision at which the page was read."""
     consistency: NotRequired[Stale]
-    """Said by a server that does not lead: the page may be behind."""
+    """Set by a server that is not the leader: the page may be stale."""
     items: list[Value]
 
 
 class Node(TypedDict):
-    """A member."""
+    """A node of the cluster."""
 
     connected: bool | None
-    """Whether it has a session; None if that is unknown because there is no leader."""
+    """Whether the node has a session; null if unknown because there is no leader."""
     address: str | None
-    """`host:port` of its connection."""
+    """Remote `host:port` of the node's connection."""
     ttl_ms: int
     next_beat_in_ms: int | None
     lease_remaining_ms: int | None
@@ -446,40 +462,40 @@ class Node(TypedDict):
     state: NodeState
     reason: Reason
     detail: str
-    """More about the reason, for people, such as how its connection ended; may be empty."""
+    """Human-readable detail on `reason`, such as how the connection ended; may be empty."""
     since_ms: int
     enrolled_ms: int
     draining: bool
     drain: Drain | None
-    """Who drains it and why; None for a node that does not drain."""
+    """Who started the drain and why; null if the node is not draining."""
     cordoned: bool
-    """No new replica is placed on it."""
+    """Whether the node is cordoned: no new replicas are placed on it."""
     replicas: int
-    """Replicas that are assigned to it; a draining node is drained once there are none."""
+    """Number of replicas assigned to the node; a drain is complete when this is 0."""
     labels: dict[str, str]
     profile: Profile
     inventory: Inventory | None
-    """What it has for replicas of services; None if it runs none."""
+    """The resources that the node offers to replicas; null if it does not run replicas."""
     ip: str | None
     """
-    Its IP address: the advertised one, or else the one that its connection comes from. None
-    if it is not known.
+    The node's advertised IP address, or else the source address of its connection; null if
+    unknown.
     """
     grants: list[str]
-    """What it may ask the cluster for."""
+    """The node's permissions."""
     token_jti: str
     incarnation: str
-    """Decimal digits: it has 64 bits, and many JSON readers keep 53."""
+    """A decimal string, because the value has 64 bits and many JSON parsers keep only 53."""
     certificate_not_after_ms: int | None
     pinned_services: NotRequired[list[str]]
     """
-    Services with a replica that is pinned to it: a drain stops that replica, and does not
-    move it. Absent if there are none.
+    Services with a replica pinned to the node; a drain stops such a replica instead of moving
+    it. Omitted if there are none.
     """
 
 
 class Event(EventBase):
-    """An entry of the event log. `node_id` is 0 where it concerns no node."""
+    """An entry in the event log. `node_id` is 0 if the event is not about a node."""
 
     revision: int
     at_ms: int
@@ -487,13 +503,16 @@ class Event(EventBase):
     node_id: int
     node_name: str
     service: str
-    """Name of the service; "" if it concerns none."""
+    """Name of the service; empty if the event is not about a service."""
     reason: Reason | None
     detail: str
     actor: str
-    """Name of the API token it was caused with; empty for what the cluster did by itself."""
+    """Name of the API token that caused the event; empty for the cluster's own actions."""
     folded: int
-    """Changes of the node's liveness since its last event that have none of their own."""
+    """
+    Number of liveness changes since the node's previous event that were not logged as
+    separate events.
+    """
 
 
 class LockView(TypedDict):
@@ -506,30 +525,30 @@ class LockView(TypedDict):
     fence: int
     since_ms: int
     waiters: NotRequired[list[LockWaiter]]
-    """The next holder first; not there without any."""
+    """The queue, next holder first; omitted if empty."""
 
 
 class ClusterTime(TypedDict):
     """The cluster's time, and the servers' wall clocks."""
 
     time_ms: int
-    """Unix milliseconds."""
+    """Expiry time, in Unix milliseconds."""
     agreed: bool
-    """Whether a majority of the servers' clocks agrees just now."""
+    """Whether a majority of the servers' clocks currently agree."""
     servers: list[ServerClock]
 
 
 class FeatureLevel(TypedDict):
-    """The cluster's active feature level. `servers` is empty where a server is alone."""
+    """The cluster's active feature level. `servers` is empty in a single-server cluster."""
 
     level: int
     held: bool
-    """Whether an operator holds it where it is."""
+    """Whether an operator has held the level at its current value."""
     servers: list[ServerLevels]
 
 
 class LogStatus(TypedDict):
-    """The control log of the asked server."""
+    """The control log of the responding server."""
 
     last_index: int
     log_index: int
@@ -549,12 +568,12 @@ class MaterialOrderSecret(TypedDict):
 
 
 class NodesPage(TypedDict):
-    """Nodes by id."""
+    """A page of nodes, sorted by id."""
 
     revision: int
-    """Revision that the page is of."""
+    """Revision at which the page was read."""
     consistency: NotRequired[Stale]
-    """Said by a server that does not lead: the page may be behind."""
+    """Set by a server that is not the leader: the page may be stale."""
     items: list[Node]
 
 
@@ -562,30 +581,33 @@ class EventsPage(TypedDict):
     """Events by revision."""
 
     revision: int
-    """Revision that the page is of."""
+    """Revision at which the page was read."""
     consistency: NotRequired[Stale]
-    """Said by a server that does not lead: the page may be behind."""
+    """Set by a server that is not the leader: the page may be stale."""
     items: list[Event]
     first_kept: int
-    """From this revision on every event of the asked classes is kept; of older ones some are."""
+    """
+    All events of the requested classes are retained from this revision on; only some older
+    ones are.
+    """
 
 
 class LocksPage(TypedDict):
     """All locks that are held."""
 
     revision: int
-    """Revision that the page is of."""
+    """Revision at which the page was read."""
     consistency: NotRequired[Stale]
-    """Said by a server that does not lead: the page may be behind."""
+    """Set by a server that is not the leader: the page may be stale."""
     items: list[LockView]
 
 
 class Status(TypedDict):
     """
-    The cluster at a glance, as the asked server sees it.
+    A summary of the cluster, as seen by the responding server.
 
-    What the leader alone knows of the workers' heartbeats is None in the answer of another
-    server.
+    Only the leader tracks worker heartbeats, so those fields are null in the responses of
+    other servers.
     """
 
     cluster_id: str
@@ -596,8 +618,8 @@ class Status(TypedDict):
     leader: int | None
     other_leaders: list[int]
     """
-    Mode `static`: other nodes that some healthy node takes for the leader; the network is
-    cut.
+    In mode `static`, other nodes that some healthy node considers the leader, which indicates
+    a network partition.
     """
     consistency: ReadFrom
     elections: int

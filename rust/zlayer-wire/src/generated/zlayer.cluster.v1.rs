@@ -2,8 +2,8 @@
 /// One heartbeat. Sent by the worker.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ReportStatusRequest {
-    /// Number of this request within its stream, from 1 in steps of 1; any other number ends the session. The response
-    /// repeats it.
+    /// Sequence number of this request in its stream: 1, 2, 3 and so on; any other number ends the session. The response
+    /// echoes it.
     #[prost(uint64, tag = "1")]
     pub seq: u64,
     /// 0 (absent), or the certificate's node id. Anything else ends the session with PERMISSION_DENIED.
@@ -12,38 +12,39 @@ pub struct ReportStatusRequest {
     /// Present in the first request of a stream, and only there.
     #[prost(message, optional, tag = "3")]
     pub hello: ::core::option::Option<Hello>,
-    /// Present in the first request and whenever the values changed enough to be worth the bytes. Absent: unchanged.
+    /// Present in the first request and whenever the values have changed significantly. Absent: unchanged.
     #[prost(message, optional, tag = "4")]
     pub resources: ::core::option::Option<Resources>,
-    /// The worker stops on purpose. The server records that it left, answers, and ends the stream with OK.
+    /// The worker is shutting down gracefully. The server records that it left, responds, and ends the stream with OK.
     #[prost(bool, tag = "5")]
     pub leaving: bool,
-    /// Present in the first request and whenever it changed, of a worker that runs services. Absent: unchanged.
+    /// If the worker runs services: present in the first request and whenever the report has changed. Absent: unchanged.
     #[prost(message, optional, tag = "6")]
     pub replicas: ::core::option::Option<ReplicaReport>,
 }
 /// Everything that a worker runs for services. Sent by the worker.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ReplicaReport {
-    /// Revision of the assignments that the worker has carried out: what it had to stop was told to, what it had to start
-    /// was started, however that went.
+    /// Revision of the assignments that the worker has applied: it has asked the replicas to stop that must stop, and has
+    /// tried to start the new ones, successfully or not.
     #[prost(uint64, tag = "1")]
     pub revision: u64,
-    /// Every replica of which a process is left or may be started again, and those that ended and are still assigned.
-    /// What is assigned at `revision` or before and not listed has ended.
+    /// Every replica that still has a process or may be restarted, and those that have ended but are still assigned. A
+    /// replica that was assigned at or before `revision` and is not listed has ended.
     #[prost(message, repeated, tag = "2")]
     pub replicas: ::prost::alloc::vec::Vec<ReplicaStatus>,
-    /// The worker wants to stop: nothing new is placed on it, and what it runs is moved to others.
+    /// The worker is preparing to stop: no new replicas are placed on it, and its replicas are moved to other nodes.
     #[prost(bool, tag = "3")]
     pub draining: bool,
-    /// The worker's process is about to restart, and leaves its replicas running: they stay endpoints while it is away.
+    /// The worker's process is about to restart, and leaves its replicas running: they remain endpoints during the restart.
     #[prost(bool, tag = "30")]
     pub restarting: bool,
-    /// The end of each task that its lane is still assigned. It is repeated until the assignment no longer lists the task.
+    /// Outcomes of finished tasks that are still assigned to their lane. Repeat each until the assignment no longer lists
+    /// the task.
     #[prost(message, repeated, tag = "40")]
     pub outcomes: ::prost::alloc::vec::Vec<TaskOutcome>,
 }
-/// How consecutive tasks of a lane have ended, all alike. Sent by the worker.
+/// The common outcome of consecutive tasks of a lane. Sent by the worker.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TaskOutcome {
     /// Fence of the lane.
@@ -64,7 +65,7 @@ pub struct TaskOutcome {
     /// With TASK_END_EXIT: the exit code. With TASK_END_SIGNAL: the number of the signal.
     #[prost(int32, tag = "6")]
     pub code: i32,
-    /// With TASK_END_NOT_STARTED: why, for people; at most 256 bytes.
+    /// With TASK_END_NOT_STARTED: a human-readable reason; at most 256 bytes.
     #[prost(string, tag = "7")]
     pub detail: ::prost::alloc::string::String,
     /// Sum of their run times, in milliseconds.
@@ -77,47 +78,46 @@ pub struct ReplicaStatus {
     /// Fence of the replica.
     #[prost(uint64, tag = "1")]
     pub fence: u64,
-    /// Where it is in its life.
+    /// Lifecycle state.
     #[prost(enumeration = "ReplicaState", tag = "2")]
     pub state: i32,
-    /// How often it was started again.
+    /// Number of restarts.
     #[prost(uint32, tag = "3")]
     pub restarts: u32,
-    /// What people should know, such as `exit code 1`: at most 256 bytes.
+    /// Human-readable status, such as `exit code 1`: at most 256 bytes.
     #[prost(string, tag = "4")]
     pub detail: ::prost::alloc::string::String,
-    /// What is to blame for the trouble that `detail` describes.
+    /// Cause of the problem that `detail` describes.
     #[prost(enumeration = "ReplicaCause", tag = "5")]
     pub cause: i32,
     /// With REPLICA_CAUSE_PORT_TAKEN: the port.
     #[prost(uint32, tag = "6")]
     pub taken_port: u32,
-    /// The version that the worker prepares to replace this replica, as its assignment asks; 0 for none.
+    /// The version that the worker is preparing as this replica's replacement, as its assignment requests; 0 for none.
     #[prost(uint64, tag = "20")]
     pub successor_version: u64,
-    /// How far the worker is with `successor_version`.
+    /// Progress of preparing `successor_version`.
     #[prost(enumeration = "Preparation", tag = "21")]
     pub successor_state: i32,
 }
-/// Who opens a session. Sent by the worker.
+/// Describes the worker that opens a session. Sent by the worker.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Hello {
-    /// Random and not 0, made when the worker's process starts and kept until it ends; tells a restarted worker from a
-    /// reconnected one.
+    /// Random and not 0, generated once per worker process. Distinguishes a restarted worker from a reconnected one.
     #[prost(uint64, tag = "1")]
     pub incarnation: u64,
-    /// Version of the worker's software, for people, such as `0.3.0`.
+    /// Version of the worker's software, for display, such as `0.3.0`.
     #[prost(string, tag = "2")]
     pub version: ::prost::alloc::string::String,
-    /// Names of features that the worker cannot go on without. The server refuses the session with FAILED_PRECONDITION
-    /// when it does not know one. No feature has a name so far.
+    /// Names of the features that the worker requires. The server refuses the session with FAILED_PRECONDITION if it does
+    /// not know one of them. No features are defined yet.
     #[prost(string, repeated, tag = "3")]
     pub required_features: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// What the worker has for replicas of services. Absent: it runs none.
+    /// Resources that the worker offers to replicas. Absent: the worker runs no replicas.
     #[prost(message, optional, tag = "4")]
     pub inventory: ::core::option::Option<Inventory>,
 }
-/// What a worker has for replicas. Sent by the worker.
+/// Resources that a worker offers to replicas. Sent by the worker.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Inventory {
     /// Operating system, such as `linux`.
@@ -141,19 +141,21 @@ pub struct Inventory {
     /// Last port that replicas may be given.
     #[prost(uint32, tag = "7")]
     pub last_port: u32,
-    /// Services whose replicas the worker's program runs itself, sorted, each once; at most 256. It is given no others. Empty:
-    /// the worker starts processes, and is given every service that is not attached.
+    /// Services whose replicas run inside the worker's own program, sorted and without duplicates; at most 256. The worker
+    /// is assigned no other services. Empty: the worker starts processes, and can be assigned any service that is not
+    /// attached.
     #[prost(string, repeated, tag = "8")]
     pub attached: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Highest feature level of the services that the worker can run. It is given none with a key of a higher level. 0: level 3.
+    /// Highest feature level that the worker supports. It is not assigned services that use a key of a higher level. 0
+    /// means level 3.
     #[prost(uint32, tag = "9")]
     pub feature_level: u32,
-    /// IP address at which others reach its replicas, without brackets. Empty, or not an IP address: the one that its
-    /// connection comes from.
+    /// IP address at which the worker's replicas are reached, without brackets. If empty or not an IP address, the source
+    /// address of the connection is used.
     #[prost(string, tag = "30")]
     pub address: ::prost::alloc::string::String,
 }
-/// A device of a worker, or what a replica was given of it.
+/// A device of a worker, or a replica's share of it.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Device {
     /// Kind, such as `gpu`.
@@ -162,11 +164,11 @@ pub struct Device {
     /// Id that is unique among the devices of this kind on its worker.
     #[prost(string, tag = "2")]
     pub id: ::prost::alloc::string::String,
-    /// Of an assignment: the share that the replica was given, in thousandths. Not set in an inventory.
+    /// In an assignment: the replica's share, in thousandths. Not set in an inventory.
     #[prost(uint32, tag = "3")]
     pub thousandths: u32,
 }
-/// What is in use on a worker; not its capacity. 0: nothing, or unknown. Sent by the worker.
+/// Resource usage of a worker, not its capacity. 0 means none or unknown. Sent by the worker.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Resources {
     /// CPU time in use, in thousandths of one logical core.
@@ -189,39 +191,39 @@ pub struct ReportStatusResponse {
     /// another one comes.
     #[prost(uint64, tag = "2")]
     pub ttl_ms: u64,
-    /// Grace that is added to the TTL, in milliseconds.
+    /// Grace period that is added to the TTL, in milliseconds.
     #[prost(uint64, tag = "3")]
     pub grace_ms: u64,
     /// Time from the receipt of this response to the next heartbeat, in milliseconds: 1 to `ttl_ms`. Sending earlier is
-    /// allowed within the rate limit and does not move the worker's slot.
+    /// allowed within the rate limit and does not shift the worker's heartbeat schedule.
     #[prost(uint64, tag = "4")]
     pub next_beat_in_ms: u64,
-    /// After a lost connection the worker waits a random time of 0 to this before it dials, but not beyond the time of its
-    /// next heartbeat. Milliseconds.
+    /// After a lost connection, the worker waits a random time of up to this many milliseconds before it reconnects, but
+    /// not beyond the time of its next heartbeat.
     #[prost(uint64, tag = "5")]
     pub reconnect_spread_ms: u64,
     /// Nothing new is placed on this worker.
     #[prost(bool, tag = "6")]
     pub draining: bool,
-    /// `host:port` of a server that has fewer workers: open a session there, and close this one when that is answered. Empty:
-    /// the worker stays. One that does not know it, or can't reach that server, stays too.
+    /// `host:port` of a server that has fewer workers: open a session there, and close this one after the first response.
+    /// Empty: the worker stays. A worker that does not know this address, or can't reach that server, also stays.
     #[prost(string, tag = "7")]
     pub move_to: ::prost::alloc::string::String,
 }
 /// Where a watch begins. Sent by the worker.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct WatchAssignmentsRequest {
-    /// Revision that the worker has carried out; 0: none. One that the cluster never had counts as one that is not kept.
+    /// Last revision that the worker has applied; 0 for none. A revision that the cluster never had is treated as compacted.
     #[prost(uint64, tag = "1")]
     pub last_revision: u64,
 }
-/// One step of the desired state. Set by the server.
+/// One update of the desired state. Set by the server.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct WatchAssignmentsResponse {
-    /// Revision of the desired state that the worker has when it has carried this out. Does not decrease within a stream.
+    /// Revision that the worker has reached after applying this response. Does not decrease within a stream.
     #[prost(uint64, tag = "1")]
     pub revision: u64,
-    /// The next response goes on with this one: the worker carries nothing out before it has the last part.
+    /// The next response continues this one: the worker applies nothing until it has the last part.
     #[prost(bool, tag = "5")]
     pub more: bool,
     /// With the last part of a snapshot or a delta: the IP address that this connection comes from. It is the address of the
@@ -240,18 +242,18 @@ pub mod watch_assignments_response {
         /// Replaces everything that the worker was assigned before.
         #[prost(message, tag = "2")]
         Snapshot(super::AssignmentSnapshot),
-        /// Replaces the servers that the worker was told of before; the revision stays. Sent when a watch begins and after
-        /// each change, unless the servers don't know where workers reach them.
+        /// Replaces the worker's list of servers; the revision is unchanged. Sent when a watch begins and after each change,
+        /// unless the servers don't know the addresses at which workers reach them.
         #[prost(message, tag = "3")]
         Servers(super::ServerList),
         /// Changes what the worker was assigned before.
         #[prost(message, tag = "4")]
         Delta(super::AssignmentDelta),
-        /// Asks for a part of a replica's output; the revision stays. Answered by SendLogs.
+        /// Requests part of a replica's output; the revision is unchanged. Answered by SendLogs.
         #[prost(message, tag = "6")]
         Logs(super::LogRequest),
-        /// Asks for another certificate, since the cluster changes its CA; the revision stays. A worker that does not know it
-        /// renews in its own time, and the cluster waits for that.
+        /// Requests a certificate renewal because the CA is being rotated; the revision is unchanged. A worker that does not
+        /// support this field renews on its normal schedule, and the rotation waits for it.
         #[prost(message, tag = "7")]
         Renewal(super::RenewalRequest),
     }
@@ -259,14 +261,14 @@ pub mod watch_assignments_response {
 /// Asks the worker to renew its certificate. Set by the server.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RenewalRequest {
-    /// The worker renews at a random time within this, in milliseconds, so that a fleet does not come at once.
+    /// The worker renews at a random time within this many milliseconds, so that workers do not all renew at once.
     #[prost(uint64, tag = "1")]
     pub within_ms: u64,
 }
-/// Which part of a replica's output is asked for. Set by the server.
+/// Requests part of a replica's output. Set by the server.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LogRequest {
-    /// Number that the answer repeats.
+    /// Request id, echoed in SendLogsRequest.
     #[prost(uint64, tag = "1")]
     pub id: u64,
     /// Name of the service.
@@ -284,7 +286,7 @@ pub struct LogRequest {
     /// Only output from this time on, Unix milliseconds.
     #[prost(uint64, tag = "6")]
     pub since_ms: u64,
-    /// Of a lane: only the output of the task with this index. Absent: all of it.
+    /// For a lane: only the output of the task with this index. Absent: the output of all tasks.
     #[prost(uint32, optional, tag = "40")]
     pub task: ::core::option::Option<u32>,
 }
@@ -294,22 +296,22 @@ pub struct SendLogsRequest {
     /// `id` of the request.
     #[prost(uint64, tag = "1")]
     pub id: u64,
-    /// Fence of the replica whose output it is.
+    /// Fence of the replica that wrote the output.
     #[prost(uint64, tag = "2")]
     pub fence: u64,
     /// The output, at most 192 KiB.
     #[prost(message, repeated, tag = "3")]
     pub records: ::prost::alloc::vec::Vec<LogRecord>,
-    /// Position after it.
+    /// Position after the last record.
     #[prost(uint64, tag = "4")]
     pub next: u64,
-    /// Bytes between the asked position and the first record that are not kept any more.
+    /// Number of bytes between the requested position and the first record that are no longer retained.
     #[prost(uint64, tag = "5")]
     pub skipped: u64,
-    /// Nothing will follow.
+    /// No more output will follow.
     #[prost(bool, tag = "6")]
     pub ended: bool,
-    /// Why there is no output; empty if there is.
+    /// Why the output can't be read; empty on success.
     #[prost(string, tag = "7")]
     pub error: ::prost::alloc::string::String,
 }
@@ -319,13 +321,13 @@ pub struct LogRecord {
     /// When it was read, Unix milliseconds.
     #[prost(uint64, tag = "1")]
     pub at_ms: u64,
-    /// `stdout`, `stderr`, or `guard` for remarks of the worker's own.
+    /// `stdout`, `stderr`, or `guard` for the worker's own messages.
     #[prost(string, tag = "2")]
     pub stream: ::prost::alloc::string::String,
     /// What was written.
     #[prost(bytes = "vec", tag = "3")]
     pub data: ::prost::alloc::vec::Vec<u8>,
-    /// Of a lane: index of the task that the record belongs to.
+    /// For a lane: index of the task that the record belongs to.
     #[prost(uint32, optional, tag = "40")]
     pub task: ::core::option::Option<u32>,
 }
@@ -342,23 +344,24 @@ pub struct AssignmentSnapshot {
     #[prost(message, repeated, tag = "2")]
     pub versions: ::prost::alloc::vec::Vec<ServiceVersion>,
 }
-/// What changed of the worker's assignments since the revision that it had. Set by the server.
+/// Changes to the worker's assignments since its previous revision. Set by the server.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AssignmentDelta {
-    /// New ones and changed ones, in order of their fences.
+    /// New and changed assignments, sorted by fence.
     #[prost(message, repeated, tag = "1")]
     pub set: ::prost::alloc::vec::Vec<Assignment>,
-    /// Fences of replicas that are assigned no more.
+    /// Fences of replicas that are no longer assigned.
     #[prost(uint64, repeated, tag = "2")]
     pub removed: ::prost::alloc::vec::Vec<u64>,
-    /// The versions of services that assignments in `set` name. That of one that stops is sent only if it delays the stop.
+    /// The service versions that the assignments in `set` refer to. For a stopping replica, the version is sent only if it
+    /// sets `stop.unready_first`.
     #[prost(message, repeated, tag = "3")]
     pub versions: ::prost::alloc::vec::Vec<ServiceVersion>,
 }
 /// A replica of a service that the worker has to run. Set by the server.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Assignment {
-    /// Number that grows with each replica that the cluster starts, and is never given twice.
+    /// Fencing token; increases with each replica that the cluster starts, and is never reused.
     #[prost(uint64, tag = "1")]
     pub fence: u64,
     /// Id of the service.
@@ -392,16 +395,17 @@ pub struct Lane {
     /// Number of the job's run.
     #[prost(uint64, tag = "1")]
     pub run: u64,
-    /// The tasks whose end is not recorded yet, in order of their sequence numbers. Each number is run at most once.
+    /// The tasks whose outcome is not recorded yet, sorted by sequence number. Each sequence number is run at most once.
     #[prost(message, repeated, tag = "2")]
     pub tasks: ::prost::alloc::vec::Vec<TaskRange>,
-    /// Sequence number of the next task that the lane may get. A task below it that is not listed is recorded.
+    /// Sequence number of the next task that the lane may get. If a task with a lower number is not listed, its outcome
+    /// was recorded.
     #[prost(uint64, tag = "3")]
     pub next_seq: u64,
     /// Tasks below this sequence number that have not started are reported with TASK_END_RETURNED.
     #[prost(uint64, tag = "4")]
     pub recall_below: u64,
-    /// Present if the job is a gang.
+    /// Present if the job is gang-scheduled.
     #[prost(message, optional, tag = "5")]
     pub gang: ::core::option::Option<GangMember>,
 }
@@ -421,22 +425,22 @@ pub struct TaskRange {
     #[prost(uint32, tag = "4")]
     pub attempt: u32,
 }
-/// The place of a lane in its gang. Set by the server.
+/// The position of a lane in its gang. Set by the server.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GangMember {
-    /// Its number in the gang, from 0.
+    /// Index of the lane in the gang, from 0.
     #[prost(uint32, tag = "1")]
     pub rank: u32,
-    /// Number of its node among those of the gang, from 0.
+    /// Index of its node among the gang's nodes, from 0.
     #[prost(uint32, tag = "2")]
     pub node_rank: u32,
-    /// Nodes of the gang.
+    /// Number of nodes in the gang.
     #[prost(uint32, tag = "3")]
     pub node_count: u32,
-    /// Its number among the members on its node, from 0.
+    /// Index of the lane among the members on its node, from 0.
     #[prost(uint32, tag = "4")]
     pub local_rank: u32,
-    /// Members on its node.
+    /// Number of members on its node.
     #[prost(uint32, tag = "5")]
     pub local_count: u32,
     /// IP address of the node of rank 0.
@@ -465,8 +469,8 @@ pub struct ServiceVersion {
 /// Where workers reach the servers of the cluster. Set by the server.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ServerList {
-    /// `host:port` of the worker port of each server, by server id. A host that is an IPv6 address is in brackets. At most
-    /// 64; a worker ignores what it can't read.
+    /// `host:port` of each server's worker port, sorted by server id. IPv6 addresses are in brackets. At most 64; a worker
+    /// ignores entries that it can't parse.
     #[prost(string, repeated, tag = "1")]
     pub addresses: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
@@ -478,7 +482,7 @@ pub enum TaskEnd {
     Unspecified = 0,
     /// Exit code 0.
     Succeeded = 1,
-    /// Another exit code.
+    /// A non-zero exit code.
     Exit = 2,
     /// A signal that the worker did not send.
     Signal = 3,
@@ -490,7 +494,7 @@ pub enum TaskEnd {
     NotStarted = 6,
     /// Its lane was stopped. This is not a failure of the task.
     Interrupted = 7,
-    /// It was not started, and will not be under this sequence number.
+    /// The task was not started, and will not be started under this sequence number.
     Returned = 8,
 }
 impl TaskEnd {
@@ -527,11 +531,11 @@ impl TaskEnd {
         }
     }
 }
-/// What is to blame for a replica that does not run, as its worker sees it.
+/// Why a replica is not running, according to its worker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum ReplicaCause {
-    /// Not set: the leader goes by `detail`, as docs/protocol.md describes.
+    /// Not set: the leader infers the cause from `detail`, as docs/protocol.md describes.
     Unspecified = 0,
     /// The program or its declaration.
     Version = 1,
@@ -568,17 +572,17 @@ impl ReplicaCause {
         }
     }
 }
-/// How far a worker has fetched and installed a version.
+/// A worker's progress in fetching and installing a version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum Preparation {
     /// Not set.
     Unspecified = 0,
-    /// It is at work, or tries again after a fault that is not the version's.
+    /// In progress, or being retried after a failure that the version did not cause.
     UnderWay = 1,
     /// The version can start at once.
     Ready = 2,
-    /// The version is at fault.
+    /// Failed because of a problem with the version itself.
     Failed = 3,
 }
 impl Preparation {
@@ -605,19 +609,19 @@ impl Preparation {
         }
     }
 }
-/// Where a replica is in its life.
+/// Lifecycle state of a replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum ReplicaState {
     /// Not set.
     Unspecified = 0,
-    /// It was not healthy yet.
+    /// The replica has not been healthy yet.
     Starting = 1,
-    /// Its probe succeeds; without a probe: it runs.
+    /// Its probe succeeds or, if it has no probe, it is running.
     Healthy = 2,
-    /// It was healthy and is not, or it ended and is started again.
+    /// It is no longer healthy, or it exited and is being restarted.
     Unhealthy = 3,
-    /// It was told to stop, and a process is left.
+    /// It was asked to stop, and a process is still running.
     Stopping = 4,
     /// No process is left, and none will be started.
     Ended = 5,
@@ -669,8 +673,8 @@ pub mod control_plane_service_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// What a worker calls for as long as it lives. A connection carries at most one ReportStatus at a time; the other
-    /// streams of the connection end together with it, with the same status.
+    /// The calls that a worker makes while it runs. A connection carries at most one ReportStatus at a time; when that
+    /// stream ends, the connection's other streams end with the same status.
     #[derive(Debug, Clone)]
     pub struct ControlPlaneServiceClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -740,19 +744,19 @@ pub mod control_plane_service_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// The session of a worker. The first request carries a Hello; one request follows per heartbeat, at the time that the
-        /// last response gave. Each request is a heartbeat and is answered by a response of its own, in the same order. A response
-        /// may take longer than usual while the cluster elects a leader.
+        /// The session of a worker. The first request carries a Hello; one request follows per heartbeat, at the time given in
+        /// the last response. Each request is a heartbeat and gets its own response, in order. A response may take longer than
+        /// usual while the cluster elects a leader.
         ///
         /// A later session of the same node takes over: the earlier one ends with ABORTED. To change certificates, open a
         /// session with the new certificate and the same incarnation, and close the earlier one after the first response.
         ///
-        /// Errors: UNAUTHENTICATED (the certificate's validity is over), PERMISSION_DENIED (the node was removed or is
-        /// unknown, or a request names another node), INVALID_ARGUMENT (no Hello in the first request, one in a later request,
-        /// a `seq` out of order, an incarnation of 0, a second session beside an open one, or a request that is too large or
-        /// can't be decoded), FAILED_PRECONDITION (a required feature is missing), RESOURCE_EXHAUSTED (too many requests or
-        /// connections, or no place for another session), ABORTED (superseded), UNAVAILABLE (the server stops, no server leads,
-        /// the session was replaced, or the connection has reached its age), DEADLINE_EXCEEDED (the caller's own deadline).
+        /// Errors: UNAUTHENTICATED (the certificate has expired), PERMISSION_DENIED (the node was removed or is unknown, or a
+        /// request names another node), INVALID_ARGUMENT (no Hello in the first request, a Hello in a later request, a `seq`
+        /// out of order, an incarnation of 0, a second session on the connection, or a request that is too large or can't be
+        /// decoded), FAILED_PRECONDITION (a required feature is missing), RESOURCE_EXHAUSTED (too many requests, connections
+        /// or sessions), ABORTED (superseded), UNAVAILABLE (the server is shutting down, there is no leader, the session was
+        /// replaced, or the connection has reached its maximum age), DEADLINE_EXCEEDED (the caller's own deadline).
         pub async fn report_status(
             &mut self,
             request: impl tonic::IntoStreamingRequest<
@@ -784,8 +788,8 @@ pub mod control_plane_service_client {
                 );
             self.inner.streaming(req, path, codec).await
         }
-        /// Desired state of the calling worker, from the revision after `last_revision` on. When that is 0 or not kept any
-        /// more, the first response is a snapshot. The stream stays open; a response follows each change.
+        /// Streams the desired state of the calling worker, starting after `last_revision`. If that revision is 0 or was
+        /// compacted, the first response is a snapshot. The stream stays open; a response follows each change.
         pub async fn watch_assignments(
             &mut self,
             request: impl tonic::IntoRequest<super::WatchAssignmentsRequest>,
@@ -815,8 +819,8 @@ pub mod control_plane_service_client {
                 );
             self.inner.server_streaming(req, path, codec).await
         }
-        /// Output of a replica, which the watch asked for. One call for each request. What nobody waits for any more is taken and
-        /// dropped.
+        /// Sends the replica output that a LogRequest asked for, in one call per request. Output that is no longer awaited is
+        /// accepted and discarded.
         pub async fn send_logs(
             &mut self,
             request: impl tonic::IntoRequest<super::SendLogsRequest>,
@@ -864,19 +868,19 @@ pub mod control_plane_service_server {
             >
             + std::marker::Send
             + 'static;
-        /// The session of a worker. The first request carries a Hello; one request follows per heartbeat, at the time that the
-        /// last response gave. Each request is a heartbeat and is answered by a response of its own, in the same order. A response
-        /// may take longer than usual while the cluster elects a leader.
+        /// The session of a worker. The first request carries a Hello; one request follows per heartbeat, at the time given in
+        /// the last response. Each request is a heartbeat and gets its own response, in order. A response may take longer than
+        /// usual while the cluster elects a leader.
         ///
         /// A later session of the same node takes over: the earlier one ends with ABORTED. To change certificates, open a
         /// session with the new certificate and the same incarnation, and close the earlier one after the first response.
         ///
-        /// Errors: UNAUTHENTICATED (the certificate's validity is over), PERMISSION_DENIED (the node was removed or is
-        /// unknown, or a request names another node), INVALID_ARGUMENT (no Hello in the first request, one in a later request,
-        /// a `seq` out of order, an incarnation of 0, a second session beside an open one, or a request that is too large or
-        /// can't be decoded), FAILED_PRECONDITION (a required feature is missing), RESOURCE_EXHAUSTED (too many requests or
-        /// connections, or no place for another session), ABORTED (superseded), UNAVAILABLE (the server stops, no server leads,
-        /// the session was replaced, or the connection has reached its age), DEADLINE_EXCEEDED (the caller's own deadline).
+        /// Errors: UNAUTHENTICATED (the certificate has expired), PERMISSION_DENIED (the node was removed or is unknown, or a
+        /// request names another node), INVALID_ARGUMENT (no Hello in the first request, a Hello in a later request, a `seq`
+        /// out of order, an incarnation of 0, a second session on the connection, or a request that is too large or can't be
+        /// decoded), FAILED_PRECONDITION (a required feature is missing), RESOURCE_EXHAUSTED (too many requests, connections
+        /// or sessions), ABORTED (superseded), UNAVAILABLE (the server is shutting down, there is no leader, the session was
+        /// replaced, or the connection has reached its maximum age), DEADLINE_EXCEEDED (the caller's own deadline).
         async fn report_status(
             &self,
             request: tonic::Request<tonic::Streaming<super::ReportStatusRequest>>,
@@ -893,8 +897,8 @@ pub mod control_plane_service_server {
             >
             + std::marker::Send
             + 'static;
-        /// Desired state of the calling worker, from the revision after `last_revision` on. When that is 0 or not kept any
-        /// more, the first response is a snapshot. The stream stays open; a response follows each change.
+        /// Streams the desired state of the calling worker, starting after `last_revision`. If that revision is 0 or was
+        /// compacted, the first response is a snapshot. The stream stays open; a response follows each change.
         async fn watch_assignments(
             &self,
             request: tonic::Request<super::WatchAssignmentsRequest>,
@@ -902,8 +906,8 @@ pub mod control_plane_service_server {
             tonic::Response<Self::WatchAssignmentsStream>,
             tonic::Status,
         >;
-        /// Output of a replica, which the watch asked for. One call for each request. What nobody waits for any more is taken and
-        /// dropped.
+        /// Sends the replica output that a LogRequest asked for, in one call per request. Output that is no longer awaited is
+        /// accepted and discarded.
         async fn send_logs(
             &self,
             request: tonic::Request<super::SendLogsRequest>,
@@ -912,8 +916,8 @@ pub mod control_plane_service_server {
             tonic::Status,
         >;
     }
-    /// What a worker calls for as long as it lives. A connection carries at most one ReportStatus at a time; the other
-    /// streams of the connection end together with it, with the same status.
+    /// The calls that a worker makes while it runs. A connection carries at most one ReportStatus at a time; when that
+    /// stream ends, the connection's other streams end with the same status.
     #[derive(Debug)]
     pub struct ControlPlaneServiceServer<T> {
         inner: Arc<T>,
@@ -1178,14 +1182,14 @@ pub mod control_plane_service_server {
 /// A lock that is held or waited for.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HeldLock {
-    /// Name of the lock: 1 to 256 bytes of printable ASCII without spaces. `elect/` begins the names of elections.
+    /// Name of the lock: 1 to 256 bytes of printable ASCII without spaces. Names of elections start with `elect/`.
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
-    /// Number that grows from holder to holder. What the lock protects refuses a smaller one than it has seen.
+    /// Fencing token; increases with each new holder. The protected resource should reject a token lower than one it has seen.
     #[prost(uint64, tag = "2")]
     pub fence: u64,
 }
-/// Who wants which lock.
+/// The lock to acquire, and who requests it.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AcquireLockRequest {
     /// Name of the lock.
@@ -1194,10 +1198,10 @@ pub struct AcquireLockRequest {
     /// Random id of this acquisition: 32 lower-case hex digits.
     #[prost(string, tag = "2")]
     pub holder: ::prost::alloc::string::String,
-    /// Who it is for, for people: at most 128 bytes.
+    /// Human-readable name of the holder: at most 128 bytes.
     #[prost(string, tag = "3")]
     pub owner: ::prost::alloc::string::String,
-    /// Time without a renewal after which the lock is free again, and a waiter leaves the queue: 1 s to 1 h, in milliseconds.
+    /// Time without a renewal after which the lock is released, or a waiter leaves the queue: 1 s to 1 h, in milliseconds.
     #[prost(uint64, tag = "4")]
     pub ttl_ms: u64,
     /// Wait in the queue while another holder has the lock.
@@ -1213,7 +1217,7 @@ pub struct AcquireLockResponse {
     /// The lock is not held yet: the caller is in its queue.
     #[prost(bool, tag = "2")]
     pub queued: bool,
-    /// Number of waiters that come before.
+    /// Number of waiters ahead of the caller.
     #[prost(uint64, tag = "3")]
     pub ahead: u64,
 }
@@ -1224,24 +1228,24 @@ pub struct RenewLocksRequest {
     #[prost(message, repeated, tag = "1")]
     pub locks: ::prost::alloc::vec::Vec<HeldLock>,
 }
-/// What could not be renewed.
+/// The leases that could not be renewed.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RenewLocksResponse {
     /// Locks that the caller neither holds nor waits for any more.
     #[prost(message, repeated, tag = "1")]
     pub gone: ::prost::alloc::vec::Vec<HeldLock>,
 }
-/// Waiters that want to know when their turn comes.
+/// The queued locks to wait for.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AwaitLocksRequest {
     /// At most 1,000.
     #[prost(message, repeated, tag = "1")]
     pub locks: ::prost::alloc::vec::Vec<HeldLock>,
-    /// Longest wait for the answer: at most 60 s, in milliseconds.
+    /// Maximum time to wait: at most 60 s, in milliseconds.
     #[prost(uint64, tag = "2")]
     pub wait_ms: u64,
 }
-/// Of the locks of the request, those of which there is news.
+/// The requested locks that are no longer queued.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AwaitLocksResponse {
     /// Now held.
@@ -1270,17 +1274,17 @@ pub struct Value {
     /// At most 64 KiB.
     #[prost(bytes = "vec", tag = "2")]
     pub value: ::prost::alloc::vec::Vec<u8>,
-    /// Grows with every write of the cluster.
+    /// Revision of the key's last write. Revisions increase with every write in the cluster.
     #[prost(uint64, tag = "3")]
     pub revision: u64,
-    /// Revision of the write that made the key.
+    /// Revision of the write that created the key.
     #[prost(uint64, tag = "4")]
     pub created_revision: u64,
-    /// What the value is deleted with; not set if it stays.
+    /// The lease or lock that the value is bound to; not set for a permanent value.
     #[prost(message, optional, tag = "5")]
     pub binding: ::core::option::Option<Binding>,
 }
-/// What a value is bound to: it is deleted when that ends.
+/// A lease or lock that a value is bound to. The value is deleted when the lease or lock ends.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Binding {
     /// One is set.
@@ -1292,7 +1296,7 @@ pub mod binding {
     /// One is set.
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
     pub enum To {
-        /// Id of a node, for its lease. In a request 0 stands for the calling worker; another worker's is refused.
+        /// Id of the node whose lease is meant. In a request, 0 means the calling worker; another worker's id is refused.
         #[prost(uint64, tag = "1")]
         NodeId(u64),
         /// A lock that is held.
@@ -1306,7 +1310,7 @@ pub struct GetValueRequest {
     /// The key.
     #[prost(string, tag = "1")]
     pub key: ::prost::alloc::string::String,
-    /// Answer at once from what the server has, which may lack the latest writes.
+    /// Answer immediately from the server's local state, which may lack the latest writes.
     #[prost(bool, tag = "2")]
     pub stale: bool,
 }
@@ -1320,13 +1324,13 @@ pub struct GetValueResponse {
 /// Which values to read.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListValuesRequest {
-    /// Only keys that begin so.
+    /// Only keys with this prefix.
     #[prost(string, tag = "1")]
     pub prefix: ::prost::alloc::string::String,
     /// Only keys after this one.
     #[prost(string, tag = "2")]
     pub after: ::prost::alloc::string::String,
-    /// Most values; 0 stands for 500, which is also the most.
+    /// Maximum number of values, up to 500; 0 means 500.
     #[prost(uint32, tag = "3")]
     pub limit: u32,
     /// As in GetValueRequest.
@@ -1336,20 +1340,20 @@ pub struct ListValuesRequest {
 /// A page of values.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListValuesResponse {
-    /// In the order of their keys; none: there are no more.
+    /// Sorted by key. An empty page marks the end of the list.
     #[prost(message, repeated, tag = "1")]
     pub values: ::prost::alloc::vec::Vec<Value>,
-    /// Revision to begin a watch after, once all pages are read.
+    /// Revision to pass as a watch's `after_revision`, once all pages are read.
     #[prost(uint64, tag = "2")]
     pub revision: u64,
 }
 /// Conditions, and what to write if all of them hold.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TransactRequest {
-    /// Each key at most once, at most 128.
+    /// At most 128; each key at most once.
     #[prost(message, repeated, tag = "1")]
     pub conditions: ::prost::alloc::vec::Vec<Condition>,
-    /// Each key at most once, at most 128.
+    /// At most 128; each key at most once.
     #[prost(message, repeated, tag = "2")]
     pub writes: ::prost::alloc::vec::Vec<Write>,
 }
@@ -1359,7 +1363,7 @@ pub struct Condition {
     /// The key.
     #[prost(string, tag = "1")]
     pub key: ::prost::alloc::string::String,
-    /// Its revision; 0: there is no such key.
+    /// The expected revision; 0 means that the key must not exist.
     #[prost(uint64, tag = "2")]
     pub revision: u64,
 }
@@ -1369,35 +1373,35 @@ pub struct Write {
     /// The key.
     #[prost(string, tag = "1")]
     pub key: ::prost::alloc::string::String,
-    /// The value; not set: the key is deleted.
+    /// The new value. If not set, the key is deleted.
     #[prost(bytes = "vec", optional, tag = "2")]
     pub value: ::core::option::Option<::prost::alloc::vec::Vec<u8>>,
-    /// Delete the value when this ends.
+    /// Delete the value when this lease or lock ends.
     #[prost(message, optional, tag = "3")]
     pub binding: ::core::option::Option<Binding>,
 }
-/// The answer to a transaction that was done.
+/// The result of a successful transaction.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TransactResponse {
     /// Revision of all keys that it wrote.
     #[prost(uint64, tag = "1")]
     pub revision: u64,
 }
-/// Transactions that have nothing to do with each other.
+/// Independent transactions.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TransactBatchRequest {
     /// At most 128.
     #[prost(message, repeated, tag = "1")]
     pub transactions: ::prost::alloc::vec::Vec<TransactRequest>,
 }
-/// What became of each transaction of a batch.
+/// The results of a batch.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TransactBatchResponse {
-    /// One for each transaction, in their order.
+    /// One for each transaction, in request order.
     #[prost(message, repeated, tag = "1")]
     pub results: ::prost::alloc::vec::Vec<TransactResult>,
 }
-/// What became of one transaction of a batch.
+/// The result of one transaction in a batch.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TransactResult {
     /// One is set.
@@ -1409,10 +1413,10 @@ pub mod transact_result {
     /// One is set.
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
     pub enum Result {
-        /// It was done: revision of all keys that it wrote.
+        /// On success: the revision of all keys that the transaction wrote.
         #[prost(uint64, tag = "1")]
         Revision(u64),
-        /// It failed: the encoded `google.rpc.Status` that Transact would have had in `grpc-status-details-bin`.
+        /// On failure: the encoded `google.rpc.Status` that Transact would have returned in `grpc-status-details-bin`.
         #[prost(bytes, tag = "2")]
         Status(::prost::alloc::vec::Vec<u8>),
     }
@@ -1420,14 +1424,14 @@ pub mod transact_result {
 /// Which values to watch.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct WatchValuesRequest {
-    /// Only keys that begin so.
+    /// Only keys with this prefix.
     #[prost(string, tag = "1")]
     pub prefix: ::prost::alloc::string::String,
-    /// Revision up to which the caller knows all changes; 0: it knows nothing.
+    /// Revision up to which the caller has seen all changes; 0 to start with all current values.
     #[prost(uint64, tag = "2")]
     pub after_revision: u64,
-    /// The `mark` that came with that revision; 0: none did. If it is set, a watch that goes on from `after_revision` begins with
-    /// a response that has only that revision and its mark.
+    /// The `mark` received with `after_revision`, or 0 if there was none. If this field is set, a watch that resumes from
+    /// `after_revision` starts with a response that contains only that revision and its mark.
     #[prost(uint64, optional, tag = "3")]
     pub after_mark: ::core::option::Option<u64>,
 }
@@ -1437,52 +1441,52 @@ pub struct WatchValuesResponse {
     /// In order.
     #[prost(message, repeated, tag = "1")]
     pub changes: ::prost::alloc::vec::Vec<ValueChange>,
-    /// Revision up to which the caller knows all changes once it has these.
+    /// Revision that the caller has reached after applying these changes.
     #[prost(uint64, tag = "2")]
     pub revision: u64,
-    /// What the caller knew before is of no use: these are all values that there are.
+    /// The caller must discard its earlier state: a full snapshot of the values starts here.
     #[prost(bool, tag = "3")]
     pub reset: bool,
-    /// The next response goes on with this one, under the same revision.
+    /// The next response continues this one, with the same revision.
     #[prost(bool, tag = "4")]
     pub more: bool,
-    /// Checksum of the watched values at `revision`, for `after_mark`. 0 with `more`, and from a server that makes none.
+    /// Checksum of the watched values at `revision`, for `after_mark`. 0 if `more` is set or the server computes no checksum.
     #[prost(uint64, tag = "5")]
     pub mark: u64,
 }
 /// One change of a key.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ValueChange {
-    /// The key, with its new value. If it was deleted: key and revision alone.
+    /// The key with its new value. For a deleted key, only the key and the revision are set.
     #[prost(message, optional, tag = "1")]
     pub value: ::core::option::Option<Value>,
     /// The key was deleted.
     #[prost(bool, tag = "2")]
     pub deleted: bool,
 }
-/// Asks where the servers are.
+/// Requests the servers' addresses.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListServersRequest {}
-/// Where the servers are.
+/// The servers' addresses.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListServersResponse {
-    /// `host:port` of the worker port of each server, by server id; at most 64. None where no server knows its address.
+    /// `host:port` of each server's worker port, sorted by server id; at most 64. Empty if no server knows its own address.
     #[prost(string, repeated, tag = "1")]
     pub addresses: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Set while a rotation of the CA waits for the caller: renew the certificate at a random time within this, in milliseconds.
+    /// Set while a CA rotation is waiting for the caller: renew the certificate at a random time within this many milliseconds.
     #[prost(uint64, optional, tag = "2")]
     pub renew_within_ms: ::core::option::Option<u64>,
 }
 /// Which nodes to read.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListNodesRequest {
-    /// Such as `gpu=a100,zone in (eu-1,eu-2),!spot`; empty: all.
+    /// Label selector, such as `gpu=a100,zone in (eu-1,eu-2),!spot`; empty selects all nodes.
     #[prost(string, tag = "1")]
     pub selector: ::prost::alloc::string::String,
     /// Only nodes with ids above this.
     #[prost(uint64, tag = "2")]
     pub after_id: u64,
-    /// Most nodes; 0 stands for 500, which is also the most.
+    /// Maximum number of nodes, up to 500; 0 means 500.
     #[prost(uint32, tag = "3")]
     pub limit: u32,
     /// As in GetValueRequest.
@@ -1492,20 +1496,20 @@ pub struct ListNodesRequest {
 /// A page of nodes.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListNodesResponse {
-    /// By id; none: there are no more.
+    /// Sorted by id. An empty page marks the end of the list.
     #[prost(message, repeated, tag = "1")]
     pub nodes: ::prost::alloc::vec::Vec<Node>,
-    /// Revision to begin a watch of events after: that of the first page.
+    /// Revision to pass as `after_revision` to WatchEvents; use the one from the first page.
     #[prost(uint64, tag = "2")]
     pub revision: u64,
 }
 /// A member of the cluster.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Node {
-    /// Never given twice.
+    /// Node id; never reused.
     #[prost(uint64, tag = "1")]
     pub id: u64,
-    /// For people; need not be unique.
+    /// Display name; need not be unique.
     #[prost(string, tag = "2")]
     pub name: ::prost::alloc::string::String,
     /// `Ready`, `Suspect`, `Unreachable`, `Draining` or `Left`.
@@ -1514,19 +1518,19 @@ pub struct Node {
     /// Why the node is in that state, such as `connection_lost`.
     #[prost(string, tag = "4")]
     pub reason: ::prost::alloc::string::String,
-    /// When it came to that state, Unix milliseconds.
+    /// When the node entered that state, in Unix milliseconds.
     #[prost(uint64, tag = "5")]
     pub since_ms: u64,
-    /// Key to value.
+    /// Node labels (key to value).
     #[prost(map = "string, string", tag = "6")]
     pub labels: ::std::collections::HashMap<
         ::prost::alloc::string::String,
         ::prost::alloc::string::String,
     >,
-    /// Random number of the node's latest process; 0 before the first.
+    /// Random number that identifies the node's latest process; 0 before the first.
     #[prost(uint64, tag = "7")]
     pub incarnation: u64,
-    /// New replicas are kept from it.
+    /// No new replicas are placed on the node.
     #[prost(bool, tag = "8")]
     pub cordoned: bool,
     /// How many replicas are assigned to it.
@@ -1539,14 +1543,14 @@ pub struct Node {
 /// Which events to watch.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct WatchEventsRequest {
-    /// Revision up to which the caller knows all events; 0: from the oldest one that is kept.
+    /// Revision up to which the caller has seen all events; 0 to start from the oldest retained event.
     #[prost(uint64, tag = "1")]
     pub after_revision: u64,
     /// Only these classes: `audit`, `membership`, `liveness`, `services`. Empty: all that the grants allow.
     #[prost(string, repeated, tag = "2")]
     pub classes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// The `mark` that came with `after_revision`; 0: none did. If it is set, a watch that goes on from `after_revision` begins
-    /// with a response that has only that revision and its mark.
+    /// The `mark` received with `after_revision`, or 0 if there was none. If this field is set, a watch that resumes from
+    /// `after_revision` starts with a response that contains only that revision and its mark.
     #[prost(uint64, optional, tag = "3")]
     pub after_mark: ::core::option::Option<u64>,
 }
@@ -1556,18 +1560,18 @@ pub struct WatchEventsResponse {
     /// Oldest first.
     #[prost(message, repeated, tag = "1")]
     pub events: ::prost::alloc::vec::Vec<Event>,
-    /// Revision up to which the caller knows all events once it has these.
+    /// Revision that the caller has reached after these events.
     #[prost(uint64, tag = "2")]
     pub revision: u64,
-    /// Number of events in between that are not kept any more. Read the nodes again. It is 1 where `after_revision` is of
-    /// another history, as after a restore: the watch goes on from `revision`, which may be lower.
+    /// Number of missed events that were already compacted; if not 0, list the nodes again. It is 1 if `after_revision`
+    /// belongs to another history, as after a restore: the watch then continues from `revision`, which may be lower.
     #[prost(uint64, tag = "3")]
     pub lost: u64,
-    /// Tells the event at `revision` from one of another history, for `after_mark`. 0: there is none.
+    /// Distinguishes the event at `revision` from one in another history, for `after_mark`. 0 if there is no mark.
     #[prost(uint64, tag = "4")]
     pub mark: u64,
 }
-/// What happened.
+/// An entry of the event log.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Event {
     /// Position in the event log.
@@ -1579,7 +1583,7 @@ pub struct Event {
     /// Such as `joined`, `unreachable` or `service_changed`.
     #[prost(string, tag = "3")]
     pub kind: ::prost::alloc::string::String,
-    /// Node, server or client; 0: none.
+    /// Id of the node, server or client concerned; 0 if there is none.
     #[prost(uint64, tag = "4")]
     pub node_id: u64,
     /// Its name at that time.
@@ -1591,52 +1595,53 @@ pub struct Event {
     /// Such as `lease_expired`; empty: none.
     #[prost(string, tag = "7")]
     pub reason: ::prost::alloc::string::String,
-    /// What happened, in words for people.
+    /// Human-readable description.
     #[prost(string, tag = "8")]
     pub detail: ::prost::alloc::string::String,
-    /// Who caused it; empty: the cluster itself.
+    /// Who caused the event; empty if the cluster itself did.
     #[prost(string, tag = "9")]
     pub actor: ::prost::alloc::string::String,
-    /// The node as it is now; not set if the event is about none, or it is gone.
+    /// Current state of the node; not set if the event is not about a node, or the node no longer exists.
     #[prost(message, optional, tag = "10")]
     pub node: ::core::option::Option<Node>,
 }
 /// Which services to watch.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct WatchServicesRequest {
-    /// Their names, at most 100; none: all services. One that does not exist may come later.
+    /// Service names, at most 100; empty selects all. A service that does not exist yet is reported once it is created.
     #[prost(string, repeated, tag = "1")]
     pub names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Changes of services.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct WatchServicesResponse {
-    /// Each replaces what the caller has under the same `service` and `fence`. What changed twice is told once, as it is now.
+    /// Each item replaces the caller's item with the same `service` and `fence`. Several changes to one item are merged
+    /// into its latest state.
     #[prost(message, repeated, tag = "1")]
     pub changes: ::prost::alloc::vec::Vec<ServiceItem>,
-    /// What the caller had before is of no use: from here on all services follow.
+    /// The caller must discard its earlier state: a full snapshot of the services starts here.
     #[prost(bool, tag = "2")]
     pub reset: bool,
-    /// The next response follows at once; before it the caller may have a service without some of its replicas.
+    /// Another response follows immediately; until then, a service may lack some of its replicas.
     #[prost(bool, tag = "3")]
     pub more: bool,
 }
-/// A service or a replica as it is now.
+/// The current state of a service or a replica.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ServiceItem {
     /// Name of the service.
     #[prost(string, tag = "1")]
     pub service: ::prost::alloc::string::String,
-    /// Fence of the replica; 0: this is about the service itself.
+    /// Fence of the replica; 0 if the item describes the service itself.
     #[prost(uint64, tag = "2")]
     pub fence: u64,
-    /// None is set where it was removed.
+    /// Not set if the service or replica was removed.
     #[prost(oneof = "service_item::Now", tags = "3, 4")]
     pub now: ::core::option::Option<service_item::Now>,
 }
 /// Nested message and enum types in `ServiceItem`.
 pub mod service_item {
-    /// None is set where it was removed.
+    /// Not set if the service or replica was removed.
     #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum Now {
         /// The service, without its replicas.
@@ -1650,23 +1655,23 @@ pub mod service_item {
 /// A service, without its replicas.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ServiceSummary {
-    /// Version that it is brought to.
+    /// Target version.
     #[prost(uint64, tag = "1")]
     pub version: u64,
-    /// Number of replicas that it shall have.
+    /// Desired number of replicas.
     #[prost(uint64, tag = "2")]
     pub wanted: u64,
     /// How many of them are healthy.
     #[prost(uint64, tag = "3")]
     pub ready: u64,
-    /// Where its update is: `rolling`, `done`, `rolling_back`, `rolled_back` or `held`.
+    /// Phase of the rollout: `rolling`, `done`, `rolling_back`, `rolled_back` or `held`.
     #[prost(string, tag = "4")]
     pub phase: ::prost::alloc::string::String,
 }
 /// A replica of a service: one run of a slot, on one node.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ReplicaSummary {
-    /// Its place in the service.
+    /// Index of the replica in its service.
     #[prost(uint32, tag = "1")]
     pub slot: u32,
     /// Version of the service that it runs.
@@ -1681,10 +1686,10 @@ pub struct ReplicaSummary {
     /// `starting`, `healthy`, `unhealthy`, `failed`, `stopping`, or `unknown` while its node has no lease.
     #[prost(string, tag = "5")]
     pub state: ::prost::alloc::string::String,
-    /// How often it was started again on its node.
+    /// Number of restarts on its node.
     #[prost(uint32, tag = "6")]
     pub restarts: u32,
-    /// What its node says of it, for people.
+    /// Human-readable status from its node.
     #[prost(string, tag = "7")]
     pub detail: ::prost::alloc::string::String,
     /// Number of each port, by name.
@@ -1703,13 +1708,13 @@ pub struct GetReplicaMaterialRequest {
     /// Fence of the replica.
     #[prost(uint64, tag = "1")]
     pub fence: u64,
-    /// What is asked for.
+    /// The requested item.
     #[prost(oneof = "get_replica_material_request::Wanted", tags = "2, 3")]
     pub wanted: ::core::option::Option<get_replica_material_request::Wanted>,
 }
 /// Nested message and enum types in `GetReplicaMaterialRequest`.
 pub mod get_replica_material_request {
-    /// What is asked for.
+    /// The requested item.
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
     pub enum Wanted {
         /// Name of a secret. The content is the value that the replica's version uses.
@@ -1721,10 +1726,10 @@ pub mod get_replica_material_request {
         Identity(bool),
     }
 }
-/// Private material of a replica. A worker keeps it out of its logs and off its disk.
+/// A replica's secret or identity. The worker must not log it or write it to disk.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetReplicaMaterialResponse {
-    /// What was asked for, in the clear.
+    /// The requested item, in plaintext.
     #[prost(bytes = "vec", tag = "1")]
     pub content: ::prost::alloc::vec::Vec<u8>,
 }
@@ -1739,7 +1744,7 @@ pub mod coordination_service_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// What the cluster does for the programs of its nodes and for its clients.
+    /// Locks, key-value storage and watches, for programs on nodes and for clients.
     #[derive(Debug, Clone)]
     pub struct CoordinationServiceClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -1809,11 +1814,11 @@ pub mod coordination_service_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Acquires a lock, or waits in its queue: who asks first is served first. Returns at once; AwaitLocks tells when a waiter
-        /// holds its lock. A repeat with the same `holder` has the same answer.
+        /// Acquires a lock, or joins its first-come, first-served queue. Returns immediately; AwaitLocks reports when a waiter
+        /// gets the lock. A retry with the same `holder` gets the same response.
         ///
-        /// Errors: FAILED_PRECONDITION `lock_held` (only without `queue`), and those of every call: INVALID_ARGUMENT,
-        /// PERMISSION_DENIED, RESOURCE_EXHAUSTED, UNAVAILABLE.
+        /// Errors: FAILED_PRECONDITION `lock_held` (only without `queue`), and the errors common to all calls:
+        /// INVALID_ARGUMENT, PERMISSION_DENIED, RESOURCE_EXHAUSTED, UNAVAILABLE.
         pub async fn acquire_lock(
             &mut self,
             request: impl tonic::IntoRequest<super::AcquireLockRequest>,
@@ -1843,8 +1848,8 @@ pub mod coordination_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Renews the leases of locks that are held or waited for. A lease lasts for the TTL of its lock from the moment on at which
-        /// the request was sent.
+        /// Renews the leases of locks that are held or waited for. A lease lasts for the lock's TTL, counted from when the
+        /// request was sent.
         pub async fn renew_locks(
             &mut self,
             request: impl tonic::IntoRequest<super::RenewLocksRequest>,
@@ -1874,7 +1879,7 @@ pub mod coordination_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Returns as soon as one of the waiters holds its lock, or is in no queue any more; empty after `wait_ms`.
+        /// Returns as soon as one of the waiters holds its lock or is no longer queued. The response is empty after `wait_ms`.
         pub async fn await_locks(
             &mut self,
             request: impl tonic::IntoRequest<super::AwaitLocksRequest>,
@@ -1904,7 +1909,7 @@ pub mod coordination_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Releases a lock, or leaves its queue. Releasing it again is no error. Needs no grant on the connection that acquired it.
+        /// Releases a lock, or leaves its queue. Idempotent. Needs no grant on the connection that acquired the lock.
         pub async fn release_lock(
             &mut self,
             request: impl tonic::IntoRequest<super::ReleaseLockRequest>,
@@ -1991,10 +1996,10 @@ pub mod coordination_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Writes several keys if all conditions hold, or none.
+        /// Writes several keys atomically if all conditions hold; otherwise writes nothing.
         ///
-        /// Errors: FAILED_PRECONDITION `revision_mismatch` or `binding_ended`, UNAVAILABLE `outcome_unknown` (it may have been
-        /// done: read before you write again), and those of every call.
+        /// Errors: FAILED_PRECONDITION `revision_mismatch` or `binding_ended`, UNAVAILABLE `outcome_unknown` (the write may
+        /// have been applied: read before retrying), and the errors common to all calls.
         pub async fn transact(
             &mut self,
             request: impl tonic::IntoRequest<super::TransactRequest>,
@@ -2021,11 +2026,11 @@ pub mod coordination_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Carries out several transactions for the cost of one call. Each is done or refused by itself, as by Transact, and they are in
-        /// no order among each other.
+        /// Runs several transactions in one call. Each succeeds or fails independently, as in Transact, in no defined order.
         ///
-        /// Errors: those of every call, and UNIMPLEMENTED from a server that has Transact alone. None was done after that one, or after
-        /// one with a `zlayer-reason`. After any other, such as DEADLINE_EXCEEDED, each may have been done.
+        /// Errors: those common to all calls, and UNIMPLEMENTED from a server that supports only Transact. After UNIMPLEMENTED
+        /// or an error with a `zlayer-reason`, no transaction was applied. After any other error, such as DEADLINE_EXCEEDED,
+        /// any of them may have been applied.
         pub async fn transact_batch(
             &mut self,
             request: impl tonic::IntoRequest<super::TransactBatchRequest>,
@@ -2055,8 +2060,8 @@ pub mod coordination_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Tells of changes of values from a revision on, in order. Begins with all values that there are where `after_revision` is 0,
-        /// where changes since then are not kept any more, or where it is a revision of another history, as after a restore.
+        /// Streams changes to values after a revision, in order. Starts with all current values if `after_revision` is 0, if
+        /// the changes since then were compacted, or if the revision belongs to another history, as after a restore.
         pub async fn watch_values(
             &mut self,
             request: impl tonic::IntoRequest<super::WatchValuesRequest>,
@@ -2086,7 +2091,7 @@ pub mod coordination_service_client {
                 );
             self.inner.server_streaming(req, path, codec).await
         }
-        /// Reads where the servers are, to be dialled besides the configured ones. Needs no grant.
+        /// Lists the servers' addresses, to be dialled in addition to the configured ones. Needs no grant.
         pub async fn list_servers(
             &mut self,
             request: impl tonic::IntoRequest<super::ListServersRequest>,
@@ -2116,7 +2121,7 @@ pub mod coordination_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Reads a page of nodes, by id.
+        /// Reads a page of nodes, sorted by id.
         pub async fn list_nodes(
             &mut self,
             request: impl tonic::IntoRequest<super::ListNodesRequest>,
@@ -2143,7 +2148,7 @@ pub mod coordination_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Tells of events from a revision on, in order. With the grant `nodes:read` alone only of those of nodes.
+        /// Streams events after a revision, in order. A caller with only the grant `nodes:read` gets only node events.
         pub async fn watch_events(
             &mut self,
             request: impl tonic::IntoRequest<super::WatchEventsRequest>,
@@ -2173,8 +2178,8 @@ pub mod coordination_service_client {
                 );
             self.inner.server_streaming(req, path, codec).await
         }
-        /// Tells how services and their replicas are, and of each change. Begins with all of them, on every server and after every
-        /// break.
+        /// Streams the state of services and their replicas, then every change. Each new stream, on any server, starts with
+        /// the full state.
         pub async fn watch_services(
             &mut self,
             request: impl tonic::IntoRequest<super::WatchServicesRequest>,
@@ -2204,8 +2209,8 @@ pub mod coordination_service_client {
                 );
             self.inner.server_streaming(req, path, codec).await
         }
-        /// Returns private material of one replica. Needs no grant: the replica must be assigned to the calling worker, and its
-        /// service must name what is asked for. Anything else is refused with the reason `not_assigned`.
+        /// Returns a secret or an identity for one replica. Needs no grant: the replica must be assigned to the calling
+        /// worker, and its service must declare the requested item. Anything else is refused with the reason `not_assigned`.
         pub async fn get_replica_material(
             &mut self,
             request: impl tonic::IntoRequest<super::GetReplicaMaterialRequest>,
@@ -2250,11 +2255,11 @@ pub mod coordination_service_server {
     /// Generated trait containing gRPC methods that should be implemented for use with CoordinationServiceServer.
     #[async_trait]
     pub trait CoordinationService: std::marker::Send + std::marker::Sync + 'static {
-        /// Acquires a lock, or waits in its queue: who asks first is served first. Returns at once; AwaitLocks tells when a waiter
-        /// holds its lock. A repeat with the same `holder` has the same answer.
+        /// Acquires a lock, or joins its first-come, first-served queue. Returns immediately; AwaitLocks reports when a waiter
+        /// gets the lock. A retry with the same `holder` gets the same response.
         ///
-        /// Errors: FAILED_PRECONDITION `lock_held` (only without `queue`), and those of every call: INVALID_ARGUMENT,
-        /// PERMISSION_DENIED, RESOURCE_EXHAUSTED, UNAVAILABLE.
+        /// Errors: FAILED_PRECONDITION `lock_held` (only without `queue`), and the errors common to all calls:
+        /// INVALID_ARGUMENT, PERMISSION_DENIED, RESOURCE_EXHAUSTED, UNAVAILABLE.
         async fn acquire_lock(
             &self,
             request: tonic::Request<super::AcquireLockRequest>,
@@ -2262,8 +2267,8 @@ pub mod coordination_service_server {
             tonic::Response<super::AcquireLockResponse>,
             tonic::Status,
         >;
-        /// Renews the leases of locks that are held or waited for. A lease lasts for the TTL of its lock from the moment on at which
-        /// the request was sent.
+        /// Renews the leases of locks that are held or waited for. A lease lasts for the lock's TTL, counted from when the
+        /// request was sent.
         async fn renew_locks(
             &self,
             request: tonic::Request<super::RenewLocksRequest>,
@@ -2271,7 +2276,7 @@ pub mod coordination_service_server {
             tonic::Response<super::RenewLocksResponse>,
             tonic::Status,
         >;
-        /// Returns as soon as one of the waiters holds its lock, or is in no queue any more; empty after `wait_ms`.
+        /// Returns as soon as one of the waiters holds its lock or is no longer queued. The response is empty after `wait_ms`.
         async fn await_locks(
             &self,
             request: tonic::Request<super::AwaitLocksRequest>,
@@ -2279,7 +2284,7 @@ pub mod coordination_service_server {
             tonic::Response<super::AwaitLocksResponse>,
             tonic::Status,
         >;
-        /// Releases a lock, or leaves its queue. Releasing it again is no error. Needs no grant on the connection that acquired it.
+        /// Releases a lock, or leaves its queue. Idempotent. Needs no grant on the connection that acquired the lock.
         async fn release_lock(
             &self,
             request: tonic::Request<super::ReleaseLockRequest>,
@@ -2303,10 +2308,10 @@ pub mod coordination_service_server {
             tonic::Response<super::ListValuesResponse>,
             tonic::Status,
         >;
-        /// Writes several keys if all conditions hold, or none.
+        /// Writes several keys atomically if all conditions hold; otherwise writes nothing.
         ///
-        /// Errors: FAILED_PRECONDITION `revision_mismatch` or `binding_ended`, UNAVAILABLE `outcome_unknown` (it may have been
-        /// done: read before you write again), and those of every call.
+        /// Errors: FAILED_PRECONDITION `revision_mismatch` or `binding_ended`, UNAVAILABLE `outcome_unknown` (the write may
+        /// have been applied: read before retrying), and the errors common to all calls.
         async fn transact(
             &self,
             request: tonic::Request<super::TransactRequest>,
@@ -2314,11 +2319,11 @@ pub mod coordination_service_server {
             tonic::Response<super::TransactResponse>,
             tonic::Status,
         >;
-        /// Carries out several transactions for the cost of one call. Each is done or refused by itself, as by Transact, and they are in
-        /// no order among each other.
+        /// Runs several transactions in one call. Each succeeds or fails independently, as in Transact, in no defined order.
         ///
-        /// Errors: those of every call, and UNIMPLEMENTED from a server that has Transact alone. None was done after that one, or after
-        /// one with a `zlayer-reason`. After any other, such as DEADLINE_EXCEEDED, each may have been done.
+        /// Errors: those common to all calls, and UNIMPLEMENTED from a server that supports only Transact. After UNIMPLEMENTED
+        /// or an error with a `zlayer-reason`, no transaction was applied. After any other error, such as DEADLINE_EXCEEDED,
+        /// any of them may have been applied.
         async fn transact_batch(
             &self,
             request: tonic::Request<super::TransactBatchRequest>,
@@ -2332,8 +2337,8 @@ pub mod coordination_service_server {
             >
             + std::marker::Send
             + 'static;
-        /// Tells of changes of values from a revision on, in order. Begins with all values that there are where `after_revision` is 0,
-        /// where changes since then are not kept any more, or where it is a revision of another history, as after a restore.
+        /// Streams changes to values after a revision, in order. Starts with all current values if `after_revision` is 0, if
+        /// the changes since then were compacted, or if the revision belongs to another history, as after a restore.
         async fn watch_values(
             &self,
             request: tonic::Request<super::WatchValuesRequest>,
@@ -2341,7 +2346,7 @@ pub mod coordination_service_server {
             tonic::Response<Self::WatchValuesStream>,
             tonic::Status,
         >;
-        /// Reads where the servers are, to be dialled besides the configured ones. Needs no grant.
+        /// Lists the servers' addresses, to be dialled in addition to the configured ones. Needs no grant.
         async fn list_servers(
             &self,
             request: tonic::Request<super::ListServersRequest>,
@@ -2349,7 +2354,7 @@ pub mod coordination_service_server {
             tonic::Response<super::ListServersResponse>,
             tonic::Status,
         >;
-        /// Reads a page of nodes, by id.
+        /// Reads a page of nodes, sorted by id.
         async fn list_nodes(
             &self,
             request: tonic::Request<super::ListNodesRequest>,
@@ -2363,7 +2368,7 @@ pub mod coordination_service_server {
             >
             + std::marker::Send
             + 'static;
-        /// Tells of events from a revision on, in order. With the grant `nodes:read` alone only of those of nodes.
+        /// Streams events after a revision, in order. A caller with only the grant `nodes:read` gets only node events.
         async fn watch_events(
             &self,
             request: tonic::Request<super::WatchEventsRequest>,
@@ -2377,8 +2382,8 @@ pub mod coordination_service_server {
             >
             + std::marker::Send
             + 'static;
-        /// Tells how services and their replicas are, and of each change. Begins with all of them, on every server and after every
-        /// break.
+        /// Streams the state of services and their replicas, then every change. Each new stream, on any server, starts with
+        /// the full state.
         async fn watch_services(
             &self,
             request: tonic::Request<super::WatchServicesRequest>,
@@ -2386,8 +2391,8 @@ pub mod coordination_service_server {
             tonic::Response<Self::WatchServicesStream>,
             tonic::Status,
         >;
-        /// Returns private material of one replica. Needs no grant: the replica must be assigned to the calling worker, and its
-        /// service must name what is asked for. Anything else is refused with the reason `not_assigned`.
+        /// Returns a secret or an identity for one replica. Needs no grant: the replica must be assigned to the calling
+        /// worker, and its service must declare the requested item. Anything else is refused with the reason `not_assigned`.
         async fn get_replica_material(
             &self,
             request: tonic::Request<super::GetReplicaMaterialRequest>,
@@ -2396,7 +2401,7 @@ pub mod coordination_service_server {
             tonic::Status,
         >;
     }
-    /// What the cluster does for the programs of its nodes and for its clients.
+    /// Locks, key-value storage and watches, for programs on nodes and for clients.
     #[derive(Debug)]
     pub struct CoordinationServiceServer<T> {
         inner: Arc<T>,
@@ -3161,10 +3166,10 @@ pub mod coordination_service_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
-/// What a machine says of itself, for people and for placement; not an identity. Set by the worker.
+/// A machine's description of itself, for display and placement; not an identity. Set by the worker.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct NodeProfile {
-    /// Name for people, `[A-Za-z0-9](\[-A-Za-z0-9_.\]{0,61}\[A-Za-z0-9\])?` without `..`. Empty: the server sets `worker-<node id>`.
+    /// Display name, `[A-Za-z0-9](\[-A-Za-z0-9_.\]{0,61}\[A-Za-z0-9\])?` without `..`. Empty: the server sets `worker-<node id>`.
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
     /// Operating system, such as `linux`.
@@ -3196,24 +3201,24 @@ pub struct RegisterRequest {
     /// must carry no extension.
     #[prost(bytes = "vec", tag = "2")]
     pub csr_der: ::prost::alloc::vec::Vec<u8>,
-    /// What the machine says of itself.
+    /// The machine's description of itself.
     #[prost(message, optional, tag = "3")]
     pub profile: ::core::option::Option<NodeProfile>,
-    /// Labels that the worker asks for; each must be inside the token's bounds.
+    /// Labels that the worker requests; the token must allow each of them.
     #[prost(map = "string, string", tag = "4")]
     pub labels: ::std::collections::HashMap<
         ::prost::alloc::string::String,
         ::prost::alloc::string::String,
     >,
     /// Wall clock of the worker when it sends the request, in milliseconds since 1970-01-01 UTC. 0: unknown, not checked.
-    /// A request from a clock by which the certificate would not be valid is refused (`clock_skew`); it uses no token.
+    /// If the certificate would not be valid at this time, the request is refused (`clock_skew`) without using the token.
     #[prost(uint64, tag = "5")]
     pub clock_ms: u64,
 }
 /// Identity of the new worker. Set by the server.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RegisterResponse {
-    /// Allotted by the cluster, from 1000 on, never reused. Also in the certificate's URI.
+    /// Assigned by the cluster, starting at 1000, never reused. Also in the certificate's URI.
     #[prost(uint64, tag = "1")]
     pub node_id: u64,
     /// X.509 certificate of the worker, DER.
@@ -3232,11 +3237,11 @@ pub struct RegisterResponse {
         ::prost::alloc::string::String,
         ::prost::alloc::string::String,
     >,
-    /// TTL, in seconds, that a lease has at the present size of the fleet. The node's first lease began when it enrolled:
-    /// if it opens no session within TTL + grace, at least 30 s, it is Unreachable until it does.
+    /// Lease TTL at the current fleet size, in seconds. The node's first lease starts at enrolment: if the node opens no
+    /// session within TTL + grace (at least 30 s), it is Unreachable until it does.
     #[prost(uint32, tag = "6")]
     pub heartbeat_ttl_secs: u32,
-    /// Grace that is added to the TTL, in seconds.
+    /// Grace period that is added to the TTL, in seconds.
     #[prost(uint32, tag = "7")]
     pub heartbeat_grace_secs: u32,
 }
@@ -3249,10 +3254,10 @@ pub struct JoinServerRequest {
     /// As RegisterRequest.csr_der.
     #[prost(bytes = "vec", tag = "2")]
     pub csr_der: ::prost::alloc::vec::Vec<u8>,
-    /// Name for people, as NodeProfile.name. Empty: the cluster sets `server-<node id>`.
+    /// Display name, as NodeProfile.name. Empty: the cluster sets `server-<node id>`.
     #[prost(string, tag = "3")]
     pub name: ::prost::alloc::string::String,
-    /// Requested node id, 1 to 999. 0: the cluster allots one.
+    /// Requested node id, 1 to 999. 0: the cluster assigns one.
     #[prost(uint64, tag = "4")]
     pub node_id: u64,
     /// `host:port` at which the other servers dial this one.
@@ -3261,17 +3266,18 @@ pub struct JoinServerRequest {
     /// `host:port` of this server's HTTP API.
     #[prost(string, tag = "6")]
     pub api_addr: ::prost::alloc::string::String,
-    /// Lowest feature level that this server speaks. A cluster at a level outside the range refuses it, before the token is used.
+    /// Lowest feature level that this server supports. A cluster whose level is outside the range refuses the server
+    /// without using the token.
     #[prost(uint32, tag = "7")]
     pub feature_level_min: u32,
-    /// Highest feature level that it speaks. 0: it announces its levels once it is a member.
+    /// Highest feature level that this server supports. 0: the server announces its levels once it is a member.
     #[prost(uint32, tag = "8")]
     pub feature_level_max: u32,
 }
 /// Identity of the new server. Set by the server that admits it.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct JoinServerResponse {
-    /// As requested or allotted, 1 to 999. Also in the certificate's URI.
+    /// As requested or assigned, 1 to 999. Also in the certificate's URI.
     #[prost(uint64, tag = "1")]
     pub node_id: u64,
     /// X.509 certificate of the new server, DER.
@@ -3291,7 +3297,7 @@ pub struct JoinServerResponse {
     ///
     ///    info = "zlayer-sealed-authority-v1" || 0x00 || the URI of the new server's certificate
     ///
-    /// What is inside is internal to the servers.
+    /// The plaintext format is internal to the servers.
     #[prost(bytes = "vec", tag = "5")]
     pub sealed_authority: ::prost::alloc::vec::Vec<u8>,
 }
@@ -3301,7 +3307,7 @@ pub struct ChallengeRequest {}
 /// A nonce for Renew. Set by the server.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ChallengeResponse {
-    /// Opaque, at most 64 bytes. Valid on the server that made it alone.
+    /// Opaque, at most 64 bytes. Valid only on the server that issued it.
     #[prost(bytes = "vec", tag = "1")]
     pub nonce: ::prost::alloc::vec::Vec<u8>,
     /// Validity of the nonce, in seconds from the receipt of this response.
@@ -3349,9 +3355,9 @@ pub mod enrollment_service_client {
     use tonic::codegen::http::Uri;
     /// Issues and renews certificates.
     ///
-    /// Errors of every method: RESOURCE_EXHAUSTED with a hint when to retry (a rate limit), UNAVAILABLE (no server leads, or
-    /// the server stops; a call without a leader takes up to 5 s, so a deadline of 10 s is advised), INVALID_ARGUMENT (a
-    /// field is missing or malformed), INTERNAL (the server's log has the cause).
+    /// Errors common to all methods: RESOURCE_EXHAUSTED with a retry delay (a rate limit), UNAVAILABLE (there is no leader,
+    /// or the server is shutting down; without a leader a call takes up to 5 s, so a deadline of 10 s is advised),
+    /// INVALID_ARGUMENT (a field is missing or malformed), INTERNAL (the server's log has the cause).
     #[derive(Debug, Clone)]
     pub struct EnrollmentServiceClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -3421,13 +3427,13 @@ pub mod enrollment_service_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Redeems a bootstrap token for a worker: counts one use, allots the node id, signs a certificate. A repeat with the
-        /// same token and the same key returns the same node id and counts nothing.
+        /// Redeems a bootstrap token for a worker: consumes one use, assigns the node id and signs a certificate. A retry with
+        /// the same token and the same key returns the same node id and consumes no further use.
         ///
-        /// Errors: UNAUTHENTICATED (the token does not admit; the text says why if it is genuine), INVALID_ARGUMENT (also for a key that
-        /// was used before), PERMISSION_DENIED (labels outside the token's bounds), FAILED_PRECONDITION (a genuine token that has
-        /// no uses left; a token of another cluster; a limit of the cluster; or, with a hint when to retry, the worker's clock and
-        /// the server's differ too much for the certificate to be valid).
+        /// Errors: UNAUTHENTICATED (the token is not valid; for a genuine token, the message says why), INVALID_ARGUMENT (also
+        /// for a key that was used before), PERMISSION_DENIED (labels that the token does not allow), FAILED_PRECONDITION (a
+        /// genuine token has no uses left; the token belongs to another cluster; a cluster limit was reached; or, with a retry
+        /// delay, the worker's clock and the server's differ too much for the certificate to be valid).
         pub async fn register(
             &mut self,
             request: impl tonic::IntoRequest<super::RegisterRequest>,
@@ -3454,9 +3460,9 @@ pub mod enrollment_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Admits a new server: redeems a token for servers as Register does, records the server's addresses, signs its
-        /// certificate, and hands over the cluster's authority (CA key, token signer), sealed for the key of the CSR. A repeat
-        /// with the same token and the same key returns the same node id and counts nothing.
+        /// Admits a new server: redeems a server token as Register does, records the server's addresses, signs its
+        /// certificate, and returns the cluster's authority (CA key, token signer), encrypted for the key of the CSR. A retry
+        /// with the same token and the same key returns the same node id and consumes no further use.
         ///
         /// Errors: as Register; INVALID_ARGUMENT also for an address that the other servers could not dial and for a node id
         /// that is taken.
@@ -3514,14 +3520,15 @@ pub mod enrollment_service_client {
             self.inner.unary(req, path, codec).await
         }
         /// Replaces a worker's certificate on proof that the caller has the key of the old one. The old certificate may have
-        /// expired within the renewal window (7 days). A repeat with the same old certificate and the same new key returns a
-        /// certificate and changes nothing; one with another new key is refused, and tells the operator that the identity was
-        /// copied: write the new key to disk before the first call. Renew when half of the validity is over, at a random time
-        /// around it, so that nodes that were enrolled together do not renew together.
+        /// expired within the renewal window (7 days). A retry with the same old certificate and the same new key returns a
+        /// certificate and changes nothing. A retry with a different new key is refused and reported to the operator as a
+        /// copied identity, so write the new key to disk before the first call. Renew at a random time around half of the
+        /// certificate's lifetime, so that nodes that were enrolled together do not renew together.
         ///
-        /// Errors: UNAUTHENTICATED (certificate, key or signature do not prove it), ABORTED (the nonce is not valid here: get
-        /// another one), PERMISSION_DENIED (the node was removed, or its identity copied), FAILED_PRECONDITION (expired before
-        /// the renewal window: enrol again), INVALID_ARGUMENT (also for a key that was used before).
+        /// Errors: UNAUTHENTICATED (certificate, key or signature do not prove the identity), ABORTED (the nonce is not valid
+        /// on this server: get a new one), PERMISSION_DENIED (the node was removed, or its identity was copied),
+        /// FAILED_PRECONDITION (the certificate expired too long ago: enrol again), INVALID_ARGUMENT (also for a key that was
+        /// used before).
         pub async fn renew(
             &mut self,
             request: impl tonic::IntoRequest<super::RenewRequest>,
@@ -3558,13 +3565,13 @@ pub mod enrollment_service_server {
     /// Generated trait containing gRPC methods that should be implemented for use with EnrollmentServiceServer.
     #[async_trait]
     pub trait EnrollmentService: std::marker::Send + std::marker::Sync + 'static {
-        /// Redeems a bootstrap token for a worker: counts one use, allots the node id, signs a certificate. A repeat with the
-        /// same token and the same key returns the same node id and counts nothing.
+        /// Redeems a bootstrap token for a worker: consumes one use, assigns the node id and signs a certificate. A retry with
+        /// the same token and the same key returns the same node id and consumes no further use.
         ///
-        /// Errors: UNAUTHENTICATED (the token does not admit; the text says why if it is genuine), INVALID_ARGUMENT (also for a key that
-        /// was used before), PERMISSION_DENIED (labels outside the token's bounds), FAILED_PRECONDITION (a genuine token that has
-        /// no uses left; a token of another cluster; a limit of the cluster; or, with a hint when to retry, the worker's clock and
-        /// the server's differ too much for the certificate to be valid).
+        /// Errors: UNAUTHENTICATED (the token is not valid; for a genuine token, the message says why), INVALID_ARGUMENT (also
+        /// for a key that was used before), PERMISSION_DENIED (labels that the token does not allow), FAILED_PRECONDITION (a
+        /// genuine token has no uses left; the token belongs to another cluster; a cluster limit was reached; or, with a retry
+        /// delay, the worker's clock and the server's differ too much for the certificate to be valid).
         async fn register(
             &self,
             request: tonic::Request<super::RegisterRequest>,
@@ -3572,9 +3579,9 @@ pub mod enrollment_service_server {
             tonic::Response<super::RegisterResponse>,
             tonic::Status,
         >;
-        /// Admits a new server: redeems a token for servers as Register does, records the server's addresses, signs its
-        /// certificate, and hands over the cluster's authority (CA key, token signer), sealed for the key of the CSR. A repeat
-        /// with the same token and the same key returns the same node id and counts nothing.
+        /// Admits a new server: redeems a server token as Register does, records the server's addresses, signs its
+        /// certificate, and returns the cluster's authority (CA key, token signer), encrypted for the key of the CSR. A retry
+        /// with the same token and the same key returns the same node id and consumes no further use.
         ///
         /// Errors: as Register; INVALID_ARGUMENT also for an address that the other servers could not dial and for a node id
         /// that is taken.
@@ -3594,14 +3601,15 @@ pub mod enrollment_service_server {
             tonic::Status,
         >;
         /// Replaces a worker's certificate on proof that the caller has the key of the old one. The old certificate may have
-        /// expired within the renewal window (7 days). A repeat with the same old certificate and the same new key returns a
-        /// certificate and changes nothing; one with another new key is refused, and tells the operator that the identity was
-        /// copied: write the new key to disk before the first call. Renew when half of the validity is over, at a random time
-        /// around it, so that nodes that were enrolled together do not renew together.
+        /// expired within the renewal window (7 days). A retry with the same old certificate and the same new key returns a
+        /// certificate and changes nothing. A retry with a different new key is refused and reported to the operator as a
+        /// copied identity, so write the new key to disk before the first call. Renew at a random time around half of the
+        /// certificate's lifetime, so that nodes that were enrolled together do not renew together.
         ///
-        /// Errors: UNAUTHENTICATED (certificate, key or signature do not prove it), ABORTED (the nonce is not valid here: get
-        /// another one), PERMISSION_DENIED (the node was removed, or its identity copied), FAILED_PRECONDITION (expired before
-        /// the renewal window: enrol again), INVALID_ARGUMENT (also for a key that was used before).
+        /// Errors: UNAUTHENTICATED (certificate, key or signature do not prove the identity), ABORTED (the nonce is not valid
+        /// on this server: get a new one), PERMISSION_DENIED (the node was removed, or its identity was copied),
+        /// FAILED_PRECONDITION (the certificate expired too long ago: enrol again), INVALID_ARGUMENT (also for a key that was
+        /// used before).
         async fn renew(
             &self,
             request: tonic::Request<super::RenewRequest>,
@@ -3609,9 +3617,9 @@ pub mod enrollment_service_server {
     }
     /// Issues and renews certificates.
     ///
-    /// Errors of every method: RESOURCE_EXHAUSTED with a hint when to retry (a rate limit), UNAVAILABLE (no server leads, or
-    /// the server stops; a call without a leader takes up to 5 s, so a deadline of 10 s is advised), INVALID_ARGUMENT (a
-    /// field is missing or malformed), INTERNAL (the server's log has the cause).
+    /// Errors common to all methods: RESOURCE_EXHAUSTED with a retry delay (a rate limit), UNAVAILABLE (there is no leader,
+    /// or the server is shutting down; without a leader a call takes up to 5 s, so a deadline of 10 s is advised),
+    /// INVALID_ARGUMENT (a field is missing or malformed), INTERNAL (the server's log has the cause).
     #[derive(Debug)]
     pub struct EnrollmentServiceServer<T> {
         inner: Arc<T>,
@@ -3915,11 +3923,11 @@ pub enum Reason {
     Unspecified = 0,
     /// The node was removed from the cluster.
     NodeRemoved = 1,
-    /// More calls or reports than a limit allows.
+    /// Calls or reports exceed a rate limit.
     RateLimited = 2,
-    /// The server stops.
+    /// The server is shutting down.
     Stopping = 3,
-    /// No server leads.
+    /// The cluster has no leader.
     NoLeader = 4,
     /// A message is larger than its limit.
     TooLarge = 5,
@@ -3927,11 +3935,11 @@ pub enum Reason {
     Malformed = 6,
     /// The server can't sign certificates now.
     CannotSign = 20,
-    /// The certificate expired before the renewal window.
+    /// The certificate expired too long ago to be renewed.
     CertificateTooOld = 21,
-    /// The clocks of machine and cluster differ too much for the certificate to be valid.
+    /// The machine's clock differs too much from the cluster's for the certificate to be valid.
     ClockSkew = 22,
-    /// The CSR is not as required.
+    /// The CSR does not meet the requirements.
     CsrRefused = 23,
     /// The server failed; its log has the cause.
     Internal = 24,
@@ -3939,65 +3947,65 @@ pub enum Reason {
     Invalid = 25,
     /// The key was used before.
     KeyInUse = 26,
-    /// A label is outside the token's bounds.
+    /// The token does not allow a label.
     LabelNotPermitted = 27,
     /// The cluster has reached one of its limits.
     LimitReached = 28,
-    /// The nonce is not valid on this server, or no longer.
+    /// The nonce has expired or is not valid on this server.
     Nonce = 29,
-    /// This server does not lead.
+    /// This server is not the leader.
     NotLeader = 30,
     /// It is not known whether the call was carried out.
     OutcomeUnknown = 31,
-    /// The server has too much to do.
+    /// The server is overloaded.
     Overloaded = 32,
     /// Certificate, key and signature do not prove the identity.
     ProofRefused = 33,
-    /// Another server has the id.
+    /// Another server already has this id.
     ServerIdTaken = 34,
-    /// A server with the id was removed.
+    /// The server with this id was removed.
     ServerRemoved = 35,
     /// The connection is not TLS 1.3.
     TlsVersion = 36,
-    /// The token does not admit.
+    /// The token is not valid.
     TokenInvalid = 37,
     /// The token has no uses left.
     TokenUsedUp = 38,
-    /// The token is of another cluster.
+    /// The token belongs to another cluster.
     WrongCluster = 39,
-    /// The certificate was renewed before, with another key.
+    /// The certificate was already renewed with a different key.
     IdentityCopied = 40,
-    /// The connection has reached its age.
+    /// The connection has reached its maximum age.
     Age = 60,
-    /// The validity of the connection's certificate is over.
+    /// The connection's certificate has expired.
     CertificateExpired = 61,
     /// The worker requires a feature that the server does not have.
     Feature = 62,
-    /// The server holds no more sessions.
+    /// The server has reached its session limit.
     Full = 63,
     /// A report breaks the rules of the stream.
     Protocol = 64,
     /// Another process of the node took over.
     Superseded = 65,
-    /// The node has more connections than one node may have.
+    /// The node has exceeded the connection limit per node.
     TooManyConnections = 66,
     /// The cluster knows no node with the certificate's id.
     UnknownNode = 67,
-    /// A report names another node than the certificate.
+    /// The node id in a report differs from the one in the certificate.
     WrongNodeId = 68,
-    /// Another session of the same process is counted in place of this one.
+    /// Another session of the same process has replaced this one.
     Replaced = 69,
     /// The identity lacks a grant.
     NotGranted = 80,
     /// Another holder has the lock.
     LockHeld = 81,
-    /// The key has another revision.
+    /// The key's revision is not the expected one.
     RevisionMismatch = 82,
-    /// What a value was to be bound to has ended.
+    /// The lease or lock that a value was to be bound to has ended.
     BindingEnded = 83,
-    /// Some server does not speak the call yet: the cluster is being upgraded.
+    /// Not all servers support the call yet: the cluster is being upgraded.
     FeatureLevelTooLow = 84,
-    /// The replica is not assigned to the caller, or its service does not name what was asked for.
+    /// The replica is not assigned to the caller, or its service does not declare the requested item.
     NotAssigned = 85,
 }
 impl Reason {

@@ -44,7 +44,7 @@ impl PeerRpc {
 }
 
 fn stops() -> Status {
-    Status::unavailable("the server stops")
+    Status::unavailable("the server is stopping")
 }
 
 fn decode(request: &[u8]) -> Result<ControlRequest, Status> {

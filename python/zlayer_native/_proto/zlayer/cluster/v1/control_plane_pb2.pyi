@@ -30,7 +30,7 @@ class _TaskEndEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_TaskEnd.Value
     TASK_END_SUCCEEDED: _TaskEnd.ValueType  # 1
     """Exit code 0."""
     TASK_END_EXIT: _TaskEnd.ValueType  # 2
-    """Another exit code."""
+    """A non-zero exit code."""
     TASK_END_SIGNAL: _TaskEnd.ValueType  # 3
     """A signal that the worker did not send."""
     TASK_END_TIMED_OUT: _TaskEnd.ValueType  # 4
@@ -42,7 +42,7 @@ class _TaskEndEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_TaskEnd.Value
     TASK_END_INTERRUPTED: _TaskEnd.ValueType  # 7
     """Its lane was stopped. This is not a failure of the task."""
     TASK_END_RETURNED: _TaskEnd.ValueType  # 8
-    """It was not started, and will not be under this sequence number."""
+    """The task was not started, and will not be started under this sequence number."""
 
 class TaskEnd(_TaskEnd, metaclass=_TaskEndEnumTypeWrapper):
     """How an attempt at a task has ended."""
@@ -52,7 +52,7 @@ TASK_END_UNSPECIFIED: TaskEnd.ValueType  # 0
 TASK_END_SUCCEEDED: TaskEnd.ValueType  # 1
 """Exit code 0."""
 TASK_END_EXIT: TaskEnd.ValueType  # 2
-"""Another exit code."""
+"""A non-zero exit code."""
 TASK_END_SIGNAL: TaskEnd.ValueType  # 3
 """A signal that the worker did not send."""
 TASK_END_TIMED_OUT: TaskEnd.ValueType  # 4
@@ -64,7 +64,7 @@ TASK_END_NOT_STARTED: TaskEnd.ValueType  # 6
 TASK_END_INTERRUPTED: TaskEnd.ValueType  # 7
 """Its lane was stopped. This is not a failure of the task."""
 TASK_END_RETURNED: TaskEnd.ValueType  # 8
-"""It was not started, and will not be under this sequence number."""
+"""The task was not started, and will not be started under this sequence number."""
 Global___TaskEnd: _TypeAlias = TaskEnd  # noqa: Y015
 
 class _ReplicaCause:
@@ -74,7 +74,7 @@ class _ReplicaCause:
 class _ReplicaCauseEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_ReplicaCause.ValueType], _builtins.type):
     DESCRIPTOR: _descriptor.EnumDescriptor
     REPLICA_CAUSE_UNSPECIFIED: _ReplicaCause.ValueType  # 0
-    """Not set: the leader goes by `detail`, as docs/protocol.md describes."""
+    """Not set: the leader infers the cause from `detail`, as docs/protocol.md describes."""
     REPLICA_CAUSE_VERSION: _ReplicaCause.ValueType  # 1
     """The program or its declaration."""
     REPLICA_CAUSE_NODE: _ReplicaCause.ValueType  # 2
@@ -85,10 +85,10 @@ class _ReplicaCauseEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_ReplicaC
     """Another process listens on `taken_port`."""
 
 class ReplicaCause(_ReplicaCause, metaclass=_ReplicaCauseEnumTypeWrapper):
-    """What is to blame for a replica that does not run, as its worker sees it."""
+    """Why a replica is not running, according to its worker."""
 
 REPLICA_CAUSE_UNSPECIFIED: ReplicaCause.ValueType  # 0
-"""Not set: the leader goes by `detail`, as docs/protocol.md describes."""
+"""Not set: the leader infers the cause from `detail`, as docs/protocol.md describes."""
 REPLICA_CAUSE_VERSION: ReplicaCause.ValueType  # 1
 """The program or its declaration."""
 REPLICA_CAUSE_NODE: ReplicaCause.ValueType  # 2
@@ -108,23 +108,23 @@ class _PreparationEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_Preparati
     PREPARATION_UNSPECIFIED: _Preparation.ValueType  # 0
     """Not set."""
     PREPARATION_UNDER_WAY: _Preparation.ValueType  # 1
-    """It is at work, or tries again after a fault that is not the version's."""
+    """In progress, or being retried after a failure that the version did not cause."""
     PREPARATION_READY: _Preparation.ValueType  # 2
     """The version can start at once."""
     PREPARATION_FAILED: _Preparation.ValueType  # 3
-    """The version is at fault."""
+    """Failed because of a problem with the version itself."""
 
 class Preparation(_Preparation, metaclass=_PreparationEnumTypeWrapper):
-    """How far a worker has fetched and installed a version."""
+    """A worker's progress in fetching and installing a version."""
 
 PREPARATION_UNSPECIFIED: Preparation.ValueType  # 0
 """Not set."""
 PREPARATION_UNDER_WAY: Preparation.ValueType  # 1
-"""It is at work, or tries again after a fault that is not the version's."""
+"""In progress, or being retried after a failure that the version did not cause."""
 PREPARATION_READY: Preparation.ValueType  # 2
 """The version can start at once."""
 PREPARATION_FAILED: Preparation.ValueType  # 3
-"""The version is at fault."""
+"""Failed because of a problem with the version itself."""
 Global___Preparation: _TypeAlias = Preparation  # noqa: Y015
 
 class _ReplicaState:
@@ -136,13 +136,13 @@ class _ReplicaStateEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_ReplicaS
     REPLICA_STATE_UNSPECIFIED: _ReplicaState.ValueType  # 0
     """Not set."""
     REPLICA_STATE_STARTING: _ReplicaState.ValueType  # 1
-    """It was not healthy yet."""
+    """The replica has not been healthy yet."""
     REPLICA_STATE_HEALTHY: _ReplicaState.ValueType  # 2
-    """Its probe succeeds; without a probe: it runs."""
+    """Its probe succeeds or, if it has no probe, it is running."""
     REPLICA_STATE_UNHEALTHY: _ReplicaState.ValueType  # 3
-    """It was healthy and is not, or it ended and is started again."""
+    """It is no longer healthy, or it exited and is being restarted."""
     REPLICA_STATE_STOPPING: _ReplicaState.ValueType  # 4
-    """It was told to stop, and a process is left."""
+    """It was asked to stop, and a process is still running."""
     REPLICA_STATE_ENDED: _ReplicaState.ValueType  # 5
     """No process is left, and none will be started."""
     REPLICA_STATE_FETCHING: _ReplicaState.ValueType  # 6
@@ -151,18 +151,18 @@ class _ReplicaStateEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_ReplicaS
     """Its requirements are being installed."""
 
 class ReplicaState(_ReplicaState, metaclass=_ReplicaStateEnumTypeWrapper):
-    """Where a replica is in its life."""
+    """Lifecycle state of a replica."""
 
 REPLICA_STATE_UNSPECIFIED: ReplicaState.ValueType  # 0
 """Not set."""
 REPLICA_STATE_STARTING: ReplicaState.ValueType  # 1
-"""It was not healthy yet."""
+"""The replica has not been healthy yet."""
 REPLICA_STATE_HEALTHY: ReplicaState.ValueType  # 2
-"""Its probe succeeds; without a probe: it runs."""
+"""Its probe succeeds or, if it has no probe, it is running."""
 REPLICA_STATE_UNHEALTHY: ReplicaState.ValueType  # 3
-"""It was healthy and is not, or it ended and is started again."""
+"""It is no longer healthy, or it exited and is being restarted."""
 REPLICA_STATE_STOPPING: ReplicaState.ValueType  # 4
-"""It was told to stop, and a process is left."""
+"""It was asked to stop, and a process is still running."""
 REPLICA_STATE_ENDED: ReplicaState.ValueType  # 5
 """No process is left, and none will be started."""
 REPLICA_STATE_FETCHING: ReplicaState.ValueType  # 6
@@ -184,24 +184,24 @@ class ReportStatusRequest(_message.Message):
     LEAVING_FIELD_NUMBER: _builtins.int
     REPLICAS_FIELD_NUMBER: _builtins.int
     seq: _builtins.int
-    """Number of this request within its stream, from 1 in steps of 1; any other number ends the session. The response
-    repeats it.
+    """Sequence number of this request in its stream: 1, 2, 3 and so on; any other number ends the session. The response
+    echoes it.
     """
     node_id: _builtins.int
     """0 (absent), or the certificate's node id. Anything else ends the session with PERMISSION_DENIED."""
     leaving: _builtins.bool
-    """The worker stops on purpose. The server records that it left, answers, and ends the stream with OK."""
+    """The worker is shutting down gracefully. The server records that it left, responds, and ends the stream with OK."""
     @_builtins.property
     def hello(self) -> Global___Hello:
         """Present in the first request of a stream, and only there."""
 
     @_builtins.property
     def resources(self) -> Global___Resources:
-        """Present in the first request and whenever the values changed enough to be worth the bytes. Absent: unchanged."""
+        """Present in the first request and whenever the values have changed significantly. Absent: unchanged."""
 
     @_builtins.property
     def replicas(self) -> Global___ReplicaReport:
-        """Present in the first request and whenever it changed, of a worker that runs services. Absent: unchanged."""
+        """If the worker runs services: present in the first request and whenever the report has changed. Absent: unchanged."""
 
     def __init__(
         self,
@@ -233,22 +233,24 @@ class ReplicaReport(_message.Message):
     RESTARTING_FIELD_NUMBER: _builtins.int
     OUTCOMES_FIELD_NUMBER: _builtins.int
     revision: _builtins.int
-    """Revision of the assignments that the worker has carried out: what it had to stop was told to, what it had to start
-    was started, however that went.
+    """Revision of the assignments that the worker has applied: it has asked the replicas to stop that must stop, and has
+    tried to start the new ones, successfully or not.
     """
     draining: _builtins.bool
-    """The worker wants to stop: nothing new is placed on it, and what it runs is moved to others."""
+    """The worker is preparing to stop: no new replicas are placed on it, and its replicas are moved to other nodes."""
     restarting: _builtins.bool
-    """The worker's process is about to restart, and leaves its replicas running: they stay endpoints while it is away."""
+    """The worker's process is about to restart, and leaves its replicas running: they remain endpoints during the restart."""
     @_builtins.property
     def replicas(self) -> _containers.RepeatedCompositeFieldContainer[Global___ReplicaStatus]:
-        """Every replica of which a process is left or may be started again, and those that ended and are still assigned.
-        What is assigned at `revision` or before and not listed has ended.
+        """Every replica that still has a process or may be restarted, and those that have ended but are still assigned. A
+        replica that was assigned at or before `revision` and is not listed has ended.
         """
 
     @_builtins.property
     def outcomes(self) -> _containers.RepeatedCompositeFieldContainer[Global___TaskOutcome]:
-        """The end of each task that its lane is still assigned. It is repeated until the assignment no longer lists the task."""
+        """Outcomes of finished tasks that are still assigned to their lane. Repeat each until the assignment no longer lists
+        the task.
+        """
 
     def __init__(
         self,
@@ -269,7 +271,7 @@ Global___ReplicaReport: _TypeAlias = ReplicaReport  # noqa: Y015
 
 @_typing.final
 class TaskOutcome(_message.Message):
-    """How consecutive tasks of a lane have ended, all alike. Sent by the worker."""
+    """The common outcome of consecutive tasks of a lane. Sent by the worker."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -294,7 +296,7 @@ class TaskOutcome(_message.Message):
     code: _builtins.int
     """With TASK_END_EXIT: the exit code. With TASK_END_SIGNAL: the number of the signal."""
     detail: _builtins.str
-    """With TASK_END_NOT_STARTED: why, for people; at most 256 bytes."""
+    """With TASK_END_NOT_STARTED: a human-readable reason; at most 256 bytes."""
     busy_ms: _builtins.int
     """Sum of their run times, in milliseconds."""
     def __init__(
@@ -334,19 +336,19 @@ class ReplicaStatus(_message.Message):
     fence: _builtins.int
     """Fence of the replica."""
     state: Global___ReplicaState.ValueType
-    """Where it is in its life."""
+    """Lifecycle state."""
     restarts: _builtins.int
-    """How often it was started again."""
+    """Number of restarts."""
     detail: _builtins.str
-    """What people should know, such as `exit code 1`: at most 256 bytes."""
+    """Human-readable status, such as `exit code 1`: at most 256 bytes."""
     cause: Global___ReplicaCause.ValueType
-    """What is to blame for the trouble that `detail` describes."""
+    """Cause of the problem that `detail` describes."""
     taken_port: _builtins.int
     """With REPLICA_CAUSE_PORT_TAKEN: the port."""
     successor_version: _builtins.int
-    """The version that the worker prepares to replace this replica, as its assignment asks; 0 for none."""
+    """The version that the worker is preparing as this replica's replacement, as its assignment requests; 0 for none."""
     successor_state: Global___Preparation.ValueType
-    """How far the worker is with `successor_version`."""
+    """Progress of preparing `successor_version`."""
     def __init__(
         self,
         *,
@@ -369,7 +371,7 @@ Global___ReplicaStatus: _TypeAlias = ReplicaStatus  # noqa: Y015
 
 @_typing.final
 class Hello(_message.Message):
-    """Who opens a session. Sent by the worker."""
+    """Describes the worker that opens a session. Sent by the worker."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -378,20 +380,18 @@ class Hello(_message.Message):
     REQUIRED_FEATURES_FIELD_NUMBER: _builtins.int
     INVENTORY_FIELD_NUMBER: _builtins.int
     incarnation: _builtins.int
-    """Random and not 0, made when the worker's process starts and kept until it ends; tells a restarted worker from a
-    reconnected one.
-    """
+    """Random and not 0, generated once per worker process. Distinguishes a restarted worker from a reconnected one."""
     version: _builtins.str
-    """Version of the worker's software, for people, such as `0.3.0`."""
+    """Version of the worker's software, for display, such as `0.3.0`."""
     @_builtins.property
     def required_features(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """Names of features that the worker cannot go on without. The server refuses the session with FAILED_PRECONDITION
-        when it does not know one. No feature has a name so far.
+        """Names of the features that the worker requires. The server refuses the session with FAILED_PRECONDITION if it does
+        not know one of them. No features are defined yet.
         """
 
     @_builtins.property
     def inventory(self) -> Global___Inventory:
-        """What the worker has for replicas of services. Absent: it runs none."""
+        """Resources that the worker offers to replicas. Absent: the worker runs no replicas."""
 
     def __init__(
         self,
@@ -411,7 +411,7 @@ Global___Hello: _TypeAlias = Hello  # noqa: Y015
 
 @_typing.final
 class Inventory(_message.Message):
-    """What a worker has for replicas. Sent by the worker."""
+    """Resources that a worker offers to replicas. Sent by the worker."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -438,10 +438,12 @@ class Inventory(_message.Message):
     last_port: _builtins.int
     """Last port that replicas may be given."""
     feature_level: _builtins.int
-    """Highest feature level of the services that the worker can run. It is given none with a key of a higher level. 0: level 3."""
+    """Highest feature level that the worker supports. It is not assigned services that use a key of a higher level. 0
+    means level 3.
+    """
     address: _builtins.str
-    """IP address at which others reach its replicas, without brackets. Empty, or not an IP address: the one that its
-    connection comes from.
+    """IP address at which the worker's replicas are reached, without brackets. If empty or not an IP address, the source
+    address of the connection is used.
     """
     @_builtins.property
     def devices(self) -> _containers.RepeatedCompositeFieldContainer[Global___Device]:
@@ -449,8 +451,9 @@ class Inventory(_message.Message):
 
     @_builtins.property
     def attached(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """Services whose replicas the worker's program runs itself, sorted, each once; at most 256. It is given no others. Empty:
-        the worker starts processes, and is given every service that is not attached.
+        """Services whose replicas run inside the worker's own program, sorted and without duplicates; at most 256. The worker
+        is assigned no other services. Empty: the worker starts processes, and can be assigned any service that is not
+        attached.
         """
 
     def __init__(
@@ -477,7 +480,7 @@ Global___Inventory: _TypeAlias = Inventory  # noqa: Y015
 
 @_typing.final
 class Device(_message.Message):
-    """A device of a worker, or what a replica was given of it."""
+    """A device of a worker, or a replica's share of it."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -489,7 +492,7 @@ class Device(_message.Message):
     id: _builtins.str
     """Id that is unique among the devices of this kind on its worker."""
     thousandths: _builtins.int
-    """Of an assignment: the share that the replica was given, in thousandths. Not set in an inventory."""
+    """In an assignment: the replica's share, in thousandths. Not set in an inventory."""
     def __init__(
         self,
         *,
@@ -507,7 +510,7 @@ Global___Device: _TypeAlias = Device  # noqa: Y015
 
 @_typing.final
 class Resources(_message.Message):
-    """What is in use on a worker; not its capacity. 0: nothing, or unknown. Sent by the worker."""
+    """Resource usage of a worker, not its capacity. 0 means none or unknown. Sent by the worker."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -555,20 +558,20 @@ class ReportStatusResponse(_message.Message):
     another one comes.
     """
     grace_ms: _builtins.int
-    """Grace that is added to the TTL, in milliseconds."""
+    """Grace period that is added to the TTL, in milliseconds."""
     next_beat_in_ms: _builtins.int
     """Time from the receipt of this response to the next heartbeat, in milliseconds: 1 to `ttl_ms`. Sending earlier is
-    allowed within the rate limit and does not move the worker's slot.
+    allowed within the rate limit and does not shift the worker's heartbeat schedule.
     """
     reconnect_spread_ms: _builtins.int
-    """After a lost connection the worker waits a random time of 0 to this before it dials, but not beyond the time of its
-    next heartbeat. Milliseconds.
+    """After a lost connection, the worker waits a random time of up to this many milliseconds before it reconnects, but
+    not beyond the time of its next heartbeat.
     """
     draining: _builtins.bool
     """Nothing new is placed on this worker."""
     move_to: _builtins.str
-    """`host:port` of a server that has fewer workers: open a session there, and close this one when that is answered. Empty:
-    the worker stays. One that does not know it, or can't reach that server, stays too.
+    """`host:port` of a server that has fewer workers: open a session there, and close this one after the first response.
+    Empty: the worker stays. A worker that does not know this address, or can't reach that server, also stays.
     """
     def __init__(
         self,
@@ -597,7 +600,7 @@ class WatchAssignmentsRequest(_message.Message):
 
     LAST_REVISION_FIELD_NUMBER: _builtins.int
     last_revision: _builtins.int
-    """Revision that the worker has carried out; 0: none. One that the cluster never had counts as one that is not kept."""
+    """Last revision that the worker has applied; 0 for none. A revision that the cluster never had is treated as compacted."""
     def __init__(
         self,
         *,
@@ -613,7 +616,7 @@ Global___WatchAssignmentsRequest: _TypeAlias = WatchAssignmentsRequest  # noqa: 
 
 @_typing.final
 class WatchAssignmentsResponse(_message.Message):
-    """One step of the desired state. Set by the server."""
+    """One update of the desired state. Set by the server."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -626,9 +629,9 @@ class WatchAssignmentsResponse(_message.Message):
     MORE_FIELD_NUMBER: _builtins.int
     SOURCE_ADDRESS_FIELD_NUMBER: _builtins.int
     revision: _builtins.int
-    """Revision of the desired state that the worker has when it has carried this out. Does not decrease within a stream."""
+    """Revision that the worker has reached after applying this response. Does not decrease within a stream."""
     more: _builtins.bool
-    """The next response goes on with this one: the worker carries nothing out before it has the last part."""
+    """The next response continues this one: the worker applies nothing until it has the last part."""
     source_address: _builtins.str
     """With the last part of a snapshot or a delta: the IP address that this connection comes from. It is the address of the
     worker's replicas unless its inventory names another one.
@@ -639,8 +642,8 @@ class WatchAssignmentsResponse(_message.Message):
 
     @_builtins.property
     def servers(self) -> Global___ServerList:
-        """Replaces the servers that the worker was told of before; the revision stays. Sent when a watch begins and after
-        each change, unless the servers don't know where workers reach them.
+        """Replaces the worker's list of servers; the revision is unchanged. Sent when a watch begins and after each change,
+        unless the servers don't know the addresses at which workers reach them.
         """
 
     @_builtins.property
@@ -649,12 +652,12 @@ class WatchAssignmentsResponse(_message.Message):
 
     @_builtins.property
     def logs(self) -> Global___LogRequest:
-        """Asks for a part of a replica's output; the revision stays. Answered by SendLogs."""
+        """Requests part of a replica's output; the revision is unchanged. Answered by SendLogs."""
 
     @_builtins.property
     def renewal(self) -> Global___RenewalRequest:
-        """Asks for another certificate, since the cluster changes its CA; the revision stays. A worker that does not know it
-        renews in its own time, and the cluster waits for that.
+        """Requests a certificate renewal because the CA is being rotated; the revision is unchanged. A worker that does not
+        support this field renews on its normal schedule, and the rotation waits for it.
         """
 
     def __init__(
@@ -687,7 +690,7 @@ class RenewalRequest(_message.Message):
 
     WITHIN_MS_FIELD_NUMBER: _builtins.int
     within_ms: _builtins.int
-    """The worker renews at a random time within this, in milliseconds, so that a fleet does not come at once."""
+    """The worker renews at a random time within this many milliseconds, so that workers do not all renew at once."""
     def __init__(
         self,
         *,
@@ -703,7 +706,7 @@ Global___RenewalRequest: _TypeAlias = RenewalRequest  # noqa: Y015
 
 @_typing.final
 class LogRequest(_message.Message):
-    """Which part of a replica's output is asked for. Set by the server."""
+    """Requests part of a replica's output. Set by the server."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -715,7 +718,7 @@ class LogRequest(_message.Message):
     SINCE_MS_FIELD_NUMBER: _builtins.int
     TASK_FIELD_NUMBER: _builtins.int
     id: _builtins.int
-    """Number that the answer repeats."""
+    """Request id, echoed in SendLogsRequest."""
     service: _builtins.str
     """Name of the service."""
     slot: _builtins.int
@@ -727,7 +730,7 @@ class LogRequest(_message.Message):
     since_ms: _builtins.int
     """Only output from this time on, Unix milliseconds."""
     task: _builtins.int
-    """Of a lane: only the output of the task with this index. Absent: all of it."""
+    """For a lane: only the output of the task with this index. Absent: the output of all tasks."""
     def __init__(
         self,
         *,
@@ -765,15 +768,15 @@ class SendLogsRequest(_message.Message):
     id: _builtins.int
     """`id` of the request."""
     fence: _builtins.int
-    """Fence of the replica whose output it is."""
+    """Fence of the replica that wrote the output."""
     next: _builtins.int
-    """Position after it."""
+    """Position after the last record."""
     skipped: _builtins.int
-    """Bytes between the asked position and the first record that are not kept any more."""
+    """Number of bytes between the requested position and the first record that are no longer retained."""
     ended: _builtins.bool
-    """Nothing will follow."""
+    """No more output will follow."""
     error: _builtins.str
-    """Why there is no output; empty if there is."""
+    """Why the output can't be read; empty on success."""
     @_builtins.property
     def records(self) -> _containers.RepeatedCompositeFieldContainer[Global___LogRecord]:
         """The output, at most 192 KiB."""
@@ -810,11 +813,11 @@ class LogRecord(_message.Message):
     at_ms: _builtins.int
     """When it was read, Unix milliseconds."""
     stream: _builtins.str
-    """`stdout`, `stderr`, or `guard` for remarks of the worker's own."""
+    """`stdout`, `stderr`, or `guard` for the worker's own messages."""
     data: _builtins.bytes
     """What was written."""
     task: _builtins.int
-    """Of a lane: index of the task that the record belongs to."""
+    """For a lane: index of the task that the record belongs to."""
     def __init__(
         self,
         *,
@@ -882,7 +885,7 @@ Global___AssignmentSnapshot: _TypeAlias = AssignmentSnapshot  # noqa: Y015
 
 @_typing.final
 class AssignmentDelta(_message.Message):
-    """What changed of the worker's assignments since the revision that it had. Set by the server."""
+    """Changes to the worker's assignments since its previous revision. Set by the server."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -891,15 +894,17 @@ class AssignmentDelta(_message.Message):
     VERSIONS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def set(self) -> _containers.RepeatedCompositeFieldContainer[Global___Assignment]:
-        """New ones and changed ones, in order of their fences."""
+        """New and changed assignments, sorted by fence."""
 
     @_builtins.property
     def removed(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
-        """Fences of replicas that are assigned no more."""
+        """Fences of replicas that are no longer assigned."""
 
     @_builtins.property
     def versions(self) -> _containers.RepeatedCompositeFieldContainer[Global___ServiceVersion]:
-        """The versions of services that assignments in `set` name. That of one that stops is sent only if it delays the stop."""
+        """The service versions that the assignments in `set` refer to. For a stopping replica, the version is sent only if it
+        sets `stop.unready_first`.
+        """
 
     def __init__(
         self,
@@ -932,7 +937,7 @@ class Assignment(_message.Message):
     SUCCESSOR_VERSION_FIELD_NUMBER: _builtins.int
     LANE_FIELD_NUMBER: _builtins.int
     fence: _builtins.int
-    """Number that grows with each replica that the cluster starts, and is never given twice."""
+    """Fencing token; increases with each replica that the cluster starts, and is never reused."""
     service_id: _builtins.int
     """Id of the service."""
     version: _builtins.int
@@ -990,16 +995,18 @@ class Lane(_message.Message):
     run: _builtins.int
     """Number of the job's run."""
     next_seq: _builtins.int
-    """Sequence number of the next task that the lane may get. A task below it that is not listed is recorded."""
+    """Sequence number of the next task that the lane may get. If a task with a lower number is not listed, its outcome
+    was recorded.
+    """
     recall_below: _builtins.int
     """Tasks below this sequence number that have not started are reported with TASK_END_RETURNED."""
     @_builtins.property
     def tasks(self) -> _containers.RepeatedCompositeFieldContainer[Global___TaskRange]:
-        """The tasks whose end is not recorded yet, in order of their sequence numbers. Each number is run at most once."""
+        """The tasks whose outcome is not recorded yet, sorted by sequence number. Each sequence number is run at most once."""
 
     @_builtins.property
     def gang(self) -> Global___GangMember:
-        """Present if the job is a gang."""
+        """Present if the job is gang-scheduled."""
 
     def __init__(
         self,
@@ -1054,7 +1061,7 @@ Global___TaskRange: _TypeAlias = TaskRange  # noqa: Y015
 
 @_typing.final
 class GangMember(_message.Message):
-    """The place of a lane in its gang. Set by the server."""
+    """The position of a lane in its gang. Set by the server."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1066,15 +1073,15 @@ class GangMember(_message.Message):
     MASTER_ADDR_FIELD_NUMBER: _builtins.int
     MASTER_PORT_FIELD_NUMBER: _builtins.int
     rank: _builtins.int
-    """Its number in the gang, from 0."""
+    """Index of the lane in the gang, from 0."""
     node_rank: _builtins.int
-    """Number of its node among those of the gang, from 0."""
+    """Index of its node among the gang's nodes, from 0."""
     node_count: _builtins.int
-    """Nodes of the gang."""
+    """Number of nodes in the gang."""
     local_rank: _builtins.int
-    """Its number among the members on its node, from 0."""
+    """Index of the lane among the members on its node, from 0."""
     local_count: _builtins.int
-    """Members on its node."""
+    """Number of members on its node."""
     master_addr: _builtins.str
     """IP address of the node of rank 0."""
     master_port: _builtins.int
@@ -1141,8 +1148,8 @@ class ServerList(_message.Message):
     ADDRESSES_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def addresses(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """`host:port` of the worker port of each server, by server id. A host that is an IPv6 address is in brackets. At most
-        64; a worker ignores what it can't read.
+        """`host:port` of each server's worker port, sorted by server id. IPv6 addresses are in brackets. At most 64; a worker
+        ignores entries that it can't parse.
         """
 
     def __init__(

@@ -20,7 +20,7 @@ DESCRIPTOR: _descriptor.FileDescriptor
 
 @_typing.final
 class NodeProfile(_message.Message):
-    """What a machine says of itself, for people and for placement; not an identity. Set by the worker."""
+    """A machine's description of itself, for display and placement; not an identity. Set by the worker."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -32,7 +32,7 @@ class NodeProfile(_message.Message):
     MEMORY_BYTES_FIELD_NUMBER: _builtins.int
     DISK_BYTES_FIELD_NUMBER: _builtins.int
     name: _builtins.str
-    """Name for people, `[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?` without `..`. Empty: the server sets `worker-<node id>`."""
+    """Display name, `[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?` without `..`. Empty: the server sets `worker-<node id>`."""
     os: _builtins.str
     """Operating system, such as `linux`."""
     arch: _builtins.str
@@ -103,15 +103,15 @@ class RegisterRequest(_message.Message):
     """
     clock_ms: _builtins.int
     """Wall clock of the worker when it sends the request, in milliseconds since 1970-01-01 UTC. 0: unknown, not checked.
-    A request from a clock by which the certificate would not be valid is refused (`clock_skew`); it uses no token.
+    If the certificate would not be valid at this time, the request is refused (`clock_skew`) without using the token.
     """
     @_builtins.property
     def profile(self) -> Global___NodeProfile:
-        """What the machine says of itself."""
+        """The machine's description of itself."""
 
     @_builtins.property
     def labels(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
-        """Labels that the worker asks for; each must be inside the token's bounds."""
+        """Labels that the worker requests; the token must allow each of them."""
 
     def __init__(
         self,
@@ -164,17 +164,17 @@ class RegisterResponse(_message.Message):
     HEARTBEAT_TTL_SECS_FIELD_NUMBER: _builtins.int
     HEARTBEAT_GRACE_SECS_FIELD_NUMBER: _builtins.int
     node_id: _builtins.int
-    """Allotted by the cluster, from 1000 on, never reused. Also in the certificate's URI."""
+    """Assigned by the cluster, starting at 1000, never reused. Also in the certificate's URI."""
     certificate_der: _builtins.bytes
     """X.509 certificate of the worker, DER."""
     cluster_id: _builtins.str
     """Id of the cluster, part of the TLS server names: `[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?`."""
     heartbeat_ttl_secs: _builtins.int
-    """TTL, in seconds, that a lease has at the present size of the fleet. The node's first lease began when it enrolled:
-    if it opens no session within TTL + grace, at least 30 s, it is Unreachable until it does.
+    """Lease TTL at the current fleet size, in seconds. The node's first lease starts at enrolment: if the node opens no
+    session within TTL + grace (at least 30 s), it is Unreachable until it does.
     """
     heartbeat_grace_secs: _builtins.int
-    """Grace that is added to the TTL, in seconds."""
+    """Grace period that is added to the TTL, in seconds."""
     @_builtins.property
     def ca_der(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
         """X.509 CA certificates, DER, that the worker trusts for every server of this cluster: one, or two during a rotation
@@ -223,17 +223,19 @@ class JoinServerRequest(_message.Message):
     csr_der: _builtins.bytes
     """As RegisterRequest.csr_der."""
     name: _builtins.str
-    """Name for people, as NodeProfile.name. Empty: the cluster sets `server-<node id>`."""
+    """Display name, as NodeProfile.name. Empty: the cluster sets `server-<node id>`."""
     node_id: _builtins.int
-    """Requested node id, 1 to 999. 0: the cluster allots one."""
+    """Requested node id, 1 to 999. 0: the cluster assigns one."""
     raft_addr: _builtins.str
     """`host:port` at which the other servers dial this one."""
     api_addr: _builtins.str
     """`host:port` of this server's HTTP API."""
     feature_level_min: _builtins.int
-    """Lowest feature level that this server speaks. A cluster at a level outside the range refuses it, before the token is used."""
+    """Lowest feature level that this server supports. A cluster whose level is outside the range refuses the server
+    without using the token.
+    """
     feature_level_max: _builtins.int
-    """Highest feature level that it speaks. 0: it announces its levels once it is a member."""
+    """Highest feature level that this server supports. 0: the server announces its levels once it is a member."""
     def __init__(
         self,
         *,
@@ -266,7 +268,7 @@ class JoinServerResponse(_message.Message):
     CLUSTER_ID_FIELD_NUMBER: _builtins.int
     SEALED_AUTHORITY_FIELD_NUMBER: _builtins.int
     node_id: _builtins.int
-    """As requested or allotted, 1 to 999. Also in the certificate's URI."""
+    """As requested or assigned, 1 to 999. Also in the certificate's URI."""
     certificate_der: _builtins.bytes
     """X.509 certificate of the new server, DER."""
     cluster_id: _builtins.str
@@ -280,7 +282,7 @@ class JoinServerResponse(_message.Message):
 
       info = "zlayer-sealed-authority-v1" || 0x00 || the URI of the new server's certificate
 
-    What is inside is internal to the servers.
+    The plaintext format is internal to the servers.
     """
     @_builtins.property
     def ca_der(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
@@ -329,7 +331,7 @@ class ChallengeResponse(_message.Message):
     NONCE_FIELD_NUMBER: _builtins.int
     VALID_SECS_FIELD_NUMBER: _builtins.int
     nonce: _builtins.bytes
-    """Opaque, at most 64 bytes. Valid on the server that made it alone."""
+    """Opaque, at most 64 bytes. Valid only on the server that issued it."""
     valid_secs: _builtins.int
     """Validity of the nonce, in seconds from the receipt of this response."""
     def __init__(

@@ -28,9 +28,9 @@ if _version_not_supported:
 class EnrollmentServiceStub(object):
     """Issues and renews certificates.
 
-    Errors of every method: RESOURCE_EXHAUSTED with a hint when to retry (a rate limit), UNAVAILABLE (no server leads, or
-    the server stops; a call without a leader takes up to 5 s, so a deadline of 10 s is advised), INVALID_ARGUMENT (a
-    field is missing or malformed), INTERNAL (the server's log has the cause).
+    Errors common to all methods: RESOURCE_EXHAUSTED with a retry delay (a rate limit), UNAVAILABLE (there is no leader,
+    or the server is shutting down; without a leader a call takes up to 5 s, so a deadline of 10 s is advised),
+    INVALID_ARGUMENT (a field is missing or malformed), INTERNAL (the server's log has the cause).
     """
 
     def __init__(self, channel):
@@ -64,28 +64,28 @@ class EnrollmentServiceStub(object):
 class EnrollmentServiceServicer(object):
     """Issues and renews certificates.
 
-    Errors of every method: RESOURCE_EXHAUSTED with a hint when to retry (a rate limit), UNAVAILABLE (no server leads, or
-    the server stops; a call without a leader takes up to 5 s, so a deadline of 10 s is advised), INVALID_ARGUMENT (a
-    field is missing or malformed), INTERNAL (the server's log has the cause).
+    Errors common to all methods: RESOURCE_EXHAUSTED with a retry delay (a rate limit), UNAVAILABLE (there is no leader,
+    or the server is shutting down; without a leader a call takes up to 5 s, so a deadline of 10 s is advised),
+    INVALID_ARGUMENT (a field is missing or malformed), INTERNAL (the server's log has the cause).
     """
 
     def Register(self, request, context):
-        """Redeems a bootstrap token for a worker: counts one use, allots the node id, signs a certificate. A repeat with the
-        same token and the same key returns the same node id and counts nothing.
+        """Redeems a bootstrap token for a worker: consumes one use, assigns the node id and signs a certificate. A retry with
+        the same token and the same key returns the same node id and consumes no further use.
 
-        Errors: UNAUTHENTICATED (the token does not admit; the text says why if it is genuine), INVALID_ARGUMENT (also for a key that
-        was used before), PERMISSION_DENIED (labels outside the token's bounds), FAILED_PRECONDITION (a genuine token that has
-        no uses left; a token of another cluster; a limit of the cluster; or, with a hint when to retry, the worker's clock and
-        the server's differ too much for the certificate to be valid).
+        Errors: UNAUTHENTICATED (the token is not valid; for a genuine token, the message says why), INVALID_ARGUMENT (also
+        for a key that was used before), PERMISSION_DENIED (labels that the token does not allow), FAILED_PRECONDITION (a
+        genuine token has no uses left; the token belongs to another cluster; a cluster limit was reached; or, with a retry
+        delay, the worker's clock and the server's differ too much for the certificate to be valid).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def JoinServer(self, request, context):
-        """Admits a new server: redeems a token for servers as Register does, records the server's addresses, signs its
-        certificate, and hands over the cluster's authority (CA key, token signer), sealed for the key of the CSR. A repeat
-        with the same token and the same key returns the same node id and counts nothing.
+        """Admits a new server: redeems a server token as Register does, records the server's addresses, signs its
+        certificate, and returns the cluster's authority (CA key, token signer), encrypted for the key of the CSR. A retry
+        with the same token and the same key returns the same node id and consumes no further use.
 
         Errors: as Register; INVALID_ARGUMENT also for an address that the other servers could not dial and for a node id
         that is taken.
@@ -103,14 +103,15 @@ class EnrollmentServiceServicer(object):
 
     def Renew(self, request, context):
         """Replaces a worker's certificate on proof that the caller has the key of the old one. The old certificate may have
-        expired within the renewal window (7 days). A repeat with the same old certificate and the same new key returns a
-        certificate and changes nothing; one with another new key is refused, and tells the operator that the identity was
-        copied: write the new key to disk before the first call. Renew when half of the validity is over, at a random time
-        around it, so that nodes that were enrolled together do not renew together.
+        expired within the renewal window (7 days). A retry with the same old certificate and the same new key returns a
+        certificate and changes nothing. A retry with a different new key is refused and reported to the operator as a
+        copied identity, so write the new key to disk before the first call. Renew at a random time around half of the
+        certificate's lifetime, so that nodes that were enrolled together do not renew together.
 
-        Errors: UNAUTHENTICATED (certificate, key or signature do not prove it), ABORTED (the nonce is not valid here: get
-        another one), PERMISSION_DENIED (the node was removed, or its identity copied), FAILED_PRECONDITION (expired before
-        the renewal window: enrol again), INVALID_ARGUMENT (also for a key that was used before).
+        Errors: UNAUTHENTICATED (certificate, key or signature do not prove the identity), ABORTED (the nonce is not valid
+        on this server: get a new one), PERMISSION_DENIED (the node was removed, or its identity was copied),
+        FAILED_PRECONDITION (the certificate expired too long ago: enrol again), INVALID_ARGUMENT (also for a key that was
+        used before).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -150,9 +151,9 @@ def add_EnrollmentServiceServicer_to_server(servicer, server):
 class EnrollmentService(object):
     """Issues and renews certificates.
 
-    Errors of every method: RESOURCE_EXHAUSTED with a hint when to retry (a rate limit), UNAVAILABLE (no server leads, or
-    the server stops; a call without a leader takes up to 5 s, so a deadline of 10 s is advised), INVALID_ARGUMENT (a
-    field is missing or malformed), INTERNAL (the server's log has the cause).
+    Errors common to all methods: RESOURCE_EXHAUSTED with a retry delay (a rate limit), UNAVAILABLE (there is no leader,
+    or the server is shutting down; without a leader a call takes up to 5 s, so a deadline of 10 s is advised),
+    INVALID_ARGUMENT (a field is missing or malformed), INTERNAL (the server's log has the cause).
     """
 
     @staticmethod

@@ -58,16 +58,16 @@ class ChangeLabelsRequest(_message.Message):
 
       "zlayer-labels-v1" || 0x00 || cluster id || 0x00 || SHA-256(certificate_der) || SHA-256(change) || nonce
 
-    where `change` has a line `key=value` for each new label and a line `key` for each one to remove, sorted by their
-    bytes, each with 0x0A at its end.
+    where `change` has a line `key=value` for each new label and a line `key` for each one to remove, sorted bytewise,
+    each terminated by 0x0A.
     """
     @_builtins.property
     def set(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
-        """New labels, and new values of those that are there."""
+        """Labels to add or update."""
 
     @_builtins.property
     def unset(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """Keys of the labels to remove. Those that are not there are no error."""
+        """Keys of the labels to remove. Keys that do not exist are ignored."""
 
     def __init__(
         self,
@@ -115,7 +115,7 @@ class ChangeLabelsResponse(_message.Message):
     LABELS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def labels(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
-        """All of them, also those of the token and those that an operator set."""
+        """All labels, including those set by the token or by an operator."""
 
     def __init__(
         self,
@@ -169,7 +169,7 @@ Global___ChangeNameRequest: _TypeAlias = ChangeNameRequest  # noqa: Y015
 
 @_typing.final
 class ChangeNameResponse(_message.Message):
-    """Says that the node has the new name."""
+    """Confirms that the node was renamed."""
 
     DESCRIPTOR: _descriptor.Descriptor
 

@@ -26,7 +26,7 @@ if _version_not_supported:
 
 
 class MemberServiceStub(object):
-    """Takes changes that a worker makes to its own node.
+    """Lets a worker change its own node.
     """
 
     def __init__(self, channel):
@@ -48,24 +48,23 @@ class MemberServiceStub(object):
 
 
 class MemberServiceServicer(object):
-    """Takes changes that a worker makes to its own node.
+    """Lets a worker change its own node.
     """
 
     def ChangeLabels(self, request, context):
-        """Sets and removes labels of the node. Its token's bounds hold, as at the enrolment, also when the token has expired; a
-        revoked token allows nothing. A repeat changes nothing.
+        """Sets and removes the node's labels. The label restrictions of its token apply as at enrolment, even after the token
+        has expired; a revoked token allows no change. Idempotent.
 
-        Errors: PERMISSION_DENIED (a label outside the token's bounds; a removed node), UNAUTHENTICATED (certificate, key or
-        signature do not prove it), ABORTED (the nonce is not valid here: get another one), INVALID_ARGUMENT (a malformed
-        label, or too many).
+        Errors: PERMISSION_DENIED (the token does not allow a label, or the node was removed), UNAUTHENTICATED
+        (certificate, key or signature do not prove the identity), ABORTED (the nonce is not valid on this server: get a
+        new one), INVALID_ARGUMENT (a malformed label, or too many labels).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ChangeName(self, request, context):
-        """Changes the name of the node. A token allows every name, as at the enrolment; a revoked token allows none. A repeat
-        changes nothing.
+        """Renames the node. Any name is allowed, as at enrolment, unless the node's token was revoked. Idempotent.
 
         Errors: as ChangeLabels; INVALID_ARGUMENT for a malformed name.
         """
@@ -95,7 +94,7 @@ def add_MemberServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class MemberService(object):
-    """Takes changes that a worker makes to its own node.
+    """Lets a worker change its own node.
     """
 
     @staticmethod

@@ -27,49 +27,47 @@ GRPC_GENERATED_VERSION: str
 GRPC_VERSION: str
 
 class MemberServiceStub:
-    """Takes changes that a worker makes to its own node."""
+    """Lets a worker change its own node."""
 
     @_typing.overload
     def __new__(cls, channel: _grpc.Channel) -> _Self: ...
     @_typing.overload
     def __new__(cls, channel: _aio.Channel) -> MemberServiceAsyncStub: ...
     ChangeLabels: _grpc.UnaryUnaryMultiCallable[_member_pb2.ChangeLabelsRequest, _member_pb2.ChangeLabelsResponse]
-    """Sets and removes labels of the node. Its token's bounds hold, as at the enrolment, also when the token has expired; a
-    revoked token allows nothing. A repeat changes nothing.
+    """Sets and removes the node's labels. The label restrictions of its token apply as at enrolment, even after the token
+    has expired; a revoked token allows no change. Idempotent.
 
-    Errors: PERMISSION_DENIED (a label outside the token's bounds; a removed node), UNAUTHENTICATED (certificate, key or
-    signature do not prove it), ABORTED (the nonce is not valid here: get another one), INVALID_ARGUMENT (a malformed
-    label, or too many).
+    Errors: PERMISSION_DENIED (the token does not allow a label, or the node was removed), UNAUTHENTICATED
+    (certificate, key or signature do not prove the identity), ABORTED (the nonce is not valid on this server: get a
+    new one), INVALID_ARGUMENT (a malformed label, or too many labels).
     """
     ChangeName: _grpc.UnaryUnaryMultiCallable[_member_pb2.ChangeNameRequest, _member_pb2.ChangeNameResponse]
-    """Changes the name of the node. A token allows every name, as at the enrolment; a revoked token allows none. A repeat
-    changes nothing.
+    """Renames the node. Any name is allowed, as at enrolment, unless the node's token was revoked. Idempotent.
 
     Errors: as ChangeLabels; INVALID_ARGUMENT for a malformed name.
     """
 
 @_typing.type_check_only
 class MemberServiceAsyncStub(MemberServiceStub):
-    """Takes changes that a worker makes to its own node."""
+    """Lets a worker change its own node."""
 
     def __init__(self, channel: _aio.Channel) -> None: ...
     ChangeLabels: _aio.UnaryUnaryMultiCallable[_member_pb2.ChangeLabelsRequest, _member_pb2.ChangeLabelsResponse]  # type: ignore[assignment]
-    """Sets and removes labels of the node. Its token's bounds hold, as at the enrolment, also when the token has expired; a
-    revoked token allows nothing. A repeat changes nothing.
+    """Sets and removes the node's labels. The label restrictions of its token apply as at enrolment, even after the token
+    has expired; a revoked token allows no change. Idempotent.
 
-    Errors: PERMISSION_DENIED (a label outside the token's bounds; a removed node), UNAUTHENTICATED (certificate, key or
-    signature do not prove it), ABORTED (the nonce is not valid here: get another one), INVALID_ARGUMENT (a malformed
-    label, or too many).
+    Errors: PERMISSION_DENIED (the token does not allow a label, or the node was removed), UNAUTHENTICATED
+    (certificate, key or signature do not prove the identity), ABORTED (the nonce is not valid on this server: get a
+    new one), INVALID_ARGUMENT (a malformed label, or too many labels).
     """
     ChangeName: _aio.UnaryUnaryMultiCallable[_member_pb2.ChangeNameRequest, _member_pb2.ChangeNameResponse]  # type: ignore[assignment]
-    """Changes the name of the node. A token allows every name, as at the enrolment; a revoked token allows none. A repeat
-    changes nothing.
+    """Renames the node. Any name is allowed, as at enrolment, unless the node's token was revoked. Idempotent.
 
     Errors: as ChangeLabels; INVALID_ARGUMENT for a malformed name.
     """
 
 class MemberServiceServicer(metaclass=_abc_1.ABCMeta):
-    """Takes changes that a worker makes to its own node."""
+    """Lets a worker change its own node."""
 
     @_abc_1.abstractmethod
     def ChangeLabels(
@@ -77,12 +75,12 @@ class MemberServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _member_pb2.ChangeLabelsRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_member_pb2.ChangeLabelsResponse, _abc.Awaitable[_member_pb2.ChangeLabelsResponse]]:
-        """Sets and removes labels of the node. Its token's bounds hold, as at the enrolment, also when the token has expired; a
-        revoked token allows nothing. A repeat changes nothing.
+        """Sets and removes the node's labels. The label restrictions of its token apply as at enrolment, even after the token
+        has expired; a revoked token allows no change. Idempotent.
 
-        Errors: PERMISSION_DENIED (a label outside the token's bounds; a removed node), UNAUTHENTICATED (certificate, key or
-        signature do not prove it), ABORTED (the nonce is not valid here: get another one), INVALID_ARGUMENT (a malformed
-        label, or too many).
+        Errors: PERMISSION_DENIED (the token does not allow a label, or the node was removed), UNAUTHENTICATED
+        (certificate, key or signature do not prove the identity), ABORTED (the nonce is not valid on this server: get a
+        new one), INVALID_ARGUMENT (a malformed label, or too many labels).
         """
 
     @_abc_1.abstractmethod
@@ -91,8 +89,7 @@ class MemberServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _member_pb2.ChangeNameRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_member_pb2.ChangeNameResponse, _abc.Awaitable[_member_pb2.ChangeNameResponse]]:
-        """Changes the name of the node. A token allows every name, as at the enrolment; a revoked token allows none. A repeat
-        changes nothing.
+        """Renames the node. Any name is allowed, as at enrolment, unless the node's token was revoked. Idempotent.
 
         Errors: as ChangeLabels; INVALID_ARGUMENT for a malformed name.
         """

@@ -27,11 +27,11 @@ class _ReasonEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_Reason.ValueTy
     REASON_NODE_REMOVED: _Reason.ValueType  # 1
     """The node was removed from the cluster."""
     REASON_RATE_LIMITED: _Reason.ValueType  # 2
-    """More calls or reports than a limit allows."""
+    """Calls or reports exceed a rate limit."""
     REASON_STOPPING: _Reason.ValueType  # 3
-    """The server stops."""
+    """The server is shutting down."""
     REASON_NO_LEADER: _Reason.ValueType  # 4
-    """No server leads."""
+    """The cluster has no leader."""
     REASON_TOO_LARGE: _Reason.ValueType  # 5
     """A message is larger than its limit."""
     REASON_MALFORMED: _Reason.ValueType  # 6
@@ -39,11 +39,11 @@ class _ReasonEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_Reason.ValueTy
     REASON_CANNOT_SIGN: _Reason.ValueType  # 20
     """The server can't sign certificates now."""
     REASON_CERTIFICATE_TOO_OLD: _Reason.ValueType  # 21
-    """The certificate expired before the renewal window."""
+    """The certificate expired too long ago to be renewed."""
     REASON_CLOCK_SKEW: _Reason.ValueType  # 22
-    """The clocks of machine and cluster differ too much for the certificate to be valid."""
+    """The machine's clock differs too much from the cluster's for the certificate to be valid."""
     REASON_CSR_REFUSED: _Reason.ValueType  # 23
-    """The CSR is not as required."""
+    """The CSR does not meet the requirements."""
     REASON_INTERNAL: _Reason.ValueType  # 24
     """The server failed; its log has the cause."""
     REASON_INVALID: _Reason.ValueType  # 25
@@ -51,65 +51,65 @@ class _ReasonEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_Reason.ValueTy
     REASON_KEY_IN_USE: _Reason.ValueType  # 26
     """The key was used before."""
     REASON_LABEL_NOT_PERMITTED: _Reason.ValueType  # 27
-    """A label is outside the token's bounds."""
+    """The token does not allow a label."""
     REASON_LIMIT_REACHED: _Reason.ValueType  # 28
     """The cluster has reached one of its limits."""
     REASON_NONCE: _Reason.ValueType  # 29
-    """The nonce is not valid on this server, or no longer."""
+    """The nonce has expired or is not valid on this server."""
     REASON_NOT_LEADER: _Reason.ValueType  # 30
-    """This server does not lead."""
+    """This server is not the leader."""
     REASON_OUTCOME_UNKNOWN: _Reason.ValueType  # 31
     """It is not known whether the call was carried out."""
     REASON_OVERLOADED: _Reason.ValueType  # 32
-    """The server has too much to do."""
+    """The server is overloaded."""
     REASON_PROOF_REFUSED: _Reason.ValueType  # 33
     """Certificate, key and signature do not prove the identity."""
     REASON_SERVER_ID_TAKEN: _Reason.ValueType  # 34
-    """Another server has the id."""
+    """Another server already has this id."""
     REASON_SERVER_REMOVED: _Reason.ValueType  # 35
-    """A server with the id was removed."""
+    """The server with this id was removed."""
     REASON_TLS_VERSION: _Reason.ValueType  # 36
     """The connection is not TLS 1.3."""
     REASON_TOKEN_INVALID: _Reason.ValueType  # 37
-    """The token does not admit."""
+    """The token is not valid."""
     REASON_TOKEN_USED_UP: _Reason.ValueType  # 38
     """The token has no uses left."""
     REASON_WRONG_CLUSTER: _Reason.ValueType  # 39
-    """The token is of another cluster."""
+    """The token belongs to another cluster."""
     REASON_IDENTITY_COPIED: _Reason.ValueType  # 40
-    """The certificate was renewed before, with another key."""
+    """The certificate was already renewed with a different key."""
     REASON_AGE: _Reason.ValueType  # 60
-    """The connection has reached its age."""
+    """The connection has reached its maximum age."""
     REASON_CERTIFICATE_EXPIRED: _Reason.ValueType  # 61
-    """The validity of the connection's certificate is over."""
+    """The connection's certificate has expired."""
     REASON_FEATURE: _Reason.ValueType  # 62
     """The worker requires a feature that the server does not have."""
     REASON_FULL: _Reason.ValueType  # 63
-    """The server holds no more sessions."""
+    """The server has reached its session limit."""
     REASON_PROTOCOL: _Reason.ValueType  # 64
     """A report breaks the rules of the stream."""
     REASON_SUPERSEDED: _Reason.ValueType  # 65
     """Another process of the node took over."""
     REASON_TOO_MANY_CONNECTIONS: _Reason.ValueType  # 66
-    """The node has more connections than one node may have."""
+    """The node has exceeded the connection limit per node."""
     REASON_UNKNOWN_NODE: _Reason.ValueType  # 67
     """The cluster knows no node with the certificate's id."""
     REASON_WRONG_NODE_ID: _Reason.ValueType  # 68
-    """A report names another node than the certificate."""
+    """The node id in a report differs from the one in the certificate."""
     REASON_REPLACED: _Reason.ValueType  # 69
-    """Another session of the same process is counted in place of this one."""
+    """Another session of the same process has replaced this one."""
     REASON_NOT_GRANTED: _Reason.ValueType  # 80
     """The identity lacks a grant."""
     REASON_LOCK_HELD: _Reason.ValueType  # 81
     """Another holder has the lock."""
     REASON_REVISION_MISMATCH: _Reason.ValueType  # 82
-    """The key has another revision."""
+    """The key's revision is not the expected one."""
     REASON_BINDING_ENDED: _Reason.ValueType  # 83
-    """What a value was to be bound to has ended."""
+    """The lease or lock that a value was to be bound to has ended."""
     REASON_FEATURE_LEVEL_TOO_LOW: _Reason.ValueType  # 84
-    """Some server does not speak the call yet: the cluster is being upgraded."""
+    """Not all servers support the call yet: the cluster is being upgraded."""
     REASON_NOT_ASSIGNED: _Reason.ValueType  # 85
-    """The replica is not assigned to the caller, or its service does not name what was asked for."""
+    """The replica is not assigned to the caller, or its service does not declare the requested item."""
 
 class Reason(_Reason, metaclass=_ReasonEnumTypeWrapper):
     """The names of the reasons."""
@@ -119,11 +119,11 @@ REASON_UNSPECIFIED: Reason.ValueType  # 0
 REASON_NODE_REMOVED: Reason.ValueType  # 1
 """The node was removed from the cluster."""
 REASON_RATE_LIMITED: Reason.ValueType  # 2
-"""More calls or reports than a limit allows."""
+"""Calls or reports exceed a rate limit."""
 REASON_STOPPING: Reason.ValueType  # 3
-"""The server stops."""
+"""The server is shutting down."""
 REASON_NO_LEADER: Reason.ValueType  # 4
-"""No server leads."""
+"""The cluster has no leader."""
 REASON_TOO_LARGE: Reason.ValueType  # 5
 """A message is larger than its limit."""
 REASON_MALFORMED: Reason.ValueType  # 6
@@ -131,11 +131,11 @@ REASON_MALFORMED: Reason.ValueType  # 6
 REASON_CANNOT_SIGN: Reason.ValueType  # 20
 """The server can't sign certificates now."""
 REASON_CERTIFICATE_TOO_OLD: Reason.ValueType  # 21
-"""The certificate expired before the renewal window."""
+"""The certificate expired too long ago to be renewed."""
 REASON_CLOCK_SKEW: Reason.ValueType  # 22
-"""The clocks of machine and cluster differ too much for the certificate to be valid."""
+"""The machine's clock differs too much from the cluster's for the certificate to be valid."""
 REASON_CSR_REFUSED: Reason.ValueType  # 23
-"""The CSR is not as required."""
+"""The CSR does not meet the requirements."""
 REASON_INTERNAL: Reason.ValueType  # 24
 """The server failed; its log has the cause."""
 REASON_INVALID: Reason.ValueType  # 25
@@ -143,63 +143,63 @@ REASON_INVALID: Reason.ValueType  # 25
 REASON_KEY_IN_USE: Reason.ValueType  # 26
 """The key was used before."""
 REASON_LABEL_NOT_PERMITTED: Reason.ValueType  # 27
-"""A label is outside the token's bounds."""
+"""The token does not allow a label."""
 REASON_LIMIT_REACHED: Reason.ValueType  # 28
 """The cluster has reached one of its limits."""
 REASON_NONCE: Reason.ValueType  # 29
-"""The nonce is not valid on this server, or no longer."""
+"""The nonce has expired or is not valid on this server."""
 REASON_NOT_LEADER: Reason.ValueType  # 30
-"""This server does not lead."""
+"""This server is not the leader."""
 REASON_OUTCOME_UNKNOWN: Reason.ValueType  # 31
 """It is not known whether the call was carried out."""
 REASON_OVERLOADED: Reason.ValueType  # 32
-"""The server has too much to do."""
+"""The server is overloaded."""
 REASON_PROOF_REFUSED: Reason.ValueType  # 33
 """Certificate, key and signature do not prove the identity."""
 REASON_SERVER_ID_TAKEN: Reason.ValueType  # 34
-"""Another server has the id."""
+"""Another server already has this id."""
 REASON_SERVER_REMOVED: Reason.ValueType  # 35
-"""A server with the id was removed."""
+"""The server with this id was removed."""
 REASON_TLS_VERSION: Reason.ValueType  # 36
 """The connection is not TLS 1.3."""
 REASON_TOKEN_INVALID: Reason.ValueType  # 37
-"""The token does not admit."""
+"""The token is not valid."""
 REASON_TOKEN_USED_UP: Reason.ValueType  # 38
 """The token has no uses left."""
 REASON_WRONG_CLUSTER: Reason.ValueType  # 39
-"""The token is of another cluster."""
+"""The token belongs to another cluster."""
 REASON_IDENTITY_COPIED: Reason.ValueType  # 40
-"""The certificate was renewed before, with another key."""
+"""The certificate was already renewed with a different key."""
 REASON_AGE: Reason.ValueType  # 60
-"""The connection has reached its age."""
+"""The connection has reached its maximum age."""
 REASON_CERTIFICATE_EXPIRED: Reason.ValueType  # 61
-"""The validity of the connection's certificate is over."""
+"""The connection's certificate has expired."""
 REASON_FEATURE: Reason.ValueType  # 62
 """The worker requires a feature that the server does not have."""
 REASON_FULL: Reason.ValueType  # 63
-"""The server holds no more sessions."""
+"""The server has reached its session limit."""
 REASON_PROTOCOL: Reason.ValueType  # 64
 """A report breaks the rules of the stream."""
 REASON_SUPERSEDED: Reason.ValueType  # 65
 """Another process of the node took over."""
 REASON_TOO_MANY_CONNECTIONS: Reason.ValueType  # 66
-"""The node has more connections than one node may have."""
+"""The node has exceeded the connection limit per node."""
 REASON_UNKNOWN_NODE: Reason.ValueType  # 67
 """The cluster knows no node with the certificate's id."""
 REASON_WRONG_NODE_ID: Reason.ValueType  # 68
-"""A report names another node than the certificate."""
+"""The node id in a report differs from the one in the certificate."""
 REASON_REPLACED: Reason.ValueType  # 69
-"""Another session of the same process is counted in place of this one."""
+"""Another session of the same process has replaced this one."""
 REASON_NOT_GRANTED: Reason.ValueType  # 80
 """The identity lacks a grant."""
 REASON_LOCK_HELD: Reason.ValueType  # 81
 """Another holder has the lock."""
 REASON_REVISION_MISMATCH: Reason.ValueType  # 82
-"""The key has another revision."""
+"""The key's revision is not the expected one."""
 REASON_BINDING_ENDED: Reason.ValueType  # 83
-"""What a value was to be bound to has ended."""
+"""The lease or lock that a value was to be bound to has ended."""
 REASON_FEATURE_LEVEL_TOO_LOW: Reason.ValueType  # 84
-"""Some server does not speak the call yet: the cluster is being upgraded."""
+"""Not all servers support the call yet: the cluster is being upgraded."""
 REASON_NOT_ASSIGNED: Reason.ValueType  # 85
-"""The replica is not assigned to the caller, or its service does not name what was asked for."""
+"""The replica is not assigned to the caller, or its service does not declare the requested item."""
 Global___Reason: _TypeAlias = Reason  # noqa: Y015
