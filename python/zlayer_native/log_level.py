@@ -16,8 +16,8 @@ LEVELS = ("debug", "info", "warning", "error")
 #: Words for one module.
 MODULE_LEVELS = ("trace", *LEVELS, "off")
 EXPECTED = (
-    f"one of {', '.join(LEVELS)}, or a list such as info,zlayer_raft=debug of it and of modules"
-    f" with one of {', '.join(MODULE_LEVELS)}"
+    f"one of {', '.join(LEVELS)}, optionally with levels per module"
+    f" ({', '.join(MODULE_LEVELS)}), such as info,zlayer_raft=debug"
 )
 
 #: Modules of a list. Chosen: a person writes some.
