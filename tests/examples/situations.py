@@ -45,7 +45,7 @@ def _place(server: int) -> str:
 
 
 def _voters(count: int) -> str:
-    return f"zlayerd status | grep '{count} of {count} answer'"
+    return f"zlayerd status | grep '{count} of {count} reachable'"
 
 
 def _join(server: int) -> list[str]:

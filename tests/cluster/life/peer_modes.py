@@ -206,7 +206,10 @@ class Raft(_WithKeysFile):
         for node in self.listed().values():
             if node["id"] != first.id:
                 remove = guide.quote("zlayerd node remove ID --yes")
-                first.run(remove.replace("ID", str(node["id"])))
+                done = first.attempt(remove.replace("ID", str(node["id"])))
+                # The server itself removes a node without a singleton, and may be first.
+                assert done.returncode == 0 or "there is no node" in done.stderr, done.stderr
+        assert list(self.listed()) == [first.name]
         self.settle()
         guide.quote("continue with 101 and 102")
         others = [self.machines[number] for number in (1, 2, 3) if number != first.number]
