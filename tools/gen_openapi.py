@@ -16,6 +16,7 @@ from unittest.mock import Mock
 from openapi_schemas import Schemas, prose
 
 # isort: split
+from zlayer_native._bridge.limits import KEY_BYTES_MAX
 from zlayer_native.api import ApiOptions, Scope, create_app
 from zlayer_native.api.consistency import HEADER, Consistency
 from zlayer_native.api.document import PATH
@@ -52,8 +53,8 @@ _IN_PATHS: dict[str, dict[str, Any]] = {
     "version": {"type": "integer", "minimum": 1, "exclusiveMaximum": 2**63},
     "jti": {"type": "string", "pattern": "^[0-9a-f]{32}$"},
     "sha256": {"type": "string", "pattern": "^[0-9a-f]{64}$"},
-    "key": {"type": "string", "minLength": 1, "maxLength": 256},
-    "lock": {"type": "string", "minLength": 1, "maxLength": 256},
+    "key": {"type": "string", "minLength": 1, "maxLength": KEY_BYTES_MAX},
+    "lock": {"type": "string", "minLength": 1, "maxLength": KEY_BYTES_MAX},
     "name": {"type": "string", "pattern": f"^{NAME_PATTERN}$"},
 }
 

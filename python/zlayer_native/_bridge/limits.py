@@ -4,6 +4,9 @@ from zlayer_native._native import limits
 
 _LIMITS = dict(limits())
 
+#: Most bytes of a key, or of a lock's name.
+KEY_BYTES_MAX = _LIMITS["key_bytes_max"]
+
 #: Most bytes of a value.
 VALUE_BYTES_MAX = _LIMITS["value_bytes_max"]
 

@@ -192,3 +192,23 @@ async def test_a_stopped_core_is_said_and_nothing_hangs(running: Running) -> Non
         assert response.headers["retry-after"] == "1"
         # What is known can still be read.
         assert len((await running.get(TOKENS))["items"]) == 1
+
+
+async def test_values_have_the_documented_fields(running: Running) -> None:
+    await running.client.put("/api/v1/values/conf", json={"value": "eWVz"})
+    value = await running.get("/api/v1/values/conf")
+    assert value["changed_ms"] > 0
+    assert (await running.get("/api/v1/values"))["items"] == [value]
+
+
+async def test_a_lock_name_that_is_too_long_is_refused_by_every_method(running: Running) -> None:
+    client, longest = running.client, "/api/v1/locks/" + "a" * 256
+    for refused in (
+        await client.post(f"{longest}a", json={"holder": "0" * 32}),
+        await client.put(f"{longest}a", json={"fence": 1}),
+        await client.delete(f"{longest}a?fence=1"),
+    ):
+        problem(refused, 400)
+    fence = (await client.post(longest, json={"holder": "0" * 32})).json()["fence"]
+    assert (await client.put(longest, json={"fence": fence})).json()["claim"] == "held"
+    assert (await client.delete(f"{longest}?fence={fence}")).json()["claim"] == "gone"

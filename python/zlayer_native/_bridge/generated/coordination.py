@@ -64,6 +64,8 @@ class ValueDocument(TypedDict):
     """The value in Base64."""
     revision: int
     created_revision: int
+    changed_ms: NotRequired[int]
+    """Time of the last write, in Unix milliseconds."""
 
 
 class BindingLockFields(TypedDict):

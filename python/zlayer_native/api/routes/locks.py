@@ -13,6 +13,7 @@ from starlette.requests import Request
 from zlayer_native._bridge.generated.commands import AcquireLock
 from zlayer_native._bridge.generated.coordination import HeldLock
 from zlayer_native._bridge.generated.views import LocksPage
+from zlayer_native._bridge.limits import KEY_BYTES_MAX
 from zlayer_native._bridge.server import Server
 from zlayer_native.api import fields, parsing
 from zlayer_native.api.answers import Json
@@ -93,7 +94,7 @@ class Locks:
 
         For a queued caller, the response can wait until the lock is acquired.
         """
-        lock: HeldLock = {"name": request.path_params["lock"], "fence": body.fence}
+        lock: HeldLock = {"name": _name(request), "fence": body.fence}
         renewed = await self._core.admin_request({"renew_locks": {"items": [lock]}})
         if renewed["gone"]:
             return Json({"name": lock["name"], "fence": 0, "claim": "gone"})
@@ -102,7 +103,19 @@ class Locks:
 
     async def release(self, request: Request, query: FenceParameters) -> Json[LockClaim]:
         """Release a lock or leave its queue. Repeating the request is not an error."""
-        name = request.path_params["lock"]
+        name = _name(request)
         lock: HeldLock = {"name": name, "fence": query.fence}
         await self._core.propose({"type": "release_locks", "items": [lock]})
         return Json({"name": name, "fence": 0, "claim": "gone"})
+
+
+def _name(request: Request) -> str:
+    """Return the lock's name. The core checks it only when the lock is acquired.
+
+    Raises:
+        Problem: it is too long.
+    """
+    name: str = request.path_params["lock"]
+    if len(name.encode()) > KEY_BYTES_MAX:
+        raise parsing.invalid_field("name", f"expected at most {KEY_BYTES_MAX} bytes")
+    return name

@@ -42,9 +42,10 @@ pub const STREAM_PART_BYTES: usize = REQUEST_BYTES_MAX / 2;
 pub const PAGE_BYTES: usize = 1 << 20;
 
 /// Return the limits that code outside of Rust goes by.
-pub fn limits_by_name() -> [(&'static str, usize); 4] {
+pub fn limits_by_name() -> [(&'static str, usize); 5] {
     [
         ("answer_bytes_max", ANSWER_BYTES_MAX),
+        ("key_bytes_max", KEY_BYTES_MAX),
         ("transaction_bytes_max", TRANSACTION_BYTES_MAX),
         ("value_bytes_max", VALUE_BYTES_MAX),
         ("request_bytes_max", REQUEST_BYTES_MAX),

@@ -21,6 +21,9 @@ pub(crate) struct ValueDocument {
     pub(crate) value: zlayer_core::record::Value,
     pub(crate) revision: u64,
     pub(crate) created_revision: u64,
+    /// Time of the last write, in Unix milliseconds.
+    #[serde(default, skip_serializing_if = "Option::is_none")] // gRPC does not carry it.
+    pub(crate) changed_ms: Option<u64>,
 }
 
 /// A change of a key.
