@@ -235,6 +235,12 @@ async def test_a_job_has_no_versions_among_the_services(running: Running) -> Non
     assert problem(missing, 404) == "version_not_found"
 
 
+async def test_no_event_is_before_revision_0_also_when_asked_again(running: Running) -> None:
+    await enrol(running, 1)
+    for _ in range(2):
+        assert await running.get(f"{BASE}/events", before=0) == {"items": [], "next_before": None}
+
+
 async def test_events_are_searched_backwards_in_bounded_steps(
     running: Running, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -74,7 +74,7 @@ class DashboardEvents:
 
     async def index(self, request: Request, query: EventSearch) -> Json[EventsFound]:
         """Search the event log, newest first. One request scans at most 10,000 events."""
-        newest = min(parse(self._core.events(0, 1))["revision"], query.before - 1)
+        newest = min(parse(self._core.events(0, 1))["revision"], max(query.before - 1, 0))
         revision, page = self._kept.pop(request.url.query, (0, None))
         if page is None or not 0 <= newest - revision <= _BATCH:
             page = await self._search(query, newest + 1)
