@@ -5,11 +5,11 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use zlayer_core::command::Command;
 use zlayer_core::desired::{DesiredState, ItemKey, Lineage};
-use zlayer_raft::{pack_command, unpack_command};
+use zlayer_raft::{MembershipError, ProposeError, pack_command, unpack_command};
 
 use crate::options::MemberOptions;
 use crate::peers::COMMAND_LIMIT;
-use crate::requests::{AdminRequest, WorkerReportsRequest};
+use crate::requests::{AdminError, AdminRequest, AdminResponse, WorkerReportsRequest};
 
 /// Time limit for the leader's answer to an admin request: a new server may have to get the whole log first.
 const ADMIN_LIMIT: Duration = Duration::from_secs(70);
@@ -178,6 +178,22 @@ fn is_idempotent(command: &Command) -> bool {
     }
 }
 
+/// Decode another server's answer.
+///
+/// # Errors
+/// Why it is unknown whether the request was carried out. That includes a server that stopped meanwhile: passed on, its error
+/// would say that this server has stopped.
+pub(super) fn decode_answer(bytes: &[u8]) -> Result<Result<AdminResponse, AdminError>, String> {
+    match serde_json::from_slice(bytes) {
+        Ok(Err(
+            error @ (AdminError::Log(ProposeError::Stopped { .. })
+            | AdminError::Members(MembershipError::Stopped { .. })),
+        )) => Err(error.to_string()),
+        Ok(answer) => Ok(answer),
+        Err(error) => Err(format!("the answer can't be read: {error}")),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)] // A test fails by panicking.
@@ -186,6 +202,18 @@ mod tests {
 
     fn batch(writes: Vec<Command>) -> Command {
         Command::Batch { writes }
+    }
+
+    #[test]
+    fn the_stop_of_another_server_leaves_the_outcome_unknown() {
+        let decoded = |error: ProposeError| {
+            decode_answer(
+                &serde_json::to_vec(&Err::<AdminResponse, _>(AdminError::Log(error))).unwrap(),
+            )
+        };
+        assert!(decoded(ProposeError::stopped(&"shut down")).unwrap_err().ends_with("shut down"));
+        let refused = decoded(ProposeError::NoLeader);
+        assert!(matches!(refused, Ok(Err(AdminError::Log(ProposeError::NoLeader)))));
     }
 
     #[test]

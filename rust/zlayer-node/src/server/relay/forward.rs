@@ -22,7 +22,7 @@ use crate::options::MemberOptions;
 use crate::peers::PeerTransport;
 use crate::requests::{AdminError, AdminRequest, AdminResponse};
 use crate::server::admin::state::Admin;
-use crate::server::control_request::{ANNOUNCE_LIMIT, ControlRequest};
+use crate::server::control_request::{ANNOUNCE_LIMIT, ControlRequest, decode_answer};
 
 /// Time to wait for a leader. Chosen: several elections, and less than a user waits.
 const LEADER_WAIT: Duration = Duration::from_secs(5);
@@ -308,14 +308,9 @@ impl Forwarder {
             Ok(Err(error)) => return Forwarded::Lost(error.to_string()),
             Err(_) => return Forwarded::Lost(format!("server {leader} did not answer in time")),
         };
-        match serde_json::from_slice(&answer) {
-            // The other server stopped, and may have carried out the request; this server goes on.
-            Ok(Err(
-                error @ (AdminError::Log(ProposeError::Stopped { .. })
-                | AdminError::Members(MembershipError::Stopped { .. })),
-            )) => Forwarded::Lost(format!("server {leader}: {error}")),
+        match decode_answer(&answer) {
             Ok(result) => Forwarded::Answered(result),
-            Err(error) => Forwarded::Lost(format!("the answer can't be read: {error}")),
+            Err(why) => Forwarded::Lost(format!("server {leader}: {why}")),
         }
     }
 }

@@ -15,7 +15,7 @@ use super::cluster::StaticCluster;
 use super::desired;
 use crate::requests::{AdminError, AdminResponse};
 use crate::server::common::Common;
-use crate::server::control_request::ControlRequest;
+use crate::server::control_request::{ControlRequest, decode_answer};
 
 /// Time limit for a node to take over desired state. Chosen: a slow disk; who is later gets it with the next probe.
 const COPY_LIMIT: Duration = Duration::from_secs(2);
@@ -135,8 +135,9 @@ impl StaticCluster {
         };
         let target = Target { id, addr: peer.api_addr.clone() };
         match timeout(limit, transport.forward(&target, body)).await {
-            Ok(Ok(answer)) => serde_json::from_slice(&answer)
-                .unwrap_or_else(|error| unknown(format!("node {id}: {error}"))),
+            Ok(Ok(answer)) => {
+                decode_answer(&answer).unwrap_or_else(|why| unknown(format!("node {id}: {why}")))
+            }
             // It was certainly not carried out.
             Ok(Err(TransportError::Unreachable(_))) => Err(ProposeError::NoLeader.into()),
             Ok(Err(error)) => unknown(format!("node {id}: {error}")),
