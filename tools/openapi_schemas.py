@@ -92,8 +92,8 @@ def _fields(cls: type) -> dict[str, str]:
 
 
 def prose(documented: object) -> str:
-    """Return the docstring with each paragraph in one line."""
-    paragraphs = (inspect.getdoc(documented) or "").split("\n\n")
+    """Return the object's own docstring, with each paragraph in one line."""
+    paragraphs = inspect.cleandoc(documented.__doc__ or "").split("\n\n")
     return "\n\n".join(" ".join(text.split()) for text in paragraphs)
 
 

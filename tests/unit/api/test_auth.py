@@ -193,7 +193,13 @@ async def test_a_route_wants_its_scope_and_no_more(
 ) -> None:
     api.core.node_views[1000] = node_view(1000, "w1")
     api.core.token_views[JTI] = token_view(JTI)
-    api.core.values["key"] = {"key": "key", "value": "", "revision": 7, "created_revision": 7}
+    api.core.values["key"] = {
+        "key": "key",
+        "value": "",
+        "revision": 7,
+        "created_revision": 7,
+        "changed_ms": 1,
+    }
     for scope in Scope:
         api.core.services.add("web")
         api.core.proposed.clear()

@@ -51,7 +51,13 @@ async def test_the_last_page_links_to_none(api: Api, path: str) -> None:
 
 async def test_every_value_is_reached_by_the_links(api: Api) -> None:
     for key in ("a", "b&c"):
-        api.core.values[key] = {"key": key, "value": "", "revision": 7, "created_revision": 7}
+        api.core.values[key] = {
+            "key": key,
+            "value": "",
+            "revision": 7,
+            "created_revision": 7,
+            "changed_ms": 1,
+        }
     first = await api.call("GET", "/api/v1/values?prefix=", Scope.OPERATE)
     assert first.links["next"]["url"] == "/api/v1/values?prefix=&after=b%26c"
 

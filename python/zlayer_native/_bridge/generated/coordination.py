@@ -56,18 +56,6 @@ class BindingNode(TypedDict):
     node: int
 
 
-class ValueDocument(TypedDict):
-    """A key and its value."""
-
-    key: str
-    value: str
-    """The value in Base64."""
-    revision: int
-    created_revision: int
-    changed_ms: NotRequired[int]
-    """Time of the last write, in Unix milliseconds."""
-
-
 class BindingLockFields(TypedDict):
     name: str
     """Name of the lock."""
@@ -81,6 +69,41 @@ class LockTurn(TypedDict):
     claim: Claim
 
 
+class BindingLock(TypedDict):
+    """A lock that is held."""
+
+    lock: BindingLockFields
+
+
+Binding: TypeAlias = BindingNode | BindingLock
+"""What a value is bound to: it is deleted by the entry that ends this."""
+
+
+class ValueDocument(TypedDict):
+    """A key and its value."""
+
+    key: str
+    value: str
+    """The value in Base64."""
+    revision: int
+    created_revision: int
+    changed_ms: int
+    """Time of the last write, in Unix milliseconds."""
+    binding: NotRequired[Binding]
+    """The value is deleted when this ends. Absent for a value that is not bound."""
+
+
+class Write(TypedDict):
+    """One change of a transaction."""
+
+    key: str
+    """The key."""
+    value: NotRequired[str | None]
+    """The value; none deletes the key."""
+    binding: NotRequired[Binding | None]
+    """Delete the value when this ends."""
+
+
 class ValueChange(TypedDict):
     """A change of a key."""
 
@@ -88,12 +111,6 @@ class ValueChange(TypedDict):
     revision: int
     value: ValueDocument | None
     """None: the key was deleted."""
-
-
-class BindingLock(TypedDict):
-    """A lock that is held."""
-
-    lock: BindingLockFields
 
 
 class ValuesNews(TypedDict):
@@ -109,18 +126,3 @@ class ValuesNews(TypedDict):
     """The next part goes on with this one."""
     mark: int
     """Checksum of the watched values at `revision`; 0 with `more`."""
-
-
-Binding: TypeAlias = BindingNode | BindingLock
-"""What a value is bound to: it is deleted by the entry that ends this."""
-
-
-class Write(TypedDict):
-    """One change of a transaction."""
-
-    key: str
-    """The key."""
-    value: NotRequired[str | None]
-    """The value; none deletes the key."""
-    binding: NotRequired[Binding | None]
-    """Delete the value when this ends."""

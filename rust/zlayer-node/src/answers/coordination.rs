@@ -11,7 +11,7 @@ use super::page::Page;
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct ValuesPage(pub(crate) Page<ValueRecord>);
 
-// The fields of a `ValueRecord` that the HTTP API promises.
+// A `ValueRecord`, as the HTTP API documents it.
 /// A key and its value.
 #[cfg(feature = "schema")]
 #[derive(Serialize, schemars::JsonSchema)]
@@ -22,8 +22,10 @@ pub(crate) struct ValueDocument {
     pub(crate) revision: u64,
     pub(crate) created_revision: u64,
     /// Time of the last write, in Unix milliseconds.
-    #[serde(default, skip_serializing_if = "Option::is_none")] // gRPC does not carry it.
-    pub(crate) changed_ms: Option<u64>,
+    pub(crate) changed_ms: u64,
+    /// The value is deleted when this ends. Absent for a value that is not bound.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) binding: Option<zlayer_core::record::Binding>,
 }
 
 /// A change of a key.
