@@ -166,14 +166,15 @@ async def test_a_body_is_cancelled_when_its_lock_is_lost(voting: list[Cluster]) 
     cluster = voting[-1]
 
     async def lose_it() -> None:
-        async with cluster.lock("a", ttl=1) as lock:
+        # The next renewal finds it gone. A short TTL could run out first, on a slow disk.
+        async with cluster.lock("a", ttl=9) as lock:
             await _take_away(cluster, "a", lock.fence)
             await asyncio.sleep(PATIENCE)
 
     with pytest.raises(LockLost, match="the cluster released it"):
         await lose_it()
     # The task itself goes on: only the body was cancelled.
-    async with asyncio.timeout(PATIENCE), cluster.lock("a", ttl=1):
+    async with asyncio.timeout(PATIENCE), cluster.lock("a", ttl=30):
         pass
     # What the body raises says more than the loss.
     with pytest.raises(ZeroDivisionError):
@@ -292,5 +293,5 @@ async def _take_away(cluster: Cluster, name: str, fence: int) -> None:
 
 
 async def _failing(cluster: Cluster) -> None:
-    async with cluster.lock("a", ttl=1):
+    async with cluster.lock("a", ttl=30):
         raise ZeroDivisionError

@@ -226,7 +226,7 @@ async def test_a_holder_that_is_killed_is_followed_within_its_ttl(
     async with zl.Client(**client()) as next_one:
         holder.kill()
         began = time.monotonic()
-        async with next_one.lock("holder", ttl=2) as lock:
+        async with next_one.lock("holder", ttl=30) as lock:
             assert lock.fence > fence
             assert time.monotonic() - began < 5
         while await next_one.values.get("holders/a") is not None:
@@ -239,7 +239,7 @@ async def test_a_holder_that_was_paused_learns_that_it_lost_the_lock(
 ) -> None:
     async with zl.Client(**client()) as next_one:
         holder.popen.send_signal(signal.SIGSTOP)
-        async with next_one.lock("holder", ttl=2):
+        async with next_one.lock("holder", ttl=30):
             holder.popen.send_signal(signal.SIGCONT)
             eventually(lambda: "lost" in holder.text(), within=20, what="it learns of the loss")
 
