@@ -9,10 +9,11 @@ from typing import TYPE_CHECKING
 
 from zlayer_native.api_client.client import Api, is_passing
 from zlayer_native.errors import ApiError
+from zlayer_native.process import text
 from zlayer_native.process.exits import UNKNOWN_CODE
 
 if TYPE_CHECKING:
-    from zlayer_native.services.packing import Packed
+    from zlayer_native.services.packing import Contents, Packed
 
 ARTIFACTS = "/api/v1/artifacts"
 #: Tries of an upload that breaks off, and seconds between two. Chosen: they outlast an election.
@@ -34,6 +35,23 @@ class _Body:
             yield chunk
             sent += len(chunk)
             self.on_progress(sent)
+
+
+def admit(api: Api, contents: Contents) -> None:
+    """Ask whether the servers take an artifact of this size.
+
+    Raises:
+        ApiError: it is too large, or no server answers. Other faults are left to the upload.
+    """
+    from zlayer_native.services.packing import NO_SHA256
+
+    try:
+        api.post(f"{ARTIFACTS}/{NO_SHA256}/offer", {"size": contents.size})
+    except ApiError as error:
+        if error.code == "artifact_too_large":
+            error.args = (f"{error}; {contents.largest(text.size)}",)
+        if error.code in ("artifact_too_large", ""):
+            raise
 
 
 def upload(api: Api, packed: Packed, on_progress: Callable[[int], None]) -> bool:

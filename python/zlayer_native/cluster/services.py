@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from zlayer_native._bridge.generated.services import ServiceView as ServiceDocument
 from zlayer_native._bridge.server import Server
@@ -22,7 +22,8 @@ from zlayer_native.cluster.service_model import (
 )
 from zlayer_native.cluster.service_output import OutputLine, read_lines
 from zlayer_native.cluster.service_watch import ServiceState, follow_services, services_of_core
-from zlayer_native.errors import ConfigError
+from zlayer_native.errors import ArtifactError, ConfigError
+from zlayer_native.log import get_logger
 from zlayer_native.operations.artifacts import ArtifactOperations
 from zlayer_native.operations.services import ServiceOperations
 from zlayer_native.services import Service
@@ -30,7 +31,12 @@ from zlayer_native.services.local_files import resolve
 from zlayer_native.services.reading import read_declared
 from zlayer_native.services.workload import W, Workload
 
+if TYPE_CHECKING:
+    from zlayer_native.services.packing import Contents
+
 _PAGE = 500
+
+_log = get_logger(__name__)
 
 
 @public
@@ -58,7 +64,7 @@ class ClusterServices(ProcessBound):
         """Create a service, or roll out changes to it. Use `wait` to wait for the rollout.
 
         A local `artifact` is packed and uploaded first. Its path is relative to the service file,
-        or else to the working directory.
+        or else to the working directory. Warnings about its files are logged, and are in `notes`.
 
         Args:
             service: a `Service`, its equivalent as plain data, or the path of a file with one
@@ -72,9 +78,10 @@ class ClusterServices(ProcessBound):
             RevisionMismatch: the service has a different revision.
             ArtifactError: its artifact could not be stored on a majority of the servers.
         """
-        declared = await prepared(self._core, Service, service, upload=not dry_run)
+        declared, warnings = await prepared(self._core, Service, service, upload=not dry_run)
         change = ServiceOperations(self._core, owner(), declared.name, dry_run, if_revision)
-        return ServiceChange.of(await change.apply(declared))
+        answer = await change.apply(declared)
+        return ServiceChange.of({**answer, "notes": [*warnings, *answer["notes"]]})
 
     async def scale(
         self, name: str, replicas: int | None = None, *, by: int | None = None
@@ -260,14 +267,38 @@ async def prepared(
     given: W | Mapping[str, Any] | str | os.PathLike[str],
     *,
     upload: bool,
-) -> W:
-    """Return a service or job with its local files read and, with `upload`, its artifact stored."""
-    declared, packed = await asyncio.to_thread(lambda: resolve(_declared(model, given)))
-    if packed is not None and upload:
+) -> tuple[W, Sequence[str]]:
+    """Return a service or job with its local files read, and the warnings about its artifact.
+
+    With `upload`, the artifact is stored.
+    """
+    loop = asyncio.get_running_loop()
+
+    def admit(contents: Contents) -> None:
+        asyncio.run_coroutine_threadsafe(_admit(core, contents), loop).result()
+
+    declared, packed = await asyncio.to_thread(lambda: resolve(_declared(model, given), admit))
+    if packed is None:
+        return declared, ()
+    for warning in packed.warnings:
+        _log.warning(warning, **{model.noun: declared.name})
+    if upload:
         artifact = ArtifactOperations(core, packed.sha256)
         if not await artifact.offer(packed.size):
             await artifact.store(packed.size, _read_in_thread(packed.chunks()))
-    return declared
+    return declared, packed.warnings
+
+
+async def _admit(core: Server, contents: Contents) -> None:
+    """Raise if an artifact is too large. Other faults are left to the upload."""
+    from zlayer_native.services.packing import NO_SHA256
+
+    try:
+        await ArtifactOperations(core, NO_SHA256).offer(contents.size)
+    except ArtifactError as error:
+        if error.reason == "too_large":
+            largest = contents.largest("{} bytes".format)
+            raise ArtifactError(f"{error}; {largest}", reason=error.reason) from None
 
 
 def _declared(model: type[W], given: W | Mapping[str, Any] | str | os.PathLike[str]) -> W:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import os
 from collections import deque
 from collections.abc import Mapping
@@ -13,6 +14,7 @@ from zlayer_native.api_client.paths import SERVICES
 from zlayer_native.cluster.service_model import ServiceView
 from zlayer_native.config.labels import is_name
 from zlayer_native.errors import ApiError, RolloutFailed, RolloutTimeout, ServiceNotFound
+from zlayer_native.log import get_logger
 from zlayer_native.pytest_plugin.daemons import Daemons
 from zlayer_native.services import Service, parse_service, read_services, rollout, to_spec
 from zlayer_native.services.lines import OutputLines
@@ -29,9 +31,13 @@ def apply(
         services = [parse_service(given)]
     else:
         services = read_services(os.fspath(given))
-    for service, packed in [resolve(one) for one in services]:
+    with daemons.api() as api:
+        resolved = [resolve(one, functools.partial(artifacts.admit, api)) for one in services]
+    for service, packed in resolved:
         with daemons.api() as api:
             if packed is not None:
+                for warning in packed.warnings:
+                    get_logger(__name__).warning(warning, service=service.name)
                 artifacts.upload(api, packed, lambda _: None)
             declared = service.model_dump(mode="json", exclude_unset=True)
             version = api.put(f"{SERVICES}/{service.name}", declared)["version"]

@@ -1,85 +1,190 @@
-"""Which files of a folder are left out of its artifact."""
+"""The patterns of an ignore file, with git's meaning; the tests compare the two.
+
+Libraries for this differ from git, and take exponential time for some patterns, as older versions
+of git do. Here a wildcard is never tried again once the text after it has matched.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-from dataclasses import dataclass
+import contextlib
+import functools
+import itertools
+import os
+import re
+from collections.abc import Callable, Sequence
 from pathlib import Path
-
-from pathspec import GitIgnoreSpec, PathSpec
 
 from zlayer_native.errors import ConfigError
 
-#: Left out unless an ignore file says otherwise: they only make sense on the machine they are on.
-_DEFAULTS = (".git", ".venv/", "__pycache__/")
-#: Bytes of an ignore file. Chosen: a hundred times a large one.
-_BYTES_MAX = 1 << 20
+#: Bytes of an ignore file, a hundred times a large one; and of a pattern, as of the longest path.
+_BYTES_MAX, _LINE_BYTES_MAX = 1 << 20, 4096
+#: In brackets: a class, or a character that may begin a range.
+_MEMBER = r"\[:([^\]]*):\]|(\\.|[^\\])(?:-(\\.|[^\]\\]))?"
+_TOKEN = re.compile(rf"\*+|\[[!^]?+(?>{_MEMBER})(?:(?!\])(?>{_MEMBER}))*+\]|\\?.")
+_CLASSES = {
+    **{"alnum": "0-9A-Za-z", "alpha": "A-Za-z", "blank": r" \t", "cntrl": r"\0-\x1f\x7f"},
+    **{"digit": "0-9", "graph": "!-~", "lower": "a-z", "print": " -~", "punct": r"!-/:-@\[-`{-~"},
+    **{"space": r" \t\n\r", "upper": "A-Z", "xdigit": "0-9A-Fa-f"},
+}
+_NEVER, _ANY_FOLDERS = "(?!)", "**"
 
 
-class _Patterns:
-    """The lines of one ignore file in `folder`."""
+class Patterns:
+    """The lines of one ignore file. Paths are absolute, and a folder's ends with a slash.
 
-    def __init__(self, folder: Path, lines: Iterable[str]) -> None:
-        self._prefix = str(folder).rstrip("/") + "/"
-        # `a/**` is about the contents of `a`, but pathspec would match the folder itself.
-        exact = (line + "/*" * line.endswith("/**") for line in lines)
-        self._of_files = GitIgnoreSpec.from_lines(exact)
-        # For a folder the last match counts; `GitIgnoreSpec` prefers patterns that match files.
-        self._of_folders = PathSpec(self._of_files.patterns)
+    Args:
+        folder: that the patterns are relative to.
+        content: of the file.
+        ignores_case: as git's `core.ignoreCase`.
+    """
 
-    def verdict(self, path: Path, is_folder: bool) -> bool | None:
-        """Whether a path is left out; None if no line is about it."""
-        relative = str(path).removeprefix(self._prefix)
-        if is_folder:
-            return self._of_folders.check_file(f"{relative}/").include
-        return self._of_files.check_file(relative).include
+    def __init__(self, folder: str, content: bytes, *, ignores_case: bool = False) -> None:
+        self._folder = folder
+        self._flags = re.DOTALL | (re.IGNORECASE if ignores_case else 0)
+        # git compares bytes. The last line that matches decides, so it comes first.
+        lines = (
+            line.removesuffix("\r") for line in reversed(content.decode("latin-1").split("\n"))
+        )
+        self._lines = [line for line in lines if line and not line.startswith("#")]
 
+    def verdict(self, path: str) -> bool | None:
+        """Return whether the last line that matches leaves a path out; None if no line matches."""
+        found = self._all.fullmatch(self._subject(path))
+        return None if found is None else self._lines[(found.lastindex or 0) - 1][0] != "!"
 
-_Rules = tuple[_Patterns, ...]
+    def has_line_against(self, path: str) -> bool:
+        """Whether any line leaves a path out, even if a later one undoes that."""
+        return self._excluding.fullmatch(self._subject(path)) is not None
 
+    def names_below(self, folder: str) -> bool:
+        """Whether a `!` line has a path that leads into this folder."""
+        return self._leading.fullmatch(os.fsencode(folder[len(self._folder) :])) is not None
 
-@dataclass(frozen=True)
-class Ignored:
-    """The patterns that apply in one folder. A later one overrides an earlier one."""
+    @functools.cached_property
+    def _all(self) -> re.Pattern[bytes]:
+        return self._any_of([f"{_expression(line)}()" for line in self._lines])
 
-    git: _Rules = ()
-    own: _Rules = ()
+    @functools.cached_property
+    def _excluding(self) -> re.Pattern[bytes]:
+        return self._any_of([_expression(line) for line in self._lines if line[0] != "!"])
 
-    @classmethod
-    def above(cls, root: Path) -> Ignored:
-        """Return the defaults, and the patterns of the folders above `root` in its git repository.
+    @functools.cached_property
+    def _leading(self) -> re.Pattern[bytes]:
+        return self._any_of([_folders_towards(line) for line in self._lines if line[0] == "!"])
 
-        Those of the repository don't apply if they ignore `root` itself, as with a build folder.
-        """
-        defaults = cls((_Patterns(root, _DEFAULTS),))
-        top = next((one for one in (root, *root.parents) if (one / ".git").exists()), root)
-        found = defaults
-        for folder in reversed(root.parents):
-            if folder.is_relative_to(top):
-                found = found.entering(folder)
-        return defaults if found.matches(root, is_folder=True) else found
+    def _any_of(self, expressions: Sequence[str]) -> re.Pattern[bytes]:
+        return re.compile(("|".join(expressions) or _NEVER).encode("latin-1"), self._flags)
 
-    def entering(self, folder: Path) -> Ignored:
-        """Add the patterns of a folder's own ignore files."""
-        git, own = _read(folder / ".gitignore"), _read(folder / ".zlayerignore")
-        return Ignored(self.git + git, self.own + own)
-
-    def matches(self, path: Path, *, is_folder: bool) -> bool:
-        """Whether a file or folder is left out."""
-        for patterns in reversed(self.git + self.own):
-            verdict = patterns.verdict(path, is_folder)
-            if verdict is not None:
-                return verdict
-        return False
+    def _subject(self, path: str) -> bytes:
+        """Return the kind, the name and then the path: most patterns are about the name alone."""
+        relative = path[len(self._folder) :].removesuffix("/")
+        return os.fsencode(
+            f"{'d' if path[-1] == '/' else 'f'}{relative.rpartition('/')[2]}/{relative}/"
+        )
 
 
-def _read(file: Path) -> _Rules:
-    if not file.is_file():
-        return ()
+def _expression(line: str) -> str:
+    """Return the regular expression of a line, for a subject of `Patterns`."""
+    parts, is_folder = _parse(line)
+    kind = "d" if is_folder else "."
+    if parts[:-1] == [_ANY_FOLDERS]:
+        return f"{kind}{parts[-1]}/.*"
+    steps = [None if part == _ANY_FOLDERS else f"{part}/" for part in parts]
+    return f"{kind}[^/]*+/{_joined(steps, '(?:[^/]*+/)*')}"
+
+
+def _folders_towards(line: str) -> str:
+    """Return the regular expression of the folders that a line's path leads through."""
+    folders = _parse(line)[0][:-1]
+    fixed = [*itertools.takewhile(lambda part: part != _ANY_FOLDERS, folders)]
+    return "".join(rf"(?:{part}/|\Z)" for part in fixed) + ".*" * (0 < len(fixed) < len(folders))
+
+
+def _parse(line: str) -> tuple[list[str], bool]:
+    """Return an expression for each part of a line's path, and whether only folders match."""
+    bare = line.removeprefix("!").rstrip(" ")
+    if line.endswith(" ") and (len(bare) - len(bare.rstrip("\\"))) % 2:
+        bare += " "
+    path = bare.removesuffix("/")
+    parts: list[list[str]] = [[]] if "/" in path else [["**"], []]
+    for token in (found[0] for found in _TOKEN.finditer(path.removeprefix("/"))):
+        if token in ("[", "\\"):  # Not finished.
+            return [_NEVER], False
+        if token in ("/", "\\/"):
+            parts.append([])
+        else:
+            parts[-1].append(token)
+    found = [
+        _ANY_FOLDERS
+        if len(part) == 1 and part[0].startswith("**")
+        else _joined([*map(_character, part)], "[^/]*")
+        for part in parts
+    ]
+    return found + ["[^/]*"] * (found[-1] == _ANY_FOLDERS), path != bare
+
+
+def _joined(steps: Sequence[str | None], wildcard: str) -> str:
+    """Join expressions; None is the wildcard. All but the last one take as little as they can."""
+    first, *others = "".join("\n" if step is None else step for step in steps).split("\n")
+    middle = "".join(f"(?>{wildcard}?{one})" for one in others[:-1])
+    return first + middle + (wildcard + others[-1] if others else "")
+
+
+def _character(token: str) -> str | None:
+    """Return the expression for one character; None for stars."""
+    if token[0] == "*":
+        return None
+    if token[0] != "[":
+        return "[^/]" if token == "?" else re.escape(token[-1])  # noqa: S105 - not a password
+    is_negated, members = token[1] in "!^", ""
+    for name, first, last in re.findall(_MEMBER, token[1 + is_negated : -1]):
+        if not first and name not in _CLASSES:
+            return _NEVER
+        ends = (first[-1:], max(first[-1:], last[-1:]))  # A backward range is its first character.
+        members += "-".join(map(re.escape, ends)) if first else _CLASSES[name]
+    return f"(?!/)[{'^' * is_negated}{members}]"
+
+
+def read_ignore_file(file: Path, warn: Callable[[str], None]) -> tuple[bytes, bool]:
+    """Return the lines as their writer meant them, and whether git reads them in the same way.
+
+    Raises:
+        ConfigError: it is too long, or its encoding can't be told.
+    """
+    if not os.path.isfile(file):  # noqa: PTH113 - also False in a folder that can't be entered
+        return b"", True
     if file.stat().st_size > _BYTES_MAX:
         raise ConfigError(f"{file}: too long (expected at most {_BYTES_MAX} bytes)")
-    lines = file.read_text("utf-8-sig", "surrogateescape").splitlines()
-    try:
-        return (_Patterns(file.parent, lines),)
-    except ValueError as error:
-        raise ConfigError(f"{file}: {error}") from None
+    written = file.read_bytes().removeprefix(b"\xef\xbb\xbf")
+    content = _from_utf16(file, written) if b"\0" in written else written
+    if b"\n" not in content and b"\r" in content.rstrip(b"\r"):
+        content = content.replace(b"\r", b"\n")
+    if content != written and file.name != ".zlayerignore":
+        warn(f"{file}:1: applied here, but git can't read it; save it as UTF-8 with LF line ends")
+    if is_link := file.name == ".gitignore" and file.is_symlink():
+        warn(f"{file}: applied here, but git does not follow a link; replace it with a copy")
+    lines = content.split(b"\n")
+    for number, line in enumerate(lines, 1):
+        if line.startswith(b"#"):
+            continue
+        if len(line) > _LINE_BYTES_MAX:
+            raise ConfigError(f"{file}:{number}: a pattern has at most {_LINE_BYTES_MAX} bytes")
+        if line.decode(errors="ignore").encode() != line:
+            guess = line.decode("cp1252", "replace")
+            warn(f"{file}:{number}: not UTF-8, and taken for {guess.strip()}; save it as UTF-8")
+            lines[number - 1] += b"\n" + guess.encode()
+    content = b"\n".join(lines)
+    return content, content == written and not is_link
+
+
+def _from_utf16(file: Path, written: bytes) -> bytes:
+    """Convert what Windows PowerShell writes. `>>` mixes that with other lines in one file."""
+    is_little = written.startswith(b"\xff\xfe") and not written.endswith(b"\n")
+    if is_little or written.startswith(b"\xfe\xff"):
+        with contextlib.suppress(UnicodeError):
+            return written.decode("utf-16").replace("\0", "").encode()
+    narrow = re.sub(rb"\0|\xff\xfe|\xfe\xff", b"", written)
+    if odd := re.search(rb"(?m)^(?!#).*[^\t\n\r -~]", narrow):
+        number = narrow.count(b"\n", 0, odd.start()) + 1
+        raise ConfigError(f"{file}:{number}: its encoding can't be told; save the file as UTF-8")
+    return narrow

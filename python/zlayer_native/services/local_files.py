@@ -5,7 +5,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Generic, NamedTuple
 
@@ -16,7 +16,7 @@ from zlayer_native.services.files import CONTENT_BYTES_MAX, TOO_LARGE, content_b
 from zlayer_native.services.workload import W
 
 if TYPE_CHECKING:
-    from zlayer_native.services.packing import Packed
+    from zlayer_native.services.packing import Contents, Packed
 
 
 class Resolved(NamedTuple, Generic[W]):
@@ -71,8 +71,12 @@ def _with_contents(
     return service if files == service.files else service.model_copy(update={"files": files})
 
 
-def resolve(service: W) -> Resolved[W]:
+def resolve(service: W, admit: Callable[[Contents], None] | None = None) -> Resolved[W]:
     """Read the local files of a service. A relative path starts at the working directory.
+
+    Args:
+        service: a service or job.
+        admit: checks the artifact's size, as for `pack`.
 
     Raises:
         ConfigError: a file can't be read or packed.
@@ -85,7 +89,7 @@ def resolve(service: W) -> Resolved[W]:
     if service.artifact is not None and service.artifact.path is not None:
         from zlayer_native.services.packing import pack  # Most commands pack nothing.
 
-        upload = pack(Path(service.artifact.path))
+        upload = pack(Path(service.artifact.path), admit)
         artifact = Artifact(sha256=upload.sha256, size=upload.size, name=upload.name)
         service = service.model_copy(update={"artifact": artifact})
     return Resolved(service, upload)

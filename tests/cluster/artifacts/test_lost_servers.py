@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import os
 import shutil
 from contextlib import closing
 from pathlib import Path
@@ -110,5 +111,12 @@ async def test_a_program_ships_a_folder_to_its_single_node(tmp_path: Path) -> No
             assert not (tmp_path / "data/artifacts" / packed.sha256).exists()
             await cluster.services.apply(file)
             await asyncio.to_thread(wait_started, tmp_path, "app")
+            (tmp_path / "app/.env").touch()
+            assert (
+                "credentials: .env" in (await cluster.services.apply(file, dry_run=True)).notes[0]
+            )
+            os.truncate(tmp_path / "app/data", 1 << 40)
+            with pytest.raises(zl.ArtifactError, match=r"max_size .* largest in .*app: data \("):
+                await cluster.services.apply(file)
     finally:
         end_guards(tmp_path)

@@ -4,18 +4,19 @@ from __future__ import annotations
 
 import hashlib
 import io
+import json
 import os
-import shutil
 import subprocess
 import tarfile
 from pathlib import Path
 
 import pytest
 
+from tests.requirements import require
 from zlayer_native.errors import ConfigError
-from zlayer_native.services import read_services
+from zlayer_native.services import packing, read_services
 from zlayer_native.services.local_files import resolve
-from zlayer_native.services.packing import pack
+from zlayer_native.services.packing import Contents, pack
 
 
 def tree(root: Path, files: dict[str, str]) -> Path:
@@ -64,7 +65,6 @@ def test_contents_names_and_the_executable_bit_change_the_hash(tmp_path: Path) -
         assert [(one.name, one.mode, one.uid) for one in archive] == [("go", 0o755, 0)]
 
 
-@pytest.mark.skipif(shutil.which("git") is None, reason="needs git")
 @pytest.mark.parametrize(
     ("outer", "inner"),
     [
@@ -81,6 +81,7 @@ def test_contents_names_and_the_executable_bit_change_the_hash(tmp_path: Path) -
     ],
 )
 def test_gitignore_leaves_out_what_git_does(tmp_path: Path, outer: str, inner: str) -> None:
+    require(git="git")
     names = "a.py x.log keep.log build/out.py src/a.py src/b.py src/deep/c.py src/deep/y.log"
     rules = {".gitignore": outer, "src/.gitignore": inner}
     tree(tmp_path, dict.fromkeys(names.split(), "") | rules)
@@ -143,3 +144,56 @@ def test_a_file_is_found_next_to_the_service_file_and_kept_as_it_is(tmp_path: Pa
 def test_a_missing_path_is_called_missing(tmp_path: Path) -> None:
     with pytest.raises(ConfigError, match="ap: can't be read: No such file"):
         pack(tmp_path / "ap")
+
+
+def test_the_size_is_known_before_a_file_is_read(tmp_path: Path) -> None:
+    names = ["ä", *("n" * length for length in range(97, 103)), "d" * 99 + "/f", "e" * 100 + "/f"]
+    tree(tmp_path, {name: "x" * 511 * index for index, name in enumerate(names)})
+    (tmp_path / "link").symlink_to("n" * 102)
+    seen: list[Contents] = []
+    packed = pack(tmp_path, seen.append)
+    assert seen[0].size == packed.size == len(b"".join(packed.chunks()))
+
+    def refuse(contents: Contents) -> None:
+        raise ValueError(contents.largest(lambda size: f"{size >> 30}G"))
+
+    for name, size in {"data/raw/a": 300, "data/raw/b": 300, "out/model.bin": 200}.items():
+        os.truncate(tree(tmp_path, {name: ""}) / name, size << 30)
+    with pytest.raises(ValueError, match=r": data/raw/ \(600G\), out/model.bin \(200G\)$"):
+        pack(tmp_path, refuse)
+
+
+_KEY = "-----BEGIN PRIVATE KEY-----" + "\n" + "A" * 64
+_CERTIFICATE = "-----BEGIN CERTIFICATE-----\n"
+
+
+@pytest.mark.parametrize(
+    ("name", "content", "is_suspect"),
+    [
+        (".env", "A=1", True),
+        ("deploy/.env.production", "A=1", True),
+        (".ssh/id_ed25519", "", True),
+        ("tls.pem", _CERTIFICATE + _KEY, True),
+        ("project-4711.json", json.dumps({"private_key": _KEY}), True),
+        (".npmrc", "//registry.example.com/:_authToken=abc", True),
+        (".npmrc", "//registry.example.com/:_authToken=${TOKEN}", False),
+        (".env.example", "A=1", False),
+        ("ca.pem", _CERTIFICATE, False),
+        ("id_rsa.pub", "", False),
+        ("credentials.py", "HEAD = '-----BEGIN PRIVATE KEY-----'", False),
+    ],
+)
+def test_a_file_that_looks_like_a_credential_gets_a_warning(
+    tmp_path: Path, name: str, content: str, is_suspect: bool
+) -> None:
+    warnings = pack(tree(tmp_path, {name: content})).warnings
+    assert [f"credentials: {name};" in one for one in warnings] == [True] * is_suspect
+
+
+def test_too_many_files_are_named(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    tree(tmp_path, dict.fromkeys(["main", "many/a", "many/b", "many/c", "many/d"], ""))
+    monkeypatch.setattr(packing, "_ENTRIES_OF_WORKERS", 5)
+    assert "has 6 files; raise services.max_unpacked_files" in pack(tmp_path).warnings[0]
+    monkeypatch.setattr(packing, "ENTRIES_MAX", 4)
+    with pytest.raises(ConfigError, match="more than 4 files, at least 3 of them in many/"):
+        pack(tmp_path)

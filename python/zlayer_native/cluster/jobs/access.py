@@ -44,7 +44,7 @@ class ClusterJobs(ProcessBound):
         """Create or update a job, and start a run unless it has a schedule.
 
         Reapplying the same declaration starts no run; use `trigger` for that. A local `artifact` is
-        packed and uploaded first.
+        packed and uploaded first; warnings about its files are logged, and are in `notes`.
 
         Args:
             job: a `Job`, its equivalent as plain data, or the path of a file with one job.
@@ -57,9 +57,10 @@ class ClusterJobs(ProcessBound):
             RevisionMismatch: the job has a different revision.
             ArtifactError: its artifact could not be stored on a majority of the servers.
         """
-        declared = await prepared(self._core, Job, job, upload=not dry_run)
+        declared, warnings = await prepared(self._core, Job, job, upload=not dry_run)
         change = JobOperations(self._core, owner(), declared.name, dry_run, if_revision)
-        return JobChange.of(await change.apply(declared))
+        answer = await change.apply(declared)
+        return JobChange.of({**answer, "notes": [*warnings, *answer["notes"]]})
 
     async def trigger(self, name: str) -> JobChange:
         """Start another run of a job."""

@@ -120,6 +120,12 @@ def run(
     detach: Annotated[
         bool, typer.Option("--detach", "-d", help="Print the job's name and return at once.")
     ] = False,
+    dry_run: Annotated[
+        bool,
+        typer.Option(
+            "--dry-run", help="Check the options and list the artifact's files; run nothing."
+        ),
+    ] = False,
 ) -> None:
     """Run a command on the cluster, and show its output as if it were local.
 
@@ -156,7 +162,11 @@ def run(
     chosen = name or f"run-{os.urandom(5).hex()}"
     with remote.connect() as api:
         if artifact is not None:
-            job["artifact"] = _uploaded(api, chosen, artifact)
+            job["artifact"] = _uploaded(api, chosen, artifact, dry_run=dry_run)
+        if dry_run:
+            _submit(api, chosen, job, is_generated=False, dry_run=True)
+            output.plain_line(f"{chosen}: would run {count} task{'s' * (count != 1)}")
+            return
         if detach:
             _submit(api, chosen, job, is_generated=name is None)
             output.plain_line(chosen)
@@ -205,23 +215,31 @@ def _packages(file: str) -> list[str]:
     return [line.strip() for line in lines if line.strip()]
 
 
-def _uploaded(api: Api, name: str, path: Path) -> dict[str, Any]:
-    """Pack and upload an artifact; return its key."""
-    from zlayer_native.cli.verbs.service.uploading import upload
+def _uploaded(api: Api, name: str, path: Path, *, dry_run: bool) -> dict[str, Any]:
+    """Pack an artifact, and upload it or list its files; return its key."""
+    from zlayer_native.api_client.artifacts import admit
+    from zlayer_native.cli.verbs.service import uploading
     from zlayer_native.services.packing import pack
 
-    packed = pack(path)
-    upload(api, name, packed)
+    packed = pack(path, lambda contents: admit(api, contents))
+    uploading.warn(name, packed)
+    if dry_run:
+        uploading.show_files(name, packed)
+    else:
+        uploading.upload(api, name, packed)
     return {"sha256": packed.sha256, "size": packed.size, "name": packed.name}
 
 
-def _submit(api: Api, name: str, job: dict[str, Any], *, is_generated: bool) -> None:
+def _submit(
+    api: Api, name: str, job: dict[str, Any], *, is_generated: bool, dry_run: bool = False
+) -> None:
     """Create the job; an error about a key names its option."""
     try:
         if is_generated:  # The same declaration again starts no second run.
             draw_notes(api.put_repeatable(path_of(name), job))
         else:
-            draw_notes(api.put(path_of(name), job, {"if_revision": 0}))
+            query = {"if_revision": "0"} | ({"dry_run": "true"} if dry_run else {})
+            draw_notes(api.put(path_of(name), job, query))
     except UnicodeEncodeError:
         raise typer.BadParameter("the command and its variables must be valid UTF-8") from None
     except ApiError as error:

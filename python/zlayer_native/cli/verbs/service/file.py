@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import difflib
+import functools
 import os
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from zlayer_native.api_client import artifacts
 from zlayer_native.api_client.client import Api
 from zlayer_native.api_client.connection import Remote
 from zlayer_native.api_client.paths import SECRETS
@@ -16,13 +18,13 @@ from zlayer_native.cli import options, output
 from zlayer_native.cli.connection_options import ChangingRemote
 from zlayer_native.cli.output import Format
 from zlayer_native.cli.verbs.service import display as service_output
+from zlayer_native.cli.verbs.service import uploading
 from zlayer_native.cli.verbs.service.lookup import (
     Wait,
     WaitTimeout,
     path_of,
     wait_until_done,
 )
-from zlayer_native.cli.verbs.service.uploading import upload
 from zlayer_native.errors import ApiError, ZLayerError
 from zlayer_native.process import exits
 
@@ -70,7 +72,8 @@ def apply(
     """Create or update the services in FILE, one after another.
 
     All files are validated first. If `replicas` is omitted, an existing service keeps its count.
-    An `artifact` is packed, and uploaded unless the cluster already has it.
+    An `artifact` is packed, and uploaded unless the cluster already has it; --dry-run lists its
+    files.
 
     With --wait, the exit code is 0 when all updates are complete, 3 if an update was rolled back,
     is held or was replaced by another, and 1 on timeout. After a failure or timeout, the remaining
@@ -119,18 +122,24 @@ def apply_each(
     """
     from zlayer_native.services.local_files import resolve
 
-    resolved = [resolve(one.service) for one in read]
+    resolved = [resolve(one.service, functools.partial(artifacts.admit, api)) for one in read]
     names = [one.service.name for one in read]
     answers = []
     query = {"dry_run": "true"} if dry_run else {}
     _check_secrets(api, read)
     try:
         for workload, packed in resolved:
-            if packed is not None and not dry_run:
-                upload(api, workload.name, packed)
+            if packed is not None:
+                uploading.warn(workload.name, packed)
+                if not dry_run:
+                    uploading.upload(api, workload.name, packed)
             # What is not in the file is left to the server, which may be of another version.
             declared = workload.model_dump(mode="json", exclude_unset=True)
             answers.append(api.put(path(workload.name), declared, query))
+            if packed is not None and dry_run:
+                answers[-1]["artifact"] = uploading.described(packed)
+                if not output.is_document(form) and form is not Format.NAME:
+                    uploading.show_files(workload.name, packed)
             follow_up(api, workload, answers[-1])
     except (ZLayerError, typer.Exit):
         if not dry_run and (left := names[names.index(workload.name) + 1 :]):
@@ -186,10 +195,13 @@ def _print_differences(files: list[str], remote: Remote) -> list[str]:
             there = dict(found["spec"])
             if service.replicas is None:
                 there.pop("replicas", None)  # The file leaves the number as it is.
+            resolved, packed = resolve(service, functools.partial(artifacts.admit, api))
+            if packed is not None:
+                uploading.warn(service.name, packed)
             lines = list(
                 difflib.unified_diff(
                     _lines(there),
-                    _lines(normalized(resolve(service).service)),
+                    _lines(normalized(resolved)),
                     f"{service.name} (cluster, version {found['version']})",
                     f"{service.name} ({origin.name})",
                     lineterm="",

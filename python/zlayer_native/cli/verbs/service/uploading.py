@@ -1,11 +1,11 @@
-"""Uploads an artifact, with a progress bar on a terminal."""
+"""Shows what an artifact contains, and uploads it with a progress bar on a terminal."""
 
 from __future__ import annotations
 
 import contextlib
 import sys
 from collections.abc import Callable, Iterator
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from zlayer_native.api_client import artifacts
 from zlayer_native.api_client.client import Api
@@ -17,6 +17,36 @@ if TYPE_CHECKING:
 
 #: Smaller artifacts get no bar: it would be gone before anybody could read it.
 _BAR_BYTES_MIN = 1 << 20
+
+
+def warn(label: str, packed: Packed) -> None:
+    """Print what the user should know about the files that were chosen."""
+    for warning in packed.warnings:
+        output.note(f"{label}: warning: {warning}")
+
+
+def described(packed: Packed) -> dict[str, Any]:
+    """Return the document of a dry run: files, links, and the folders that are empty."""
+    import tarfile
+
+    parents = {entry.name.rpartition("/")[0] for entry in packed.entries}
+    files = [
+        {"path": entry.name + "/" * (entry.kind == tarfile.DIRTYPE), "size": entry.size}
+        for entry in packed.entries
+        if entry.name not in parents
+    ]
+    facts = {"sha256": packed.sha256, "size": packed.size, "name": packed.name}
+    return facts | {"files": files, "warnings": [*packed.warnings]}
+
+
+def show_files(label: str, packed: Packed) -> None:
+    """Print what would be sent, a line for each file."""
+    files = described(packed)["files"]
+    count = f"{len(files)} {'entry' if len(files) == 1 else 'entries'}"
+    facts = f"{count}, {text.size(packed.size)}, sha256 {packed.sha256[:12]}"
+    output.plain_line(f"{label}: would send {packed.source} ({facts})")
+    lines = (f"{text.size(one['size']):>8}  {text.plain(one['path'])}" for one in files)
+    output.plain_lines("", "\n".join(lines))
 
 
 def upload(api: Api, label: str, packed: Packed) -> None:

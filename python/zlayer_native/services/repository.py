@@ -1,0 +1,115 @@
+"""Asks git which files a repository has."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import subprocess
+from collections.abc import Callable
+from collections.abc import Set as AbstractSet
+from pathlib import Path
+from typing import NamedTuple
+
+#: Seconds for git to read its index or settings, and to apply the ignore files.
+_ANSWER_SECS, _MATCHING_SECS = 60, 5
+#: A repository's own settings can name programs: a monitor, hooks, and those that fetch objects.
+_NO_PROGRAMS = ("--no-pager", "-c", "core.fsmonitor=", "-c", "core.hooksPath=/dev/null")
+_NO_FETCH = {"GIT_ALLOW_PROTOCOL": "", "GIT_NO_LAZY_FETCH": "1"}
+
+
+class Repository(NamedTuple):
+    """What git knows. Paths are absolute, and a folder's ends with a slash.
+
+    Attributes:
+        tracked: files in the index, and their folders; in lower case with `ignores_case`.
+        untracked: files that git would add, and their folders; None if git has not said.
+        submodules: their folders.
+        ignore_files: that apply besides `.gitignore`; a later one overrides an earlier one.
+        ignores_case: `core.ignoreCase`.
+    """
+
+    tracked: AbstractSet[str] = frozenset()
+    untracked: AbstractSet[str] | None = None
+    submodules: AbstractSet[str] = frozenset()
+    ignore_files: tuple[Path, ...] = ()
+    ignores_case: bool = False
+
+    def tracks(self, path: str) -> bool:
+        """Whether the index has this file, or a file in this folder."""
+        return (path.lower() if self.ignores_case else path) in self.tracked
+
+
+def read_repository(top: str, part: str, warn: Callable[[str], None]) -> Repository:
+    """List the folder `part` of the work tree `top`. If git can't, warn and go on without it."""
+    settings: dict[str, str] = {}
+    tracked: list[str] = []
+    submodules, untracked = set(), None
+    only = ("--", part[len(top) :] or ".")
+    try:
+        settings = dict(one.partition("\n")[::2] for one in _git(top, "config", "-z", "--list"))
+        for line in _git(top, "ls-files", "-z", "-t", "--stage", *only):
+            facts, _, name = line.partition("\t")
+            is_submodule = facts[2:].startswith("160000")
+            tracked.append(name + "/" * is_submodule)
+            if is_submodule:
+                submodules.add(f"{top}{name}/")
+            if facts[0] == "S" and not os.path.lexists(top + name):
+                warn(f"{top} is a sparse checkout: files that are not checked out are not sent")
+        others = ("ls-files", "-z", "--others", "--exclude-standard", *only)
+        untracked = _with_folders(top, _git(top, *others, secs=_MATCHING_SECS))
+    except subprocess.TimeoutExpired as error:
+        warn(_without_git(top, f"no answer within {error.timeout:.0f} s", bool(tracked)))
+    except subprocess.CalledProcessError as error:
+        said = " ".join(os.fsdecode(error.stderr).split()) or f"exit code {error.returncode}"
+        warn(_without_git(top, said[:400], bool(tracked)))
+    except OSError as error:
+        warn(_without_git(top, f"it can't be run: {error.strerror}", bool(tracked)))
+    ignores_case = settings.get("core.ignorecase", "no").lower() in ("", "true", "yes", "on", "1")
+    known = _with_folders(top, tracked)
+    known = {path.lower() for path in known} if ignores_case else known
+    return Repository(known, untracked, submodules, _ignore_files(top, settings), ignores_case)
+
+
+def _without_git(top: str, why: str, knows_tracked: bool) -> str:
+    loss = "" if knows_tracked else ", also to tracked files"
+    return f"git did not list {top} ({why}); its ignore files are applied without it{loss}"
+
+
+def _git(top: str, *arguments: str, secs: float = _ANSWER_SECS) -> list[str]:
+    # In a hook, GIT_DIR and GIT_INDEX_FILE are those of the repository that runs the hook.
+    variables = {
+        name: value
+        for name, value in os.environ.items()
+        if not name.startswith("GIT_") or name.startswith("GIT_CONFIG_")
+    }
+    done = subprocess.run(  # noqa: S603 - paths come after `--`, or are absolute
+        ["git", *_NO_PROGRAMS, "-C", top, "--work-tree=.", "--literal-pathspecs", *arguments],  # noqa: S607
+        env=variables | _NO_FETCH | {"GIT_CEILING_DIRECTORIES": str(Path(top).parent)},
+        stdin=subprocess.DEVNULL,
+        capture_output=True,
+        timeout=secs,
+        check=True,
+    )
+    return os.fsdecode(done.stdout).split("\0")[:-1]
+
+
+def _with_folders(top: str, names: list[str]) -> set[str]:
+    found: set[str] = set()
+    for name in names:
+        while name and top + name not in found:
+            found.add(top + name)
+            name = name[: name.rfind("/", 0, -1) + 1]
+    return found
+
+
+def _ignore_files(top: str, settings: dict[str, str]) -> tuple[Path, ...]:
+    """Return the user's ignore file and the repository's. They are needed without git, too."""
+    usual = f"{os.environ.get('XDG_CONFIG_HOME') or '~/.config'}/git/ignore"
+    of_user = os.path.expanduser(settings.get("core.excludesfile", usual))  # noqa: PTH111 - never raises
+    folder = Path(top, ".git")
+    # A submodule or linked work tree names its folder, which may name one that it shares.
+    for pointer in ("", "commondir"):
+        with contextlib.suppress(OSError), (folder / pointer).open("rb") as file:
+            named = os.fsdecode(file.readline(4200)).removeprefix("gitdir: ").rstrip("\r\n")
+            folder = (folder / pointer).parent / named.replace("\0", "")
+    return Path(top, of_user), folder / "info/exclude"

@@ -1,0 +1,69 @@
+"""What is said before an artifact is uploaded: its files, warnings, and that it is too large."""
+
+from __future__ import annotations
+
+import json
+import os
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from zlayer_native.pytest_plugin.cluster import TemporaryCluster
+
+pytestmark = pytest.mark.cluster
+
+
+@pytest.fixture(scope="module")
+def cluster() -> Iterator[TemporaryCluster]:
+    with TemporaryCluster(settings={"artifacts.max_size": "1MiB"}) as running:
+        yield running
+
+
+@pytest.fixture
+def app(tmp_path: Path) -> Path:
+    (tmp_path / "app/empty").mkdir(parents=True)
+    for name, text in {".env": "A=1", ".zlayerignore": "*.log", "a.log": "", "b\n": ""}.items():
+        (tmp_path / "app" / name).write_text(text)
+    for kind in ("service", "job"):
+        declared = {"name": f"a-{kind}", "kind": kind, "artifact": "app", "exec": ["true"]}
+        (tmp_path / kind).write_text(json.dumps(declared))
+    return tmp_path / "app"
+
+
+def arguments(verb: str, app: Path, *options: str) -> list[str]:
+    if verb == "run":
+        return ["run", *options, "--artifact", str(app), "true"]
+    return [verb, "apply", *options, "-f", str(app.with_name(verb))]
+
+
+@pytest.mark.parametrize("verb", ["service", "job", "run"])
+def test_a_dry_run_lists_the_files_and_changes_nothing(
+    cluster: TemporaryCluster, app: Path, verb: str
+) -> None:
+    lines = cluster.zlayerd(*arguments(verb, app, "--dry-run")).splitlines()
+    assert f"would send {app} (4 entries" in lines[0]
+    files = [["3B", ".env"], ["5B", ".zlayerignore"], ["0B", "b\\n"], ["0B", "empty/"]]
+    assert [line.split() for line in lines[1:5]] == files
+    assert not [*cluster.folder.glob("**/artifacts/*")]
+    assert not cluster.zlayerd("service" if verb == "service" else "job", "ls", "-o", "name")
+
+
+def test_the_document_of_a_dry_run_has_files_and_warnings(
+    cluster: TemporaryCluster, app: Path
+) -> None:
+    printed = cluster.zlayerd(*arguments("service", app, "--dry-run", "-o", "json"))
+    artifact = json.loads(printed)["items"][0]["artifact"]
+    assert artifact["files"][0] == {"path": ".env", "size": 3}
+    assert "looks like credentials: .env;" in artifact["warnings"][0]
+
+
+@pytest.mark.parametrize("verb", ["service", "run"])
+def test_a_terabyte_is_refused_unread_and_named(
+    cluster: TemporaryCluster, app: Path, verb: str
+) -> None:
+    os.truncate(app / ".env", 1 << 40)
+    with pytest.raises(subprocess.CalledProcessError) as raised:
+        cluster.zlayerd(*arguments(verb, app))
+    assert f"max_size allows 1048576; largest in {app}: .env (1.0TiB)" in raised.value.stderr
