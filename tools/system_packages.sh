@@ -47,9 +47,11 @@ build)
   ;;
 tests)
   command_needs bash bash
+  command_needs bzip2 bzip2
   command_needs chromium chromium
   command_needs curl curl
   command_needs faketime faketime
+  command_needs git git
   command_needs strace strace
   command_needs ip iproute2
   command_needs nft nftables
@@ -59,6 +61,10 @@ tests)
   command_needs nsenter util-linux
   command_needs openssl openssl
   command_needs systemd-analyze systemd
+  command_needs unzip unzip
+  command_needs xz xz-utils
+  command_needs zip zip
+  command_needs zstd zstd
   ;;
 programs)
   command_needs pv pv

@@ -15,9 +15,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from zlayer_native.api_client import compat
-from zlayer_native.api_client.proxies import find_proxy
 from zlayer_native.api_client.target import Address, Secret
 from zlayer_native.errors import ApiError, ConfigError, Unreachable
+from zlayer_native.machine.proxies import find_proxy
 from zlayer_native.process import collector, text
 from zlayer_native.process.exits import UNKNOWN_CODE
 from zlayer_native.process.lean_imports import without

@@ -2,22 +2,24 @@
 
 from __future__ import annotations
 
-import base64
 import hashlib
 import http.client
-import urllib.error
-import urllib.request
+from collections.abc import Iterable
 from http import HTTPStatus
 from pathlib import Path
-from urllib.parse import quote, unquote, urlsplit
+from typing import IO
+from urllib.parse import urlsplit
 
-from zlayer_native.replicas.preparing.failure import Failure
+import urllib3
 
-#: Seconds without a byte after which a download is broken off. Chosen.
-_SILENCE_SECS = 30
+from zlayer_native.machine.proxies import find_proxy
+from zlayer_native.replicas.preparing import formats
+from zlayer_native.replicas.preparing.failure import Blame, Failure
+from zlayer_native.replicas.preparing.web import cause, get, shown
+
 _CHUNK_BYTES = 1 << 20
-#: Refusals that a later attempt may not get.
-_PASSING = (408, 416, 425, 429)
+#: Refusals that a later attempt or another node may not get.
+_PASSING = (407, 408, 416, 421, 425, 429)
 
 
 def download(url: str, sha256: str, path: str, max_bytes: int) -> None:
@@ -25,85 +27,88 @@ def download(url: str, sha256: str, path: str, max_bytes: int) -> None:
     part = Path(f"{path}.part")
     part.touch(0o600)
     with part.open("r+b") as file:
-        digest = hashlib.file_digest(file, "sha256")
-        if digest.hexdigest() != sha256:
-            with _open(url, part, file.tell()) as answer:
-                is_resumed = answer.status == HTTPStatus.PARTIAL_CONTENT
-                if not is_resumed:
-                    digest = hashlib.sha256()
-                    file.truncate(file.seek(0))
-                while file.tell() + (answer.length or 0) <= max_bytes:
-                    if not (chunk := _read(url, answer)):
-                        break
-                    digest.update(chunk)
-                    file.write(chunk)
-                else:
-                    part.unlink()
-                    limit = f"{max_bytes} bytes (services.max_unpacked_size)"
-                    raise Failure(f"{_shown(url)} is larger than {limit}", "version")
-            if digest.hexdigest() != sha256:
+        if _hash(file) != sha256:
+            try:
+                with _open(url, part, file.tell()) as answer:
+                    blame = _blame_for_content(answer)
+                    if answer.status != HTTPStatus.PARTIAL_CONTENT:
+                        file.truncate(file.seek(0))
+                    chunks = iter(lambda: answer.read1(_CHUNK_BYTES, decode_content=False), b"")
+                    is_large = file.tell() + (answer.length_remaining or 0) > max_bytes
+                    is_large = is_large or not _write(chunks, file, max_bytes)
+            except urllib3.exceptions.HTTPError as error:
+                told = f"the download of {shown(url)} was interrupted: {cause(error)}"
+                raise Failure(told, "node") from None
+            if is_large:
                 part.unlink()
-                told = f"{_shown(url)} has the SHA-256 {digest.hexdigest()}, not {sha256}"
-                # The first part may have been of another file.
-                raise Failure(told, "node" if is_resumed else "version")
+                limit = f"{max_bytes} bytes (services.max_unpacked_size)"
+                raise Failure(f"{shown(url)} is larger than {limit}", "version")
+            if (found := _hash(file)) != sha256:
+                part.unlink()
+                # The hash may be that of the file before a server or a proxy compressed it.
+                if "Content-Encoding" not in answer.headers or not _decode(
+                    file, part, sha256, max_bytes
+                ):
+                    raise Failure(f"{shown(url)} has the SHA-256 {found}, not {sha256}", blame)
     part.rename(path)
 
 
-def _open(url: str, part: Path, offset: int) -> http.client.HTTPResponse:
-    parts = urlsplit(url)
-    plain = parts._replace(netloc=parts.netloc.rpartition("@")[2]).geturl()
-    request = urllib.request.Request(quote(plain, safe="%/:=&?~#+!$,;'@()*[]"))  # noqa: S310
-    request.add_header("User-Agent", "zlayerd")
-    if offset:
-        request.add_header("Range", f"bytes={offset}-")
-    if parts.username is not None:
-        pair = f"{unquote(parts.username)}:{unquote(parts.password or '')}".encode()
-        request.add_unredirected_header("Authorization", f"Basic {base64.b64encode(pair).decode()}")
+def _hash(file: IO[bytes]) -> str:
+    file.seek(0)
+    return hashlib.file_digest(file, "sha256").hexdigest()  # type: ignore[arg-type]
+
+
+def _write(chunks: Iterable[bytes], file: IO[bytes], max_bytes: int) -> bool:
+    """Append to a file; return whether it all fits."""
+    return all(file.write(chunk) and file.tell() <= max_bytes for chunk in chunks)
+
+
+def _decode(file: IO[bytes], target: Path, sha256: str, max_bytes: int) -> bool:
+    """Decompress a file into `target`, which is kept only if it has the hash."""
+    target.touch(0o600)
     try:
-        answer: http.client.HTTPResponse = _opener().open(request, timeout=_SILENCE_SECS)
-    except urllib.error.HTTPError as error:
-        error.close()
-        if error.code == HTTPStatus.REQUESTED_RANGE_NOT_SATISFIABLE:
-            part.unlink()
-        may_pass = error.code >= HTTPStatus.INTERNAL_SERVER_ERROR or error.code in _PASSING
-        told = f"{_shown(url)} answers {error.code} {http.client.responses.get(error.code, '')}"
-        raise Failure(told, "node" if may_pass else "version") from None
-    except (ValueError, http.client.InvalidURL):
-        raise Failure(f"{_shown(url)} is not a valid URL", "version") from None
-    except (OSError, http.client.HTTPException) as error:
-        why = getattr(error, "reason", error)
-        raise Failure(f"{_shown(url)} can't be reached: {why}", "node") from None
-    return answer
+        with formats.decompressed(file) as stream, target.open("r+b") as plain:
+            chunks = iter(lambda: stream.read(_CHUNK_BYTES), b"")
+            if _write(chunks, plain, max_bytes) and _hash(plain) == sha256:
+                return True
+    except Exception as error:
+        if not formats.is_bad_data(error):
+            raise
+    target.unlink()
+    return False
 
 
-def _opener() -> urllib.request.OpenerDirector:
-    """Return an opener that follows redirects to HTTP and HTTPS only."""
-    opener = urllib.request.OpenerDirector()
-    for handler in (
-        urllib.request.ProxyHandler,
-        urllib.request.UnknownHandler,
-        urllib.request.HTTPHandler,
-        urllib.request.HTTPSHandler,
-        urllib.request.HTTPDefaultErrorHandler,
-        urllib.request.HTTPRedirectHandler,
-        urllib.request.HTTPErrorProcessor,
-    ):
-        opener.add_handler(handler())
-    return opener
+def _blame_for_content(answer: urllib3.BaseHTTPResponse) -> Blame:
+    """Return what is to blame if an answer turns out to have the wrong hash."""
+    is_resumed = (
+        answer.status == HTTPStatus.PARTIAL_CONTENT
+    )  # The first part may be of another file.
+    may_be_cut = answer.length_remaining is None and not answer.chunked
+    is_page = answer.headers.get("Content-Type", "").startswith("text/html")
+    return (
+        "node" if is_resumed or may_be_cut or (is_page and _may_be_of_proxy(answer)) else "version"
+    )
 
 
-def _read(url: str, answer: http.client.HTTPResponse) -> bytes:
-    try:
-        chunk = answer.read1(_CHUNK_BYTES)
-    except (OSError, http.client.HTTPException) as error:
-        raise Failure(f"the download of {_shown(url)} was interrupted: {error}", "node") from None
-    if not chunk and answer.length:
-        told = f"the download of {_shown(url)} was interrupted {answer.length} bytes before its end"
-        raise Failure(told, "node")
-    return chunk
+def _may_be_of_proxy(answer: urllib3.BaseHTTPResponse) -> bool:
+    url = answer.url or ""
+    return url.startswith("http:") and find_proxy(url) is not None
 
 
-def _shown(url: str) -> str:
-    """Return a URL without the parts that may hold credentials."""
-    parts = urlsplit(url)
-    return f"{parts.scheme}://{parts.netloc.rpartition('@')[2]}{parts.path}"
+def _open(url: str, part: Path, offset: int) -> urllib3.BaseHTTPResponse:
+    """Follow the redirects, and return the answer that has the file."""
+    answer = get(url, {"Range": f"bytes={offset}-"} if offset else {})
+    if (status := answer.status) < HTTPStatus.MULTIPLE_CHOICES:
+        return answer
+    answer.close()
+    if status == HTTPStatus.REQUESTED_RANGE_NOT_SATISFIABLE:
+        part.unlink()
+    told = f"{shown(url)} answers {status} {http.client.responses.get(status, '')}"
+    may_pass = status >= HTTPStatus.INTERNAL_SERVER_ERROR or status in _PASSING
+    if status in (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN):
+        given = urlsplit(url)
+        if status == HTTPStatus.FORBIDDEN and _may_be_of_proxy(answer):
+            told, may_pass = f"{told}, or the node's proxy does", True
+        elif given.username is None and not given.query:
+            told, may_pass = f"{told}; put a login into the URL or the worker's .netrc", True
+    raise Failure(told, "node" if may_pass else "version")

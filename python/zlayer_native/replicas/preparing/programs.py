@@ -24,6 +24,7 @@ from zlayer_native.replicas.driver import CannotStart
 from zlayer_native.replicas.preparing.cache import Cache
 from zlayer_native.replicas.preparing.collector import Collector
 from zlayer_native.replicas.preparing.failure import Failure, of_os_error
+from zlayer_native.replicas.preparing.formats import KEPT_TARS
 from zlayer_native.replicas.preparing.helper import run_step
 from zlayer_native.replicas.preparing.recipe import Recipe, recipe_of
 from zlayer_native.replicas.progress import Progress
@@ -136,7 +137,9 @@ class Programs:
     async def _tree(self, artifact: Mapping[str, Any], fence: int, progress: Progress) -> Path:
         """Return the unpacked artifact."""
         name, file = artifact["name"], self._cache.downloads / artifact["sha256"]
-        key = hashlib.sha256(f"{file.name}/{name}".encode()).hexdigest()[:32]
+        # a44bb0f0 unpacked these otherwise. Its entry stays in use for a URL, which may be gone.
+        is_renewed = name.lower().endswith((*KEPT_TARS, ".zip")) and not artifact.get("url")
+        key = hashlib.sha256(f"{file.name}/{name}{'/2' * is_renewed}".encode()).hexdigest()[:32]
         part = file.with_suffix(".part")
         self._cache.claim(fence, key)
         progress.enter("fetching", lambda: _fetched(part, artifact["size"]))
@@ -149,7 +152,7 @@ class Programs:
                 await self._download(artifact, file)
                 progress.enter("fetching", lambda: "unpacking")
                 try:
-                    return await self._unpack(key, file, name)
+                    return await self._unpack(key, file, name, progress)
                 finally:
                     self._cache.discard(file)
 
@@ -160,13 +163,16 @@ class Programs:
         else:
             await self._fetch(file.name, artifact["size"], file)
 
-    async def _unpack(self, key: str, file: Path, name: str) -> Path:
+    async def _unpack(self, key: str, file: Path, name: str, progress: Progress) -> Path:
         settings = self._settings
         limits = {"max_bytes": settings.unpacked_bytes, "max_files": settings.unpacked_files}
         async with self._local_steps:
             with self._cache.new_folder(key, 0o755) as tree:
                 arguments = {"file": file, "name": name, "target": tree, **limits}
-                self._cache.publish(key, tree, await run_step("unpack", arguments))
+                size, notes = await run_step("unpack", arguments)
+                self._cache.publish(key, tree, size)
+        for note in notes:
+            await progress.note(note)
         return tree
 
     async def _install(

@@ -6,20 +6,22 @@ but "executable", are dropped.
 
 from __future__ import annotations
 
+import contextlib
 import errno
-import lzma
+import gzip
 import os
+import shutil
 import stat
+import struct
 import tarfile
 import zipfile
 import zlib
 from pathlib import Path
-from typing import IO
+from typing import IO, Any, Self, cast
 
+from zlayer_native.replicas.preparing import formats
 from zlayer_native.replicas.preparing.failure import Failure
 
-_TARS = (".tar", ".tar.gz", ".tgz", ".tar.bz2", ".tbz2", ".tar.xz", ".txz")
-_ZIPS = (".zip", ".whl")
 _CHUNK_BYTES = 1 << 20
 #: As the kernel has them: links in one path, and bytes of a link.
 _HOPS_MAX, _LINK_BYTES_MAX = 40, 4096
@@ -27,42 +29,90 @@ _HOPS_MAX, _LINK_BYTES_MAX = 40, 4096
 _DEPTH_MAX = 100
 #: Errors of the system that an archive's names cause.
 _OF_NAMES = (errno.EEXIST, errno.EISDIR, errno.ENOTDIR, errno.ENAMETOOLONG, errno.EMLINK)
-_OF_FORMATS = (
-    *(tarfile.TarError, zipfile.BadZipFile, zlib.error, lzma.LZMAError),
-    *(EOFError, MemoryError, RuntimeError, ValueError),
-)
+#: Types of GNU tar's members: the label of `tar -V`, and a folder of `tar -g`.
+_LABEL, _LISTED_FOLDER = b"V", b"D"
 
 
-def unpack(file: str, name: str, target: str, max_bytes: int, max_files: int) -> int:
-    """Unpack a file into an empty folder, by the suffix of its name; return the bytes used.
+class _Refusal(Failure):
+    """The archive is against our rules, though tar may unpack it."""
 
-    A file that is not an archive is put there under its name, executable. So is a wheel, beside
-    its contents, for the installer.
+
+def unpack(
+    file: str, name: str, target: str, max_bytes: int, max_files: int
+) -> tuple[int, list[str]]:
+    """Unpack a file into an empty folder, by the suffix of its name.
+
+    A file that is not an archive is put there under its name, executable. So are a wheel and the
+    `KEPT_TARS`, beside their contents.
+
+    Returns:
+        The bytes used, and notes for the replica's log.
     """
-    tree, suffixed = _Tree(Path(target), name, max_bytes, max_files), name.lower()
+    is_kept = name.lower().endswith(formats.KEPT_TARS)
+    own_bytes = Path(file).stat().st_size * is_kept  # The limits are about its contents.
+    tree = _Tree(Path(target), name, max_bytes, max_files)
     try:
-        if suffixed.endswith(_TARS):
+        _fill(tree, file, name)
+    except _Refusal as refusal:
+        if not is_kept or own_bytes > max_bytes:
+            raise
+        # A program that unpacks the file itself goes on working.
+        shutil.rmtree(target)
+        Path(target).mkdir(0o755)
+        tree = _Tree(Path(target), name, max_bytes, max_files)
+        tree.notes.append(f"{refusal}; the folder has only the file itself")
+    if is_kept and not os.path.lexists(kept := Path(target, name)):
+        kept.hardlink_to(file)
+        kept.chmod(0o755)
+    return tree.bytes + own_bytes, tree.notes
+
+
+def _fill(tree: _Tree, file: str, name: str) -> None:
+    suffixed, tars = name.lower(), formats.TARS + formats.KEPT_TARS
+    try:
+        if suffixed.endswith(tars):
             _untar(file, tree)
-        elif suffixed.endswith(_ZIPS):
+        elif suffixed.endswith(formats.ZIPS):
             _unzip(file, tree)
-        if suffixed.endswith(".whl") or not suffixed.endswith(_TARS + _ZIPS):
+        if not suffixed.endswith((*tars, ".zip")):
             tree.adopt(Path(file), name)
         tree.make_links()
-    except _OF_FORMATS as error:
-        raise tree.refusal(f"it can't be read: {error or 'its headers are too large'}") from None
-    except OSError as error:
-        if error.errno in _OF_NAMES:
+    except Exception as error:
+        if isinstance(error, OSError) and error.errno in _OF_NAMES:
             raise tree.refusal(f"{tree.current[:100]!r}: {error.strerror}") from None
-        if error.errno in (None, errno.EINVAL):  # As gzip, bz2 and a seek report bad data.
-            raise tree.refusal(f"it can't be read: {error}") from None
-        raise
-    return tree.bytes
+        if not formats.is_bad_data(error):
+            raise
+        place = f" at or after {tree.current[:100]!r}" * bool(tree.current)
+        why = str(error) or "its headers are too large"
+        raise tree.failure(f"it can't be read{place}: {why}") from None
+
+
+class _Member(tarfile.TarInfo):
+    """Reads headers as tar does. tarfile takes a cut or damaged one for the end of the archive."""
+
+    @classmethod
+    def fromtarfile(cls, archive: Any) -> Self:
+        block = archive.fileobj.read(tarfile.BLOCKSIZE)
+        try:
+            member: Any = cls.frombuf(block, archive.encoding, archive.errors)
+        except tarfile.HeaderError as error:
+            if block.strip(b"\0"):
+                raise tarfile.ReadError(
+                    f"it is cut, damaged or not a tar archive ({error})"
+                ) from None
+            archive.has_end_marker = bool(block)
+            raise
+        if block[257:265] == tarfile.GNU_MAGIC:  # Where POSIX has a prefix, `tar -g` has times.
+            member.name = os.fsdecode(block[:100].partition(b"\0")[0])
+        member.offset = archive.fileobj.tell() - tarfile.BLOCKSIZE
+        return cast("Self", member._proc_member(archive))
 
 
 def _untar(file: str, tree: _Tree) -> None:
-    with tarfile.open(file) as archive:
+    with Path(file).open("rb") as raw, formats.decompressed(raw) as stream:
+        archive = tarfile.TarFile(fileobj=stream, tarinfo=_Member)
         for member in archive:
-            if member.isdir():
+            if member.isdir() or member.type == _LISTED_FOLDER:
                 tree.add_folder(member.name)
             elif member.issym():
                 tree.add_link(member.name, member.linkname)
@@ -70,22 +120,49 @@ def _untar(file: str, tree: _Tree) -> None:
                 tree.add_hard_link(member.name, member.linkname)
             elif member.isreg() and (data := archive.extractfile(member)):
                 tree.add_file(member.name, data, member.size, member.mode)
-            else:
+            elif member.type != _LABEL:
                 raise tree.refusal(f"{member.name!r} is not a file, a folder or a link")
+        if stream is raw and not getattr(archive, "has_end_marker", True):
+            tree.notes.append(f"the archive may be cut: no end marker follows {tree.current!r}")
+        try:
+            stream.read(16 * _CHUNK_BYTES)  # Past the padding, to the compression's checksum.
+        except gzip.BadGzipFile as error:
+            if not str(error).startswith("Not a gzipped file"):  # As gzip: other data may follow.
+                raise
 
 
 def _unzip(file: str, tree: _Tree) -> None:
     with zipfile.ZipFile(file) as archive:
         for member in archive.infolist():
-            mode = member.external_attr >> 16
-            if member.filename.endswith("/"):
-                tree.add_folder(member.filename)
+            name, mode = _zip_name(member), member.external_attr >> 16
+            if name.endswith("/"):
+                tree.add_folder(name)
                 continue
+            tree.current = name
+            if member.flag_bits & 1:
+                raise tree.failure(f"{name!r} is encrypted")
             with archive.open(member) as data:
                 if stat.S_ISLNK(mode):
-                    tree.add_link(member.filename, os.fsdecode(data.read(_LINK_BYTES_MAX)))
+                    tree.add_link(name, os.fsdecode(data.read(_LINK_BYTES_MAX)))
                 else:
-                    tree.add_file(member.filename, data, member.file_size, mode)
+                    tree.add_file(name, data, member.file_size, mode)
+
+
+def _zip_name(member: zipfile.ZipInfo) -> str:
+    """Return the name that unzip gives a member. zipfile reads all unmarked names as CP437."""
+    name, extra = member.orig_filename, member.extra
+    if not member.flag_bits & 0x800:
+        raw = name.encode("cp437")
+        # Info-ZIP's field with the name in UTF-8 begins with the checksum of the other name.
+        marker = struct.pack("<BI", 1, zlib.crc32(raw))
+        while len(extra) >= 4:
+            kind, size = struct.unpack_from("<HH", extra)
+            if kind == 0x7075 and extra.startswith(marker, 4):
+                raw = extra[9 : 4 + size] or raw
+            extra = extra[4 + size :]
+        with contextlib.suppress(UnicodeError):  # Then it is in the code page of DOS.
+            name = os.fsdecode(raw) if member.create_system == 3 else raw.decode()
+    return name.replace("\\", "/") if member.create_system == 0 and "/" not in name else name
 
 
 class _Tree:
@@ -100,16 +177,19 @@ class _Tree:
         self.bytes = 0
         #: Name of the member that is being added.
         self.current = ""
+        self.notes: list[str] = []
+
+    def failure(self, why: str, kind: type[Failure] = Failure) -> Failure:
+        return kind(f"the artifact {self._name} is refused: {why}", "version")
 
     def refusal(self, why: str) -> Failure:
-        return Failure(f"the artifact {self._name} is refused: {why}", "version")
+        return self.failure(why, _Refusal)
 
     def add_folder(self, name: str) -> None:
-        self._make_folders(self._parts(name))
+        self._make_folders(self._parts(name.rstrip("/")))
 
     def add_file(self, name: str, data: IO[bytes], size: int, mode: int) -> None:
         path = self._place(name, size)
-        path.unlink(missing_ok=True)  # Of two members with one name, the later one counts.
         with path.open("xb") as file:
             # Neither library yields more than the declared size.
             while chunk := data.read(_CHUNK_BYTES):
@@ -122,16 +202,19 @@ class _Tree:
         path.chmod(0o755)
 
     def add_hard_link(self, name: str, target: str) -> None:
-        source = self._root.joinpath(*self._parts(target))
+        parts = self._parts(target)
+        source = self._root.joinpath(*parts)
+        if parts == self._parts(name):  # tar was given the file twice.
+            return
+        if parts in self._links:
+            self.add_link(name, self._links[parts])
+            return
         if not source.is_file():
-            raise self.refusal(
+            raise self.failure(
                 f"{name!r} is a hard link to {target!r}, which is not a file in the archive"
             )
         # It counts in full: each replica's copy has it as a file.
-        path = self._place(name, source.stat().st_size)
-        if path != source:
-            path.unlink(missing_ok=True)
-            path.hardlink_to(source)
+        self._place(name, source.stat().st_size).hardlink_to(source)
 
     def add_link(self, name: str, target: str) -> None:
         self._place(name, 0)
@@ -170,7 +253,8 @@ class _Tree:
         self.current = name
         parts = tuple(part for part in name.split("/") if part not in ("", "."))
         if name.startswith("/") or ".." in parts:
-            raise self.refusal(f"the path {name!r} leads outside the archive")
+            kind = Failure if ".." in parts else _Refusal
+            raise self.failure(f"the path {name!r} leads outside the archive", kind)
         if len(parts) > _DEPTH_MAX:
             raise self.refusal(f"the path {name[:100]!r} has more than {_DEPTH_MAX} parts")
         return parts
@@ -180,7 +264,10 @@ class _Tree:
         parts = self._parts(name)
         self._make_folders(parts[:-1])
         self._count(size)
-        return self._root.joinpath(*parts)
+        path = self._root.joinpath(*parts)
+        path.unlink(missing_ok=True)  # Of two members with one name, the later one counts.
+        self._links.pop(parts, None)
+        return path
 
     def _make_folders(self, parts: tuple[str, ...]) -> None:
         for depth in range(1, len(parts) + 1):

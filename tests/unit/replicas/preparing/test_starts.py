@@ -162,3 +162,10 @@ async def test_another_user_owns_its_copy_and_its_environment(node, monkeypatch)
     script = 'greeter; stat -c %u "$PWD/text" "$REPLICA_DIR" "$VIRTUAL_ENV/bin/greeter"'
     status, log = await node.run(1, script, user="nobody", **keys)
     assert log["stdout"] == "greeter 1.0\n" + f"{pwd.getpwnam('nobody').pw_uid}\n" * 3, status
+
+
+async def test_the_log_says_why_an_archive_stays_packed(node):
+    artifact = node.store(tar(("bin", "/usr/bin", b"2"), mode="w:bz2"), "root.tbz")
+    _, log = await node.run(1, "ls", artifact=artifact)
+    assert log["stdout"] == "root.tbz\n"
+    assert "leads outside the archive, to '/usr/bin'; the folder has only the file" in log["guard"]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from zlayer_native.api_client.proxies import find_proxy
+from zlayer_native.machine.proxies import find_proxy
 
 URL = "https://10.9.0.1:3669"
 

@@ -1,0 +1,50 @@
+"""The formats of archives: which names they have, and how their bytes are read."""
+
+from __future__ import annotations
+
+import errno
+import importlib
+import sys
+from typing import IO
+
+from zlayer_native.replicas.preparing.failure import Failure
+
+TARS = (".tar", ".tar.gz", ".tgz", ".tar.bz2", ".tbz2", ".tar.xz", ".txz")
+#: Release a44bb0f0 did not unpack these, so a program may expect the file itself in its folder.
+KEPT_TARS = (".tar.zst", ".tar.zstd", ".tzst", ".tbz", ".tb2", ".tz2", ".tar.lzma")
+ZIPS = (".zip", ".whl")
+
+_ZSTD = "compression.zstd" if sys.version_info >= (3, 14) else "backports.zstd"
+#: The module for each format, by its first bytes. pzstd begins with a frame that is skipped.
+_MODULES = {
+    b"\x1f\x8b": "gzip",
+    **{b"BZh%d" % level: "bz2" for level in range(1, 10)},
+    b"\xfd7zXZ\0": "lzma",
+    b"\x5d\0\0": "lzma",
+    b"\x28\xb5\x2f\xfd": _ZSTD,
+    b"\x50\x2a\x4d\x18": _ZSTD,
+}
+
+
+def decompressed(file: IO[bytes]) -> IO[bytes]:
+    """Return a reader of a file's content. As for tar, its first bytes say how it is compressed.
+
+    Raises:
+        Failure: this Python lacks the module.
+    """
+    file.seek(0)
+    start = file.read(6)
+    file.seek(0)
+    name = next((name for magic, name in _MODULES.items() if start.startswith(magic)), None)
+    try:
+        return file if name is None else importlib.import_module(name).open(file)
+    except ImportError:
+        told = f"this node's Python lacks the module {name}, which the artifact needs"
+        raise Failure(told, "unsupported") from None
+
+
+def is_bad_data(error: Exception) -> bool:
+    """Whether a reader has failed because of the bytes, and not because of the machine."""
+    # The libraries have no common class of errors. Only those of the system have a number.
+    is_of_system = isinstance(error, OSError) and error.errno not in (None, errno.EINVAL)
+    return not is_of_system and not isinstance(error, Failure)

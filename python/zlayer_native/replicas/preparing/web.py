@@ -1,0 +1,127 @@
+"""A GET request as `curl -L --netrc-optional` makes it: redirects, logins, proxies and CAs."""
+
+from __future__ import annotations
+
+import base64
+import contextlib
+import netrc
+import os
+import ssl
+from pathlib import Path
+from urllib.parse import quote, unquote, unquote_to_bytes, urljoin, urlsplit
+
+import urllib3
+from urllib3.contrib.socks import SOCKSProxyManager
+
+from zlayer_native.machine.proxies import find_proxy
+from zlayer_native.replicas.preparing.failure import Failure
+
+#: Seconds without a byte after which a request is broken off.
+_SILENCE_SECS = 30
+#: As curl.
+_REDIRECTS_MAX = 50
+_PORTS = {"http": 80, "https": 443}
+#: The system's CAs on Debian and on Red Hat. A Python from conda or uv may look elsewhere.
+_CA_FILES = ("/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt")
+
+
+def get(first: str, headers: dict[str, str]) -> urllib3.BaseHTTPResponse:
+    """Follow a URL's redirects; return the last answer, with its body unread.
+
+    Raises:
+        Failure: there is no such answer.
+    """
+    url, location, logins = "", first, {}
+    for _ in range(_REDIRECTS_MAX + 1):
+        try:
+            parts = urlsplit(urljoin(url, location))
+            usual_port = _PORTS[parts.scheme]
+            origin = (parts.scheme, parts.hostname, parts.port or usual_port)
+            url = parts._replace(netloc=parts.netloc.rpartition("@")[2], fragment="").geturl()
+            urllib3.util.parse_url(url)
+        except (KeyError, ValueError):
+            told = f"{shown(first)} is not a valid HTTP URL, or redirects to one that is not"
+            raise Failure(told, "version") from None
+        if parts.username is not None:
+            logins[origin] = _basic(parts.username, parts.password)
+        # A login is only sent to the scheme, host and port that it was given for.
+        login = logins.get(origin) or _netrc_login(parts.hostname or "")
+        sent = {"User-Agent": "zlayerd", "Accept": "*/*", **headers}
+        try:
+            answer = _pool(url).urlopen(
+                "GET",
+                url,
+                headers=sent | ({"Authorization": login} if login else {}),
+                timeout=_SILENCE_SECS,
+                redirect=False,
+                retries=False,
+                preload_content=False,
+                decode_content=False,
+            )
+        except (urllib3.exceptions.HTTPError, ValueError) as error:
+            way = " through the node's proxy" * bool(find_proxy(url))
+            raise Failure(f"{shown(url)} can't be reached{way}: {cause(error)}", "node") from None
+        answer.url = url
+        if not (location := answer.get_redirect_location() or ""):
+            return answer
+        answer.close()
+        location = quote(location.encode("latin-1"), safe="%/:=&?~#+!$,;'@()*[]")
+    raise Failure(f"{shown(first)} redirects more than {_REDIRECTS_MAX} times", "version")
+
+
+def _pool(url: str) -> urllib3.PoolManager:
+    proxy = find_proxy(url)
+    tls = _tls() if url.startswith("https:") or (proxy or "").startswith("https:") else None
+    if proxy is None:
+        return urllib3.PoolManager(ssl_context=tls)
+    parts = urlsplit(proxy)
+    plain = f"{parts.scheme}://{parts.netloc.rpartition('@')[2]}"
+    if parts.scheme.startswith("socks"):
+        user, password = (one and unquote(one) for one in (parts.username, parts.password))
+        return SOCKSProxyManager(plain, user, password, ssl_context=tls)
+    login = (
+        {"Proxy-Authorization": _basic(parts.username, parts.password)} if parts.username else {}
+    )
+    return urllib3.ProxyManager(plain, proxy_headers=login, ssl_context=tls, proxy_ssl_context=tls)
+
+
+def _tls() -> ssl.SSLContext:
+    """Trust what curl trusts. Python's default context refuses some CAs that companies have."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
+    context.load_default_certs()
+    named = os.environ.get("CURL_CA_BUNDLE") or os.environ.get("SSL_CERT_FILE")
+    for file in [named] if named else _CA_FILES:
+        with contextlib.suppress(OSError):
+            context.load_verify_locations(file)
+    return context
+
+
+def _basic(user: str, password: str | None) -> str:
+    """Return the header for a login as a URL has it."""
+    pair = unquote_to_bytes(f"{user}:{password or ''}")
+    return f"Basic {base64.b64encode(pair).decode()}"
+
+
+def _netrc_login(host: str) -> str | None:
+    """Return the header for a host's entry. `default` is not used: a service can name any host."""
+    with contextlib.suppress(OSError, RuntimeError, KeyError, netrc.NetrcParseError, UnicodeError):
+        file = os.environ.get("NETRC") or Path.home() / ".netrc"
+        user, _, password = netrc.netrc(file).hosts[host]
+        return _basic(quote(user), quote(password or ""))
+    return None
+
+
+def cause(error: BaseException) -> str:
+    """Return the innermost error's text: urllib3 wraps it in names of its objects."""
+    while inner := error.__cause__ or next(
+        (a for a in error.args if isinstance(a, Exception)), None
+    ):
+        error = inner
+    return str(error)
+
+
+def shown(url: str) -> str:
+    """Return a URL without the parts that may hold credentials."""
+    parts = urlsplit(url)
+    return f"{parts.scheme}://{parts.netloc.rpartition('@')[2]}{parts.path}"
