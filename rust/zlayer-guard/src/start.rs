@@ -30,9 +30,6 @@ const SELF: &str = "/proc/self/exe";
 /// What lists of processes show.
 const NAME: &str = "zlayer-guard";
 
-/// The size at which `guard.log` starts over.
-const MAX_OWN_LOG: u64 = 1 << 20;
-
 /// How long the watching process tries to end what is left.
 const CLEAN_MS: u64 = 30_000;
 
@@ -41,12 +38,8 @@ pub(crate) fn start(dir: &Path, arguments: &[String]) -> Result<(), String> {
     let failed = |error: io::Error| format!("{}: {error}", dir.display());
     fs::DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(failed)?;
     let path = dir.join("guard.log");
-    let full = fs::metadata(&path).is_ok_and(|found| found.len() > MAX_OWN_LOG);
     let output =
         OpenOptions::new().append(true).create(true).mode(0o600).open(&path).map_err(failed)?;
-    if full {
-        output.set_len(0).map_err(failed)?;
-    }
     keep_to_self().map_err(failed)?;
     crate::sys::soft_limits::restore()?;
     let mut watch = Command::new(SELF)

@@ -61,6 +61,9 @@ pub(super) struct Entry {
 impl Entry {
     pub(super) fn new(replica: Replica, mut log: LogWriter, journal: Option<Journal>) -> Self {
         log.tag(replica.lane.as_deref().and_then(Lane::running).map(|task| task.index));
+        if !replica.is_ended() {
+            log.keep(replica.spec.logs.keep_stopped_ms, None);
+        }
         let log_run = log.end();
         Self {
             replica,

@@ -254,9 +254,10 @@ impl Guard {
     /// The replica has ended for good, maybe between two runs: its log is kept for as long as its policy says.
     fn retire(&mut self, now: Now, name: &str) {
         self.release_tree(name);
-        let Some(entry) = self.replicas.get(name) else { return };
-        let spec = &entry.replica.spec;
-        self.kept.add(now.boot.saturating_add(spec.logs.keep_stopped_ms), name, spec.fence);
+        let Some(entry) = self.replicas.get_mut(name) else { return };
+        entry.log.keep(entry.replica.spec.logs.keep_stopped_ms, Some(now.unix));
+        self.kept.add(now, name, entry.replica.spec.fence, entry.log.label());
+        self.look_at_cap(now, true);
         self.answer_followers(name);
     }
 

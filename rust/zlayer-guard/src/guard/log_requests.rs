@@ -4,7 +4,7 @@ use super::Guard;
 use super::connection::Follow;
 use crate::logs::reader::{Chunk, Query, read};
 use crate::logs::writer::LogWriter;
-use crate::logs::{Stream, cap, directory};
+use crate::logs::{Stream, directory, fences};
 use crate::policy::Now;
 use crate::policy::rotation::LogPolicy;
 use crate::policy::spec::check_name;
@@ -38,13 +38,14 @@ impl Guard {
         Ok(())
     }
 
-    /// Appends the daemon's text. The log of a replica that never starts is kept as long as by default.
+    /// Appends the daemon's text. The log of a replica that never starts is kept for `keep_ms`, or as long as by default.
     pub(super) fn write_log(
         &mut self,
         now: Now,
         (name, fence): (&str, u64),
         stream: Stream,
         text: &str,
+        keep_ms: Option<u64>,
     ) -> Result<(), Refusal> {
         check_name(name).map_err(|text| Refusal::new("bad_request", text))?;
         let dir = directory(&self.logs_dir(), name, fence);
@@ -53,8 +54,11 @@ impl Guard {
             entry.log.write(now.unix, stream, text.as_bytes(), &entry.replica.spec.logs)
         } else {
             let policy = LogPolicy::default();
-            self.kept.add(now.boot.saturating_add(policy.keep_stopped_ms), name, fence);
-            LogWriter::resume(dir).write(now.unix, stream, text.as_bytes(), &policy)
+            let mut log = LogWriter::resume(dir);
+            log.keep(keep_ms.unwrap_or(policy.keep_stopped_ms), Some(now.unix));
+            let begun = log.write(now.unix, stream, text.as_bytes(), &policy);
+            self.kept.add(now, name, fence, log.label());
+            begun
         };
         self.look_at_cap(now, begun);
         self.answer_followers(name);
@@ -64,19 +68,17 @@ impl Guard {
     fn read_logs(&self, request: &LogRequest) -> Result<(u64, Chunk, bool), Refusal> {
         let name = &request.replica;
         let here = self.replicas.get(name);
-        let newest = || {
-            let all = cap::assignments(&self.logs_dir());
-            all.into_iter().filter(|(replica, _)| replica == name).map(|(_, fence)| fence).max()
-        };
+        let newest = || fences(&self.logs_dir(), name).max();
         let fence =
             request.fence.or_else(|| here.map(|entry| entry.replica.spec.fence)).or_else(newest);
         let fence = fence.ok_or_else(|| {
             Refusal::new("not_found", format!("{name:?}: there is no log for it on this node"))
         })?;
-        let live = here
-            .is_some_and(|entry| entry.replica.spec.fence == fence && !entry.replica.is_ended());
+        let live =
+            here.filter(|entry| entry.replica.spec.fence == fence && !entry.replica.is_ended());
+        let loss = live.map_or_else(|| self.kept.loss(name, fence), |entry| entry.log.label().loss);
         let dir = directory(&self.logs_dir(), name, fence);
-        if !live && !dir.exists() {
+        if loss.is_none() && live.is_none_or(|entry| entry.log.end() > 0) && !dir.exists() {
             return Err(Refusal::new(
                 "not_found",
                 format!("{name:?}: no log of fence {fence} is here"),
@@ -90,7 +92,16 @@ impl Guard {
         };
         let chunk =
             read(&dir, query).map_err(|error| Refusal::new("log_unreadable", error.to_string()))?;
-        Ok((fence, chunk, !live))
+        let is_at_end = chunk.records.is_empty() && chunk.skipped == 0 && !chunk.is_paused();
+        match loss.filter(|loss| loss.concerns(query.task) && loss.unix_ms >= query.since_unix_ms) {
+            // Without the number of bytes, so that a follower gets the same text each time.
+            Some(loss) if is_at_end => {
+                let text =
+                    format!("output that the node could not write was dropped: {}", loss.why());
+                Err(Refusal::new("output_dropped", text))
+            }
+            _ => Ok((fence, chunk, live.is_none())),
+        }
     }
 
     fn answer_logs(&mut self, token: Token, id: u64, (fence, chunk, ended): (u64, Chunk, bool)) {

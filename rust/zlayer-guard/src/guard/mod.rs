@@ -5,7 +5,6 @@ pub(crate) mod connection;
 pub(crate) mod directory;
 mod entry;
 mod journal;
-mod kept;
 mod lane_changes;
 mod lanes;
 mod lifecycle;
@@ -27,9 +26,9 @@ use serde::{Deserialize, Serialize};
 use self::check::Check;
 use self::connection::Connection;
 use self::entry::Entry;
-use self::kept::Kept;
 use self::lane_changes::LaneChanges;
 pub(crate) use self::own_log::eprintln_line;
+use crate::logs::kept::Kept;
 use crate::logs::{MAX_RECORD, Stream};
 use crate::policy::lease::Lease;
 use crate::policy::phase::ReplicaEvent;
@@ -152,7 +151,7 @@ impl Guard {
         sources.insert(poller.add(&timer, READ)?, Source::Timer);
         sources.insert(poller.add(&parts.watcher, READ)?, Source::Watcher);
         let now = now();
-        let kept = Kept::found(&parts.settings.dir.join("logs"), now.boot);
+        let kept = Kept::found(parts.settings.dir.join("logs"), now);
         Ok(Self {
             settings: parts.settings,
             instance: parts.instance,
@@ -256,18 +255,7 @@ impl Guard {
         self.tell_lane_changes(now);
         self.answer_waiting(now);
         self.give_up_check(now);
-        for (replica, fence) in self.kept.take_due(now.boot) {
-            crate::logs::cap::forget(&self.logs_dir(), &replica, fence);
-        }
-        if self.cap_due.is_some_and(|at| at <= now.boot) {
-            self.cap_due = None;
-            let replicas = &self.replicas;
-            crate::logs::cap::enforce(&self.logs_dir(), self.settings.logs_cap, |name, fence| {
-                replicas.get(name).is_some_and(|entry| {
-                    entry.replica.spec.fence == fence && !entry.replica.is_ended()
-                })
-            });
-        }
+        self.tidy_logs(now);
     }
 
     fn take_signals(&mut self, now: Now) {

@@ -1,7 +1,7 @@
 //! From the replicas' pipes into their logs.
 
 use super::Guard;
-use crate::logs::Stream;
+use crate::logs::{Stream, directory};
 use crate::policy::Now;
 
 /// How much of one stream is read before the others have their turn.
@@ -60,6 +60,17 @@ impl Guard {
     pub(super) fn look_at_cap(&mut self, now: Now, begun: bool) {
         if begun && self.cap_due.is_none() {
             self.cap_due = Some(now.boot + 1_000);
+        }
+    }
+
+    /// Deletes logs that have expired, and what exceeds the cap if that is due.
+    pub(super) fn tidy_logs(&mut self, now: Now) {
+        self.kept.expire(now.boot);
+        if self.cap_due.is_some_and(|at| at <= now.boot) {
+            let logs = self.logs_dir();
+            let live = self.replicas.iter().filter(|(_, entry)| !entry.replica.is_ended());
+            let live = live.map(|(name, entry)| directory(&logs, name, entry.replica.spec.fence));
+            self.cap_due = (!self.kept.fit(self.settings.logs_cap, live)).then_some(now.boot);
         }
     }
 }

@@ -5,6 +5,7 @@ use super::entry::Entry;
 use super::journal::Journal;
 use super::{Guard, Source};
 use crate::logs::directory;
+use crate::logs::kept::UNTIL_RELEASED_MS;
 use crate::logs::writer::LogWriter;
 use crate::policy::Now;
 use crate::policy::phase::ReplicaEvent;
@@ -143,8 +144,12 @@ impl Guard {
                 self.forget(&replica, fence)?;
                 self.answer(token, id, ());
             }
-            Request::Write { replica, fence, stream, text } => {
-                self.write_log(now, (&replica, fence), stream, &text)?;
+            Request::Write { replica, fence, stream, text, keep_ms } => {
+                self.write_log(now, (&replica, fence), stream, &text, keep_ms)?;
+                self.answer(token, id, ());
+            }
+            Request::Release { replica, fence } => {
+                self.kept.release(&replica, fence);
                 self.answer(token, id, ());
             }
             Request::List {} => {
@@ -184,6 +189,7 @@ impl Guard {
             version: VERSION,
             program: env!("CARGO_PKG_VERSION"),
             spec_version: SPEC_VERSION,
+            until_released_ms: UNTIL_RELEASED_MS,
             pid: std::process::id(),
             instance: self.instance.clone(),
             isolation: self.isolation.clone(),

@@ -14,7 +14,6 @@ use super::check::Check;
 use super::connection::Connection;
 use super::entry::Entry;
 use super::journal::Journal;
-use super::kept::Kept;
 use super::{Child, Guard, Parts, Settings};
 use crate::logs::writer::LogWriter;
 use crate::logs::{Stream, directory};
@@ -51,7 +50,8 @@ struct State {
     lock: RawFd,
     listener: RawFd,
     lease: Lease,
-    kept: Kept,
+    /// Deadline, replica and fence of the logs of ended replicas.
+    kept: Vec<(u64, String, u64)>,
     upgrades: u32,
     ending: bool,
     replicas: Vec<ReplicaState>,
@@ -240,7 +240,7 @@ impl Guard {
             lock: self.lock.as_raw_fd(),
             listener: self.listener.as_raw_fd(),
             lease: self.lease,
-            kept: self.kept.clone(),
+            kept: self.kept.deadlines(),
             upgrades: self.upgrades + 1,
             ending: self.ending,
             replicas: replicas.collect(),
@@ -281,7 +281,7 @@ impl Guard {
             watcher: super::directory::watch_parent()?,
         })?;
         guard.lease = state.lease;
-        guard.kept = state.kept;
+        guard.kept.set_deadlines(state.kept);
         guard.upgrades = state.upgrades;
         guard.ending = state.ending;
         for replica in state.replicas {
@@ -311,6 +311,9 @@ impl Guard {
         let spec = &state.replica.spec;
         let name = spec.replica.clone();
         let log = LogWriter::resume(directory(&self.logs_dir(), &name, spec.fence));
+        if !state.replica.is_ended() {
+            self.kept.remove(&name, spec.fence);
+        }
         let marks = marks(&self.instance, &name, spec.fence);
         let journal = Journal::of(&self.settings.dir, spec);
         if let Some(pid) = state.replica.pid() {

@@ -3,9 +3,10 @@
 //! `logs/<replica>/<fence>/<position>.log`: a file is named by the position of its first byte in the whole log of the
 //! replica, so a cursor stays right across rotations. Each file starts with [`MAGIC`], then come records: length of the
 //! data (4 bytes, little-endian), stream (1 byte), the index of its task plus one, or 0 (3 bytes), Unix milliseconds
-//! (8 bytes), data.
+//! (8 bytes), data. An empty file beside them is the log's [`label`].
 
-pub(crate) mod cap;
+pub(crate) mod kept;
+pub(crate) mod label;
 pub(crate) mod reader;
 #[cfg(test)]
 #[allow(clippy::expect_used)] // A test fails by panicking.
@@ -60,6 +61,16 @@ impl Stream {
 /// The directory of the log of a replica's assignment.
 pub(crate) fn directory(logs: &Path, replica: &str, fence: u64) -> PathBuf {
     logs.join(replica).join(format!("{fence:020}"))
+}
+
+/// The fences of a replica's logs.
+pub(crate) fn fences(logs: &Path, replica: &str) -> impl Iterator<Item = u64> + use<> {
+    names(&logs.join(replica)).into_iter().filter_map(|name| name.parse().ok())
+}
+
+fn names(dir: &Path) -> Vec<String> {
+    let Ok(entries) = fs::read_dir(dir) else { return Vec::new() };
+    entries.filter_map(|entry| entry.ok()?.file_name().into_string().ok()).collect()
 }
 
 /// One file of a log.

@@ -4,6 +4,7 @@ use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
 use std::path::Path;
 
+use super::label::Loss;
 use super::{HEAD, LogFile, MAGIC, MAX_RECORD, Stream, files};
 
 /// A chunk has at most one record for so many bytes of [`Query::max`], so that output in tiny pieces fits into an answer too.
@@ -115,7 +116,16 @@ fn read_file(file: &LogFile, query: Query, chunk: &mut Chunk) -> io::Result<bool
             break;
         }
         let task = u32::from_le_bytes([head[5], head[6], head[7], 0]).checked_sub(1);
-        if query.task.is_some() && task != query.task {
+        let is_asked = match query.task {
+            Some(asked) if (stream, task) == (Stream::Guard, None) => {
+                let mut line = vec![0; length];
+                input.read_exact(&mut line)?;
+                input.seek_relative(-(length as i64))?;
+                Loss::is_noted_for(&line, asked)
+            }
+            asked => asked.is_none() || asked == task,
+        };
+        if !is_asked {
             if chunk.is_paused() {
                 return Ok(false);
             }

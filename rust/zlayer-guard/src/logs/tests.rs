@@ -1,12 +1,16 @@
 //! Logs written and read again.
 
 use std::fs;
+use std::path::Path;
 
 use proptest::prelude::*;
 
+use super::kept::{Kept, UNTIL_RELEASED_MS};
+use super::label::Label;
 use super::reader::{Query, read};
 use super::writer::LogWriter;
-use super::{Stream, cap, directory, files};
+use super::{Stream, directory, files, names};
+use crate::policy::Now;
 use crate::policy::rotation::LogPolicy;
 
 fn small() -> LogPolicy {
@@ -100,25 +104,97 @@ fn upgrades_push_nothing_out() {
 }
 
 #[test]
-fn all_logs_together_stay_under_the_cap() {
+fn a_loss_outlives_the_guard_and_is_noted_for_each_task_that_it_concerns() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let path = dir.path().join("a");
+    // A folder where the first file should be: the label can be written, and the log can't.
+    let blocked = path.join(format!("{:020}.log", 0));
+    let mut log = LogWriter::open(path.clone());
+    fs::create_dir_all(&blocked).expect("it can be made");
+    log.write(1, Stream::Guard, b"ready\n", &small());
+    assert_eq!(log.label().loss, None, "the guard's own lines are no loss");
+    for task in [3, 5] {
+        log.tag(Some(task));
+        log.write(2, Stream::Stdout, b"lost", &small());
+    }
+    fs::remove_dir(&blocked).expect("it is there");
+    let mut log = LogWriter::open(path.clone());
+    let loss = log.label().loss.expect("it was saved");
+    assert_eq!((loss.bytes, loss.unix_ms, loss.tasks), (8, 2, Some((3, 5))));
+    log.tag(Some(6));
+    log.write(3, Stream::Stdout, b"kept", &small());
+    assert_eq!(Label::read(&path), Some(Label::default()));
+    let of = |task| read(&path, Query { task: Some(task), ..from(0) }).expect("it is there").data;
+    assert!(of(4).starts_with(b"8 bytes of output were dropped: "));
+    assert_eq!((of(2), of(6)), (Vec::new(), b"kept".to_vec()));
+}
+
+const DAY: u64 = 86_400_000;
+
+const fn on_day(day: u64) -> Now {
+    Now { boot: 5, unix: day * DAY }
+}
+
+/// Write a log of three files, whose replica has ended on a day or not at all.
+fn write_log(logs: &Path, name: &str, keep_ms: u64, ended: Option<u64>) {
+    let mut log = LogWriter::open(directory(logs, name, 1));
+    for _ in 0..24 {
+        log.write(1, Stream::Stdout, &[b'x'; 100], &small());
+    }
+    log.keep(keep_ms, ended.map(|day| day * DAY));
+}
+
+fn left(logs: &Path) -> Vec<String> {
+    let mut all = names(logs);
+    all.sort();
+    all
+}
+
+#[test]
+fn a_restart_neither_extends_nor_shortens_the_life_of_a_log() {
     let dir = tempfile::tempdir().expect("a directory");
     let logs = dir.path();
-    for (replica, fence) in [("old.1", 1), ("live.1", 2)] {
-        let mut log = LogWriter::open(directory(logs, replica, fence));
-        for _ in 0..20 {
-            log.write(1, Stream::Stdout, &[b'x'; 100], &small());
-        }
+    write_log(logs, "day", DAY, Some(1));
+    write_log(logs, "week", 7 * DAY, Some(1));
+    write_log(logs, "killed", DAY, None);
+    write_log(logs, "lane", UNTIL_RELEASED_MS, Some(1));
+    for (day, expected) in
+        [(3, &["killed", "lane", "week"][..]), (4, &["lane", "week"]), (8, &["lane"])]
+    {
+        Kept::found(logs.to_owned(), on_day(day)).expire(5);
+        assert_eq!(left(logs), expected, "day {day}");
     }
-    let size = || -> u64 {
-        let lengths = |(replica, fence): (String, u64)| files(&directory(logs, &replica, fence));
-        cap::assignments(logs).into_iter().flat_map(lengths).map(|file| file.length).sum()
-    };
-    assert!(size() > 4_000);
-    cap::enforce(logs, 1_500, |replica, _| replica == "live.1");
-    assert!(size() <= 1_500);
-    assert_eq!(cap::assignments(logs), [("live.1".to_owned(), 2)]);
-    cap::forget(logs, "live.1", 2);
-    assert_eq!(fs::read_dir(logs).expect("it is there").count(), 0);
+}
+
+#[test]
+fn a_release_spares_a_log_with_a_time_of_its_own() {
+    let dir = tempfile::tempdir().expect("a directory");
+    write_log(dir.path(), "lane", UNTIL_RELEASED_MS, Some(1));
+    write_log(dir.path(), "month", 30 * DAY, Some(1));
+    let mut kept = Kept::found(dir.path().to_owned(), on_day(1));
+    kept.release("lane", 1);
+    kept.release("month", 1);
+    assert_eq!(left(dir.path()), ["month"]);
+}
+
+#[test]
+fn the_cap_takes_the_longest_ended_logs_first_and_live_ones_last() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let logs = dir.path();
+    write_log(logs, "newer", DAY, Some(2));
+    write_log(logs, "older", DAY, Some(1));
+    write_log(logs, "live", DAY, None);
+    let mut kept = Kept::found(logs.to_owned(), on_day(2));
+    kept.remove("live", 1);
+    // An ended log counts for a block for each file, and two more.
+    for (cap, counts) in
+        [(50_000, [3, 3, 3]), (40_000, [3, 3, 2]), (25_000, [3, 3, 0]), (1_000, [1, 0, 0])]
+    {
+        assert!(kept.fit(cap, [directory(logs, "live", 1)].into_iter()));
+        let count = |name| files(&directory(logs, name, 1)).len();
+        assert_eq!(["live", "newer", "older"].map(count), counts, "cap {cap}");
+    }
+    assert_eq!(left(logs), ["live"]);
 }
 
 proptest! {

@@ -3,8 +3,9 @@
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, IoSlice, Seek, SeekFrom, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
+use super::label::{Label, Loss};
 use super::{HEAD, MAGIC, MAX_RECORD, Stream, files};
 use crate::policy::rotation::LogPolicy;
 
@@ -15,17 +16,27 @@ pub(crate) struct LogWriter {
     file: Option<File>,
     base: u64,
     length: u64,
-    /// Bytes that could not be written since the last that could, and why.
-    dropped: Option<(u64, String)>,
     /// Index of the task that the records belong to.
     task: Option<u32>,
+    label: Label,
+    /// The label as it is on disk.
+    saved: Option<Label>,
 }
 
 impl LogWriter {
     /// Goes on after what is there.
     pub(crate) fn open(dir: PathBuf) -> Self {
         let base = files(&dir).last().map_or(0, super::LogFile::end);
-        Self { dir, file: None, base, length: 0, dropped: None, task: None }
+        let saved = Label::read(&dir);
+        Self {
+            dir,
+            file: None,
+            base,
+            length: 0,
+            task: None,
+            label: saved.unwrap_or_default(),
+            saved,
+        }
     }
 
     /// Goes on in the last file, which ends with a whole record: after an upgrade. With a new file each time, many upgrades
@@ -39,14 +50,45 @@ impl LogWriter {
         });
         match opened {
             Some((file, base, length)) => {
-                Self { dir, file: Some(file), base, length, dropped: None, task: None }
+                Self { file: Some(file), base, length, ..Self::open(dir) }
             }
             None => Self::open(dir),
         }
     }
 
+    pub(crate) const fn label(&self) -> Label {
+        self.label
+    }
+
+    /// Note how long the log is kept after its end, and when that was.
+    pub(crate) fn keep(&mut self, keep_ms: u64, ended_unix_ms: Option<u64>) {
+        self.label = Label { keep_ms, ended_unix_ms, ..self.label };
+        // It is tried again before a file is begun.
+        let _ = self.save_label();
+    }
+
+    fn save_label(&mut self) -> io::Result<()> {
+        if self.saved == Some(self.label) {
+            return Ok(());
+        }
+        let path = self.dir.join(self.label.file_name());
+        let renamed = self.saved.map(|old| fs::rename(self.dir.join(old.file_name()), &path));
+        match renamed {
+            Some(Err(error)) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+            Some(Ok(())) => {}
+            _ => drop(self.create(&path)?),
+        }
+        self.saved = Some(self.label);
+        Ok(())
+    }
+
+    fn create(&self, path: &Path) -> io::Result<File> {
+        fs::DirBuilder::new().recursive(true).mode(0o700).create(&self.dir)?;
+        OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path)
+    }
+
     #[cfg(test)]
-    pub(crate) fn dir(&self) -> &std::path::Path {
+    pub(crate) fn dir(&self) -> &Path {
         &self.dir
     }
 
@@ -60,7 +102,7 @@ impl LogWriter {
         self.base + self.length
     }
 
-    /// Appends output; what the disk does not take is dropped, counted and told of in the log as soon as it takes more.
+    /// Appends output; what the disk does not take is dropped, and counted in the label until the log has room for a note.
     /// Returns whether a new file was begun.
     pub(crate) fn write(
         &mut self,
@@ -74,9 +116,15 @@ impl LogWriter {
             let done = self.put(unix_ms, stream, part, policy);
             match done {
                 Ok(new_file) => begun |= new_file,
+                // The guard's own lines are not the replica's output.
+                Err(_) if stream == Stream::Guard => {}
                 Err(error) => {
-                    let (count, _) = self.dropped.take().unwrap_or_default();
-                    self.dropped = Some((count + part.len() as u64, error.to_string()));
+                    let (bytes, errno) =
+                        (part.len() as u64, error.raw_os_error().unwrap_or(libc::EIO));
+                    let new = Loss { bytes, errno, unix_ms, tasks: self.task.zip(self.task) };
+                    self.label.loss = Some(self.label.loss.map_or(new, |old| old.and(new)));
+                    // If not, this guard still knows.
+                    let _ = self.save_label();
                 }
             }
         }
@@ -91,13 +139,14 @@ impl LogWriter {
         policy: &LogPolicy,
     ) -> io::Result<bool> {
         let mut begun = self.make_room(part.len(), policy)?;
-        if let Some((count, why)) = self.dropped.clone() {
-            let text = format!("{count} bytes of output were dropped: {why}\n");
+        if let Some((text, task)) = self.label.loss.map(Loss::note) {
             begun |= self.make_room(text.len() + HEAD + part.len(), policy)?;
-            self.append(unix_ms, Stream::Guard, text.as_bytes())?;
-            self.dropped = None;
+            self.append(unix_ms, Stream::Guard, task, text.as_bytes())?;
+            self.label.loss = None;
+            // If not, the next guard reports the loss twice.
+            let _ = self.save_label();
         }
-        self.append(unix_ms, stream, part)?;
+        self.append(unix_ms, stream, self.task, part)?;
         Ok(begun)
     }
 
@@ -107,10 +156,10 @@ impl LogWriter {
             return Ok(false);
         }
         let base = self.end();
-        fs::DirBuilder::new().recursive(true).mode(0o700).create(&self.dir)?;
+        // The label comes first: without it, a later loss could not be recorded.
+        self.save_label()?;
         let path = self.dir.join(format!("{base:020}.log"));
-        let mut file =
-            OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&path)?;
+        let mut file = self.create(&path)?;
         if let Err(error) = file.write_all(&MAGIC) {
             // Not even its head fits: the file before stays in use.
             let _ = fs::remove_file(&path);
@@ -124,12 +173,18 @@ impl LogWriter {
         Ok(true)
     }
 
-    fn append(&mut self, unix_ms: u64, stream: Stream, part: &[u8]) -> io::Result<()> {
+    fn append(
+        &mut self,
+        unix_ms: u64,
+        stream: Stream,
+        task: Option<u32>,
+        part: &[u8],
+    ) -> io::Result<()> {
         let Some(file) = &mut self.file else { return Err(io::ErrorKind::NotFound.into()) };
         let mut head = [0; HEAD];
         head[..4].copy_from_slice(&(part.len() as u32).to_le_bytes());
         head[4] = stream.number();
-        head[5..8].copy_from_slice(&self.task.map_or(0, |index| index + 1).to_le_bytes()[..3]);
+        head[5..8].copy_from_slice(&task.map_or(0, |index| index + 1).to_le_bytes()[..3]);
         head[8..].copy_from_slice(&unix_ms.to_le_bytes());
         let whole = (HEAD + part.len()) as u64;
         match file.write_vectored(&[IoSlice::new(&head), IoSlice::new(part)]) {

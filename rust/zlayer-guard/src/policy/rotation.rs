@@ -32,50 +32,19 @@ impl LogPolicy {
     }
 }
 
-/// A log of one replica, as the cap of the worker sees it.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct LogSize {
-    /// Whether it still grows.
-    pub(crate) live: bool,
-    /// When it was last written, in any unit.
-    pub(crate) written_at: u64,
-    /// The bytes of each file, the oldest first.
-    pub(crate) files: Vec<u64>,
-}
-
-/// What goes so that all logs together fit into `cap`: `(log, files)` in the order of deletion.
+/// How many of the oldest files of each live log go so that all fit into `cap`; `logs` has the bytes of each file.
 ///
-/// Logs of ended replicas go first, the longest ended first; then the oldest files of whichever live log is the
-/// largest. The file that a live log is written to stays.
-pub(crate) fn over_cap(logs: &[LogSize], cap: u64) -> Vec<(usize, usize)> {
-    let mut left: Vec<LogSize> = logs.to_vec();
-    let mut total: u64 = left.iter().flat_map(|log| &log.files).sum();
-    let mut gone = vec![0_usize; logs.len()];
-    let mut order = Vec::new();
-    let mut ended: Vec<usize> = (0..left.len()).filter(|&index| !left[index].live).collect();
-    ended.sort_by_key(|&index| left[index].written_at);
-    for index in ended {
-        if total <= cap {
-            break;
-        }
-        while total > cap && !left[index].files.is_empty() {
-            total -= left[index].files.remove(0);
-            gone[index] += 1;
-        }
-        order.push((index, gone[index]));
-    }
-    let mut live = Vec::new();
+/// The largest log loses a file first. The file that a log is written to stays.
+pub(crate) fn over_cap(logs: &[Vec<u64>], cap: u64) -> Vec<usize> {
+    let mut total: u64 = logs.iter().flatten().sum();
+    let mut gone = vec![0; logs.len()];
     while total > cap {
-        let largest = (0..left.len())
-            .filter(|&index| left[index].live && left[index].files.len() > 1)
-            .max_by_key(|&index| left[index].files.iter().sum::<u64>());
+        let largest = (0..logs.len())
+            .filter(|&index| logs[index].len() > gone[index] + 1)
+            .max_by_key(|&index| logs[index][gone[index]..].iter().sum::<u64>());
         let Some(index) = largest else { break };
-        total -= left[index].files.remove(0);
+        total -= logs[index][gone[index]];
         gone[index] += 1;
-        if !live.contains(&index) {
-            live.push(index);
-        }
     }
-    order.extend(live.into_iter().map(|index| (index, gone[index])));
-    order
+    gone
 }

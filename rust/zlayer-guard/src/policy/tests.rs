@@ -6,7 +6,7 @@ use super::health::{Due, Health, HealthSpec, Probe, Verdict};
 use super::lease::Lease;
 use super::phase::{Action, Phase, ReplicaEvent};
 use super::replica::Replica;
-use super::rotation::{LogPolicy, LogSize, over_cap};
+use super::rotation::{LogPolicy, over_cap};
 use super::spec::Spec;
 use super::{Chance, Now};
 use proptest::prelude::*;
@@ -307,14 +307,12 @@ fn a_taken_port_is_not_tried_again() {
 }
 
 #[test]
-fn logs_of_the_ended_go_first_and_a_live_log_keeps_its_last_file() {
-    let log = |live, written_at, files: &[u64]| LogSize { live, written_at, files: files.to_vec() };
-    let logs = [log(true, 9, &[10, 10, 10]), log(false, 5, &[10, 10]), log(false, 3, &[10])];
-    assert_eq!(over_cap(&logs, 100), []);
-    assert_eq!(over_cap(&logs, 50), [(2, 1)]);
-    assert_eq!(over_cap(&logs, 45), [(2, 1), (1, 1)]);
-    assert_eq!(over_cap(&logs, 20), [(2, 1), (1, 2), (0, 1)]);
-    assert_eq!(over_cap(&logs, 0), [(2, 1), (1, 2), (0, 2)]);
+fn the_largest_live_log_is_cut_first_and_keeps_its_last_file() {
+    let logs = [vec![10, 10, 10], vec![12, 12]];
+    assert_eq!(over_cap(&logs, 54), [0, 0]);
+    assert_eq!(over_cap(&logs, 50), [1, 0]);
+    assert_eq!(over_cap(&logs, 40), [1, 1]);
+    assert_eq!(over_cap(&logs, 0), [2, 1]);
 }
 
 proptest! {

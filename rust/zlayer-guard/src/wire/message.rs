@@ -36,7 +36,9 @@ pub(crate) enum Request {
     /// A part of a replica's log.
     Logs(LogRequest),
     /// Append to a replica's log, also before its start.
-    Write { replica: String, fence: u64, stream: Stream, text: String },
+    Write { replica: String, fence: u64, stream: Stream, text: String, keep_ms: Option<u64> },
+    /// Delete the log of an ended replica, unless that has set a time to keep it.
+    Release { replica: String, fence: u64 },
     /// Go on as the program at `path`, with all replicas.
     Upgrade { path: String },
     /// Stop all replicas, each by its policy or within this time, and end.
@@ -116,6 +118,8 @@ pub(crate) struct Hello {
     pub(crate) program: &'static str,
     /// The latest version of a replica's specification that it reads.
     pub(crate) spec_version: u32,
+    /// The `logs.keep_stopped_ms` that keeps a log until `release`. A guard without this field has no such request.
+    pub(crate) until_released_ms: u64,
     pub(crate) pid: u32,
     /// Names this guard until it ends; an upgrade keeps it.
     pub(crate) instance: String,

@@ -105,6 +105,19 @@ fn logs_stay_after_the_end_for_as_long_as_was_asked() {
 }
 
 #[test]
+fn output_that_is_dropped_to_the_end_is_reported() {
+    let guarded = Guarded::start();
+    let mut client = guarded.connect();
+    // A file where the folder of logs should be: not even root can write there.
+    std::fs::write(guarded.dir.path().join("logs"), "").expect("it can be written");
+    client.start(script("web.1", 1, "echo lost"));
+    client.until("web.1", |state| state["phase"] == "ended");
+    client.ask(json!({"do": "forget", "replica": "web.1", "fence": 1}));
+    let request = json!({"do": "logs", "replica": "web.1", "fence": 1});
+    assert_eq!(client.refused(request), "output_dropped");
+}
+
+#[test]
 fn logs_outlive_the_guard() {
     let mut guarded = Guarded::start();
     let mut client = guarded.connect();

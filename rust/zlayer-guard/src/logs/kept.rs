@@ -1,0 +1,181 @@
+//! The logs of ended replicas: when each expires, and which go first when all logs exceed the cap.
+//!
+//! The disk is scanned once, when the guard starts. After that nothing here costs more because many logs are kept.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+
+use super::label::{Label, Loss};
+use super::writer::LogWriter;
+use super::{directory, fences, files, names};
+use crate::policy::Now;
+use crate::policy::rotation::over_cap;
+
+/// The unit in which file systems hand out space.
+const BLOCK: u64 = 4_096;
+
+/// Most logs that are deleted before replicas get their turn again.
+const DELETED_MAX: usize = 100;
+
+/// A time to keep a log that stands for "until it is released": a century.
+pub(crate) const UNTIL_RELEASED_MS: u64 = 36_500 * 86_400_000;
+
+/// Fence and name of a replica.
+type Key = (u64, Rc<str>);
+
+struct Ended {
+    label: Label,
+    /// When it expires, on the boot clock.
+    until: u64,
+    bytes: u64,
+}
+
+/// The logs of ended replicas.
+pub(crate) struct Kept {
+    dir: PathBuf,
+    logs: BTreeMap<Key, Ended>,
+    by_deadline: BTreeSet<(u64, Key)>,
+    by_end: BTreeSet<(Option<u64>, Key)>,
+    bytes: u64,
+}
+
+impl Kept {
+    /// Take over what is in the folder of logs. A replica whose end no guard has seen ends now.
+    pub(crate) fn found(dir: PathBuf, now: Now) -> Self {
+        let (by_deadline, by_end) = (BTreeSet::new(), BTreeSet::new());
+        let mut kept = Self { dir, logs: BTreeMap::new(), by_deadline, by_end, bytes: 0 };
+        for replica in names(&kept.dir) {
+            for fence in fences(&kept.dir, &replica) {
+                let mut log = LogWriter::open(directory(&kept.dir, &replica, fence));
+                let label = log.label();
+                // An end in the future comes from a clock that was set back.
+                let ended = label.ended_unix_ms.map_or(now.unix, |at| at.min(now.unix));
+                log.keep(label.keep_ms, Some(ended));
+                kept.add(now, &replica, fence, log.label());
+            }
+        }
+        kept
+    }
+
+    /// Keep a log for as long as its label says.
+    pub(crate) fn add(&mut self, now: Now, replica: &str, fence: u64, label: Label) {
+        let age = now.unix.saturating_sub(label.ended_unix_ms.unwrap_or(now.unix));
+        let until = now.boot.saturating_add(label.keep_ms.saturating_sub(age));
+        let bytes = size(&directory(&self.dir, replica, fence));
+        self.insert((fence, replica.into()), Ended { label, until, bytes });
+    }
+
+    /// Stop keeping track of a log: it is written to again.
+    pub(crate) fn remove(&mut self, replica: &str, fence: u64) {
+        self.take(&(fence, replica.into()));
+    }
+
+    /// Delete a log that nobody can ask for any more, unless its replica had a time of its own for it.
+    pub(crate) fn release(&mut self, replica: &str, fence: u64) {
+        let key = (fence, replica.into());
+        let open_ended = [UNTIL_RELEASED_MS, Label::default().keep_ms];
+        if self.logs.get(&key).is_some_and(|log| open_ended.contains(&log.label.keep_ms)) {
+            self.delete(&key);
+        }
+    }
+
+    /// Return what is missing at the end of a log.
+    pub(crate) fn loss(&self, replica: &str, fence: u64) -> Option<Loss> {
+        self.logs.get(&(fence, replica.into()))?.label.loss
+    }
+
+    /// Return deadline, replica and fence of each log, for the program that follows in an upgrade.
+    pub(crate) fn deadlines(&self) -> Vec<(u64, String, u64)> {
+        let all = self.by_deadline.iter();
+        all.map(|(until, (fence, replica))| (*until, replica.to_string(), *fence)).collect()
+    }
+
+    /// Go by the deadlines of the program before an upgrade.
+    pub(crate) fn set_deadlines(&mut self, deadlines: Vec<(u64, String, u64)>) {
+        for (until, replica, fence) in deadlines {
+            let key = (fence, replica.into());
+            if let Some(log) = self.take(&key) {
+                self.insert(key, Ended { until, ..log });
+            }
+        }
+    }
+
+    pub(crate) fn deadline(&self) -> Option<u64> {
+        self.by_deadline.first().map(|(until, _)| *until)
+    }
+
+    /// Delete some of the logs that have expired.
+    pub(crate) fn expire(&mut self, now: u64) {
+        let due = self.by_deadline.iter().take_while(|(until, _)| *until <= now).take(DELETED_MAX);
+        for key in due.map(|(_, key)| key.clone()).collect::<Vec<_>>() {
+            self.delete(&key);
+        }
+    }
+
+    /// Delete what exceeds `cap` bytes: first of the logs that ended longest ago, then of those that grow in `live`.
+    /// Returns false if it has to be called again.
+    pub(crate) fn fit(&mut self, cap: u64, live: impl Iterator<Item = PathBuf>) -> bool {
+        let live: Vec<_> = live.map(|dir| files(&dir)).collect();
+        let lengths: Vec<Vec<u64>> =
+            live.iter().map(|files| files.iter().map(|file| file.length).collect()).collect();
+        let room = cap.saturating_sub(lengths.iter().flatten().sum());
+        for _ in 0..DELETED_MAX {
+            match self.by_end.first() {
+                Some((_, key)) if self.bytes > room => self.shorten(&key.clone()),
+                _ => {
+                    for (files, count) in live.iter().zip(over_cap(&lengths, cap)) {
+                        for file in &files[..count] {
+                            // What can't be deleted is tried again next time.
+                            let _ = fs::remove_file(&file.path);
+                        }
+                    }
+                    return true;
+                }
+            }
+        }
+        false
+    }
+
+    /// Delete the oldest file of a log, or the log if that is its last.
+    fn shorten(&mut self, key: &Key) {
+        let dir = directory(&self.dir, &key.1, key.0);
+        match &files(&dir)[..] {
+            [oldest, _, ..] if fs::remove_file(&oldest.path).is_ok() => {
+                if let Some(log) = self.take(key) {
+                    self.insert(key.clone(), Ended { bytes: size(&dir), ..log });
+                }
+            }
+            _ => self.delete(key),
+        }
+    }
+
+    fn delete(&mut self, key: &Key) {
+        self.take(key);
+        // The next guard finds what can't be deleted. The replica's folder stays if it has another log.
+        let _ = fs::remove_dir_all(directory(&self.dir, &key.1, key.0));
+        let _ = fs::remove_dir(self.dir.join(&*key.1));
+    }
+
+    fn insert(&mut self, key: Key, log: Ended) {
+        self.take(&key);
+        self.bytes += log.bytes;
+        self.by_deadline.insert((log.until, key.clone()));
+        self.by_end.insert((log.label.ended_unix_ms, key.clone()));
+        self.logs.insert(key, log);
+    }
+
+    fn take(&mut self, key: &Key) -> Option<Ended> {
+        let log = self.logs.remove(key)?;
+        self.bytes -= log.bytes;
+        self.by_deadline.remove(&(log.until, key.clone()));
+        self.by_end.remove(&(log.label.ended_unix_ms, key.clone()));
+        Some(log)
+    }
+}
+
+/// Return the space that a log takes with its two folders, so that the cap also bounds the number of small logs.
+fn size(dir: &Path) -> u64 {
+    2 * BLOCK + files(dir).iter().map(|file| file.length.next_multiple_of(BLOCK)).sum::<u64>()
+}
