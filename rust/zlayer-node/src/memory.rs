@@ -74,6 +74,15 @@ unsafe impl GlobalAlloc for ConnectionAlloc {
     }
 }
 
+/// Give the heap's free pages back to the system. glibc keeps those between blocks in use for ever.
+pub(crate) fn trim_heap() {
+    #[cfg(target_env = "gnu")]
+    // SAFETY: it has no preconditions, and touches no block that is in use.
+    unsafe {
+        libc::malloc_trim(0);
+    }
+}
+
 /// Take a slot for a buffer of exactly one of the two sizes; null when there is none.
 fn take(layout: Layout) -> *mut u8 {
     match layout.size() {

@@ -293,6 +293,14 @@ impl RunRecord {
         self.traces.drain(..surplus);
     }
 
+    /// Whether the lane with this fence had tasks of the run, or may be one of those that the run has forgotten.
+    pub fn may_have_lane(&self, fence: u64) -> bool {
+        match self.traces.binary_search_by_key(&fence, |known| known.fence) {
+            Ok(_) => true,
+            Err(at) => at == 0 && self.traces.len() == TRACES_MAX,
+        }
+    }
+
     /// Check that each task is in one place; `handed` are those that lanes have.
     ///
     /// # Errors

@@ -20,6 +20,7 @@ mod next_look;
 mod planner;
 mod queue;
 mod report;
+mod resting;
 
 pub use decision::{Decision, Draft, ServiceRequest, Undecided};
 pub use endpoints::Reachability;

@@ -11,6 +11,7 @@ use super::fleet_state::{Failed, FleetState};
 use super::memory::ServiceMemory;
 use super::next_look::next_look;
 use super::report::NodeReport;
+use super::resting::RestingJobs;
 use crate::command::{Command, Refusal};
 use crate::placement::Failures;
 use crate::reconcile::{Change, QueuePosition, rebalance, reconcile, reconcile_unheard, release};
@@ -20,11 +21,17 @@ use crate::service::{Intent, Kind, ReplicaRecord, ServiceRecord, ServiceVerb};
 use crate::state::{State, service_refusal};
 use crate::time::{MonoMs, UnixMs};
 
+/// Names of removed services that wait for [`Planner::take_changed`] at most. More gather only while nobody calls it.
+const REMOVED_MAX: usize = 10_000;
+
 /// Decides what services run where, during one leadership.
 #[derive(Debug)]
 pub struct Planner {
     fleet: FleetState,
     services: BTreeMap<String, ServiceMemory>,
+    /// Those of them that are no finished jobs.
+    active: BTreeSet<String>,
+    resting: RestingJobs,
     /// Services to look at.
     due: BTreeSet<String>,
     /// Services that may look different from outside since [`Planner::take_changed`].
@@ -45,6 +52,8 @@ impl Default for Planner {
         Self {
             fleet: FleetState::default(),
             services: BTreeMap::new(),
+            active: BTreeSet::new(),
+            resting: RestingJobs::default(),
             due: BTreeSet::new(),
             changed: BTreeSet::new(),
             must_load: true,
@@ -73,7 +82,13 @@ impl Planner {
             let mut specs = state.service(name).into_iter().flat_map(|one| one.current_specs());
             specs.any(|spec| spec.kind == Kind::PerNode)
         };
-        for (name, memory) in &self.services {
+        while let Some(name) = self.resting.take_due(self.time(now)) {
+            self.due.insert(name);
+        }
+        if self.changed.len() > 2 * state.service_count() + REMOVED_MAX {
+            self.changed.retain(|name| state.service(name).is_some());
+        }
+        for (name, memory) in memories(&self.active, &self.services) {
             let is_time = memory.look_at.is_some_and(|at| at <= now);
             let may_grow = || memory.pending > 0 || !memory.runs.is_empty() || is_per_node(name);
             if is_time || touched.is_room_new && may_grow() {
@@ -186,6 +201,8 @@ impl Planner {
                 drafts.push(Draft { service, if_revision, request: None });
             } else {
                 self.services.remove(&name);
+                self.active.remove(&name);
+                self.resting.set(&name, None);
             }
         }
         // Room goes to those first that are ahead in the queue; services stay in order of their names.
@@ -249,6 +266,7 @@ impl Planner {
         if service.job.is_some() {
             return self.decide_job(service, if_revision, request, now);
         }
+        self.active.insert(service.name.clone());
         let memory = self.services.entry(service.name.clone()).or_default();
         let mut is_as_planned = !std::mem::take(&mut memory.has_new_failure) && request.is_none();
         if let Some(rollout) = &memory.rollout {
@@ -372,8 +390,19 @@ impl Planner {
         }
         self.touch([service.name.clone()]);
         // Two new services may have been decided on with one id.
-        let id = state.service(&service.name).map(|service| service.id);
-        self.must_load |= *is_new && id != Some(service.id);
+        match state.service(&service.name).filter(|_| *is_new) {
+            Some(known) if known.id == service.id => {}
+            // Loading everything again would make each new job cost as much as all that are kept.
+            Some(known) if known.job.is_some() => {
+                change.undo(service, &mut self.fleet.fleet);
+                for new in change.starts() {
+                    if let Ok(spec) = service.spec(new.version) {
+                        self.fleet.fleet.hold(known.id, &spec.place, &new.grant);
+                    }
+                }
+            }
+            _ => self.must_load |= *is_new,
+        }
     }
 
     /// Note that a decision was not committed.
@@ -406,9 +435,9 @@ impl Planner {
 
     /// When a service has to be looked at again though nothing changes.
     pub fn next_look(&self) -> Option<MonoMs> {
-        self.services
-            .values()
-            .filter_map(|memory| memory.look_at)
+        memories(&self.active, &self.services)
+            .filter_map(|(_, memory)| memory.look_at)
+            .chain(self.next_expiry())
             .chain(self.reserve_at.filter(|_| !self.must_load))
             .min()
     }
@@ -422,4 +451,12 @@ impl Planner {
     pub fn memory(&self, name: &str) -> Option<&ServiceMemory> {
         self.services.get(name)
     }
+}
+
+/// Return the memories of the services with these names.
+fn memories<'a>(
+    names: &'a BTreeSet<String>,
+    all: &'a BTreeMap<String, ServiceMemory>,
+) -> impl Iterator<Item = (&'a String, &'a ServiceMemory)> {
+    names.iter().filter_map(|name| all.get_key_value(name))
 }

@@ -27,6 +27,12 @@ impl ServiceRecord {
         self.lanes().filter(move |(_, _, lane)| lane.run == run)
     }
 
+    /// Whether a lane belongs to a run that is listed. Until it does not, its node keeps its log and its folder.
+    pub fn lists_lane(&self, fence: u64) -> bool {
+        self.job.iter().flat_map(|job| job.runs.values()).any(|run| run.may_have_lane(fence))
+            || self.lanes().any(|(_, replica, _)| replica.fence == fence)
+    }
+
     /// Follow a new declaration: it replaces the runs that have not begun, and runs once unless it has a schedule.
     pub(super) fn follow_declaration(
         &mut self,

@@ -161,6 +161,14 @@ impl Rig {
 
     pub(super) fn ask(&mut self, name: &str, verb: ServiceVerb) -> Result<(), String> {
         self.commit_proposed();
+        self.propose(name, verb)?;
+        self.commit_proposed();
+        self.now += 1;
+        Ok(())
+    }
+
+    /// Decide on a request, and leave its entry on the way into the log.
+    pub(super) fn propose(&mut self, name: &str, verb: ServiceVerb) -> Result<(), String> {
         let (name, actor) = (name.to_owned(), "ada".to_owned());
         let request = ServiceRequest { name, verb, actor, dry_run: false, if_revision: None };
         let now = self.follow();
@@ -169,8 +177,6 @@ impl Rig {
             Undecided::Busy => panic!("busy"),
         })?;
         self.proposed.extend(self.planner.decide(draft, now));
-        self.commit_proposed();
-        self.now += 1;
         Ok(())
     }
 

@@ -5,7 +5,7 @@ use crate::event_record::EventKind;
 use crate::job::{COUNT_MAX, JobSpec, JobVerb, RunState, TaskEnd};
 use crate::schedule::{Overlap, Schedule};
 use crate::service::{ServiceVerb, Spec};
-use crate::time::UnixMs;
+use crate::time::{MonoMs, UnixMs};
 
 fn each_second(overlap: Overlap) -> JobSpec {
     let schedule = Some(Schedule { overlap, ..Schedule::new("* * * * * *") });
@@ -141,6 +141,41 @@ fn finished_runs_are_kept_by_count_and_age_and_a_temporary_job_goes_with_its_las
     rig.pass(2_000);
     assert_eq!(rig.job("work").runs.keys().collect::<Vec<_>>(), [&4]);
     assert!(rig.state.service("once").is_none());
+}
+
+#[test]
+fn a_lane_is_listed_as_long_as_its_run() {
+    let mut rig = Rig::new(&[1], 0);
+    rig.apply("work", job(1, JobSpec { keep_runs: 1, ..array(1) }));
+    let first = rig.finish("work", 1_000).traces[0].fence;
+    rig.pass(200);
+    assert!(rig.state.service("work").unwrap().lists_lane(first));
+    rig.tell("work", JobVerb::Trigger).unwrap();
+    rig.pass(500);
+    let work = rig.state.service("work").unwrap();
+    assert!(!work.lists_lane(first) && work.lists_lane(rig.run("work").traces[0].fence));
+}
+
+#[test]
+fn finished_jobs_are_not_looked_at_again_for_new_ones_or_for_time_that_passes() {
+    let mut rig = Rig::new(&[2], 100);
+    rig.apply("old", job(1, JobSpec { temporary: true, ..array(1) }));
+    rig.pass(1_000);
+    rig.planner.take_changed(&rig.state, MonoMs(rig.now));
+    // Both are decided on with one id.
+    for name in ["a", "b"] {
+        let spec = Box::new(job(1, array(1)));
+        rig.propose(name, ServiceVerb::Apply { replicas: None, spec }).unwrap();
+    }
+    rig.pass(1_000);
+    let (changed, _) = rig.planner.take_changed(&rig.state, MonoMs(rig.now));
+    assert_eq!(Vec::from_iter(changed), ["a", "b"]);
+    rig.apply("whole", job(2, array(1)));
+    assert_eq!(rig.finish("whole", 1_000).state(), RunState::Succeeded, "all room is free again");
+    rig.pass(200);
+    rig.now += 3_600_000;
+    rig.tick_workers();
+    assert!(rig.planner.take_due(&rig.state, MonoMs(rig.now)).is_empty());
 }
 
 #[test]

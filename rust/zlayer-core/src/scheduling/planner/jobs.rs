@@ -1,6 +1,6 @@
 //! The planner's decisions about jobs, and about the queue that they share.
 
-use super::Planner;
+use super::{Planner, memories};
 use crate::placement::Failures;
 use crate::reconcile::{Reservations, Surroundings, reconcile_job};
 use crate::scheduling::decision::{Decision, ServiceRequest};
@@ -31,16 +31,23 @@ impl Planner {
         UnixMs(self.time.1.0.saturating_add(now.since(self.time.0)))
     }
 
+    /// Return when to look whether a run of a finished job has expired.
+    pub(super) fn next_expiry(&self) -> Option<MonoMs> {
+        let (now, time) = self.time;
+        self.resting.next().map(|at| now.plus(at.0.saturating_sub(time.0).min(CALENDAR_LOOK_MS)))
+    }
+
     /// Decide for whom room is kept, and have those looked at that it concerns.
     pub(super) fn reserve(&mut self, state: &State, now: MonoMs) {
-        let has_runs = self.services.values().any(|memory| !memory.runs.is_empty());
+        let active = || memories(&self.active, &self.services);
+        let has_runs = active().any(|(_, memory)| !memory.runs.is_empty());
         self.reserve_at = has_runs.then(|| now.plus(ROOM_LOOK_MS));
-        if !has_runs || !self.services.values().any(ServiceMemory::lacks_room) {
+        if !has_runs || !active().any(|(_, memory)| memory.lacks_room()) {
             self.fleet.view.reservations = Reservations::default();
             return;
         }
         let counts = |one: &ServiceMemory| one.has_lanes || !one.runs.is_empty() || one.pending > 0;
-        let queued = self.services.iter().filter(|(_, memory)| counts(memory));
+        let queued = active().filter(|(_, memory)| counts(memory));
         let queued = queued.filter_map(|(name, memory)| match &memory.unsettled {
             Some(unsettled) => Some((&unsettled.service, memory)),
             None => Some((state.service(name)?.as_ref(), memory)),
@@ -86,7 +93,17 @@ impl Planner {
         if !request.as_ref().is_some_and(|request| request.dry_run) {
             memory.runs.clone_from(&job.missing);
             memory.waits.clone_from(&change.waits);
-            let calendar = job.look_in_ms.map(|ms| now.plus(ms.clamp(1, CALENDAR_LOOK_MS)));
+            let is_finished = memory.runs.is_empty() && !memory.has_lanes && !is_time_open;
+            let rests = is_finished && service.job_spec().is_some_and(|job| job.schedule.is_none());
+            let expiry = job.look_in_ms.map(|ms| UnixMs(time.0.saturating_add(ms.max(1))));
+            self.resting.set(&service.name, expiry.filter(|_| rests));
+            if rests {
+                self.active.remove(&service.name);
+            } else {
+                self.active.insert(service.name.clone());
+            }
+            let calendar = job.look_in_ms.filter(|_| !rests);
+            let calendar = calendar.map(|ms| now.plus(ms.clamp(1, CALENDAR_LOOK_MS)));
             let losses = change.waits.iter().filter_map(|wait| wait.deadline);
             let soon = is_time_open.then(|| now.plus(LOOK_MS));
             memory.look_at = losses.chain(calendar).chain(soon).min();

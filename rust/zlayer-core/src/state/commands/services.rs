@@ -42,6 +42,11 @@ impl State {
         self.services.get(self.service_ids.get(name)?)
     }
 
+    /// Return the number of services and jobs.
+    pub fn service_count(&self) -> usize {
+        self.services.len()
+    }
+
     /// Return a service by its id.
     pub fn service_by_id(&self, id: ServiceId) -> Option<&Arc<ServiceRecord>> {
         self.services.get(&id)

@@ -14,6 +14,9 @@ use super::state::{Artifacts, InUse, in_use};
 /// Time between two looks at the control state. Chosen: a new server has its copies soon, and a look costs little.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 
+/// Part of a core, one in this many, that those looks may take, since each goes through all services and jobs.
+const SCAN_SHARE: u32 = 500;
+
 /// Longest time between two rounds. Chosen: collection is not urgent.
 const ROUND_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -39,16 +42,20 @@ impl Artifacts {
         let keep_unused = Duration::from_millis(self.options.keep_unused_ms);
         let (mut memory, mut used, mut index) = (Memory::default(), Arc::new(InUse::new()), 0);
         let mut due = Instant::now() + ROUND_INTERVAL.min(keep_unused);
+        let mut next_scan = Instant::now();
         loop {
             let look = self.common.checks.next(LOOK_INTERVAL);
             let mut is_due = timeout_at(look, self.missed.notified()).await.is_ok();
             let applied = self.common.state.with_state(State::applied_index);
-            if std::mem::replace(&mut index, applied) != applied {
+            let begin = Instant::now();
+            is_due |= begin >= due;
+            if (is_due || begin >= next_scan) && std::mem::replace(&mut index, applied) != applied {
                 let newest = self.common.state.with_state(in_use);
+                next_scan = begin + begin.elapsed() * SCAN_SHARE;
                 is_due |= newest != *used;
                 used = Arc::new(newest);
             }
-            if !is_due && Instant::now() < due {
+            if !is_due {
                 continue;
             }
             let used = Arc::clone(&used);

@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 use zlayer_core::command::{Outcome, Refusal};
 use zlayer_core::record::NodeId;
 use zlayer_core::scheduling::{Decision, NodeReport, Undecided};
-use zlayer_core::state::desired_key_of;
+use zlayer_core::state::{State, desired_key_of};
 use zlayer_raft::{LeaderId, ProposeError};
 
 use super::planner::Fate;
@@ -42,6 +42,9 @@ const NEWS_LIMIT: Duration = Duration::from_secs(10);
 /// Changes of services in one answer. Derived: with the longest names and texts below the largest message between servers.
 const NEWS_MAX: usize = 5_000;
 
+/// Removed services and jobs whose memory is worth giving back: about a megabyte.
+const REMOVALS_MIN: usize = 100;
+
 /// The task that looks at services for which something has changed.
 pub(crate) struct Scheduler {
     pub(crate) services: Arc<Services>,
@@ -52,7 +55,9 @@ impl Scheduler {
     pub(crate) async fn run(self) {
         let services = &self.services;
         let mut events = services.common.log.watch();
+        let mut most_services = 0;
         loop {
+            trim_after_removals(services, &mut most_services);
             let now = services.common.clock.now();
             let wait = services.planner.next_look().map(|at| Duration::from_millis(at.since(now)));
             let idle = services.common.checks.next(IDLE_INTERVAL);
@@ -89,6 +94,16 @@ impl Scheduler {
                 services.common.stopping.run_until_cancelled(sleep(rest)).await;
             }
         }
+    }
+}
+
+/// Give memory back to the system once half of the services and jobs are gone. `most`: their peak number since the last time.
+fn trim_after_removals(services: &Services, most: &mut usize) {
+    let count = services.common.state.with_state(State::service_count);
+    *most = count.max(*most);
+    if *most - count >= count.max(REMOVALS_MIN) {
+        *most = count;
+        spawn_blocking(crate::memory::trim_heap);
     }
 }
 
