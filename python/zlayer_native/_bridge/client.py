@@ -19,6 +19,7 @@ if TYPE_CHECKING:
         ClientRequestListNodesFields,
         EventsNews,
         NodeDocuments,
+        UnlistedLanes,
         WantedMaterial,
         Watched,
     )
@@ -169,6 +170,10 @@ class Client(Requests):
         """
         found = await self._ask({"replica_material": {"fence": fence, "wanted": wanted}})
         return cast("tuple[bytes]", found)[0]
+
+    async def unlisted_lanes(self, lanes: list[tuple[str, int]]) -> UnlistedLanes:
+        """Return which of this worker's lanes, each a job's name and a fence, no run lists."""
+        return cast("UnlistedLanes", await self._ask({"unlisted_lanes": {"lanes": lanes}}))
 
     def set_identity(self, certificate_pem: str, key_pem: str, ca_pem: str) -> None:
         """Use a new certificate from now on; calls in progress end on the old connection."""

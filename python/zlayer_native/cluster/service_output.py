@@ -11,7 +11,7 @@ from zlayer_native._process_bound import short_traceback
 from zlayer_native._public import public
 from zlayer_native.cluster.lock import Duration, seconds
 from zlayer_native.errors import PASSING, ServiceNotFound
-from zlayer_native.services.lines import Piece, lines_of
+from zlayer_native.services.lines import Piece, is_progress_bar, lines_of
 from zlayer_native.services.output import read_last_output, read_output
 from zlayer_native.services.output_reader import OutputReader
 
@@ -78,6 +78,8 @@ async def read_lines(
         for block in reader.take(part):
             for line in lines_of(block):
                 yield OutputLine.of(line)
+        for line in reader.take_waiting(is_progress_bar) if follow else ():
+            yield OutputLine.of(line)
         if follow and not part["items"]:
             await asyncio.sleep(_PERIOD_SECS)
     for line in reader.end():

@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import functools
 import time
 from typing import TYPE_CHECKING, cast
 
 from zlayer_native.errors import InvalidRequest
 from zlayer_native.jobs.output_part import Position, RunOutput
 from zlayer_native.jobs.runs import LANES_MAX, has_ended
+from zlayer_native.services import missing_logs
 from zlayer_native.services.cursors import Cursor, Cursors
+from zlayer_native.services.lines import Output
 from zlayer_native.services.output import read_part
 from zlayer_native.services.replica_output import ReplicaOutput
 
@@ -20,6 +23,9 @@ if TYPE_CHECKING:
 #: Milliseconds between two reads of silent logs: at first, and at most. The end of a task does not
 #: wait for them, since it changes the job.
 _PERIOD_MS_MIN, _PERIOD_MS_MAX = 20, 250
+
+#: Lanes that the core remembers of a run.
+_REMEMBERED_MAX = 1_000
 
 
 async def read_run_output(core: Administers, name: str, position: Position) -> RunOutput:
@@ -70,22 +76,50 @@ async def _read_lanes(
         )
     after = Cursors({one["fence"]: before.by_fence.get(one["fence"], Cursor()) for one in lanes})
     since_ms, task = position.get("since_ms", 0), position.get("task")
-    # A lane that could not start, or was not needed, has no log. Later it may have expired instead.
-    age_ms = time.time() * 1000 - (job["run"]["created_ms"] if job["run"] else 0)
-    is_recent = age_ms < job["spec"]["logs"]["keep_stopped_ms"]
+    run, brief = job["run"], position.get("brief", False)
+    age_ms = time.time() * 1000 - (run["created_ms"] if run else 0)
+    keep_ms = job["spec"]["logs"]["keep_stopped_ms"]
+    has_run = run is not None and run["state"] == "succeeded" and len(job["lanes"]) == 1
+    output_of = functools.partial(
+        ReplicaOutput,
+        since_ms=since_ms,
+        task=task,
+        # A lane that could not start has no log. An older worker says that of a deleted one too.
+        may_lack_log=age_ms < keep_ms and not has_run,
+        why_gone=missing_logs.of_lane(age_ms, keep_ms),
+        is_over=has_ended(run),
+        with_bytes=run is not None and run["count"] == 1 and not brief,
+    )
     outputs = [
-        ReplicaOutput(
-            core, name, _as_replica(name, one), cursor, since_ms, task, may_lack_log=is_recent
-        )
+        output_of(core, name, _as_replica(name, one), cursor)
         for one, cursor in zip(lanes, after.by_fence.values(), strict=True)
     ]
+    part = await read_part(outputs, after, brief=brief)
+    if not position.get("batch") and _has_forgotten_lanes(job):
+        _tell_forgotten(part, name)
     return {
-        **await read_part(outputs, after, brief=position.get("brief", False)),
+        **part,
         "run": job["run"],
         "revision": job["revision"],
         "more": any(output.has_more for output in outputs),
         "batches": -(-len(job["lanes"]) // LANES_MAX),
     }
+
+
+def _has_forgotten_lanes(job: JobView) -> bool:
+    """Whether the cluster no longer knows some lanes that have output that is asked for."""
+    if (task := job["task"]) is not None:
+        return task["state"] in ("succeeded", "failed") and not job["lanes"]
+    is_all_there = job["run"] is None or (job["gang"] and job["run"]["count"] == len(job["lanes"]))
+    return not is_all_there and sum(one["state"] is None for one in job["lanes"]) >= _REMEMBERED_MAX
+
+
+def _tell_forgotten(part: Output, name: str) -> None:
+    text = f"only the output of a run's last {_REMEMBERED_MAX} lanes can be found"
+    part["errors"].append({"replica": name, "node_name": "", "text": text})
+    part["replicas"].append(
+        {"fence": 0, "position": 0, "end": None, "ended": True, "failed": True, "gap": True}
+    )
 
 
 def _as_replica(name: str, lane: LaneView) -> FormerReplica:

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import TYPE_CHECKING, cast
 
+from zlayer_native.jobs.restarts import Restarts
 from zlayer_native.jobs.runs import WAIT_MS_MAX, has_ended
-from zlayer_native.services.lines import Piece
+from zlayer_native.services.lines import WAIT_SECS, Piece
 from zlayer_native.services.output_reader import OutputReader
 
 if TYPE_CHECKING:  # It loads the core, which the command line does without.
@@ -32,16 +34,20 @@ class RunOutputReader:
         self.position = cast("Position", {key: n for key, n in given.items() if n is not None})
         self.position.update({"wait_ms": WAIT_MS_MAX} if follow else {"batch": 0})
         self.is_done, self.has_gap, self.is_complete = False, False, True
-        self._reader = OutputReader()
+        self._reader, self._restarts = OutputReader(), Restarts()
 
     def take(self, part: RunOutput) -> list[Piece]:
         """Return the blocks of lines that end with a part; see `OutputLines.take_blocks`."""
-        blocks = [*self._reader.take(part)]
+        items = [*self._restarts.mark(part["items"])]
+        if part["run"] is not None and part["run"]["state"] == "succeeded" and self._is_last(part):
+            items += self._restarts.at_success()
+        marked: RunOutput = {**part, "items": items}
+        blocks = [*self._reader.take(marked)]
         self.has_gap |= any(lane["gap"] for lane in part["replicas"])
         self.position.update({"cursors": part["cursors"], "after_revision": part["revision"]})
         if part["run"] is not None:
             self.position["run"] = part["run"]["run"]  # A newer run must not take its place.
-        if "batch" not in self.position and has_ended(part["run"]) and not part["more"]:
+        if self._is_last(part):
             self.is_done = True
             self.is_complete = not (self.has_gap or part["errors"])
             blocks += self._reader.end()
@@ -52,3 +58,15 @@ class RunOutputReader:
             self.position.update({"batch": self.position["batch"] + 1, "cursors": ""})
             self.is_done = self.position["batch"] >= part["batches"]
         return blocks
+
+    def take_waiting(self, is_wanted: Callable[[Piece], bool]) -> list[Piece]:
+        """Return the wanted lines that have had no end for a while; none unless it follows."""
+        if "batch" in self.position:
+            return []
+        lines = self._reader.take_waiting(is_wanted)
+        self.position["wait_ms"] = int(WAIT_SECS * 1000) if self._reader.is_waiting else WAIT_MS_MAX
+        return lines
+
+    def _is_last(self, part: RunOutput) -> bool:
+        """Whether a follower has nothing more to wait for."""
+        return "batch" not in self.position and has_ended(part["run"]) and not part["more"]

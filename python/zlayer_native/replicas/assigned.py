@@ -17,9 +17,14 @@ from zlayer_native.services.variables import (
 )
 
 
+def slot_of(replica: NewReplica) -> str:
+    """Return the name of a replica's slot, which is also that of its folder."""
+    return f"{replica['service']}.{replica['slot']}"
+
+
 def name_of(replica: NewReplica) -> str:
     """Return the name of a replica on its worker. Two of one slot may run side by side."""
-    return f"{replica['service']}.{replica['slot']}.{replica['fence']}"
+    return f"{slot_of(replica)}.{replica['fence']}"
 
 
 def ports_of(replica: NewReplica) -> dict[str, int]:

@@ -112,6 +112,11 @@ class GuardClient:
         """The latest version of a replica's specification that the guard reads."""
         return int(self.hello.get("spec_version", 1))
 
+    @property
+    def until_released_ms(self) -> int | None:
+        """The time to keep a log that means "until `release`"; None if the guard is too old."""
+        return self.hello.get("until_released_ms")
+
     async def start(self, spec: Mapping[str, Any]) -> dict[str, Any]:
         """Start a replica and return its state; the same again changes nothing."""
         return self._object(await self._ask("start", spec=dict(spec)))
@@ -131,10 +136,18 @@ class GuardClient:
         """Drop an ended replica. Its logs stay as long as its policy says."""
         await self._ask("forget", replica=replica, fence=fence)
 
-    async def write(self, replica: str, fence: int, stream: str, text: str) -> None:
-        """Append to a replica's log, also before its start."""
+    async def release(self, replica: str, fence: int) -> None:
+        """Delete the log of an ended replica, unless that has set a time to keep it."""
+        if self.until_released_ms is not None:
+            await self._ask("release", replica=replica, fence=fence)
+
+    async def write(
+        self, replica: str, fence: int, stream: str, text: str, keep_ms: int | None = None
+    ) -> None:
+        """Append to a replica's log, also before its start; then it is kept for `keep_ms`."""
         text = text.encode(errors="replace").decode()  # A file's name need not be UTF-8.
-        await self._ask("write", replica=replica, fence=fence, stream=stream, text=text)
+        keep = {} if self.until_released_ms is None else {"keep_ms": keep_ms}
+        await self._ask("write", replica=replica, fence=fence, stream=stream, text=text, **keep)
 
     async def list(self) -> list[dict[str, Any]]:
         """Return the states of all replicas."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import os
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -13,19 +14,22 @@ from zlayer_native.errors import ZLayerError
 from zlayer_native.log import get_logger
 from zlayer_native.machine.gpus import Gpus
 from zlayer_native.replicas.additions import NOTHING, Additions
+from zlayer_native.replicas.assigned import name_of, slot_of
 from zlayer_native.replicas.cause import Unsupported
-from zlayer_native.replicas.driver import CannotStart
+from zlayer_native.replicas.driver import CannotStart, no_logs
 from zlayer_native.replicas.guard import GuardClient, GuardGone, GuardRefused, end_guard
 from zlayer_native.replicas.guard_program import find_guard, is_run_by
 from zlayer_native.replicas.guard_spec import guard_spec
 from zlayer_native.replicas.lanes import Lanes
-from zlayer_native.replicas.logs import read_logs
+from zlayer_native.replicas.leftovers import Leftovers
+from zlayer_native.replicas.logs import keep_ms, read_logs
 from zlayer_native.replicas.status import NODE_FAULT, status_of
 from zlayer_native.replicas.workdir import let_users_through, remove_empty_workdir
 from zlayer_native.supervision import spawn, start
 
 if TYPE_CHECKING:
     from zlayer_native._bridge.generated.session import AssignedLane, TaskOutcome
+    from zlayer_native._bridge.session import Session
 
 _log = get_logger(__name__)
 
@@ -39,6 +43,7 @@ class GuardDriver:
         gpus: all that this worker counts.
         data_dir: the outermost folder around `folder` whose mode may be changed.
         user: account of the replicas whose service names none; None for this process's own.
+        session: for asking which lanes are still listed; without one, all that they leave stays.
     """
 
     def __init__(
@@ -49,6 +54,7 @@ class GuardDriver:
         *,
         data_dir: Path | None = None,
         user: str | None = None,
+        session: Session | None = None,
     ) -> None:
         self.changed = asyncio.Event()
         self._folder = folder
@@ -63,6 +69,7 @@ class GuardDriver:
         #: The guard's states, by fence.
         self._states: dict[int, dict[str, Any]] = {}
         self._lanes = Lanes()
+        self._leftovers = Leftovers(folder, self, session)
         self._is_ending = False
 
     def statuses(self) -> Mapping[int, ReplicaStatus]:  # noqa: D102 - see Driver
@@ -73,6 +80,7 @@ class GuardDriver:
         return {fence: state["replica"] for fence, state in states if state["phase"] != "ended"}
 
     async def adopt(self) -> None:  # noqa: D102 - see Driver
+        self._leftovers.begin()
         if self._guard is None and (self._folder / "guard.sock").exists():
             await self._connect()
             # A service manager may have closed the data folder again.
@@ -99,11 +107,14 @@ class GuardDriver:
         except (ZLayerError, OSError) as error:
             raise CannotStart(f"{NODE_FAULT}{error}", is_early=True, cause="node") from error
         try:
+            await self._leftovers.claim(replica)
             spec = await asyncio.to_thread(self._prepare, replica, additions, guard.spec_version)
+            spec["logs"] = {**spec["logs"], "keep_stopped_ms": keep_ms(replica, guard)}
             state = await guard.start(spec)
             # The watch may have told of a later state already, such as the end of a short run.
             self._states.setdefault(replica["fence"], state)
-        except GuardGone:
+            self._note_log(replica)
+        except (GuardGone, CannotStart):
             raise
         except Unsupported as error:
             raise CannotStart(str(error), cause="unsupported") from error
@@ -124,9 +135,14 @@ class GuardDriver:
             user=self._user,
             additions=additions,
         )
-        if spec["user"] is not None and replica["spec"]["workdir"] is None:
-            let_users_through(self._folder, self._data_dir)
+        is_other = spec["user"] is not None and spec["user"]["uid"] != os.geteuid()
+        if is_other and replica["spec"]["workdir"] is None:
+            let_users_through(self._folder, self._data_dir, always=True)
         return spec
+
+    def _note_log(self, replica: NewReplica) -> None:
+        if replica.get("lane") is not None:
+            self._leftovers.note_log(slot_of(replica), replica["fence"])
 
     async def hand_tasks(self, lanes: Sequence[AssignedLane]) -> None:  # noqa: D102 - see Driver
         await self._lanes.hand(self._guard, self._states, lanes)
@@ -143,23 +159,33 @@ class GuardDriver:
             state = self._states[fence]
             await self._guard.forget(state["replica"], fence)
             self._states.pop(fence, None)
+            slot = state["replica"].rpartition(".")[0]
             if "outcomes" in state:
-                self._tidy_up(state["replica"].rpartition(".")[0])
+                self._leftovers.note_log(slot, fence)  # An earlier process may have started it.
+            if not self.is_in_use(slot):
+                remove_empty_workdir(self._folder, slot)
 
-    def _tidy_up(self, slot: str) -> None:
-        """Remove the empty folder of a job's slot: each `zlayerd run` would leave one behind."""
-        if not any(name.startswith(f"{slot}.") for name in self.live_names().values()):
-            remove_empty_workdir(self._folder, slot)
+    def is_in_use(self, slot: str) -> bool:  # noqa: D102 - see LaneHost
+        return any(one["replica"].rpartition(".")[0] == slot for one in self._states.values())
+
+    async def release_log(self, name: str, fence: int) -> bool:  # noqa: D102 - see LaneHost
+        guard = self._guard or await self._connect()
+        if fence not in self._states:
+            await guard.release(name, fence)
+        return self._guard is guard and fence not in self._states
 
     async def read_logs(self, asked: LogsAsked) -> tuple[LogsAnswer, bytes]:  # noqa: D102
         guard = self._guard
         if guard is None and (self._folder / "logs").is_dir():
             # Of replicas that ended, maybe before this process began.
-            with contextlib.suppress(ZLayerError, OSError):
+            try:
                 guard = await self._connect()
-        return await read_logs(guard, asked)
+            except (ZLayerError, OSError) as error:
+                return {**no_logs(asked, str(error)), "ended": False}, b""
+        had_log = self._leftovers.had_log(f"{asked['service']}.{asked['slot']}", asked["fence"])
+        return await read_logs(guard, asked, had_log=had_log)
 
-    async def write_log(self, name: str, fence: int, stream: str, text: str) -> None:
+    async def write_log(self, replica: NewReplica, stream: str, text: str) -> None:
         """Append to a replica's log, also before its start. Without a guard the text is lost."""
         with contextlib.suppress(ZLayerError, OSError):
             # A preparation that is cancelled must not leave a connection half made.
@@ -167,11 +193,14 @@ class GuardDriver:
             if guard is None:
                 connecting = start(self._connect())
                 guard = await asyncio.shield(connecting)
-            await guard.write(name, fence, stream, text)
+            name, fence = name_of(replica), replica["fence"]
+            await guard.write(name, fence, stream, text, keep_ms(replica, guard))
+            self._note_log(replica)
 
     async def stop_all(self) -> None:
         """End the guard with all its replicas."""
         self._is_ending = True
+        self._leftovers.end()
         if self._guard is not None:
             with contextlib.suppress(ZLayerError):
                 await self._guard.shutdown()
@@ -186,6 +215,7 @@ class GuardDriver:
 
     async def close(self) -> None:
         """End the connection to the guard. It and its replicas go on."""
+        self._leftovers.end()
         if self._follower is not None:
             self._follower.cancel()
         if self._guard is not None:

@@ -15,7 +15,7 @@ from zlayer_native.machine.interpreter import find_interpreter
 from zlayer_native.replicas import inherited
 from zlayer_native.replicas.account import account_of
 from zlayer_native.replicas.additions import NOTHING, Additions
-from zlayer_native.replicas.assigned import name_of, ports_of, variables_of
+from zlayer_native.replicas.assigned import name_of, ports_of, slot_of, variables_of
 from zlayer_native.replicas.cause import Unsupported
 from zlayer_native.replicas.lanes import task_policy
 from zlayer_native.replicas.status import NODE_FAULT
@@ -65,8 +65,7 @@ def guard_spec(
     account = account_of(spec["user"] or user)
     words, of_command = _command(spec["run"], additions.environment)
     base = of_command | inherited.worker_variables() | account.variables
-    slot = f"{replica['service']}.{replica['slot']}"
-    own_folder = spec["workdir"] or str(make_workdir(folder, slot, account.ids))
+    own_folder = spec["workdir"] or str(make_workdir(folder, slot_of(replica), account.ids))
     prepared = {"REPLICA_DIR": own_folder, **additions.variables}
     if additions.folder is not None:
         prepared["REPLICA_ARTIFACT"] = str(additions.folder)

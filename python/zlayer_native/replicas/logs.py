@@ -5,30 +5,43 @@ from __future__ import annotations
 import dataclasses
 import functools
 
-from zlayer_native._bridge.generated.session import LogsAnswer, LogsAsked
+from zlayer_native._bridge.generated.session import LogsAnswer, LogsAsked, NewReplica
 from zlayer_native.errors import ZLayerError
 from zlayer_native.replicas.driver import no_logs
 from zlayer_native.replicas.guard import GuardClient, GuardRefused, LogChunk
+from zlayer_native.services.missing_logs import DELETED, KEEP_DEFAULT_MS
 
 #: Bytes of output in one answer. Chosen: with its records it stays below the limit of a message.
 _ANSWER_BYTES = 192 << 10
 
 
-async def read_logs(guard: GuardClient | None, asked: LogsAsked) -> tuple[LogsAnswer, bytes]:
+def keep_ms(replica: NewReplica, guard: GuardClient) -> int:
+    """Return how long a replica's log is kept. By default, a lane's lasts until it is released."""
+    declared = replica["spec"]["logs"]["keep_stopped_ms"]
+    if replica.get("lane") is None or declared != KEEP_DEFAULT_MS:
+        return declared
+    return guard.until_released_ms or declared
+
+
+async def read_logs(
+    guard: GuardClient | None, asked: LogsAsked, *, had_log: bool = False
+) -> tuple[LogsAnswer, bytes]:
     """Return the part of a replica's output that is asked for, and its data.
 
     Args:
         guard: has the logs; None if there is no guard.
         asked: the request.
+        had_log: the replica is known to have had a log.
     """
     answer = no_logs(asked, "")
     slot = f"{asked['service']}.{asked['slot']}"
     if guard is None:
-        return {**answer, "error": f"no log of {slot} is here"}, b""
+        return {**answer, "error": DELETED if had_log else f"no log of {slot} is here"}, b""
     try:
         chunk = await _read(guard, f"{slot}.{asked['fence']}", asked)
     except GuardRefused as error:
-        return {**answer, "error": str(error)}, b""
+        is_deleted = had_log and error.code == "not_found"
+        return {**answer, "error": DELETED if is_deleted else str(error)}, b""
     except ZLayerError as error:  # The guard is away, and the next read may succeed.
         return {**answer, "error": str(error), "ended": False}, b""
     found: LogsAnswer = {

@@ -18,7 +18,6 @@ from zlayer_native.errors import ZLayerError
 from zlayer_native.log import get_logger
 from zlayer_native.replicas.account import Account, account_of
 from zlayer_native.replicas.additions import NOTHING, Additions, Provider
-from zlayer_native.replicas.assigned import name_of
 from zlayer_native.replicas.cause import Unsupported
 from zlayer_native.replicas.driver import CannotStart
 from zlayer_native.replicas.guard_driver import GuardDriver
@@ -184,7 +183,7 @@ class Preparer:
             await self._programs().close()
 
     def _progress(self, replica: NewReplica, prefix: str = "") -> Progress:
-        write = functools.partial(self._driver.write_log, name_of(replica), replica["fence"])
+        write = functools.partial(self._driver.write_log, replica)
         progress = Progress(self._driver.changed, write, prefix)
         if _has_program(replica):
             self._has_cache = True

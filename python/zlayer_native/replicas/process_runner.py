@@ -38,7 +38,7 @@ def process_runner(
         services: how this node runs services; None if it only ends those that are left.
     """
     user = None if services is None else services.user
-    driver = GuardDriver(folder, node_id, gpus, data_dir=data_dir, user=user)
+    driver = GuardDriver(folder, node_id, gpus, data_dir=data_dir, user=user, session=session)
 
     def programs() -> Programs:
         # A node without artifacts and requirements does not load their code.

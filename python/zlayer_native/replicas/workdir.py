@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import re
 import stat
 from pathlib import Path
 
@@ -15,6 +16,11 @@ _WORK = "work"
 _PASS = stat.S_IXGRP | stat.S_IXOTH
 
 _log = get_logger(__name__)
+
+
+def work_folder(folder: Path) -> Path:
+    """Return the folder that has the slots' folders."""
+    return folder / _WORK
 
 
 def cache_folder(folder: Path) -> Path:
@@ -45,6 +51,59 @@ def remove_empty_workdir(folder: Path, slot: str) -> None:
     """Remove a slot's own folder unless something is in it."""
     with contextlib.suppress(OSError):
         (folder / _WORK / slot).rmdir()
+
+
+def is_empty(folder: Path, slot: str) -> bool:
+    """Return whether a slot has no folder, or nothing in it."""
+    try:
+        with os.scandir(folder / _WORK / slot) as entries:
+            return next(entries, None) is None
+    except OSError as error:
+        return isinstance(error, FileNotFoundError)
+
+
+def slot_around(folder: Path, path: str) -> str | None:
+    """Return the slot in whose folder a path is, if any."""
+    work, found = (folder / _WORK).resolve(), Path(os.path.realpath(path))
+    return found.relative_to(work).parts[0] if work in found.parents else None
+
+
+def remove_workdir(folder: Path, slot: str) -> None:
+    """Delete a slot's own folder with all that is in it. The log says if it stays."""
+    path = (folder / _WORK).resolve() / slot
+    try:
+        if _has_mount(path):
+            raise OSError("a file system is mounted in it")
+        delete_tree(path)
+    except (OSError, RecursionError) as error:
+        _log.warning("a job's folder can't be deleted", folder=str(path), why=str(error))
+
+
+def delete_tree(path: Path) -> None:
+    """Delete a folder, if there is one, also where a program has made parts of it read-only."""
+    import shutil  # An idle worker does without it.
+
+    if path.is_symlink():
+        path.unlink()
+    elif path.exists():
+        try:
+            shutil.rmtree(path)
+        except PermissionError:
+            path.chmod(0o700)
+            for parent, names, _ in os.walk(path):
+                for inner in (Path(parent, name) for name in names):
+                    if not inner.is_symlink():
+                        inner.chmod(0o700)
+            shutil.rmtree(path)
+
+
+def _has_mount(path: Path) -> bool:
+    """Whether something is mounted at or below a path: deleting it would reach other data."""
+    escaped = re.sub(rb"[ \t\n\\]", lambda found: b"\\%03o" % found[0][0], bytes(path))
+    mounts = Path("/proc/self/mountinfo").read_bytes()
+    return any(
+        (line.split(b" ")[4] + b"/").startswith(escaped + b"/") for line in mounts.split(b"\n")[:-1]
+    )
 
 
 def let_users_through(folder: Path, data_dir: Path, *, always: bool = False) -> None:

@@ -2,11 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+import time
+from collections.abc import Callable, Iterable, Iterator
 from typing import NotRequired, TypedDict
 
 #: Stream of a line that says what is missing of a replica's output, and why.
 MISSING = "missing"
+
+#: Begins the guard's line about the end of a process; the rest of it is JSON.
+ENDED = "ended: "
+
+#: Seconds after which a follower shows a line that has no end yet.
+WAIT_SECS = 1.0
+
+#: The buffers of programs are multiples of this many bytes.
+_BUFFER_BYTES = 1024
 
 #: Characters of a line that has no end yet; a longer one comes in several. Chosen: more than people
 #: read, and no load for whoever follows a program that never ends its line.
@@ -33,6 +43,9 @@ class Piece(Missing):
     fence: NotRequired[int]
     #: Index of the task that wrote it; only in the output of a job.
     task: NotRequired[int]
+    #: The bytes as they were written, in base64, if `text` has a replacement character. Only for a
+    #: run with one task, and without `brief`.
+    data: NotRequired[str]
 
 
 class Progress(TypedDict):
@@ -51,7 +64,8 @@ class Progress(TypedDict):
     ended: bool
     #: The log cannot be read now; see `errors`. The next request retries at the same position.
     failed: bool
-    #: Some requested output is lost; an item with the stream `missing` marks the gap.
+    #: Some requested output is lost; an item with the stream `missing` marks the gap. With
+    #: `failed`, the rest of the log is lost, and `errors` says why.
     gap: bool
 
 
@@ -72,6 +86,14 @@ class OutputLines:
         #: Beginnings of lines that have not ended, by replica and stream.
         self._begun: dict[int | str, dict[str, Piece]] = {}
         self._told: set[tuple[str, str, str]] = set()
+        #: Since when such a line has had text that was not yielded; and when the last part came.
+        self._since: dict[tuple[int | str, str], float] = {}
+        self._now = 0.0
+
+    @property
+    def is_waiting(self) -> bool:
+        """Whether `take_waiting` may have something after a later part."""
+        return bool(self._since)
 
     def take(self, items: Iterable[Piece], errors: Iterable[Missing]) -> Iterator[Piece]:
         """Yield the lines that end with a part of the output, and what is missing of it."""
@@ -80,6 +102,7 @@ class OutputLines:
 
     def take_blocks(self, items: Iterable[Piece], errors: Iterable[Missing]) -> Iterator[Piece]:
         """As `take`, but the lines of one piece stay together, with line ends between them."""
+        self._now = time.monotonic()
         failing = dict.fromkeys((one["replica"], one["node_name"], one["text"]) for one in errors)
         told, self._told = self._told, set(failing)
         for what in failing:
@@ -90,10 +113,25 @@ class OutputLines:
                 )
         for piece in items:
             replica = piece.get("fence", piece["replica"])
-            if piece["stream"] == MISSING:
-                # What stands before a gap and what follows it are not one line.
+            stream, text = piece["stream"], piece["text"]
+            if stream == MISSING or (stream == "guard" and text.startswith(ENDED)):
+                # A line does not go on after a gap, or after the end of its process.
                 yield from self.end_replica(replica)
-            yield from _join(self._begun.setdefault(replica, {}), piece)
+            begun = self._begun.setdefault(replica, {})
+            yield from _join(begun, _without_bytes(piece))
+            if stream not in begun or _fills_buffer(text):
+                self._since.pop((replica, stream), None)
+            elif "\n" in text or (replica, stream) not in self._since:
+                self._since[replica, stream] = self._now
+
+    def take_waiting(self, is_wanted: Callable[[Piece], bool]) -> Iterator[Piece]:
+        """Yield the wanted lines that have had no end for a while. Their rest follows later."""
+        for (replica, stream), since in [*self._since.items()]:
+            if self._now - since >= WAIT_SECS:
+                del self._since[replica, stream]
+                if (piece := self._begun.get(replica, {}).get(stream)) and is_wanted(piece):
+                    self._begun[replica][stream] = {**piece, "text": ""}
+                    yield piece
 
     def end_replica(self, replica: int | str) -> Iterator[Piece]:
         """Yield what has no end of line of one replica, which is named by its fence."""
@@ -104,6 +142,24 @@ class OutputLines:
         rest = [piece for begun in self._begun.values() for piece in begun.values()]
         self._begun.clear()
         yield from sorted(rest, key=lambda piece: piece["at_ms"])
+
+
+def is_progress_bar(line: Piece) -> bool:
+    """Whether a line is drawn again and again, after carriage returns."""
+    return "\r" in line["text"]
+
+
+def _fills_buffer(text: str) -> bool:
+    """Whether a full buffer has cut a line, give or take a character that was cut too."""
+    size = len(text.encode(errors="replace")) + 3
+    return size >= _BUFFER_BYTES and size % _BUFFER_BYTES <= 6
+
+
+def _without_bytes(piece: Piece) -> Piece:
+    if "data" in piece:
+        piece = piece.copy()
+        del piece["data"]
+    return piece
 
 
 def lines_of(block: Piece) -> Iterator[Piece]:
@@ -133,4 +189,6 @@ def _join(begun_by_stream: dict[str, Piece], piece: Piece) -> Iterator[Piece]:
 
 def _longer(begun: Piece | None, piece: Piece) -> Piece:
     """Return a piece with what came before it; a line is of the time at which it began."""
-    return piece if begun is None else {**begun, "text": begun["text"] + piece["text"]}
+    if begun is None or not begun["text"]:
+        return piece
+    return {**begun, "text": begun["text"] + piece["text"]}

@@ -185,7 +185,10 @@ class _PartReader:
         records = part["records"] if part else []
         if records and self._room <= 0:
             return  # Others have filled the part meanwhile; the next one reads this again.
-        self._room -= sum(_PIECE_CHARACTERS + len(record["text"]) for record in records)
+        self._room -= sum(
+            _PIECE_CHARACTERS + len(record["text"]) + len(record.get("data") or "")
+            for record in records
+        )
         first = len(output.pieces)
         output.take(part, self._json_room)
         if self._json_room is not None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 
 from zlayer_native.services.lines import Output, OutputLines, Piece, Progress
 
@@ -29,6 +29,17 @@ class OutputReader:
     def is_complete(self) -> bool:
         """Whether nothing that was asked for is missing."""
         return not (self._has_gap or self._has_failed)
+
+    @property
+    def is_waiting(self) -> bool:
+        """Whether `take_waiting` may have something after a later part."""
+        return self._lines.is_waiting
+
+    def take_waiting(self, is_wanted: Callable[[Piece], bool]) -> list[Piece]:
+        """Return the wanted lines that have had no end for a while, unless more can be read."""
+        if any(one["position"] < (one["end"] or 0) for one in self._replicas):
+            return []
+        return [*self._lines.take_waiting(is_wanted)]
 
     def take(self, part: Output) -> Iterator[Piece]:
         """Yield the blocks of lines that end with a part; see `OutputLines.take_blocks`."""

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import base64
 import codecs
 import re
 from typing import TYPE_CHECKING
 
-from zlayer_native.services import piece_runs
+from zlayer_native.services import missing_logs, piece_runs
 from zlayer_native.services.cursors import Cursor, Shown
 from zlayer_native.services.lines import MISSING, Piece, Progress
 
@@ -41,6 +42,9 @@ class ReplicaOutput:
         since_ms: only output from this time on, Unix milliseconds.
         task: only the output of this task, where the replica is a lane of a job.
         may_lack_log: it may have ended before it wrote a log, so a missing one is no error.
+        why_gone: what the reader is told if the log is not there.
+        is_over: nothing more will be written, even if the replica has not ended yet.
+        with_bytes: give `data` to the pieces whose text is not what was written.
     """
 
     def __init__(
@@ -53,7 +57,11 @@ class ReplicaOutput:
         task: int | None = None,
         *,
         may_lack_log: bool = False,
+        why_gone: str = missing_logs.OF_REPLICA,
+        is_over: bool = False,
+        with_bytes: bool = False,
     ) -> None:
+        self._why_gone, self._is_over, self._with_bytes = why_gone, is_over, with_bytes
         self._task = task
         self._may_lack_log = may_lack_log or replica.get("state") in _NEW
         self._core, self._service, self._since_ms = core, service, since_ms
@@ -113,10 +121,19 @@ class ReplicaOutput:
             self.error = "its worker is not connected"
         elif not part["error"]:
             self._take_new(part, room)
-        elif part["ended"] and not self.cursor.position and self._may_lack_log:
+        elif not part["ended"]:
+            self.error = part["error"]
+        else:
+            self._take_refusal(part["error"])
+
+    def _take_refusal(self, error: str) -> None:
+        """Take an answer that another read would not change."""
+        is_unknown = missing_logs.is_unknown(error)
+        if is_unknown and not self.cursor.position and self._may_lack_log:
             self._end = 0  # It has no log yet.
         else:
-            self.error = part["error"]
+            self.error = self._why_gone if is_unknown or error == missing_logs.DELETED else error
+            self._has_gap = True
 
     def _take_new(self, part: LogsPart, room: int | None) -> None:
         """Take what the reader lacks of a read. If that does not fit, the read will be repeated."""
@@ -151,16 +168,28 @@ class ReplicaOutput:
                 self._tell_gap(record["at_ms"], record["text"].rstrip("\n"))
                 self._has_gap = True
             else:
-                self._add(
-                    record["at_ms"], record["stream"], self._text_of(record), record.get("task")
-                )
+                text, data = self._content_of(record)
+                self._add(record["at_ms"], record["stream"], text, record.get("task"), data)
         self.cursor.position = part["next"]
         if not records:
             self._end = part["next"]
-        if part["ended"]:
+        if part["ended"] or (self._is_over and not self.has_more):
             self._finish_characters()
+        if part["ended"]:
             self._has_ended = True
             self.cursor.is_done = "state" not in self.replica  # A present one may start again.
+
+    def _content_of(self, record: LogLine) -> tuple[str, bytes | None]:
+        """Return the text of a record, and its bytes if those are asked for and known."""
+        unfinished, stream, encoded = self.cursor.unfinished, record["stream"], record.get("data")
+        is_exact = "\ufffd" not in record["text"]
+        if not self._with_bytes or not (encoded or (is_exact and unfinished.get(stream))):
+            return self._text_of(record), None
+        own = base64.b64decode(encoded) if encoded else record["text"].encode()
+        data = unfinished.get(stream, b"") + own
+        text, used = codecs.utf_8_decode(data, "replace", False)
+        unfinished[stream] = data[used:]
+        return text, data[:used]
 
     def _text_of(self, record: LogLine) -> str:
         """Return the text of a record, with the character that was cut before it made whole."""
@@ -177,14 +206,16 @@ class ReplicaOutput:
     def _finish_characters(self) -> None:
         at_ms = self.pieces[-1]["at_ms"] if self.pieces else 0
         for stream, begun in self.cursor.unfinished.items():
-            self._add(at_ms, stream, begun.decode(errors="replace"))
+            self._add(at_ms, stream, begun.decode(errors="replace"), data=begun)
         self.cursor.unfinished.clear()
 
     def _tell_gap(self, at_ms: int, text: str) -> None:
         self._finish_characters()
         self._add(at_ms, MISSING, f"{text}\n")
 
-    def _add(self, at_ms: int, stream: str, text: str, task: int | None = None) -> None:
+    def _add(
+        self, at_ms: int, stream: str, text: str, task: int | None = None, data: bytes | None = None
+    ) -> None:
         if not text:
             return
         piece: Piece = {
@@ -195,6 +226,8 @@ class ReplicaOutput:
             "stream": stream,
             "text": text,
         }
+        if data and self._with_bytes and "\ufffd" in text:
+            piece["data"] = base64.b64encode(data).decode()
         if task is not None:
             piece.update({"replica": f"{self._service}.{task}", "task": task})
         self.pieces.append(piece)

@@ -116,6 +116,7 @@ impl Schemas {
             .takes::<ClientRequest>()
             .takes::<Watched>()
             .gives::<client::NodeDocuments>()
+            .gives::<client::UnlistedLanes>()
             .gives::<client::EventsNews>();
         all
     }

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import base64
 import os
+import random
+import shutil
 import signal
 import subprocess
 from collections.abc import Iterator
@@ -65,6 +67,45 @@ def test_run_has_the_output_and_the_exit_code_of_its_task(
 def test_run_keeps_the_lines_of_tasks_apart(running: Cluster) -> None:
     words = ["-n", "5", "--parallel", "2", "--label", "--", "printf", "x${TASK_INDEX}"]
     assert sorted(running.cli("run", *words).splitlines()) == [f"{n}: x{n}" for n in range(5)]
+
+
+def run_piped(running: Cluster, *words: str, **streams: Any) -> subprocess.CompletedProcess[bytes]:
+    env = {"ZLAYER_ADDR": running.url, "ZLAYER_TOKEN_FILE": str(running.data / "admin.token")}
+    command = [*ZLAYERD, "run", *words]
+    return subprocess.run(command, capture_output=True, env=os.environ | env, check=True, **streams)
+
+
+def test_run_passes_bytes_unchanged_and_says_that_it_takes_no_input(
+    running: Cluster, tmp_path: Path
+) -> None:
+    # The last character is cut, and waits for its rest until the run has ended.
+    data = random.Random(1).randbytes(600_000) + "\ufffd€".encode()[:-1]
+    (tmp_path / "data").write_bytes(data)
+    done = run_piped(running, "cat", str(tmp_path / "data"), input=b"unused\n")
+    assert done.stdout == data
+    assert done.stderr.count(b"standard input is not passed") == 1
+
+
+def test_a_retry_is_told_and_a_removed_job_leaves_nothing(running: Cluster) -> None:
+    script = "echo $REPLICA_DIR; [ -e tried ] || { touch tried; exit 1; }"
+    done = run_piped(running, "--name", "twice", "--retries", "1", "sh", "-c", script, input=b"")
+    first, second = done.stdout.decode().split()
+    assert first == second
+    assert done.stderr.count(b"twice.0: the task was started again") == 1
+    assert b"standard input" not in done.stderr
+    assert (
+        "twice.0: the task was started again" in running.cli_result("job", "logs", "twice").stderr
+    )
+
+    kept = Path(first).parents[1]
+    for log in kept.glob("logs/twice.*"):
+        shutil.rmtree(log)
+    logs = running.cli_result("job", "logs", "twice")
+    assert (logs.returncode, "deleted its log to free space" in logs.stderr) == (3, True)
+
+    assert (Path(first) / "tried").exists()
+    running.cli("job", "rm", "twice", "-y")
+    eventually(lambda: not any(kept.glob("*/twice.*")), within=90, what="its files are gone")
 
 
 def test_ctrl_c_cancels_the_run_and_shows_its_last_words(running: Cluster) -> None:

@@ -7,6 +7,7 @@ from unittest.mock import Mock
 
 import pytest
 
+from tests.unit.jobs.fake_jobs import RUN
 from zlayer_native.cli.verbs.job import attached
 from zlayer_native.cli.verbs.job.signals import Signalled
 from zlayer_native.errors import ApiError
@@ -35,3 +36,31 @@ def test_a_second_signal_during_the_cancellation_says_that_the_run_may_go_on(mon
     with pytest.raises(Signalled):
         follow(monkeypatch, api, Signalled(signal.SIGINT))
     assert "zlayerd job cancel many" in capsys.readouterr().err
+
+
+def last_part(text="", *, failed=False):
+    """A part of the output of one task that has succeeded."""
+    source = {"replica": "one.0", "node_name": "w"}
+    lane = {"fence": 1, "position": 0, "end": 0, "ended": False, "failed": failed, "gap": False}
+    return {
+        "items": [{**source, "at_ms": 1, "stream": "stdout", "text": text}] if text else [],
+        "errors": [{**source, "text": "its worker is not connected"}] if failed else [],
+        **{"cursors": "", "replicas": [lane], "revision": 1, "more": False, "batches": 1},
+        "run": {**RUN, "state": "succeeded", "count": 1},
+    }
+
+
+@pytest.mark.parametrize(
+    ("parts", "patience", "code", "told"),
+    [
+        ([last_part(failed=True), last_part("late")], 600, exits.OK, "not connected"),
+        ([last_part(failed=True)], 0, exits.DEGRADED, "not connected"),
+        ([last_part("from an older server: \ufffd")], 0, exits.DEGRADED, "were replaced"),
+    ],
+)
+def test_success_needs_all_of_the_output(monkeypatch, capsys, parts, patience, code, told):
+    monkeypatch.setattr(attached, "_PATIENCE_SECS", patience)
+    api = Mock(get=Mock(side_effect=parts))
+    assert attached.AttachedRun(api, "one", count=1, label=False).follow(Mock()) == code
+    assert api.get.call_count == len(parts)
+    assert told in capsys.readouterr().err

@@ -25,6 +25,14 @@ class ClientOptions(TypedDict):
     """Certificates that the servers' certificates must be signed by."""
 
 
+class UnlistedLanes(TypedDict):
+    """The lanes that no run lists any more, as positions in the request."""
+
+    unlisted: list[int]
+    of_services: list[int]
+    """Those whose job's name now belongs to a service."""
+
+
 class NodeDocument(TypedDict):
     """A node, as much of it as clients are told."""
 
@@ -81,6 +89,11 @@ class ClientRequestListNodesFields(TypedDict):
     """Only ids above this."""
     stale: NotRequired[bool]
     """As in `GetValue`."""
+
+
+class ClientRequestUnlistedLanesFields(TypedDict):
+    lanes: list[tuple[str, int]]
+    """Name of the job and fence of each."""
 
 
 class WatchedValuesFields(TypedDict):
@@ -146,6 +159,12 @@ class ClientRequestListNodes(TypedDict):
     list_nodes: ClientRequestListNodesFields
 
 
+class ClientRequestUnlistedLanes(TypedDict):
+    """Find the lanes of this worker that no run lists any more. Answered by a document."""
+
+    unlisted_lanes: ClientRequestUnlistedLanesFields
+
+
 class WatchedValues(TypedDict):
     """Values whose keys begin with a prefix."""
 
@@ -190,5 +209,6 @@ ClientRequest: TypeAlias = (
     | ClientRequestListValues
     | ClientRequestListNodes
     | ClientRequestReplicaMaterial
+    | ClientRequestUnlistedLanes
 )
 """A request to the cluster. As JSON: `{"get_value": {"key": …}}`."""

@@ -129,6 +129,8 @@ class LogLine(TypedDict):
     at_ms: int
     stream: str
     text: str
+    data: NotRequired[str]
+    """The bytes as they were written, in base64; only if `text` has a replacement character."""
     head: NotRequired[list[int]]
     """Last bytes of a character that began before; each is a replacement character in `text`."""
     tail: NotRequired[list[int]]

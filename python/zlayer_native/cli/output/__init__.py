@@ -216,12 +216,6 @@ def plain_line(content: object = "") -> None:
     _write(text.plain(content))
 
 
-def plain_lines(prefix: str, lines: str) -> None:
-    """Print the lines of a text as `plain_line` would, each after a prefix, in one write."""
-    prefix = text.plain(prefix)
-    _write(prefix + text.plain_lines(lines).replace("\n", f"\n{prefix}"))
-
-
 note = text.note
 
 

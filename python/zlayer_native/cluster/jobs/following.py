@@ -14,7 +14,7 @@ from zlayer_native.jobs import runs
 from zlayer_native.jobs.output import read_run_output
 from zlayer_native.jobs.output_reader import RunOutputReader
 from zlayer_native.operations.jobs import read_job
-from zlayer_native.services.lines import lines_of
+from zlayer_native.services.lines import is_progress_bar, lines_of
 
 #: Seconds between two tries while there is no leader.
 _RETRY_SECS = 0.2
@@ -74,7 +74,7 @@ async def read_task_lines(
                 raise
             await asyncio.sleep(_RETRY_SECS)
             continue
-        for block in reader.take(part):
+        for block in (*reader.take(part), *reader.take_waiting(is_progress_bar)):
             for line in lines_of(block):
                 yield OutputLine.of(line)
         if follow and not part["more"]:

@@ -59,3 +59,12 @@ pub(crate) struct EventsNews {
     /// Events in between that are kept no more.
     pub(crate) lost: u64,
 }
+
+/// The lanes that no run lists any more, as positions in the request.
+#[derive(Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub(crate) struct UnlistedLanes {
+    pub(crate) unlisted: Vec<u32>,
+    /// Those whose job's name now belongs to a service.
+    pub(crate) of_services: Vec<u32>,
+}

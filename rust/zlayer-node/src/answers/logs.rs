@@ -1,6 +1,7 @@
 //! Output of a replica.
 
 use serde::Serialize;
+use zlayer_core::record::Value;
 
 /// A piece of output, as it was read.
 #[derive(Serialize)]
@@ -9,6 +10,10 @@ pub(crate) struct LogLine {
     pub(crate) at_ms: u64,
     pub(crate) stream: String,
     pub(crate) text: String,
+    /// The bytes as they were written, in base64; only if `text` has a replacement character.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<String>"))]
+    pub(crate) data: Option<Value>,
     /// Last bytes of a character that began before; each is a replacement character in `text`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) head: Vec<u8>,

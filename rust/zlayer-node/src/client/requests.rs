@@ -7,7 +7,7 @@ use zlayer_wire::v1::get_replica_material_request::Wanted;
 
 use super::calls::{Calls, Failed, Repeat};
 use super::documents;
-use crate::answers::client::NodeDocuments;
+use crate::answers::client::{NodeDocuments, UnlistedLanes};
 use crate::requests::{AdminError, AdminResponse, ValueAnswer};
 
 /// A request to the cluster. As JSON: `{"get_value": {"key": …}}`.
@@ -49,6 +49,11 @@ pub enum ClientRequest {
         fence: u64,
         /// What is asked for.
         wanted: WantedMaterial,
+    },
+    /// Find the lanes of this worker that no run lists any more. Answered by a document.
+    UnlistedLanes {
+        /// Name of the job and fence of each.
+        lanes: Vec<(String, u64)>,
     },
 }
 
@@ -99,6 +104,16 @@ impl Calls {
                     async move { client.get_replica_material(request).await }
                 });
                 ValueAnswer::Material(Value(read.await?.content)).into()
+            }
+            ClientRequest::UnlistedLanes { lanes } => {
+                let lanes = lanes.into_iter().map(|(job, fence)| v1::EndedLane { job, fence });
+                let request = v1::FindUnlistedLanesRequest { lanes: lanes.collect() };
+                let read = self.call(Repeat::Idempotent, |mut client| {
+                    let request = request.clone();
+                    async move { client.find_unlisted_lanes(request).await }
+                });
+                let v1::FindUnlistedLanesResponse { unlisted, of_services } = read.await?;
+                AdminResponse::document(&UnlistedLanes { unlisted, of_services })
             }
             ClientRequest::ListNodes { selector, after_id, stale } => {
                 let read = self.call(Repeat::Idempotent, |mut client| {

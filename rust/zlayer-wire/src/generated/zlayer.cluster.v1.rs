@@ -1733,6 +1733,33 @@ pub struct GetReplicaMaterialResponse {
     #[prost(bytes = "vec", tag = "1")]
     pub content: ::prost::alloc::vec::Vec<u8>,
 }
+/// Lanes that have ended on the calling worker.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FindUnlistedLanesRequest {
+    /// At most 1,000.
+    #[prost(message, repeated, tag = "1")]
+    pub lanes: ::prost::alloc::vec::Vec<EndedLane>,
+}
+/// A lane that has ended.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EndedLane {
+    /// Name of its job.
+    #[prost(string, tag = "1")]
+    pub job: ::prost::alloc::string::String,
+    /// Its fence.
+    #[prost(uint64, tag = "2")]
+    pub fence: u64,
+}
+/// The lanes that no run lists, as positions in the request, from 0. Never based on a stale state.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FindUnlistedLanesResponse {
+    /// The lanes whose job or run is gone.
+    #[prost(uint32, repeated, tag = "1")]
+    pub unlisted: ::prost::alloc::vec::Vec<u32>,
+    /// Those of them whose job's name now belongs to a service.
+    #[prost(uint32, repeated, tag = "2")]
+    pub of_services: ::prost::alloc::vec::Vec<u32>,
+}
 /// Generated client implementations.
 pub mod coordination_service_client {
     #![allow(
@@ -2240,6 +2267,37 @@ pub mod coordination_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Says which of the lanes that a worker has run belong to no listed run any more, so that it can delete what they left.
+        /// Needs no grant. Only workers may call it.
+        pub async fn find_unlisted_lanes(
+            &mut self,
+            request: impl tonic::IntoRequest<super::FindUnlistedLanesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::FindUnlistedLanesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::SmallCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/zlayer.cluster.v1.CoordinationService/FindUnlistedLanes",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "zlayer.cluster.v1.CoordinationService",
+                        "FindUnlistedLanes",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -2398,6 +2456,15 @@ pub mod coordination_service_server {
             request: tonic::Request<super::GetReplicaMaterialRequest>,
         ) -> std::result::Result<
             tonic::Response<super::GetReplicaMaterialResponse>,
+            tonic::Status,
+        >;
+        /// Says which of the lanes that a worker has run belong to no listed run any more, so that it can delete what they left.
+        /// Needs no grant. Only workers may call it.
+        async fn find_unlisted_lanes(
+            &self,
+            request: tonic::Request<super::FindUnlistedLanesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::FindUnlistedLanesResponse>,
             tonic::Status,
         >;
     }
@@ -3111,6 +3178,55 @@ pub mod coordination_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = GetReplicaMaterialSvc(inner);
+                        let codec = crate::codec::SmallCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/zlayer.cluster.v1.CoordinationService/FindUnlistedLanes" => {
+                    #[allow(non_camel_case_types)]
+                    struct FindUnlistedLanesSvc<T: CoordinationService>(pub Arc<T>);
+                    impl<
+                        T: CoordinationService,
+                    > tonic::server::UnaryService<super::FindUnlistedLanesRequest>
+                    for FindUnlistedLanesSvc<T> {
+                        type Response = super::FindUnlistedLanesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::FindUnlistedLanesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as CoordinationService>::find_unlisted_lanes(
+                                        &inner,
+                                        request,
+                                    )
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = FindUnlistedLanesSvc(inner);
                         let codec = crate::codec::SmallCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -2,33 +2,42 @@
 
 from __future__ import annotations
 
+import base64
 import contextlib
 import math
 import sys
 import time
 from collections.abc import Iterable, Mapping
-from typing import Any
+from typing import TYPE_CHECKING, Any, TextIO
 
 from zlayer_native.api_client.client import Api
 from zlayer_native.cli import output
+from zlayer_native.cli.output.line_printer import LinePrinter
 from zlayer_native.cli.verbs.job import waiting
 from zlayer_native.cli.verbs.job.logs import parts
 from zlayer_native.cli.verbs.job.lookup import path_of
 from zlayer_native.cli.verbs.job.signals import Signalled, Signals
+from zlayer_native.cli.verbs.service.logs import writer_of
 from zlayer_native.errors import ApiError
 from zlayer_native.jobs import runs
 from zlayer_native.jobs.output_reader import RunOutputReader
+from zlayer_native.jobs.restarts import is_restart_note
 from zlayer_native.process import exits
-from zlayer_native.services.lines import MISSING, Piece
+from zlayer_native.services.lines import MISSING, Piece, is_progress_bar
+
+if TYPE_CHECKING:
+    from zlayer_native.jobs.output_part import RunOutput
 
 #: Seconds that a run may wait before the reason is shown. Chosen: a normal start prints nothing.
 _QUIET_SECS = 1.0
+#: Seconds for which an ended run's output is asked for again: its worker may be restarting.
+_PATIENCE_SECS = 15.0
 
 
 class AttachedRun:
     """The first run of a job, with its output on this process's streams.
 
-    The output of a single task is passed on as it comes, that of several in whole lines.
+    The output of a single task is passed on unchanged as it comes, that of several in whole lines.
     """
 
     def __init__(self, api: Api, name: str, *, count: int, label: bool) -> None:
@@ -37,6 +46,10 @@ class AttachedRun:
         # With a start time, output that was rotated away before the first read counts as lost.
         self._reader = RunOutputReader(follow=True, run=1, since_ms=1)
         self._began, self._told = time.monotonic(), ""
+        self._printer = LinePrinter(is_raw=True)
+        #: When to stop waiting for output that can't be read.
+        self._deadline: float | None = None
+        self._is_altered = False
 
     def follow(self, signals: Signals) -> int:
         """Follow the run, and cancel it if this process is asked to end; return the exit code."""
@@ -44,6 +57,7 @@ class AttachedRun:
             signals.release()
             return self._follow()
         except Signalled as signalled:
+            self._deadline = 0
             self._cancel()
             with contextlib.suppress(Signalled, OSError):
                 output.note(f"{self._name}: cancelling; press Ctrl-C again to stop waiting")
@@ -61,7 +75,7 @@ class AttachedRun:
             if error.code != "too_many_lanes":
                 raise
             self._reader.has_gap = True
-            output.note(
+            self._printer.note(
                 f"{self._name}: more than {runs.LANES_MAX} lanes, so output is no longer shown;"
                 f" `zlayerd job logs {self._name}` prints it"
             )
@@ -87,27 +101,70 @@ class AttachedRun:
         self._reader.position["wait_ms"] = int(_QUIET_SECS * 1000)
         for part in parts(self._api, self._name, self._reader, follow=True):
             blocks = self._reader.take(part)
-            _write(part["items"] if as_it_comes else map(self._as_lines, blocks))
+            if as_it_comes:
+                self._pass_on(part["items"])
             for block in blocks:
-                if block["stream"] == MISSING:
-                    output.note(f"{block['replica']}: output is missing: {block['text']}")
+                self._print(block, with_lines=not as_it_comes)
+            for line in self._reader.take_waiting(
+                lambda line: not as_it_comes and _may_split(line)
+            ):
+                if (stream := _stream_of(line)) is not None:
+                    self._printer.unfinished(
+                        writer_of(line), self._prefix(line), line["text"], stream
+                    )
             if (run := part["run"]) is not None:
                 self._tell_wait(run)
+            if self._reader.is_done:
+                self._wait_for_unread(part)
         return run
 
-    def _as_lines(self, block: Piece) -> Piece:
-        prefix = f"{block['task']}: " if self._label and "task" in block else ""
-        return {**block, "text": prefix + block["text"].replace("\n", f"\n{prefix}") + "\n"}
+    def _pass_on(self, pieces: Iterable[Piece]) -> None:
+        """Write the bytes of each piece to the stream that they were written to."""
+        for piece in pieces:
+            if (stream := _stream_of(piece)) is None:
+                continue
+            data = piece.get("data")
+            stream.buffer.write(base64.b64decode(data) if data else piece["text"].encode())
+            stream.flush()
+            if not data and "\ufffd" in piece["text"] and not self._is_altered:
+                self._is_altered = self._reader.has_gap = True
+                told = "bytes that are not UTF-8 were replaced: upgrade the servers to 0.2.0"
+                self._printer.note(f"{self._name}: {told}")
+
+    def _print(self, block: Piece, *, with_lines: bool) -> None:
+        if block["stream"] == MISSING:
+            where = block["node_name"] and f" on {block['node_name']}"
+            self._printer.note(f"{block['replica']}{where}: output is missing: {block['text']}")
+        elif is_restart_note(block):
+            self._printer.note(f"{block['replica']}: {block['text']}")
+        elif with_lines and (stream := _stream_of(block)) is not None:
+            self._printer.lines(writer_of(block), self._prefix(block), block["text"], stream)
+
+    def _prefix(self, block: Piece) -> str:
+        return f"{block['task']}: " if self._label and "task" in block else ""
+
+    def _wait_for_unread(self, last: RunOutput) -> None:
+        """Go on reading for a while if a worker does not answer; then its output counts as lost."""
+        # The last attempt of a single task has written all of its output anew.
+        lanes = last["replicas"][-1:] if self._is_single else last["replicas"]
+        if any(lane["failed"] and not lane["gap"] for lane in lanes):
+            if self._deadline is None:
+                self._deadline = time.monotonic() + _PATIENCE_SECS
+            if time.monotonic() < self._deadline:
+                time.sleep(waiting.RETRY_SECS)
+                self._reader.is_done = False
+            else:
+                self._reader.has_gap = True
 
     def _tell_wait(self, run: Mapping[str, Any]) -> None:
         """Say why nothing runs; while tasks run, the server may keep requests for longer."""
         is_waiting = not run["running"] and not runs.has_ended(run)
-        wait_ms = int(_QUIET_SECS * 1000) if is_waiting else runs.WAIT_MS_MAX
-        self._reader.position["wait_ms"] = wait_ms
+        if is_waiting:
+            self._reader.position["wait_ms"] = int(_QUIET_SECS * 1000)
         is_late = time.monotonic() - self._began >= _QUIET_SECS
         if is_waiting and is_late and run["message"] not in (None, self._told):
             self._told = run["message"]
-            output.note(f"{self._name}: {self._told}")
+            self._printer.note(f"{self._name}: {self._told}")
 
     def _exit_code(self, job: Mapping[str, Any]) -> int:
         run, failures = job["run"], job["failures"]
@@ -121,10 +178,10 @@ class AttachedRun:
         return runs.exit_code(failures[0]["end"]) if has_failed else exits.DEGRADED
 
 
-def _write(pieces: Iterable[Piece]) -> None:
-    """Write each piece to the stream that it was written to, in UTF-8 whatever the locale."""
-    streams = {"stdout": sys.stdout, "stderr": sys.stderr}
-    for piece in pieces:
-        if (stream := streams.get(piece["stream"])) is not None:
-            stream.buffer.write(piece["text"].encode(errors="replace"))
-            stream.flush()
+def _stream_of(piece: Piece) -> TextIO | None:
+    return {"stdout": sys.stdout, "stderr": sys.stderr}.get(piece["stream"])
+
+
+def _may_split(line: Piece) -> bool:
+    """Whether a line is shown before its end. A program that reads the output needs it whole."""
+    return line["stream"] == "stderr" or is_progress_bar(line) or sys.stdout.isatty()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import time
 from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING, Annotated, cast
@@ -13,11 +14,13 @@ from zlayer_native.api_client.connection import Remote
 from zlayer_native.api_client.patient_reader import PatientReader
 from zlayer_native.cli import options, output
 from zlayer_native.cli.output import Format
+from zlayer_native.cli.output.line_printer import LinePrinter
 from zlayer_native.cli.verbs.job.lookup import Name, Run, Task, path_of
 from zlayer_native.cli.verbs.job.waiting import RETRY_SECS
-from zlayer_native.cli.verbs.service.logs import Since, print_blocks, since_ms
+from zlayer_native.cli.verbs.service.logs import Since, print_blocks, print_waiting, since_ms
 from zlayer_native.jobs import runs
 from zlayer_native.jobs.output_reader import RunOutputReader
+from zlayer_native.jobs.restarts import is_restart_note
 from zlayer_native.process import exits
 from zlayer_native.services.lines import MISSING, Piece
 
@@ -40,7 +43,7 @@ def logs(
 
     Each line begins with the job and the index of its task, or with the node if the line does not
     come from a task. Lost or unreadable output is reported on standard error, and the exit code is
-    then 3.
+    then 3. Standard error also says where a task was started again.
 
     Examples:
         zlayerd job logs shards 7
@@ -49,18 +52,27 @@ def logs(
     """
     start_ms = 0 if since is None else since_ms(since)
     reader = RunOutputReader(follow=do_follow, run=run, task=task, since_ms=start_ms)
-    with remote.connect() as api:
+    printer = LinePrinter()
+    with remote.connect() as api, contextlib.closing(printer):
         for part in parts(api, name, reader, follow=do_follow):
-            print_run_blocks(form, reader.take(part))
+            print_run_blocks(form, reader.take(part), printer)
+            print_waiting(form, reader.take_waiting, printer)
     if "run" not in reader.position:
         output.note(f"{name} has not run yet")
     if not reader.is_complete:
         raise typer.Exit(exits.DEGRADED)
 
 
-def print_run_blocks(form: Format, blocks: Iterable[Piece]) -> None:
-    """Print lines with their task or node; on standard error, what is missing."""
-    print_blocks(form, (_labelled(block, form) for block in blocks))
+def print_run_blocks(
+    form: Format, blocks: Iterable[Piece], printer: LinePrinter | None = None
+) -> None:
+    """Print lines with their task or node; on standard error, what is missing or repeated."""
+    printer = printer or LinePrinter()
+    for block in blocks:
+        if is_restart_note(block):
+            printer.note(f"{block['replica']}: {block['text']}")
+        else:
+            print_blocks(form, [_labelled(block, form)], printer)
 
 
 def _labelled(block: Piece, form: Format) -> Piece:
@@ -70,7 +82,8 @@ def _labelled(block: Piece, form: Format) -> Piece:
     if "task" in block or not is_for_people:
         return block
     text = f"output is missing: {block['text']}" if is_missing else block["text"]
-    return {**block, "replica": f"{block['replica']} on {block['node_name']}", "text": text}
+    where = block["node_name"] and f" on {block['node_name']}"
+    return {**block, "replica": block["replica"] + where, "text": text}
 
 
 def parts(api: Api, name: str, reader: RunOutputReader, *, follow: bool) -> Iterator[RunOutput]:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Annotated, Any
 
@@ -19,6 +20,7 @@ from zlayer_native.cli.connection_options import ChangingRemote
 from zlayer_native.cli.verbs.job.attached import AttachedRun
 from zlayer_native.cli.verbs.job.lookup import path_of
 from zlayer_native.cli.verbs.job.signals import Signals
+from zlayer_native.cli.verbs.job.unused_input import has_unused_input
 from zlayer_native.cli.verbs.service.display import draw_notes
 from zlayer_native.config.labels import NAME_EXPECTED, is_name
 from zlayer_native.errors import ApiError
@@ -38,6 +40,8 @@ _OPTIONS = {
 }
 #: More than the 100 entries of a list of requirements take, with comments.
 _REQUIREMENTS_BYTES_MAX = 256 << 10
+#: Log files of 10 MiB for a single task: it may write an archive faster than that is read.
+_LOG_FILES = 50
 
 
 def _option(metavar: str, help_text: str, *names: str) -> Any:
@@ -156,11 +160,12 @@ def run(
         "requirements": requirements and _requirements(requirements, artifact),
         "user": user,
         "workdir": workdir,
+        "logs": {"files": _LOG_FILES} if count == 1 and not detach else {},
         "temporary": True,
         "keep_for": "1d" if detach else "1h",
     }
     chosen = name or f"run-{os.urandom(5).hex()}"
-    with remote.connect() as api:
+    with remote.connect() as api, _noting_unused_input():
         if artifact is not None:
             job["artifact"] = _uploaded(api, chosen, artifact, dry_run=dry_run)
         if dry_run:
@@ -176,6 +181,20 @@ def run(
             _submit(api, chosen, job, is_generated=name is None)
             code = AttachedRun(api, chosen, count=count, label=label).follow(signals)
     raise typer.Exit(code)
+
+
+@contextlib.contextmanager
+def _noting_unused_input() -> Iterator[None]:
+    """Say once that input is not used: at the start, or at the end if it came late."""
+    told = (
+        "standard input is not passed to the command: send files with --artifact, or add"
+        " </dev/null to hide this warning"
+    )
+    if is_told := has_unused_input():
+        output.note(told)
+    yield
+    if not is_told and has_unused_input():
+        output.note(told)
 
 
 def _gpus(gpu: str | None) -> dict[str, str]:

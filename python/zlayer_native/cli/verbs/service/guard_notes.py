@@ -7,9 +7,7 @@ from typing import Any
 
 from zlayer_native.process.text import size, span
 from zlayer_native.replicas.status import exit_text
-
-#: Begins the line about the end of a process; the rest of it is JSON.
-_ENDED = "ended: "
+from zlayer_native.services.lines import ENDED
 
 
 def readable(lines: str) -> str:
@@ -18,10 +16,10 @@ def readable(lines: str) -> str:
 
 
 def _readable_line(line: str) -> str:
-    if not line.startswith(_ENDED):
+    if not line.startswith(ENDED):
         return line
     try:
-        end = json.loads(line.removeprefix(_ENDED))
+        end = json.loads(line.removeprefix(ENDED))
         return f"ended after {span(end['ran_ms'])}: {_why(end)}"
     except (ValueError, TypeError, KeyError, OverflowError, RecursionError):
         return line  # Cut short, or of another version.

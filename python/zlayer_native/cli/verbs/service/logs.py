@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import sys
 import time
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Hashable, Iterable, Iterator
 from typing import Annotated, Any, cast
 
 import typer
@@ -13,11 +14,12 @@ from zlayer_native.api_client.connection import Remote
 from zlayer_native.api_client.patient_reader import PatientReader
 from zlayer_native.cli import options, output
 from zlayer_native.cli.output import Format
+from zlayer_native.cli.output.line_printer import LinePrinter
 from zlayer_native.cli.verbs.service.guard_notes import readable
 from zlayer_native.cli.verbs.service.lookup import Name, path_of
 from zlayer_native.errors import ApiError
 from zlayer_native.process import exits
-from zlayer_native.services.lines import MISSING, Output, Piece, lines_of
+from zlayer_native.services.lines import MISSING, Output, Piece, is_progress_bar, lines_of
 from zlayer_native.services.output_reader import OutputReader
 
 #: Seconds between two looks for more output. Chosen: people read no faster.
@@ -66,19 +68,22 @@ def logs(
         query["slot"] = replica
     if previous:
         query["previous"] = "true"
-    reader = OutputReader()
+    reader, printer = OutputReader(), LinePrinter()
     with remote.connect() as api:
         path = f"{path_of(name)}/logs"
         try:
-            (_follow if do_follow else _read_to_end)(api, path, query, reader, form)
+            if do_follow:
+                _follow(api, path, query, reader, form, printer)
+            else:
+                _read_to_end(api, path, query, reader, form)
         except ApiError as error:
             if error.code == "service_not_found":
-                print_blocks(form, _last_blocks(api, path, query, reader))
+                print_blocks(form, _last_blocks(api, path, query, reader), printer)
                 if not reader.cursors:
                     output.note("if the service was removed, its logs went with it")
             raise
         finally:
-            print_blocks(form, reader.end())
+            print_blocks(form, reader.end(), printer)
     if not reader.is_complete:
         raise typer.Exit(exits.DEGRADED)
 
@@ -101,13 +106,16 @@ def _read_to_end(api: Api, path: str, query: Query, reader: OutputReader, form: 
     print_blocks(form, blocks)
 
 
-def _follow(api: Api, path: str, query: Query, reader: OutputReader, form: Format) -> None:
+def _follow(
+    api: Api, path: str, query: Query, reader: OutputReader, form: Format, printer: LinePrinter
+) -> None:
     """Print what is written until the service is removed, also while servers are away."""
     patient = PatientReader(api)
     part: dict[str, Any] | None = api.get(path, query)
     while True:
         if part is not None:
-            print_blocks(form, reader.take(cast("Output", part)))
+            print_blocks(form, reader.take(cast("Output", part)), printer)
+            print_waiting(form, reader.take_waiting, printer)
         if part is None or not part["items"]:
             time.sleep(_PERIOD_SECS)
         part = patient.get(path, {**query, "cursors": reader.cursors})
@@ -124,18 +132,35 @@ def _last_blocks(api: Api, path: str, query: Query, reader: OutputReader) -> Ite
             cursors, has_more = part["cursors"], part["cursors"] != cursors
 
 
-def print_blocks(form: Format, blocks: Iterable[Piece]) -> None:
+def print_blocks(form: Format, blocks: Iterable[Piece], printer: LinePrinter | None = None) -> None:
     """Print lines with the name of their replica; on standard error, what is missing."""
+    printer = printer or LinePrinter()
     for block in blocks:
         replica = block["replica"]
         if block["stream"] == MISSING:
-            output.note(f"{replica}: {block['text']}")
+            printer.note(f"{replica}: {block['text']}")
         elif output.is_document(form):
             for line in lines_of(block):
                 output.line(form, line)
         elif form is Format.NAME:
             output.names(replica for _ in lines_of(block))
         elif block["stream"] == "guard":
-            output.plain_lines(f"{replica} * ", readable(block["text"]))
+            printer.lines(writer_of(block), f"{replica} * ", readable(block["text"]), sys.stdout)
         else:
-            output.plain_lines(f"{replica} | ", block["text"])
+            printer.lines(writer_of(block), f"{replica} | ", block["text"], sys.stdout)
+
+
+def print_waiting(
+    form: Format, take: Callable[[Callable[[Piece], bool]], list[Piece]], printer: LinePrinter
+) -> None:
+    """Print the lines that have no end yet. Documents are whole lines, but for a progress bar."""
+    if output.is_document(form) or form is Format.NAME:
+        print_blocks(form, take(is_progress_bar))
+        return
+    for line in take(lambda line: line["stream"] != "guard"):
+        printer.unfinished(writer_of(line), f"{line['replica']} | ", line["text"], sys.stdout)
+
+
+def writer_of(block: Piece) -> Hashable:
+    """Return what tells a block's lines from those of other replicas and streams."""
+    return block.get("fence", block["replica"]), block["stream"]

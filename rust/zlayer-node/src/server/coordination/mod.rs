@@ -15,6 +15,7 @@ mod nodes;
 pub(super) mod service;
 mod service_watch;
 mod thread_wakeups;
+mod unlisted_lanes;
 mod value_watch;
 mod values;
 mod watching;

@@ -24,7 +24,7 @@ use super::service_watch::{NAMES_MAX, ServiceCursor};
 use super::value_watch::ValueWatch;
 use super::values::{lock_message, lock_of, transaction};
 use super::watching::{Responses, watch};
-use super::{material, nodes, values};
+use super::{material, nodes, unlisted_lanes, values};
 use crate::locks::LOCKS_PER_CALL;
 use crate::requests::{AdminError, AdminResponse};
 use crate::server::control_request::ControlRequest;
@@ -385,6 +385,14 @@ impl CoordinationService for Coordination {
         let (caller, request) = self.begin(request)?;
         let content = material::answer(&caller, request).await?;
         Ok(Response::new(v1::GetReplicaMaterialResponse { content }))
+    }
+
+    async fn find_unlisted_lanes(
+        &self,
+        request: Request<v1::FindUnlistedLanesRequest>,
+    ) -> Result<Response<v1::FindUnlistedLanesResponse>, Status> {
+        let (caller, request) = self.begin(request)?;
+        unlisted_lanes::answer(&caller, &request.lanes).await.map(Response::new)
     }
 
     type WatchEventsStream = Responses<v1::WatchEventsResponse>;

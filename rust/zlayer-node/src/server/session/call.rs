@@ -49,6 +49,7 @@ const SERVICES: [(&str, CalledService, &[&str]); 2] = [
             "WatchEvents",
             "WatchServices",
             "GetReplicaMaterial",
+            "FindUnlistedLanes",
         ],
     ),
 ];

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tokio::sync::oneshot;
 use tokio::time::timeout;
-use zlayer_core::record::NodeId;
+use zlayer_core::record::{NodeId, Value};
 use zlayer_wire::v1::{LogRecord, LogRequest, SendLogsRequest};
 
 use super::registry::Registry;
@@ -101,10 +101,12 @@ fn record(record: &LogRecord) -> LogLine {
             .is_err_and(|error| error.valid_up_to() == 0 && error.error_len().is_none())
     };
     let mut ends = (data.len().saturating_sub(3)..data.len()).map(|at| &data[at..]);
+    let text = String::from_utf8_lossy(data).into_owned();
     LogLine {
         at_ms: record.at_ms,
         stream: record.stream.clone(),
-        text: String::from_utf8_lossy(data).into_owned(),
+        data: text.contains(char::REPLACEMENT_CHARACTER).then(|| Value(data.to_vec())),
+        text,
         head: data[..head].to_vec(),
         tail: ends.find(is_unfinished).unwrap_or_default().to_vec(),
         task: record.task,
@@ -132,6 +134,7 @@ mod tests {
         let cut = of(&"€a😀".as_bytes()[1..7]);
         assert_eq!(cut.text, "\u{fffd}\u{fffd}a\u{fffd}");
         assert_eq!((cut.head, cut.tail), (vec![0x82, 0xac], vec![0xf0, 0x9f, 0x98]));
+        assert_eq!((of(b"a\xff").data, of(b"a").data), (Some(Value(b"a\xff".to_vec())), None));
         for uncut in ["€".as_bytes(), b"a\xff", b"\xe2a", b""] {
             assert!(of(uncut).head.is_empty() && of(uncut).tail.is_empty(), "{uncut:?}");
         }

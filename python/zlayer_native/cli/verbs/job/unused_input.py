@@ -1,0 +1,60 @@
+"""Notices input that was meant for the command of `zlayerd run`, without reading any of it."""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import stat
+import sys
+import termios
+from pathlib import Path
+
+_SHELLS = frozenset({"sh", "ash", "bash", "dash", "ksh", "zsh"})
+
+
+def has_unused_input() -> bool:
+    """Whether data is waiting on standard input, as after `|` or `<`.
+
+    A terminal does not count, nor does the empty input of cron, ssh and CI. Neither does a file
+    that a `while read` loop has begun to read, or the rest of the calling shell's script.
+    """
+    try:
+        found = os.fstat(0)
+        if stat.S_ISREG(found.st_mode):
+            is_waiting = found.st_size > 0 and os.lseek(0, 0, os.SEEK_CUR) == 0
+        elif stat.S_ISFIFO(found.st_mode) or stat.S_ISSOCK(found.st_mode):
+            count = fcntl.ioctl(0, termios.FIONREAD, bytes(4))
+            is_waiting = int.from_bytes(count, sys.byteorder) > 0
+        else:
+            return False
+    except OSError:
+        return False
+    return is_waiting and not _is_script(found)
+
+
+def _is_script(own: os.stat_result) -> bool:
+    """Whether the input is inherited from a shell that reads commands from it: `ssh HOST sh <x`."""
+    pid = os.getppid()
+    try:
+        while os.path.samestat(own, Path(f"/proc/{pid}/fd/0").stat()):
+            words = _words(pid)
+            if _reads_commands(words) and words != _words(_parent(pid)):  # Not a subshell.
+                return True
+            pid = _parent(pid)
+    except (OSError, ValueError, IndexError):
+        pass
+    return False
+
+
+def _reads_commands(words: list[str]) -> bool:
+    program, *arguments = words
+    has_no_script = "-s" in arguments or all(word.startswith("-") for word in arguments)
+    return Path(program).name.lstrip("-") in _SHELLS and has_no_script
+
+
+def _words(pid: int) -> list[str]:
+    return os.fsdecode(Path(f"/proc/{pid}/cmdline").read_bytes()).split("\0")[:-1]
+
+
+def _parent(pid: int) -> int:
+    return int(Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()[1])

@@ -1,0 +1,48 @@
+//! Tells a worker which of its ended lanes no run lists any more.
+
+use tonic::Status;
+use zlayer_core::command::Refusal;
+use zlayer_core::state::State;
+use zlayer_wire::v1::{EndedLane, FindUnlistedLanesResponse};
+
+use super::caller::Caller;
+use crate::call_refusal::of_refusal;
+
+/// Most lanes of one request: the control state is locked while they are looked up.
+const LANES_MAX: usize = 1_000;
+
+/// Answer a worker's request.
+///
+/// # Errors
+/// The caller is no worker, it names too many lanes, or no server leads.
+pub(super) async fn answer(
+    caller: &Caller,
+    lanes: &[EndedLane],
+) -> Result<FindUnlistedLanesResponse, Status> {
+    if !caller.is_node() || caller.replica().is_some() || lanes.len() > LANES_MAX {
+        let why = format!("only a worker may ask, about at most {LANES_MAX} lanes");
+        return Err(of_refusal(&Refusal::Invalid { field: "lanes".into(), why }));
+    }
+    let look = || caller.sessions.common.state.with_state(|state| unlisted(state, lanes));
+    let found = look();
+    if found.unlisted.is_empty() {
+        return Ok(found);
+    }
+    // The worker deletes files on this answer, and this server may not have the job yet.
+    caller.fresh().await?;
+    Ok(look())
+}
+
+fn unlisted(state: &State, lanes: &[EndedLane]) -> FindUnlistedLanesResponse {
+    let mut found = FindUnlistedLanesResponse::default();
+    for (at, lane) in (0..).zip(lanes) {
+        let service = state.service(&lane.job);
+        if !service.is_some_and(|job| job.lists_lane(lane.fence)) {
+            found.unlisted.push(at);
+        }
+        if service.is_some_and(|service| service.job.is_none()) {
+            found.of_services.push(at);
+        }
+    }
+    found
+}
