@@ -274,6 +274,10 @@ bench-processes-compare: build-release $(VENV)/.bench-installed ## Many small pr
 bench-jobs-compare: build-release $(VENV)/.bench-installed ## Many short tasks here, in HyperQueue and in xargs, in one run; takes 6 minutes
 	$(BIN)/python benches/peers/jobs.py
 
+.PHONY: bench-many-runs
+bench-many-runs: build-release ## The cost of the last of 20,000 runs (or RUNS) over the first, and what stays of them
+	$(BIN)/python benches/many_runs.py $(if $(RUNS),--runs $(RUNS))
+
 .PHONY: performance
 performance: build ## Write the figures and charts of docs/performance.md from the newest result files
 	$(BIN)/python benches/performance.py
