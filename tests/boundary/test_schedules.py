@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import itertools
+import random
 from collections.abc import Iterator
-from datetime import datetime
+from datetime import datetime, timedelta
 from zoneinfo import ZoneInfo
 
 import pytest
@@ -33,7 +34,6 @@ LINES = [
     "*/30 0-3 * * *",
     "10 * * * *",
     "5 */2 * * *",
-    "*/30 45 2 * * *",
 ]
 DATES = [
     "30 2 29 2 *",
@@ -93,6 +93,38 @@ def test_instants_agree_around_changes_of_the_clocks(zone: str) -> None:
 @pytest.mark.parametrize("zone", ZONES)
 def test_instants_agree_around_every_change_of_400_years(zone: str) -> None:
     compare_around_changes(zone, range(2027, 2427))
+
+
+def with_seconds(line: str, seconds: list[int], zone: str, minutes: list[int]) -> list[int]:
+    """Spread the instants of five fields over seconds. cronsim has no such rules for six fields."""
+
+    def is_named(at: int) -> bool:
+        wall = datetime.fromtimestamp(at, ZoneInfo(zone)).replace(tzinfo=None)
+        return next(CronSim(line, wall - timedelta(seconds=1))) == wall
+
+    # Any other instant stands for times that were skipped, and has one run.
+    return [at + second for at in minutes for second in (seconds if is_named(at) else [0])]
+
+
+@pytest.mark.parametrize("zone", ZONES)
+def test_five_and_six_fields_agree_around_changes_of_the_clocks(zone: str) -> None:
+    rng, found = random.Random(zone), list(changes(zone, range(2027, 2031)))
+
+    def field(last: int, *others: str) -> str:
+        low, high = sorted(rng.sample(range(last + 1), 2))
+        return rng.choice([f"{low}", f"{high}", f"{low},{high}", f"{low}-{high}", *others])
+
+    for _ in range(100):
+        minute, hour = field(59, "*/20"), field(4, "*", "2", "23")
+        if zone == "Australia/Lord_Howe" and "*" in minute + hour:
+            continue  # As in `compare_around_changes`.
+        line = f"{minute} {hour} * * {rng.choice(['*', '*', 'SAT,SUN'])}"
+        after = rng.choice(found) + 60 * rng.randrange(-240, 120) + 59
+        minutes = theirs(line, zone, after, 12)
+        assert ours(line, zone, after, 12) == minutes, (line, after)
+        for text, seconds in [("0", [0]), ("0,45", [0, 45]), ("*/20", [0, 20, 40])]:
+            expected = with_seconds(line, seconds, zone, minutes)
+            assert ours(f"{text} {line}", zone, after, len(expected)) == expected, (line, after)
 
 
 @pytest.mark.parametrize("line", DATES)

@@ -37,6 +37,15 @@ fn a_repeated_fixed_time_runs_the_first_time_only() {
 }
 
 #[test]
+fn a_field_for_the_second_changes_neither() {
+    let expected = ["2027-03-28T03:00+02:00", "2027-03-29T02:30:15+02:00"];
+    assert_runs("15 30 2 * * *", "Europe/Berlin", "2027-03-27T12:00Z", &expected);
+    let expected =
+        ["2027-10-31T02:30+02:00", "2027-10-31T02:30:30+02:00", "2027-11-01T02:30+01:00"];
+    assert_runs("*/30 30 2 * * *", "Europe/Berlin", "2027-10-30T12:00Z", &expected);
+}
+
+#[test]
 fn a_line_with_a_star_follows_the_wall_clock() {
     let expected = ["2027-10-31T02:30+02:00", "2027-10-31T02:30+01:00", "2027-10-31T03:30+01:00"];
     assert_runs("30 * * * *", "Europe/Berlin", "2027-10-31T02:00+02:00", &expected);

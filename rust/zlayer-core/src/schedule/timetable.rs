@@ -1,6 +1,6 @@
 //! A parsed cron line in its zone, and what happens to it when the clocks change.
 //!
-//! The rules are those of Debian's cron:
+//! The rules are those of Debian's cron. A field for the second does not change them:
 //!
 //! * A line with a fixed time, whose minute and hour do not begin with `*`, runs once for each local time. A time that the
 //!   clocks skip runs at the moment of the change, and a time that they repeat runs only the first time.
@@ -48,7 +48,7 @@ impl Timetable {
             plain.as_str().split_whitespace().map(|field| field.starts_with('*')).collect();
         let cron =
             if matches!(stars[..], [.., true, _, _] | [.., true]) { parse(true)? } else { plain };
-        let has_fixed_time = matches!(stars[..], [false, false, _, _, _]);
+        let has_fixed_time = matches!(stars[..], [.., false, false, _, _, _]);
         Ok(Self { cron, zone: find_zone(zone)?, has_fixed_time })
     }
 
