@@ -59,6 +59,7 @@ pub(super) fn answer(
     }
     let mut response = Message::response(header.id, header.op_code);
     response.metadata.recursion_desired = header.recursion_desired;
+    response.metadata.checking_disabled = header.checking_disabled;
     let request = Message::from_vec(message).ok().filter(|request| request.queries.len() == 1);
     let limit = match transport {
         Transport::Udp => request.as_ref().map_or(512, Message::max_payload).min(UDP_BYTES_MAX),
@@ -81,8 +82,9 @@ fn respond(
     response: &mut Message,
 ) -> ResponseCode {
     response.queries.clone_from(&request.queries);
-    if request.edns.is_some() {
-        response.edns.insert(Edns::new()).set_max_payload(UDP_BYTES_MAX);
+    if let Some(asked) = &request.edns {
+        let edns = response.edns.insert(Edns::new());
+        edns.set_max_payload(UDP_BYTES_MAX).set_dnssec_ok(asked.flags().dnssec_ok);
     }
     if request.version() > 0 {
         return ResponseCode::BADVERS;

@@ -8,6 +8,7 @@ mod answer;
 mod port;
 #[cfg(test)]
 mod tests;
+mod udp;
 mod zone;
 
 pub(super) use port::DnsPort;

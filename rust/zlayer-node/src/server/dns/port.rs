@@ -20,6 +20,7 @@ use zlayer_core::feature_level::ANNOUNCED_FROM;
 use zlayer_core::state::State;
 
 use super::answer::{Transport, answer};
+use super::udp;
 use super::zone::Zone;
 use crate::accept::{self, BoundListener, Listener};
 use crate::admission::Admission;
@@ -68,8 +69,7 @@ impl DnsPort {
             parsed.map_err(|error| NodeError::option("dns", format!("{address}: {error}")))?;
         let failed =
             |error| NodeError::io(format!("listen for DNS on {address} (dns.bind)"), error);
-        let udp = std::net::UdpSocket::bind(parsed).map_err(failed)?;
-        udp.set_nonblocking(true).map_err(failed)?;
+        let udp = udp::bind(parsed).map_err(failed)?;
         let tcp = accept::bind(&udp.local_addr().map_err(failed)?.to_string())?;
         Ok(Self { udp: (ForkEntry::new(udp.as_raw_fd()), udp), tcp })
     }
@@ -178,10 +178,11 @@ impl Responder {
         let mut query = [0; QUERY_BYTES_MAX];
         loop {
             // An error concerns one datagram, and its client asks again.
-            if let Ok((length, source)) = socket.recv_from(&mut query).await
-                && let Some(response) = self.respond(&query[..length], source.ip(), Transport::Udp)
+            if let Ok((length, path)) = udp::receive(socket, &mut query).await
+                && let Some(response) =
+                    self.respond(&query[..length], path.source.ip(), Transport::Udp)
             {
-                let _ = socket.send_to(&response, source).await;
+                let _ = udp::send(socket, &response, &path).await;
             }
         }
     }

@@ -7,6 +7,7 @@ use hickory_proto::op::{Edns, Message, MessageType, OpCode, Query, ResponseCode}
 use hickory_proto::rr::{Name, Record, RecordType};
 
 use super::answer::{Transport, answer};
+use super::udp;
 use super::zone::Zone;
 use crate::requests::TablePosition;
 use crate::server::services::table::{Item, ReplicaSummary, ServiceTable};
@@ -131,4 +132,45 @@ fn what_is_no_proper_query_gets_an_error_or_nothing() {
     assert_eq!(code(None, &good), Some(ResponseCode::ServFail));
     let transfer = query("zlayer.internal.", RecordType::AXFR, None);
     assert_eq!(code(Some(&zone), &transfer), Some(ResponseCode::Refused));
+}
+
+#[test]
+fn the_do_and_cd_bits_are_echoed() {
+    let zone = zone("web", ["10.0.0.5"]);
+    for name in [SRV_NAME, "none.zlayer.internal.", "example.org."] {
+        for bits in [(false, false), (true, false), (false, true), (true, true)] {
+            let mut asked = Message::from_vec(&query(name, RecordType::SRV, Some(512))).unwrap();
+            asked.edns.as_mut().unwrap().set_dnssec_ok(bits.0);
+            asked.metadata.checking_disabled = bits.1;
+            let (bytes, _) =
+                answer(Some(&zone), &asked.to_vec().unwrap(), Transport::Udp, 0).unwrap();
+            let response = Message::from_vec(&bytes).unwrap();
+            let is_ok = response.edns.as_ref().unwrap().flags().dnssec_ok;
+            assert_eq!((is_ok, response.checking_disabled), bits, "{name}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn an_answer_leaves_from_the_address_that_was_asked() {
+    for wildcard in ["0.0.0.0:0", "[::]:0"] {
+        let bound = match udp::bind(wildcard.parse().unwrap()) {
+            // A kernel without IPv6.
+            Err(error) if error.raw_os_error() == Some(libc::EAFNOSUPPORT) => continue,
+            bound => bound.unwrap(),
+        };
+        let server = tokio::net::UdpSocket::from_std(bound).unwrap();
+        let client = tokio::net::UdpSocket::bind("127.0.0.1:0").await.unwrap();
+        for last in [2, 1, 3] {
+            let asked = std::net::SocketAddr::from((
+                [127, 0, 0, last],
+                server.local_addr().unwrap().port(),
+            ));
+            client.send_to(b"query", asked).await.unwrap();
+            let mut data = [0; 16];
+            let (length, path) = udp::receive(&server, &mut data).await.unwrap();
+            udp::send(&server, &data[..length], &path).await.unwrap();
+            assert_eq!(client.recv_from(&mut data).await.unwrap(), (5, asked), "{wildcard}");
+        }
+    }
 }
