@@ -184,3 +184,24 @@ def test_an_account_for_replicas_makes_the_daemon_root(alone: Zlayerd, role: lis
         found = service_settings(unit.out)
         assert (found["User"], found["StateDirectoryMode"]) == ("root", "0711")
     assert "only root can run replicas as apps" in alone(*args, "--user", "zlayer", code=2).err
+
+
+@pytest.mark.parametrize("mode", ["single-node", "raft", "static"])
+@pytest.mark.parametrize(
+    ("dns", "api", "may_bind"), [(53, 3669, True), (3653, 443, True), (1024, 3669, False)]
+)
+def test_a_server_with_replicas_may_bind_a_low_port_if_it_has_one(
+    alone: Zlayerd, tmp_path: Path, mode: str, dns: int, api: int, may_bind: bool
+):
+    peer = {"id": 1, "api_addr": f"10.0.0.1:{api}"}
+    rest = {
+        "single-node": {},
+        "raft": {"node_id": 1, "peers": [peer | {"raft_addr": "10.0.0.1:3671"}]},
+        "static": {"node_id": 1, "peers": [peer]},
+    }
+    document = {"cluster": {"mode": mode, **rest[mode]}, "dns": {"bind": f"10.0.0.1:{dns}"}}
+    if mode == "single-node":
+        document["http"] = {"bind": f"127.0.0.1:{api}"}
+    printed = alone("systemd", "print", "server", "-c", config_file(tmp_path, document)).out
+    expected = "CAP_NET_BIND_SERVICE" if may_bind else None
+    assert service_settings(printed).get("AmbientCapabilities") == expected

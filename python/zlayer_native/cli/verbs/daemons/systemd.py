@@ -19,6 +19,8 @@ app.add_typer(_print, name="print")
 _DATA_DIR = Path("/var/lib/zlayerd")
 #: Keys of folders that can be set apart from the data folder.
 _FOLDERS = ("worker_ca_dir", "identity_dir")
+#: Lowest port that needs no privilege.
+_FIRST_FREE_PORT = 1024
 #: Folders of the replicas' guard, in that of the data.
 _GUARD_FOLDERS = {"server": "services", "worker": "worker/services"}
 #: Some 30 years: a guard that waits for its daemon does not end.
@@ -193,6 +195,22 @@ class _Daemon:
         for address in addresses or ():
             self.command += ["--server", address]
 
+    def _has_low_port(self) -> bool:
+        """Whether the daemon is configured to listen on a port that needs a privilege."""
+        from zlayer_native.config.addresses import split
+
+        cluster = self.config.cluster
+        own = [
+            one for one in getattr(cluster, "peers", ()) if one.id == getattr(cluster, "node_id", 0)
+        ]
+        addresses = [
+            self.config.dns.bind,
+            self.config.http.bind,
+            getattr(cluster, "raft_bind", None),
+            *(getattr(one, key, None) for one in own for key in ("raft_addr", "api_addr")),
+        ]
+        return any(0 < split(address)[1] < _FIRST_FREE_PORT for address in addresses if address)
+
     def print_unit(
         self, user: str | None, *, runs_replicas: bool, token: tuple[str, Path | None], guard: bool
     ) -> None:
@@ -226,6 +244,7 @@ class _Daemon:
             folders=self.folders,
             stop_secs=services.stop_timeout if runs_replicas else None,
             token=None if file is None else (option, file.absolute()),
+            has_low_port=self._has_low_port(),
         )
         if not guard:
             print(unit.text(), end="")

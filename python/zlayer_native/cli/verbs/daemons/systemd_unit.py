@@ -60,6 +60,11 @@ TimeoutStopSec={stop_secs}
 # systemd can't start the daemon again beside it. The unit that --guard prints is for them.
 """
 
+_LOW_PORTS = """
+# For the configured port below 1024. Replicas inherit this, unless the guard has a unit of its own.
+AmbientCapabilities=CAP_NET_BIND_SERVICE
+"""
+
 #: For the unit that the guard runs in, the daemon's or its own.
 _OF_REPLICAS = """\
 # The guard keeps each replica in a control group of its own, below this unit's. One that runs out
@@ -151,6 +156,7 @@ class Unit:
             runs none.
         token: the command's option for a file with a token, and that file, which systemd reads as
             root; None without one.
+        has_low_port: whether it listens on a port below 1024.
 
     Raises:
         ConfigError: the user is not a user's name, or a folder is relative.
@@ -163,6 +169,7 @@ class Unit:
     replica_user: str | None = None
     stop_secs: int | None = None
     token: tuple[str, Path] | None = None
+    has_low_port: bool = False
 
     def __post_init__(self) -> None:
         if not _USER.fullmatch(self.user):
@@ -194,6 +201,7 @@ class Unit:
         else:
             secs = self.stop_secs + _REPLICAS_SECS + _GOODBYE_SECS
             body = _WITH_REPLICAS.format(stop_secs=secs) + self._of_replicas()
+            body += _LOW_PORTS if self.has_low_port and self.user not in ("root", "0") else ""
         return head + body + _TAIL.format(wanted_by="multi-user.target")
 
     def guard_text(self, command: Sequence[str]) -> str:
