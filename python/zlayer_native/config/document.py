@@ -177,8 +177,8 @@ class Config(Model):
 
     Attributes:
         name: display name of this node; defaults to the host name.
-        advertise: IP address at which others reach this node's replicas. Defaults to the address
-            that a worker's connection comes from, or to a server's own in `cluster.peers`.
+        advertise: IP address at which others reach this node's replicas. Defaults to a worker's own
+            address on its way to the servers, or to a server's own in `cluster.peers`.
         data_dir: directory for all state; some subdirectories can be configured separately.
         http: settings of the HTTP API.
         dns: settings of a server's DNS port.

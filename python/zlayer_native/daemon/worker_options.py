@@ -74,8 +74,8 @@ OPTIONS = (
         ("--advertise",),
         "advertise",
         "IP",
-        "Address at which others reach this worker's replicas; defaults to the source address of"
-        " its connection to a server.",
+        "Address at which others reach this worker's replicas; defaults to its own address on"
+        " the way to the servers.",
     ),
     Option(("--data-dir",), "data_dir", "DIR", "Directory for the worker's state."),
     Option(

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 
 from zlayer_native._bridge.generated.session import NewReplica
 from zlayer_native.machine.gpus import Gpus
 from zlayer_native.replicas.lanes import task_variables
+from zlayer_native.replicas.visible_gpus import visible_gpus
 from zlayer_native.services.variables import (
     ADDRESS,
     GPU_INDICES,
@@ -15,6 +16,8 @@ from zlayer_native.services.variables import (
     fill,
     port_variable,
 )
+
+_VISIBLE = "CUDA_VISIBLE_DEVICES"
 
 
 def slot_of(replica: NewReplica) -> str:
@@ -50,10 +53,15 @@ def variables_of(
         prepared: its folders, and the variables of providers.
     """
     given = {**_given(replica, node_id, gpus), **(prepared or {})}
-    variables = {**inherited, **given, **_cuda(given, gpus)}
+    visible = visible_gpus(replica, gpus)
+    variables = {**inherited, **given, **_cuda(visible, gpus)}
+    # There the indices stand for the default, in a form that every program reads.
+    special = {_VISIBLE: {GPU_INDICES: _indices(visible, gpus)}} if visible else {}
     declared: dict[str, str] = replica["spec"]["env"]
     return variables | {
-        name: fill(value, {**given, name: variables.get(name, _of_worker(name))})
+        name: fill(
+            value, {**given, **special.get(name, {}), name: variables.get(name, _of_worker(name))}
+        )
         for name, value in declared.items()
     }
 
@@ -75,17 +83,20 @@ def _given(replica: NewReplica, node_id: int, gpus: Gpus) -> dict[str, str]:
         ids = [device["id"] for device in replica["devices"] if device["kind"] == kind]
         given[device_variable(kind)] = ",".join(ids)
         if kind == "gpu":
-            # An instance of a divided GPU has only its id.
-            indices = (one if gpus.get(one) is None else str(gpus[one]) for one in ids)
-            given[GPU_INDICES] = ",".join(indices)
+            given[GPU_INDICES] = _indices(ids, gpus)
     return given
 
 
-def _cuda(given: Mapping[str, str], gpus: Gpus) -> dict[str, str]:
-    """Return the variables that keep CUDA to the replica's own GPUs. Unset would mean all."""
-    if own := given.get(device_variable("gpu")):
-        return {"CUDA_VISIBLE_DEVICES": own, "CUDA_DEVICE_ORDER": "PCI_BUS_ID"}
-    return {"CUDA_VISIBLE_DEVICES": ""} if gpus else {}
+def _indices(ids: Iterable[str], gpus: Gpus) -> str:
+    """List GPUs by number. An instance of a divided GPU has only its id."""
+    return ",".join(one if gpus.get(one) is None else str(gpus[one]) for one in ids)
+
+
+def _cuda(visible: list[str], gpus: Gpus) -> dict[str, str]:
+    """Return the variables that keep CUDA to these GPUs. Unset would mean all."""
+    if visible:
+        return {_VISIBLE: ",".join(visible), "CUDA_DEVICE_ORDER": "PCI_BUS_ID"}
+    return {_VISIBLE: ""} if gpus else {}
 
 
 def _of_worker(name: str) -> str:

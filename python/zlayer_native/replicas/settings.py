@@ -43,7 +43,7 @@ class ServiceSettings:
         stop_secs: how long a stop lets the cluster move replicas before they are stopped.
         user: account of the replicas whose service names none; None for this process's own.
         cache: limits of artifacts and environments.
-        advertise: IP address of the replicas; None for the one that the connection comes from.
+        advertise: IP address of the replicas; None for the one that the servers choose.
         handlers: run the replicas of attached services, by their names, in this process. Without
             any the node starts processes, and runs all other services.
     """

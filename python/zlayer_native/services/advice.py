@@ -33,6 +33,7 @@ def advise(service: Workload) -> list[str]:
         *_spaces(service),
         *_hard_limit(service),
         *_clear_secrets(service),
+        *_shared_gpus(service),
         *variable_warnings(service),
     ]
 
@@ -52,6 +53,15 @@ def _clear_secrets(service: Workload) -> Iterator[str]:
                     f"{dotted(path)} puts the secret ${{{name}}} on the command line, which every"
                     f" user of the node can see; in a shell script, write ${name}"
                 )
+
+
+def _shared_gpus(service: Workload) -> Iterator[str]:
+    may_share = 0 < service.resources.devices.get("gpu", 0) <= 1 / 2
+    if may_share and "LOCAL_RANK" in service._own_variables():
+        yield (
+            "tasks of this gang may share a GPU, which NCCL refuses, and then see fewer GPUs than"
+            " there are local ranks: select the device LOCAL_RANK % torch.cuda.device_count()"
+        )
 
 
 def _restart(service: Service) -> Iterator[str]:

@@ -73,8 +73,8 @@ class Worker(WorkerCoordination):
         ports: first and last port that replicas of attached services are given. Workers on one
             machine need different ones.
         drain_timeout: seconds that `stop` gives the cluster to move such replicas to other nodes.
-        advertise: IP address at which others reach such replicas; None for the source address
-            of the connection to a server.
+        advertise: IP address at which others reach such replicas; None for this machine's
+            address on its way to the servers.
 
     Raises:
         ConfigError: an address, a name, a label or the ports can't be used; or two tokens were

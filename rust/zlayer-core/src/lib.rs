@@ -17,6 +17,7 @@ pub mod labels;
 pub mod lease;
 mod level_range;
 pub mod liveness;
+pub mod node_address;
 pub mod pacing;
 pub mod peer_view;
 pub mod placement;

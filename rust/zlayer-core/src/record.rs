@@ -104,6 +104,10 @@ pub struct Inventory {
     /// IP address at which the worker's replicas are reachable; omitted if unknown.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub address: String,
+    /// Whether other machines may be unable to reach that address, such as one behind NAT. Set by the servers, from feature
+    /// level 5.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub address_in_doubt: bool,
 }
 
 /// A device of a machine, such as a GPU.

@@ -79,6 +79,7 @@ pub(crate) fn inventory_of(wire: &v1::Inventory) -> Inventory {
             .parse::<IpAddr>()
             .map(|ip| ip.to_canonical().to_string())
             .unwrap_or_default(),
+        address_in_doubt: false,
     }
 }
 
@@ -275,6 +276,7 @@ mod tests {
             attached: vec!["embedder".into()],
             feature_level: Some(4),
             address: "fd00::5".into(),
+            address_in_doubt: false,
         };
         assert_eq!(inventory_of(&inventory_to_wire(&inventory)), inventory);
         let replica = |(state, cause)| ReplicaStatus {

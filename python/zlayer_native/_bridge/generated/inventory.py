@@ -31,6 +31,11 @@ class Inventory(TypedDict):
     ports: PortRange
     address: NotRequired[str]
     """IP address at which the worker's replicas are reachable; omitted if unknown."""
+    address_in_doubt: NotRequired[bool]
+    """
+    Whether other machines may be unable to reach that address, such as one behind NAT. Set by
+    the servers, from feature level 5.
+    """
     attached: NotRequired[list[str]]
     """
     Services that the worker's own program runs, sorted; the worker accepts no others. If

@@ -378,6 +378,11 @@ class NewReplica(TypedDict):
     IP address of this node; absent if none is advertised, and the servers are too old to tell
     it.
     """
+    gang_devices: NotRequired[list[DeviceGrant]]
+    """
+    Of a gang's member: the devices of the other members on this node, in order of their
+    ranks.
+    """
     lane: NotRequired[Lane]
     """Present if it belongs to a job."""
 

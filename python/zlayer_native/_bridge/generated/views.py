@@ -478,7 +478,7 @@ class Node(TypedDict):
     """The resources that the node offers to replicas; null if it does not run replicas."""
     ip: str | None
     """
-    The node's advertised IP address, or else the source address of its connection; null if
+    IP address of the node's replicas, or else the source address of its connection; null if
     unknown.
     """
     grants: list[str]

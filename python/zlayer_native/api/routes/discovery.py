@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Sequence
-from typing import TypedDict
+from typing import NotRequired, TypedDict
 
 from starlette.requests import Request
 from starlette.types import Send
@@ -57,6 +57,8 @@ class EndpointsShown(TypedDict):
     #: Name of the port; null if none was requested and the service has no replicas.
     port: str | None
     items: list[EndpointShown]
+    #: Why other machines may not reach some of them, once for each node. Not in a stream.
+    notes: NotRequired[list[str]]
 
 
 class TargetGroup(TypedDict):
@@ -87,7 +89,14 @@ class Discovery:
             return self._events.new_stream(lambda send: self._watch(name, port, send))
         service = await endpoints.read_service(services_of_core(self._core, [name]), name)
         port = endpoints.chosen_port(service, port)
-        return Json(_shown(name, port, endpoints.endpoints_of(service, port)))
+        shown = _shown(name, port, endpoints.endpoints_of(service, port))
+        # The core's warnings about addresses end the details of replicas, and name this option.
+        warned = (
+            one for one in service.replicas if one.is_endpoint and "--advertise" in one.detail
+        )
+        if notes := {one.node_id: f"node {one.node}: {one.detail}" for one in warned}:
+            shown["notes"] = list(notes.values())
+        return Json(shown)
 
     async def _watch(self, name: str, port: str | None, send: Send) -> None:
         changes = endpoints.follow_endpoints(services_of_core(self._core, [name]), port)

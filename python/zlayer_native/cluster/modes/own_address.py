@@ -13,7 +13,10 @@ _log = get_logger(__name__)
 
 
 async def own_address(config: Config, node_id: int) -> str | None:
-    """Return the IP address at which the other servers reach this one; None without any."""
+    """Return the IP address at which the other servers reach this one.
+
+    With None the core chooses: this machine's address on its way to the others, if it has any.
+    """
     own = next((one for one in getattr(config.cluster, "peers", ()) if one.id == node_id), None)
     if own is None:
         return None
@@ -22,11 +25,11 @@ async def own_address(config: Config, node_id: int) -> str | None:
         found = await asyncio.get_running_loop().getaddrinfo(host, None, type=socket.SOCK_STREAM)
     except OSError as error:
         _log.warning(
-            f"{host} can't be resolved, so this node's replicas have a loopback address: set"
-            " --advertise",
+            f"{host} can't be resolved: check this node's address, or set --advertise",
             why=str(error),
         )
         return None
     # A machine's own name often stands for a loopback address, too.
     addresses = (str(address[0]) for *_, address in found)
-    return min(addresses, key=lambda address: (is_loopback(address), ":" in address))
+    usable = (address for address in addresses if address == host or not is_loopback(address))
+    return min(usable, key=lambda address: ":" in address, default=None)

@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::placement::DeviceGrant;
+
 use super::item::Assignment;
 use super::update::{Update, UpdateError};
 
@@ -53,6 +55,20 @@ impl Desired {
         let stop = running.iter().copied().filter(|fence| !runs(fence)).collect();
         let missing = |item: &&Assignment| !item.stopping && !running.contains(&item.fence);
         Plan { stop, start: self.items.values().filter(missing).cloned().collect() }
+    }
+
+    /// Return the devices of the other members that the gang of `member` has on this node, in order of their ranks.
+    pub fn gang_devices(&self, member: &Assignment) -> Vec<&DeviceGrant> {
+        let place = |item: &Assignment| {
+            let lane = item.lane.as_ref()?;
+            Some(((item.service, lane.run), lane.gang.as_ref()?.rank))
+        };
+        let Some((gang, own)) = place(member) else { return Vec::new() };
+        let others = self.items.values().filter_map(|item| {
+            let (of, rank) = place(item)?;
+            (of == gang && rank != own && !item.stopping).then_some((rank, &item.grant.devices))
+        });
+        others.collect::<BTreeMap<_, _>>().into_values().flatten().collect()
     }
 
     /// Revision that is known.

@@ -13,14 +13,18 @@ use crate::service::{Probe, Run, Spec};
 /// Level from which on workers set `REPLICA_ADDRESS`.
 const ADDRESS_FROM: FeatureLevel = 4;
 
+/// Level from which on the log has [`Inventory::address_in_doubt`].
+pub const ADDRESS_DOUBT_FROM: FeatureLevel = 5;
+
 impl Inventory {
     /// Return the inventory as a log at this active level can record it.
     #[must_use]
     pub fn at_level(&self, active: FeatureLevel) -> Self {
+        let address_in_doubt = self.address_in_doubt && active >= ADDRESS_DOUBT_FROM;
         if active >= ANNOUNCED_FROM {
-            return self.clone();
+            return Self { address_in_doubt, ..self.clone() };
         }
-        Self { feature_level: None, address: String::new(), ..self.clone() }
+        Self { feature_level: None, address: String::new(), address_in_doubt, ..self.clone() }
     }
 }
 

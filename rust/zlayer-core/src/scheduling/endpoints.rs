@@ -1,56 +1,132 @@
 //! The endpoints of a service: the replicas that requests may be sent to. Every view of them shows what is decided here.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 
+use crate::liveness::ConnectionEnd;
 use crate::reconcile::View;
 use crate::record::{Liveness, NodeId, NodeRecord};
 use crate::rollout::Stage;
 use crate::service::{ReplicaRecord, ServiceRecord};
+use crate::time::MonoMs;
+
+/// Time for which the replicas of a node that fell silent stay endpoints, milliseconds. Derived: after a break of 2 s, TCP's
+/// back-off lets a worker learn of the loss up to 2.5 s after it became `Suspect`; the rest is for its new session.
+const SILENCE_GRACE_MS: u64 = 5_000;
 
 /// Where the nodes are, and whether requests may be sent there.
 #[derive(Debug, Default)]
 pub struct Reachability {
     nodes: BTreeMap<NodeId, Reach>,
+    /// Number of them whose address is not a loopback address.
+    off_loopback: usize,
+    /// Suspect nodes whose replicas stay endpoints, and until when.
+    graces: BTreeMap<NodeId, MonoMs>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct Reach {
     address: String,
+    is_loopback: bool,
+    /// [`crate::record::Inventory::address_in_doubt`].
+    is_in_doubt: bool,
     liveness: Liveness,
+    /// It is Suspect, and its own end did not close the connection: the network may be at fault.
+    is_silent: bool,
     /// Its worker has announced a restart, and is not back yet.
     is_restarting: bool,
 }
 
+impl Reach {
+    /// `detail` is that of the node's record, which begins with how its connection ended.
+    fn new(address: &str, liveness: Liveness, detail: &str) -> Self {
+        let is_named = |end: &ConnectionEnd| detail.starts_with(&end.to_string());
+        Self {
+            address: address.to_owned(),
+            is_loopback: address.parse().is_ok_and(|ip: IpAddr| ip.is_loopback()),
+            is_in_doubt: false,
+            liveness,
+            is_silent: liveness == Liveness::Suspect
+                && ![ConnectionEnd::Closed, ConnectionEnd::Reset].iter().any(is_named),
+            is_restarting: false,
+        }
+    }
+}
+
 impl Reachability {
     /// Take a node over from the control state; none if it was removed.
-    pub(super) fn follow(&mut self, id: NodeId, record: Option<&NodeRecord>) {
-        match record.and_then(|record| Some((record.address()?, record.liveness))) {
-            Some((address, liveness)) => self.set(id, address, liveness),
-            None => drop(self.nodes.remove(&id)),
-        }
-    }
-
-    fn set(&mut self, id: NodeId, address: &str, liveness: Liveness) {
-        let is_restarting = self.nodes.get(&id).is_some_and(|known| {
-            let is_back_or_lost = liveness != known.liveness && liveness != Liveness::Suspect;
-            known.is_restarting && !is_back_or_lost
+    pub(super) fn follow(&mut self, id: NodeId, record: Option<&NodeRecord>, now: MonoMs) {
+        let reach = record.and_then(|record| {
+            let is_in_doubt = record.inventory.as_ref()?.address_in_doubt;
+            Some(Reach {
+                is_in_doubt,
+                ..Reach::new(record.address()?, record.liveness, &record.detail)
+            })
         });
-        self.nodes.insert(id, Reach { address: address.to_owned(), liveness, is_restarting });
+        self.set(id, reach, now);
     }
 
-    /// Note whether a worker's latest report announces a restart.
-    pub(super) fn note_report(&mut self, id: NodeId, is_restarting: bool) {
-        // The next process may report before the log has its return.
-        if let Some(node) = self.nodes.get_mut(&id)
-            && (is_restarting || node.liveness != Liveness::Suspect)
-        {
+    fn set(&mut self, id: NodeId, reach: Option<Reach>, now: MonoMs) {
+        let known = self.nodes.remove(&id);
+        self.off_loopback -= usize::from(known.as_ref().is_some_and(|known| !known.is_loopback));
+        let Some(mut reach) = reach else { return };
+        self.off_loopback += usize::from(!reach.is_loopback);
+        if !reach.is_silent {
+            self.graces.remove(&id);
+        }
+        // One that was Suspect before this leadership gets no grace: it may have left the endpoints long ago.
+        if let Some(known) = known {
+            let is_back_or_lost =
+                reach.liveness != known.liveness && reach.liveness != Liveness::Suspect;
+            reach.is_restarting = known.is_restarting && !is_back_or_lost;
+            if reach.is_silent && known.liveness == Liveness::Ready {
+                self.graces.insert(id, now.plus(SILENCE_GRACE_MS));
+            }
+        }
+        self.nodes.insert(id, reach);
+    }
+
+    /// Note a worker's report, and whether it announces a restart.
+    pub(super) fn note_report(&mut self, id: NodeId, is_restarting: bool, now: MonoMs) {
+        let Some(node) = self.nodes.get_mut(&id) else { return };
+        // A worker that is back may report before the log has its return.
+        if is_restarting || node.liveness != Liveness::Suspect {
             node.is_restarting = is_restarting;
         }
+        if node.is_silent {
+            self.graces.insert(id, now.plus(SILENCE_GRACE_MS));
+        }
+    }
+
+    /// End the graces that are over, and return their nodes.
+    pub(super) fn end_graces(&mut self, now: MonoMs) -> Vec<NodeId> {
+        let over = self.graces.iter().filter(|(_, until)| **until <= now);
+        let over: Vec<NodeId> = over.map(|(id, _)| *id).collect();
+        self.graces.retain(|_, until| *until > now);
+        over
     }
 
     /// Return the IP address of a node; empty if it is not known.
     pub fn address(&self, id: NodeId) -> &str {
         self.nodes.get(&id).map_or("", |node| &node.address)
+    }
+
+    /// Whether a node has another address than a loopback address.
+    pub(super) fn is_spread(&self) -> bool {
+        self.off_loopback > 0
+    }
+
+    /// Say why other machines may not reach a node's address, and what to set; none if they should.
+    pub fn warning(&self, id: NodeId) -> Option<String> {
+        let Reach { address, is_loopback, is_in_doubt, .. } = self.nodes.get(&id)?;
+        if *is_loopback && (*is_in_doubt || self.is_spread()) {
+            return Some(format!(
+                "other machines can't reach {address}: drain the node once, and set --advertise on it if it keeps that address"
+            ));
+        }
+        is_in_doubt.then(|| {
+            format!("the node may be behind NAT or a proxy: set --advertise on it to confirm or replace {address}")
+        })
     }
 
     /// Return the fences of a service's endpoints.
@@ -67,13 +143,15 @@ impl Reachability {
 
     /// Choose among healthy replicas, given by fence and node.
     ///
-    /// Those of a node that lost its connection without notice are left out, unless fewer than half would remain: then the
+    /// Those of a node that lost its connection without notice are left out after its grace, if any, unless fewer than half would remain: then the
     /// fault is more likely between the workers and the servers than in the workers.
     fn choose(&self, healthy: impl Iterator<Item = (u64, NodeId)>) -> BTreeSet<u64> {
         let (mut sure, mut doubtful) = (BTreeSet::new(), BTreeSet::new());
         for (fence, id) in healthy {
             match self.nodes.get(&id).map(|node| (node.liveness, node.is_restarting)) {
-                Some((Liveness::Suspect, false)) => doubtful.insert(fence),
+                Some((Liveness::Suspect, false)) if !self.graces.contains_key(&id) => {
+                    doubtful.insert(fence)
+                }
                 Some((Liveness::Ready | Liveness::Suspect, _)) => sure.insert(fence),
                 Some((Liveness::Unreachable | Liveness::Left, _)) | None => continue,
             };
@@ -90,10 +168,22 @@ mod tests {
     use super::*;
     use crate::record::Liveness::{Left, Ready, Suspect, Unreachable};
 
+    const START: MonoMs = MonoMs(0);
+
+    /// Change a node's liveness; if it is Suspect, its connection has ended like this.
+    fn shift(fleet: &mut Reachability, id: NodeId, to: Liveness, end: ConnectionEnd, now: MonoMs) {
+        let detail = format!("{end}, 1.0 s after its last beat");
+        fleet.set(id, Some(Reach::new("10.0.0.1", to, &detail)), now);
+    }
+
+    fn set(fleet: &mut Reachability, id: NodeId, to: Liveness) {
+        shift(fleet, id, to, ConnectionEnd::Closed, START);
+    }
+
     /// Nodes from id 0 on.
     fn fleet(states: &[Liveness]) -> Reachability {
         let mut fleet = Reachability::default();
-        (0..).zip(states).for_each(|(id, liveness)| fleet.set(id, "10.0.0.1", *liveness));
+        (0..).zip(states).for_each(|(id, liveness)| set(&mut fleet, id, *liveness));
         fleet
     }
 
@@ -120,22 +210,67 @@ mod tests {
     #[test]
     fn an_announced_restart_keeps_replicas_without_a_gap_and_counts_once() {
         let mut fleet = fleet(&[Ready, Ready]);
-        fleet.note_report(1, true);
-        fleet.set(1, "10.0.0.1", Ready);
-        fleet.set(1, "10.0.0.1", Suspect);
+        fleet.note_report(1, true, START);
+        set(&mut fleet, 1, Ready);
+        set(&mut fleet, 1, Suspect);
         assert_eq!(chosen(&fleet), [0, 1]);
-        fleet.note_report(1, false);
+        fleet.note_report(1, false, START);
         assert_eq!(chosen(&fleet), [0, 1], "the report is ahead of the log");
-        fleet.set(1, "10.0.0.1", Ready);
-        fleet.set(1, "10.0.0.1", Suspect);
+        set(&mut fleet, 1, Ready);
+        set(&mut fleet, 1, Suspect);
         assert_eq!(chosen(&fleet), [0], "this loss was not announced");
     }
 
     #[test]
     fn an_announcement_ends_with_the_lease() {
         let mut fleet = fleet(&[Ready, Ready]);
-        fleet.note_report(1, true);
-        fleet.set(1, "10.0.0.1", Unreachable);
+        fleet.note_report(1, true, START);
+        set(&mut fleet, 1, Unreachable);
         assert_eq!(chosen(&fleet), [0]);
+    }
+
+    #[test]
+    fn a_silent_node_has_a_grace_and_one_that_closed_its_connection_has_none() {
+        for end in ConnectionEnd::ALL {
+            let has_grace = !matches!(end, ConnectionEnd::Closed | ConnectionEnd::Reset);
+            let mut fleet = fleet(&[Ready, Ready]);
+            shift(&mut fleet, 1, Suspect, end, START);
+            // Another event of the node does not prolong it.
+            shift(&mut fleet, 1, Suspect, end, MonoMs(3_000));
+            assert!(fleet.end_graces(MonoMs(SILENCE_GRACE_MS - 1)).is_empty());
+            assert_eq!(chosen(&fleet).contains(&1), has_grace, "{end}");
+            assert_eq!(fleet.end_graces(MonoMs(SILENCE_GRACE_MS)) == [1], has_grace, "{end}");
+            assert_eq!(chosen(&fleet), [0], "{end}");
+        }
+    }
+
+    #[test]
+    fn each_silence_has_its_own_grace_and_a_new_leader_grants_none_again() {
+        let mut fleet = fleet(&[Ready, Ready]);
+        for (to, at) in [(Suspect, 0), (Ready, 2_000), (Suspect, 4_000)] {
+            shift(&mut fleet, 1, to, ConnectionEnd::TimedOut, MonoMs(at));
+        }
+        shift(&mut fleet, 2, Suspect, ConnectionEnd::TimedOut, MonoMs(4_000));
+        assert!(fleet.end_graces(MonoMs(8_000)).is_empty());
+        assert_eq!(chosen(&fleet), [0, 1]);
+        fleet.note_report(2, false, MonoMs(8_000));
+        assert_eq!(chosen(&fleet), [0, 1, 2], "the report is ahead of the log");
+        shift(&mut fleet, 1, Unreachable, ConnectionEnd::TimedOut, MonoMs(8_000));
+        assert_eq!(chosen(&fleet), [0, 2]);
+    }
+
+    #[test]
+    fn a_loopback_address_is_warned_of_only_while_there_are_others() {
+        let mut fleet = Reachability::default();
+        fleet.set(0, Some(Reach::new("127.0.0.1", Ready, "")), START);
+        fleet.set(1, Some(Reach::new("::1", Ready, "")), START);
+        assert_eq!(fleet.warning(0), None);
+        set(&mut fleet, 1, Ready);
+        assert!(fleet.warning(0).is_some_and(|text| text.contains("--advertise")));
+        assert_eq!(fleet.warning(1), None);
+        fleet.set(1, None, START);
+        assert_eq!(fleet.warning(0), None);
+        fleet.set(1, Some(Reach { is_in_doubt: true, ..Reach::new("10.0.0.1", Ready, "") }), START);
+        assert!(fleet.warning(1).is_some_and(|text| text.contains("NAT")));
     }
 }

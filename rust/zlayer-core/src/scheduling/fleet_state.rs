@@ -109,6 +109,10 @@ impl FleetState {
     /// Follow the events since the last call, as far as they are kept; return the services that they concern.
     pub(super) fn follow(&mut self, state: &State, now: MonoMs) -> Touched {
         let mut touched = Touched::default();
+        for node in self.reachability.end_graces(now) {
+            touched.names.extend(services_on(state, node));
+        }
+        let was_spread = self.reachability.is_spread();
         while self.seen < state.revision() {
             let page = state.events_after(self.seen, EVENTS_MAX);
             if self.seen + 1 < page.first_kept {
@@ -119,6 +123,8 @@ impl FleetState {
                 self.follow_event(state, event, now, &mut touched);
             }
         }
+        // That changes what is said of replicas on loopback addresses.
+        touched.all |= was_spread != self.reachability.is_spread();
         touched
     }
 
@@ -148,7 +154,7 @@ impl FleetState {
 
     /// Take a node over from the control state; return whether new replicas may be placed there.
     fn refresh(&mut self, state: &State, id: NodeId, now: MonoMs) -> bool {
-        self.reachability.follow(id, state.node(id));
+        self.reachability.follow(id, state.node(id), now);
         let Some(record) = state.node(id) else {
             self.fleet.remove_node(id);
             self.view.lost.remove(&id);
@@ -258,7 +264,7 @@ impl FleetState {
         }
         self.awaited.remove(&node);
         self.carried_out.insert(node, report.revision);
-        self.reachability.note_report(node, report.restarting);
+        self.reachability.note_report(node, report.restarting, now);
         self.confirm(state, node, report);
         let was_leaving = self.leaving.contains(&node);
         if report.draining {

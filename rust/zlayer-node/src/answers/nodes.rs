@@ -84,7 +84,7 @@ pub(crate) struct NodeView {
     pub(crate) profile: Profile,
     /// The resources that the node offers to replicas; null if it does not run replicas.
     pub(crate) inventory: Option<Inventory>,
-    /// The node's advertised IP address, or else the source address of its connection; null if unknown.
+    /// IP address of the node's replicas, or else the source address of its connection; null if unknown.
     pub(crate) ip: Option<String>,
     /// The node's permissions.
     pub(crate) grants: Vec<Grant>,

@@ -30,6 +30,7 @@ use super::lead::own_membership::OwnMembership;
 use super::lead::ticker::Ticker;
 use super::leases::engine::SharedLiveness;
 use super::port::shards::Shards;
+use super::relay::address_watch::AddressWatch;
 use super::relay::feed_filler::FeedFiller;
 use super::relay::forward::Forwarder;
 use super::relay::leader_relay::LeaderRelay;
@@ -259,6 +260,8 @@ fn begin_tasks(shared: &Shared, forwarder: &Arc<Forwarder>, control: &Handle, le
     let reports =
         ReportRelay { services: Arc::clone(&shared.services), forwarder: Arc::clone(forwarder) };
     supervision::supervise(control, &shared.common, "the relay of workers' reports", reports.run());
+    let addresses = AddressWatch { services: Arc::clone(&shared.services) };
+    supervision::supervise(control, &shared.common, "the watch of addresses", addresses.run());
     let feed =
         FeedFiller { services: Arc::clone(&shared.services), forwarder: Arc::clone(forwarder) };
     supervision::supervise(control, &shared.common, "the feed of services", feed.run());

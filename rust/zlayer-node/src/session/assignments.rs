@@ -25,7 +25,7 @@ pub struct Assignments {
     unready_first_ms: BTreeMap<(u64, u64), u64>,
     /// IP address that this worker advertises; empty for none.
     advertised: String,
-    /// IP address that its connection comes from, as the server said last; empty if that is too old to say.
+    /// IP address that the server chose for it last; empty if that is too old to say.
     source_address: String,
 }
 
@@ -95,6 +95,9 @@ struct StartView<'a> {
     /// Present if it belongs to a job.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     lane: Option<Lane>,
+    /// Of a gang's member: the devices of the other members on this node, in order of their ranks.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    gang_devices: Vec<&'a DeviceGrant>,
 }
 
 /// Which replicas the owner of a session has.
@@ -182,6 +185,7 @@ impl Assignments {
         let view = |assignment: Assignment| {
             let version = self.versions.get(&(assignment.service, assignment.version))?;
             let spec = serde_json::from_str(&version.spec).unwrap_or_default();
+            let gang_devices = desired.gang_devices(&assignment);
             let Assignment { fence, version: number, slot, grant, lane, .. } = assignment;
             Some(StartView {
                 fence,
@@ -193,6 +197,7 @@ impl Assignments {
                 address,
                 spec,
                 lane,
+                gang_devices,
             })
         };
         let runs = desired.items().filter(|item| running.fences.contains(&item.fence));

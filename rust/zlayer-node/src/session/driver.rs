@@ -282,10 +282,13 @@ impl<O: Observer> Driver<O> {
     async fn execute(&mut self, effect: Effect) {
         match effect {
             Effect::Dial(id, server) => self.dial(id, server),
-            Effect::Send(id, report) => {
+            Effect::Send(id, mut report) => {
                 self.last_sent = Some((id, report.seq, Instant::now()));
                 let hello = report.hello.is_some();
                 if let Some(link) = self.link(id) {
+                    if let (Some(hello), Some(own)) = (&mut report.hello, link.local_address) {
+                        hello.local_address = own.to_string();
+                    }
                     link.send(*report);
                 }
                 self.observer.sent(hello, self.late);

@@ -1,5 +1,6 @@
 //! One connection to a server, over either transport: the session and, once that is open, the watch.
 
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -23,6 +24,8 @@ type Sending = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 /// An open connection with its streams.
 pub struct Link {
+    /// This end of the connection.
+    pub(super) local_address: Option<SocketAddr>,
     requests: H2Client,
     client: Client,
     /// Answers to requests for output that are on their way or wait for their turn.
@@ -49,6 +52,7 @@ impl Link {
         transport: Transport,
     ) -> Result<Self, Failure> {
         let socket = dial_tls(address, trust, identity, user_timeout, transport).await?;
+        let local_address = socket.get_ref().0.local_addr().ok();
         let client = |requests: &H2Client| {
             Client::with_origin(requests.clone(), trust.origin())
                 .max_decoding_message_size(MESSAGE_BYTES_MAX)
@@ -61,7 +65,13 @@ impl Link {
             let link = GrpcLink::start(client(&requests), connection);
             (requests, Streams::Grpc(Box::new(link)))
         };
-        Ok(Self { client: client(&requests), requests, sending: Vec::new(), streams })
+        Ok(Self {
+            local_address,
+            client: client(&requests),
+            requests,
+            sending: Vec::new(),
+            streams,
+        })
     }
 
     /// Return the transport that the server chose.
@@ -116,7 +126,7 @@ impl Link {
 
     /// End the streams and the connection, in order if the server takes that quickly.
     pub async fn close(self) {
-        let Self { requests, client, sending, streams } = self;
+        let Self { requests, client, sending, streams, .. } = self;
         drop((requests, client, sending));
         match streams {
             Streams::Compact(link) => link.close().await,

@@ -116,6 +116,10 @@ pub struct Hello {
     /// Resources that the worker offers to replicas. Absent: the worker runs no replicas.
     #[prost(message, optional, tag = "4")]
     pub inventory: ::core::option::Option<Inventory>,
+    /// `ip:port` of the worker's own end of this connection, with an IPv6 address in brackets. It tells the server of a proxy
+    /// or NAT in between. Optional.
+    #[prost(string, tag = "5")]
+    pub local_address: ::prost::alloc::string::String,
 }
 /// Resources that a worker offers to replicas. Sent by the worker.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -150,8 +154,8 @@ pub struct Inventory {
     /// means level 3.
     #[prost(uint32, tag = "9")]
     pub feature_level: u32,
-    /// IP address at which the worker's replicas are reached, without brackets. If empty or not an IP address, the source
-    /// address of the connection is used.
+    /// IP address at which the worker's replicas are reached, without brackets. If empty or not an IP address, the server
+    /// chooses one from the two ends of the connection.
     #[prost(string, tag = "30")]
     pub address: ::prost::alloc::string::String,
 }
@@ -226,8 +230,8 @@ pub struct WatchAssignmentsResponse {
     /// The next response continues this one: the worker applies nothing until it has the last part.
     #[prost(bool, tag = "5")]
     pub more: bool,
-    /// With the last part of a snapshot or a delta: the IP address that this connection comes from. It is the address of the
-    /// worker's replicas unless its inventory names another one.
+    /// With the last part of a snapshot or a delta: the IP address of the worker's replicas, unless its inventory names
+    /// one. It is usually the one that this connection comes from, and may change between responses.
     #[prost(string, tag = "30")]
     pub source_address: ::prost::alloc::string::String,
     /// What changes. One is set.

@@ -21,6 +21,8 @@ from zlayer_native.errors import ZLayerError
 
 #: Seconds until a command that failed is run again, first and longest. Chosen.
 _RETRY_FIRST, _RETRY_MAX = 1.0, 30.0
+#: Nodes whose warnings are printed. Chosen: a fleet behind one NAT has as many as nodes.
+_NOTES_MAX = 3
 
 _Document = dict[str, Any]
 
@@ -97,6 +99,15 @@ def _draw(found: _Document, wide: bool) -> None:
         output.table([key.upper() for key in keys], rows)
     else:
         output.names(_lines(found))
+    _draw_notes(found)
+
+
+def _draw_notes(found: _Document) -> None:
+    notes = found.get("notes", [])
+    for note in notes[:_NOTES_MAX]:
+        output.note(note)
+    if len(notes) > _NOTES_MAX:
+        output.note(f"and {len(notes) - _NOTES_MAX} more nodes; -o json lists all")
 
 
 def _input(form: Format, found: _Document) -> str:

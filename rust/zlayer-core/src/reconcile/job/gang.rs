@@ -1,6 +1,7 @@
 //! Lanes of a gang: all of them or none.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 
 use crate::job::{GangMember, MASTER_PORT};
 use crate::placement::{Allocation, Availability, Fleet, Node};
@@ -22,8 +23,12 @@ impl RunPlan<'_> {
             && lanes.iter().all(|(_, replica, lane)| {
                 lane.tasks.is_empty() || !replica.stopping && !self.is_forced(replica)
             });
+        let busy = lanes.iter().filter(|(_, _, lane)| !lane.tasks.is_empty());
+        let busy: BTreeSet<_> = busy.map(|(_, replica, _)| replica.grant.node).collect();
         for (_, replica, lane) in &lanes {
-            if !is_intact || lane.tasks.is_empty() {
+            // The other members on its node see its devices, so nobody else gets them yet.
+            let is_shared = !replica.grant.devices.is_empty() && busy.contains(&replica.grant.node);
+            if !is_intact || lane.tasks.is_empty() && !is_shared {
                 self.stop(replica);
             }
         }
@@ -45,9 +50,11 @@ impl RunPlan<'_> {
         0
     }
 
-    /// Start all members. Those on one node get consecutive ranks.
+    /// Start all members. Those on one node get consecutive ranks, and a node with a loopback address gets the last ones.
     fn start_members(&mut self, mut grants: Vec<Allocation>) {
-        grants.sort_by_key(|grant| grant.node);
+        let is_loopback =
+            |node| (self.around.address_of)(node).parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
+        grants.sort_by_cached_key(|grant| (is_loopback(grant.node), grant.node));
         let Some(master) = grants.first() else { return };
         let master_addr = (self.around.address_of)(master.node);
         let port = self.demand.ports.iter().position(|port| port.name == MASTER_PORT);

@@ -1,8 +1,12 @@
 //! Gangs start, fail and succeed as a whole.
 
 use super::rig::{Rig, gang, job};
+use crate::assignment::{Desired, Update};
+use crate::command::Command;
 use crate::job::{JobSpec, RunState, TaskEnd};
+use crate::placement::DeviceDemand;
 use crate::reconcile::could_hold;
+use crate::record::{Device, Inventory, NodeId};
 
 #[test]
 fn none_starts_until_all_can_and_each_gets_its_place() {
@@ -57,4 +61,39 @@ fn a_lost_node_costs_no_retry_though_the_other_members_fail_first() {
     rig.lose(silent);
     assert_eq!(rig.finish("train", 3_000).state(), RunState::Succeeded);
     assert!(rig.starts.len() == 4 && rig.starts.iter().all(|start| start.attempt == 1));
+}
+
+/// Change what a node has announced.
+fn refit(rig: &mut Rig, node_id: NodeId, change: impl FnOnce(&mut Inventory)) {
+    let mut inventory = rig.state.node(node_id).unwrap().inventory.clone();
+    change(inventory.as_mut().unwrap());
+    rig.commit(Command::NoteInventory { node_id, inventory });
+}
+
+#[test]
+fn rank_0_avoids_a_node_with_a_loopback_address() {
+    let mut rig = Rig::new(&[1, 1], 100);
+    refit(&mut rig, 1_000, |inventory| inventory.address = "127.0.0.1".into());
+    rig.apply("train", job(1, gang(2)));
+    rig.finish("train", 1_000);
+    let masters = rig.starts.iter().map(|start| &start.gang.as_ref().unwrap().master_addr);
+    assert_eq!(masters.collect::<Vec<_>>(), ["10.0.0.2", "10.0.0.2"]);
+}
+
+#[test]
+fn the_members_on_a_node_know_and_keep_each_others_devices_until_the_last_has_ended() {
+    let mut rig = Rig::new(&[3], 0);
+    let gpu = |id: &str| Device { kind: "gpu".into(), id: id.into() };
+    refit(&mut rig, 1_000, |inventory| inventory.devices = ["a", "b", "c"].map(gpu).into());
+    rig.program = Box::new(|start| (u64::from(start.task) * 1_000, TaskEnd::Succeeded));
+    let mut spec = job(1, gang(3));
+    spec.place.devices = vec![DeviceDemand { kind: "gpu".into(), thousandths: 1_000 }];
+    rig.apply("train", spec);
+    rig.pass(1_500);
+    let set: Vec<_> = rig.state.assignments(1_000).unwrap().items().cloned().collect();
+    let mut desired = Desired::default();
+    desired.apply(Update::Snapshot { to: 1, set: set.clone() }).unwrap();
+    let others = |item| desired.gang_devices(item).iter().map(|gpu| gpu.id.as_str()).collect();
+    assert_eq!(set.iter().map(others).collect::<Vec<String>>(), ["bc", "ac", "ab"]);
+    assert_eq!(rig.finish("train", 2_000).state(), RunState::Succeeded);
 }

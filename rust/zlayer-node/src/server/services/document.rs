@@ -176,7 +176,7 @@ pub(super) fn items(
             node_name: nodes.get(&record.grant.node).cloned().unwrap_or_default(),
             state: state_of(fleet, record).name().to_owned(),
             restarts: status.map_or(0, |status| status.restarts),
-            detail: status.map(|status| status.detail.clone()).unwrap_or_default(),
+            detail: detail(fleet, record),
             ports: ports(service, record),
             address: fleet.reachability.address(record.grant.node).to_owned(),
             is_endpoint: endpoints.contains(&record.fence),
@@ -308,11 +308,19 @@ fn replica(
         state: state_of(fleet, record),
         since_ms_ago: since.map(|since| now.since(since)),
         restarts: status.map_or(0, |status| status.restarts),
-        detail: status.map(|status| status.detail.clone()).unwrap_or_default(),
+        detail: detail(fleet, record),
         ports: ports(service, record),
         address: fleet.reachability.address(record.grant.node).to_owned(),
         is_endpoint,
     }
+}
+
+/// What its worker says of a replica; of one that serves, also why its address may be out of reach.
+fn detail(fleet: &FleetState, replica: &ReplicaRecord) -> String {
+    let said = fleet.statuses.get(&replica.fence).map(|status| status.detail.clone());
+    let serves = !replica.grant.ports.is_empty() && state_of(fleet, replica) == ShownState::Healthy;
+    let warning = serves.then(|| fleet.reachability.warning(replica.grant.node)).flatten();
+    said.into_iter().filter(|said| !said.is_empty()).chain(warning).collect::<Vec<_>>().join("; ")
 }
 
 /// Number of each port of a replica, by name.

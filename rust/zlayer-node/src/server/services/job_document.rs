@@ -1,6 +1,6 @@
 //! Jobs as people see them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use zlayer_core::job::{Halt, JobRecord, JobVerb, RunRecord};
 use zlayer_core::placement::PlacementReason;
@@ -139,6 +139,7 @@ impl<'a> JobDocument<'a> {
         let run = self.job.runs.get(&number).filter(|_| !is_planned);
         answer.run = run.map(|_| number);
         answer.notes.clear();
+        answer.notes.extend(self.gang_warning(decision.change.starts().map(|new| new.grant.node)));
         let missing = decision.change.job.iter().flat_map(|job| &job.missing);
         answer.pending = missing.filter(|(of, _)| *of == number).map(|(_, n)| *n as usize).sum();
         if let Some(run) = run.filter(|_| answer.pending > 0) {
@@ -180,8 +181,22 @@ impl<'a> JobDocument<'a> {
             pending: left.saturating_sub(running),
             retried: run.retried,
             left_ms: run.mean_micros().filter(|_| is_estimated).map(rounds),
-            message: self.message(number, run, running),
+            message: self.message(number, run, running).or_else(|| {
+                let nodes = self.service.lanes_of(number).map(|(_, one, _)| one.grant.node);
+                let traced = run.traces.iter().filter(|_| failed > 0).map(|trace| trace.node);
+                self.gang_warning(nodes.chain(traced))
+            }),
         }
+    }
+
+    /// Say why the members of a gang on these nodes may not reach each other.
+    fn gang_warning(&self, nodes: impl Iterator<Item = NodeId>) -> Option<String> {
+        self.service.job_spec().filter(|spec| spec.gang)?;
+        let nodes: BTreeSet<NodeId> = nodes.collect();
+        let reachability = &self.planner.fleet().reachability;
+        let warning =
+            |node: &NodeId| Some(format!("node {node}: {}", reachability.warning(*node)?));
+        nodes.iter().filter(|_| nodes.len() > 1).find_map(warning)
     }
 
     /// Number of lanes that a run has no room for.

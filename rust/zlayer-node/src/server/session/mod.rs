@@ -1,5 +1,6 @@
 //! The connections and sessions of workers, and what they report.
 
+mod addresses;
 mod assignments;
 pub(super) mod byte_budget;
 pub(super) mod call;

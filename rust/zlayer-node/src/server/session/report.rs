@@ -14,6 +14,7 @@ use futures_core::Stream;
 use tokio::time::{Sleep, sleep};
 use tonic::{Status, Streaming};
 use zlayer_core::liveness::{Ack, ConnectionEnd, Event, SessionId};
+use zlayer_core::node_address::Origin;
 use zlayer_core::scheduling::NodeReport;
 use zlayer_wire::v1::{Hello, ReportStatusRequest, ReportStatusResponse};
 
@@ -246,11 +247,13 @@ impl<I> ReportStream<I> {
         // The watch of the first release carries no replicas, so its workers have room for none.
         let inventory = hello.inventory.as_ref().filter(|_| self.first_release.is_none());
         let mut announced = inventory.map(inventory_of);
-        if let Some(unnamed) = announced.as_mut().filter(|one| one.address.is_empty()) {
-            unnamed.address = self.caller.connection.source_address();
-        }
-        let node = self.caller.connection.node_id;
-        let level = self.sessions.common.state.with_state(zlayer_core::state::State::feature_level);
+        let connection = &self.caller.connection;
+        let origin = Origin { own: hello.local_address.parse().ok(), source: connection.address };
+        let level = self.sessions.common.state.with_state(|state| {
+            self.sessions.addresses.assign(state, connection, origin, announced.as_mut());
+            state.feature_level()
+        });
+        let node = connection.node_id;
         let inventory = announced.as_ref().map(|announced| announced.at_level(level));
         let deferred = announced.filter(|announced| Some(announced) != inventory.as_ref());
         self.sessions.worker_reports.defer_inventory(node, self.session, deferred);

@@ -2,6 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
+use super::addresses::Addresses;
 use super::connection::Connection;
 use super::freshness::Freshness;
 use super::host_watch::HostWatch;
@@ -25,6 +26,8 @@ pub(crate) struct Sessions {
     pub(crate) leases: Leases,
     pub(crate) metrics: Metrics,
     pub(crate) registry: Registry,
+    /// Chooses the addresses of workers.
+    pub(crate) addresses: Addresses,
     /// Notices hosts that are gone.
     pub(crate) hosts: HostWatch,
     /// The servers that workers are told of.
@@ -60,6 +63,7 @@ impl Sessions {
             leases,
             metrics,
             registry: Registry::default(),
+            addresses: Addresses::default(),
             hosts: HostWatch::default(),
             server_list: ServerList::new(options.node_id, worker_addr.to_owned()),
             local: LocalSessions::default(),

@@ -122,6 +122,8 @@ impl Protocol {
             version: self.config.version.clone(),
             required_features: Vec::new(),
             inventory: self.config.inventory.clone(),
+            // The driver knows the socket.
+            local_address: String::new(),
         };
         let replicas = self.replicas.1.clone();
         let hello = Some(hello);
@@ -159,6 +161,8 @@ impl Protocol {
             leaving: hello_sent.leaving,
             watch_at: Some(now),
             watch_backoff: Backoff::new(Jitter::new(self.jitter.upto(u64::MAX))),
+            was_told: false,
+            probed: None,
         });
         if let Some(old) = old {
             out.push(Effect::Close(old.link));

@@ -45,6 +45,10 @@ pub(super) struct Primary {
     /// When to open the watch; None while it is open.
     pub(super) watch_at: Option<MonoMs>,
     pub(super) watch_backoff: Backoff,
+    /// Whether the watch has brought a list of servers.
+    pub(super) was_told: bool,
+    /// When the server last repeated that list, as it does to probe a host that it does not hear.
+    pub(super) probed: Option<MonoMs>,
 }
 
 impl Primary {

@@ -10,6 +10,10 @@ use super::state_machine::Protocol;
 use crate::session::event::{SessionEvent, SessionState};
 use crate::session::failure::{Failure, FailureKind};
 
+/// Longest time from a probe to the end of a connection that the server gave up, milliseconds. Chosen: both were sent during the
+/// same break, and arrive together.
+const PROBED_MS: u64 = 1_000;
+
 impl Protocol {
     /// Handle a dial that failed or a link that ended.
     pub(super) fn ended(
@@ -59,9 +63,11 @@ impl Protocol {
             None => None,
         };
         // Beyond the time of the next beat the wait would eat the grace.
+        let was_cut_off = primary.probed.is_some_and(|at| now.since(at) <= PROBED_MS);
         let spread_ms = match primary.beat {
-            Beat::Planned { at } => self.spread_ms.min(at.since(now)),
-            Beat::Sent { .. } => 0,
+            Beat::Planned { at } if !was_cut_off => self.spread_ms.min(at.since(now)),
+            // One that was cut off comes alone, and has to be back before its replicas leave the endpoints.
+            Beat::Planned { .. } | Beat::Sent { .. } => 0,
         };
         let leaving = self.status.state == SessionState::Leaving;
         let wait_ms = if leaving { 0 } else { self.backoff.after_loss(spread_ms) };

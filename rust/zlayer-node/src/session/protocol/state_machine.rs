@@ -110,7 +110,7 @@ impl Protocol {
             Input::Ended(link, failure) => self.ended(now, link, self.classify(now, failure), out),
             Input::Acked(link, ack) => self.acked(now, link, &ack, out),
             Input::Assigned(link, revision) => self.assigned(link, revision, out),
-            Input::Told(link, servers) => self.told(link, &servers, out),
+            Input::Told(link, servers) => self.told(now, link, &servers, out),
             Input::WatchEnded(link, failure) => {
                 self.watch_ended(now, link, self.classify(now, failure), out);
             }
@@ -254,13 +254,16 @@ impl Protocol {
         out.push(Effect::Emit(SessionEvent::Assignments { revision }));
     }
 
-    fn told(&mut self, link: LinkId, servers: &[String], out: &mut Vec<Effect>) {
+    fn told(&mut self, now: MonoMs, link: LinkId, servers: &[String], out: &mut Vec<Effect>) {
         let Some(primary) = self.primary.as_mut().filter(|primary| primary.link == link) else {
             return;
         };
         primary.watch_backoff.reset();
+        let is_repeated = std::mem::replace(&mut primary.was_told, true) || servers.is_empty();
         if let Some(servers) = self.servers.learn(servers) {
             out.push(Effect::Emit(SessionEvent::Servers { servers }));
+        } else if is_repeated {
+            primary.probed = Some(now);
         }
     }
 

@@ -379,10 +379,15 @@ class Hello(_message.Message):
     VERSION_FIELD_NUMBER: _builtins.int
     REQUIRED_FEATURES_FIELD_NUMBER: _builtins.int
     INVENTORY_FIELD_NUMBER: _builtins.int
+    LOCAL_ADDRESS_FIELD_NUMBER: _builtins.int
     incarnation: _builtins.int
     """Random and not 0, generated once per worker process. Distinguishes a restarted worker from a reconnected one."""
     version: _builtins.str
     """Version of the worker's software, for display, such as `0.3.0`."""
+    local_address: _builtins.str
+    """`ip:port` of the worker's own end of this connection, with an IPv6 address in brackets. It tells the server of a proxy
+    or NAT in between. Optional.
+    """
     @_builtins.property
     def required_features(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Names of the features that the worker requires. The server refuses the session with FAILED_PRECONDITION if it does
@@ -400,10 +405,11 @@ class Hello(_message.Message):
         version: _builtins.str = ...,
         required_features: _abc.Iterable[_builtins.str] | None = ...,
         inventory: Global___Inventory | None = ...,
+        local_address: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["inventory", b"inventory"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["incarnation", b"incarnation", "inventory", b"inventory", "required_features", b"required_features", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["incarnation", b"incarnation", "inventory", b"inventory", "local_address", b"local_address", "required_features", b"required_features", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -442,8 +448,8 @@ class Inventory(_message.Message):
     means level 3.
     """
     address: _builtins.str
-    """IP address at which the worker's replicas are reached, without brackets. If empty or not an IP address, the source
-    address of the connection is used.
+    """IP address at which the worker's replicas are reached, without brackets. If empty or not an IP address, the server
+    chooses one from the two ends of the connection.
     """
     @_builtins.property
     def devices(self) -> _containers.RepeatedCompositeFieldContainer[Global___Device]:
@@ -633,8 +639,8 @@ class WatchAssignmentsResponse(_message.Message):
     more: _builtins.bool
     """The next response continues this one: the worker applies nothing until it has the last part."""
     source_address: _builtins.str
-    """With the last part of a snapshot or a delta: the IP address that this connection comes from. It is the address of the
-    worker's replicas unless its inventory names another one.
+    """With the last part of a snapshot or a delta: the IP address of the worker's replicas, unless its inventory names
+    one. It is usually the one that this connection comes from, and may change between responses.
     """
     @_builtins.property
     def snapshot(self) -> Global___AssignmentSnapshot:

@@ -357,3 +357,20 @@ fn a_session_goes_on_at_a_server_that_it_was_told_of() {
     bench.sleep_until_asked(60_000);
     assert_eq!(bench.take_dial().1, 7);
 }
+
+#[test]
+fn a_worker_that_was_probed_and_given_up_dials_at_once_and_others_spread() {
+    let waits = |lists: usize, pause_ms: u64| {
+        (0..20).any(|seed| {
+            let (mut bench, link, _) = Bench::connected(1, seed, TTL_MS);
+            bench.protocol.spread_ms = 5_000;
+            (0..lists).for_each(|_| bench.give(Input::Told(link, vec!["s0:1".into()])));
+            bench.sleep(pause_ms);
+            bench.give(Input::Ended(link, Failure::lost("closed")));
+            !bench.take().iter().any(|effect| matches!(effect, Effect::Dial(..)))
+        })
+    };
+    assert!(!waits(2, 0));
+    assert!(waits(1, 0), "the first list is no probe");
+    assert!(waits(2, 2_000), "that probe was answered");
+}

@@ -1,0 +1,49 @@
+"""Which GPUs a replica sees: its own, and in a gang those of the other tasks on its node."""
+
+from __future__ import annotations
+
+import re
+
+from zlayer_native._bridge.generated.session import NewReplica
+from zlayer_native.machine.gpus import Gpus
+
+#: Programs that start ranks, and give those a `LOCAL_RANK` of their own, from 0.
+_LAUNCHER = re.compile(
+    r"(^|[\s/;&|(])(torchrun|torch\.distributed\.(run|launch)|accelerate\s+launch)(\s|$)"
+)
+#: Thousandths of a device that is not shared.
+_WHOLE = 1000
+
+
+def visible_gpus(replica: NewReplica, gpus: Gpus) -> list[str]:
+    """Return the ids for `CUDA_VISIBLE_DEVICES`. Each is listed once, or CUDA would find none.
+
+    In a gang, the task's first GPU is at position `LOCAL_RANK`, and its others are as early as
+    possible. Where tasks share GPUs there are too few for that, and the position wraps around.
+
+    Args:
+        replica: the assignment.
+        gpus: all that this worker counts.
+    """
+    grants = [one for one in replica["devices"] if one["kind"] == "gpu"]
+    own = [one["id"] for one in grants]
+    lane = replica.get("lane")
+    gang = None if lane is None else lane.get("gang")
+    # A process can use only one instance of a partitioned GPU: the first that it sees.
+    if gang is None or not own or own[0].startswith("MIG-") or _has_launcher(replica):
+        return own
+    others = [one["id"] for one in replica.get("gang_devices", ()) if one["kind"] == "gpu"]
+    visible = [one for one in dict.fromkeys([*own, *others]) if one != own[0]]
+    rank = gang["local_rank"]
+    if grants[0]["thousandths"] == _WHOLE and len(visible) < rank:
+        # Servers before 0.2.0 take a task's GPUs away when it ends; others fill their positions.
+        visible += [one for one in gpus if one not in (*own, *others)][: rank - len(visible)]
+    visible.insert(rank % (len(visible) + 1), own[0])
+    return visible
+
+
+def _has_launcher(replica: NewReplica) -> bool:
+    match replica["spec"]["run"]:
+        case {"exec": list(words)}:
+            return _LAUNCHER.search(" ".join(words)) is not None
+    return False

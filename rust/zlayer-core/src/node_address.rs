@@ -1,0 +1,96 @@
+//! Which IP address the replicas of a worker get, if it advertises none.
+
+use core::net::{IpAddr, SocketAddr};
+
+/// Where the connection of a worker comes from.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Origin {
+    /// The worker's own end of it; none from a worker that is too old to tell.
+    pub own: Option<SocketAddr>,
+    /// The other end as the server sees it, which may be that of a proxy or NAT.
+    pub source: SocketAddr,
+}
+
+/// The address of a worker's replicas.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct NodeAddress {
+    /// The address itself.
+    pub ip: IpAddr,
+    /// Other machines may not be able to reach it.
+    pub is_in_doubt: bool,
+}
+
+impl Origin {
+    /// Whether the worker is on the server's machine, and connects over loopback. A tunnel's two ends have different ports.
+    pub fn is_local(&self) -> bool {
+        let plain = |end: SocketAddr| (end.ip().to_canonical(), end.port());
+        let source = plain(self.source);
+        source.0.is_loopback() && self.own.is_none_or(|own| plain(own) == source)
+    }
+
+    /// Choose the address.
+    ///
+    /// # Arguments
+    /// * `outward` - address of the server's machine on its way to another machine of the cluster; none if there is no other.
+    /// * `in_use` - the node's address so far, if replicas may listen at it. They keep it if it still leads to them.
+    pub fn choose(&self, outward: Option<IpAddr>, in_use: Option<IpAddr>) -> NodeAddress {
+        let source = self.source.ip().to_canonical();
+        if self.is_local() {
+            // After a restart, the server may not have found the other machines yet.
+            let kept = in_use.filter(|ip| ip.is_loopback() || outward.is_none());
+            let ip = kept.or(outward).unwrap_or(source);
+            // A worker that does not tell its own end may be elsewhere, behind a proxy on this machine.
+            let is_in_doubt = outward.is_some() && (ip.is_loopback() || self.own.is_none());
+            return NodeAddress { ip, is_in_doubt };
+        }
+        let own = self.own.map_or(source, |own| own.ip().to_canonical());
+        if own.is_loopback() || in_use == Some(source) {
+            return NodeAddress { ip: source, is_in_doubt: own != source && !source.is_loopback() };
+        }
+        NodeAddress { ip: own, is_in_doubt: !source.is_loopback() && !are_neighbours(own, source) }
+    }
+}
+
+/// Whether two addresses are in one /24, or one /64 of IPv6. The two sides of a NAT are not.
+fn are_neighbours(one: IpAddr, other: IpAddr) -> bool {
+    match (one, other) {
+        (IpAddr::V4(one), IpAddr::V4(other)) => (one.to_bits() ^ other.to_bits()) >> 8 == 0,
+        (IpAddr::V6(one), IpAddr::V6(other)) => (one.to_bits() ^ other.to_bits()) >> 64 == 0,
+        _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_worker_gets_an_address_that_others_reach_or_one_that_is_in_doubt() {
+        const LO: &str = "127.0.0.1:5";
+        // Own end, source, outward, in use; then the address, with `?` if it is in doubt.
+        for (case, own, source, outward, in_use, expected) in [
+            ("direct", "10.0.0.2:5", "10.0.0.2:5", "10.0.0.1", "", "10.0.0.2"),
+            ("dual stack", "10.0.0.2:5", "[::ffff:10.0.0.2]:5", "", "", "10.0.0.2"),
+            ("renumbered", "10.0.0.3:5", "10.0.0.3:5", "", "10.0.0.2", "10.0.0.3"),
+            ("old worker", "", "10.0.0.2:5", "", "", "10.0.0.2"),
+            ("one machine", LO, LO, "", "", "127.0.0.1"),
+            ("beside the server", LO, LO, "10.0.0.1", "", "10.0.0.1"),
+            ("the same, old", "", LO, "10.0.0.1", "", "10.0.0.1?"),
+            ("the same, serving", LO, LO, "10.0.0.1", "127.0.0.1", "127.0.0.1?"),
+            ("server restarted", LO, LO, "", "10.0.0.1", "10.0.0.1"),
+            ("balancer", "10.0.0.2:5", "10.0.0.9:6", "", "", "10.0.0.2"),
+            ("IPv6 balancer", "[fd00::2]:5", "[fd00::9]:6", "", "", "fd00::2"),
+            ("balancer beside the server", "10.0.0.2:5", LO, "10.0.0.1", "", "10.0.0.2"),
+            ("NAT", "192.168.1.2:5", "10.0.0.9:5", "", "", "192.168.1.2?"),
+            ("NAT, serving", "192.168.1.2:5", "10.0.0.9:5", "", "10.0.0.9", "10.0.0.9?"),
+            ("proxy beside the worker", LO, "10.0.0.2:6", "", "", "10.0.0.2?"),
+            ("tunnel", LO, "127.0.0.1:6", "10.0.0.1", "", "127.0.0.1"),
+        ] {
+            let Ok(source) = source.parse() else { panic!("{case}") };
+            let origin = Origin { own: own.parse().ok(), source };
+            let chosen = origin.choose(outward.parse().ok(), in_use.parse().ok());
+            let mark = if chosen.is_in_doubt { "?" } else { "" };
+            assert_eq!(format!("{}{mark}", chosen.ip), expected, "{case}");
+        }
+    }
+}

@@ -1,0 +1,76 @@
+//! Notices that the cluster has more than one machine, and then takes the workers on this one off loopback.
+
+use std::sync::Arc;
+
+use tokio::net::lookup_host;
+use zlayer_core::event_record::EventKind;
+use zlayer_core::record::NodeRecord;
+use zlayer_core::state::State;
+
+use crate::server::services::state::Services;
+
+/// Events read at once; after more of them, all members are looked at. Chosen.
+const EVENTS_MAX: usize = 1_000;
+
+/// The task.
+pub(crate) struct AddressWatch {
+    pub(crate) services: Arc<Services>,
+}
+
+impl AddressWatch {
+    /// Run until the server stops.
+    pub(crate) async fn run(self) {
+        let stopping = self.services.common.stopping.clone();
+        let _ = stopping.run_until_cancelled(self.watch()).await;
+    }
+
+    async fn watch(self) {
+        let (common, sessions) = (&self.services.common, &self.services.sessions);
+        let (mut revisions, mut seen) = (common.log.watch(), None);
+        loop {
+            if !sessions.addresses.has_other_machine() {
+                for name in common.state.with_state(|state| self.note_members(state, &mut seen)) {
+                    for address in lookup_host(name).await.into_iter().flatten() {
+                        sessions.addresses.note_member(address.ip());
+                    }
+                }
+            }
+            common.state.with_state(|state| {
+                for (node, inventory) in sessions.addresses.reassign(state) {
+                    sessions.worker_reports.note_inventory(node, Some(inventory));
+                }
+            });
+            if revisions.changed().await.is_err() {
+                // The log has ended, which stops the server.
+                return std::future::pending().await;
+            }
+        }
+    }
+
+    /// Note the nodes that are new since the revision `seen`. Return the `host:port` of all servers if one is new.
+    fn note_members(&self, state: &State, seen: &mut Option<u64>) -> Vec<String> {
+        let note = |node: &NodeRecord| {
+            if let Some(ip) = node.address().and_then(|address| address.parse().ok()) {
+                self.services.sessions.addresses.note_member(ip);
+            }
+        };
+        let news = seen.replace(state.revision()).and_then(|after| {
+            let page = state.events_after(after, EVENTS_MAX);
+            (after + 1 >= page.first_kept && page.events.len() < EVENTS_MAX).then_some(page.events)
+        });
+        if let Some(events) = news {
+            let changed = events.iter().filter(|one| one.kind == EventKind::InventoryChanged);
+            changed.filter_map(|event| state.node(event.node_id)).for_each(note);
+            if events.iter().all(|event| event.kind != EventKind::ServerJoined) {
+                return Vec::new();
+            }
+        } else {
+            state.nodes().for_each(note);
+        }
+        let own = self.services.common.node_id;
+        let servers = state.servers().filter(|server| !server.removed && server.id != own);
+        let peers = self.services.static_cluster.iter().flat_map(|cluster| &cluster.options.peers);
+        let peers = peers.filter(|peer| peer.id != own).map(|peer| peer.api_addr.clone());
+        servers.map(|server| server.raft_addr.clone()).chain(peers).collect()
+    }
+}

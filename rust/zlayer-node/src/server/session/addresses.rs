@@ -1,0 +1,119 @@
+//! Gives workers that advertise no address one, by the rules of [`zlayer_core::node_address`].
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
+
+use zlayer_core::feature_level::ANNOUNCED_FROM;
+use zlayer_core::feature_level::worker_levels::ADDRESS_DOUBT_FROM;
+use zlayer_core::node_address::Origin;
+use zlayer_core::record::{Inventory, NodeId};
+use zlayer_core::state::State;
+
+use super::connection::Connection;
+
+/// What this server knows for the choice of addresses.
+#[derive(Debug, Default)]
+pub(crate) struct Addresses {
+    /// Address of another machine of the cluster.
+    elsewhere: OnceLock<IpAddr>,
+    /// Workers on this machine that have no address for other machines yet.
+    local: Mutex<BTreeMap<NodeId, LocalWorker>>,
+}
+
+#[derive(Debug)]
+struct LocalWorker {
+    connection: Weak<Connection>,
+    origin: Origin,
+    inventory: Inventory,
+}
+
+impl Addresses {
+    /// Whether the cluster is known to have another machine.
+    pub(crate) fn has_other_machine(&self) -> bool {
+        self.elsewhere.get().is_some()
+    }
+
+    /// Note the address of a node or server.
+    pub(crate) fn note_member(&self, ip: IpAddr) {
+        if !self.has_other_machine() && outward(ip).is_some() {
+            self.elsewhere.get_or_init(|| ip);
+        }
+    }
+
+    /// Complete the inventory of a new session.
+    pub(crate) fn assign(
+        &self,
+        state: &State,
+        connection: &Arc<Connection>,
+        origin: Origin,
+        inventory: Option<&mut Inventory>,
+    ) {
+        let mut local = self.local.lock().unwrap_or_else(PoisonError::into_inner);
+        local.remove(&connection.node_id);
+        let Some(inventory) = inventory.filter(|one| one.address.is_empty()) else { return };
+        if !self.choose(state, connection, origin, inventory) {
+            let (weak, inventory) = (Arc::downgrade(connection), inventory.clone());
+            local.insert(connection.node_id, LocalWorker { connection: weak, origin, inventory });
+        }
+    }
+
+    /// Choose again for the workers on this machine; return the inventories that have changed.
+    pub(crate) fn reassign(&self, state: &State) -> Vec<(NodeId, Inventory)> {
+        let mut changed = Vec::new();
+        if !self.has_other_machine() || state.feature_level() < ANNOUNCED_FROM {
+            return changed;
+        }
+        self.local.lock().unwrap_or_else(PoisonError::into_inner).retain(|node, worker| {
+            let open = worker.connection.upgrade().filter(|one| one.socket.end().is_none());
+            let Some(connection) = open else { return false };
+            let before = worker.inventory.clone();
+            let is_final = self.choose(state, &connection, worker.origin, &mut worker.inventory);
+            if worker.inventory != before {
+                changed.push((*node, worker.inventory.clone()));
+            }
+            !is_final
+        });
+        changed
+    }
+
+    /// Put the address into an inventory; return whether it holds for the rest of the session.
+    ///
+    /// The connection gets it while the state is locked, so replicas that are assigned later start with it.
+    fn choose(
+        &self,
+        state: &State,
+        connection: &Connection,
+        origin: Origin,
+        inventory: &mut Inventory,
+    ) -> bool {
+        let outward =
+            self.elsewhere.get().filter(|_| origin.is_local()).and_then(|ip| outward(*ip));
+        let chosen = origin.choose(outward, address_in_use(state, connection.node_id));
+        connection.set_replica_address(chosen.ip);
+        inventory.address = chosen.ip.to_string();
+        inventory.address_in_doubt =
+            chosen.is_in_doubt && state.feature_level() >= ADDRESS_DOUBT_FROM;
+        !origin.is_local() || outward == Some(chosen.ip)
+    }
+}
+
+/// Return the address of a node if a service has ports there.
+fn address_in_use(state: &State, node: NodeId) -> Option<IpAddr> {
+    let mut items = state.assignments(node)?.items();
+    items.find(|item| item.lane.is_none() && !item.grant.ports.is_empty())?;
+    state.node(node)?.address()?.parse().ok()
+}
+
+/// Return this machine's address on its route to another one; none if it has no route there, or is that machine itself.
+fn outward(to: IpAddr) -> Option<IpAddr> {
+    if to.is_loopback() {
+        return None;
+    }
+    let any =
+        if to.is_ipv4() { IpAddr::V4(Ipv4Addr::UNSPECIFIED) } else { Ipv6Addr::UNSPECIFIED.into() };
+    let socket = UdpSocket::bind((any, 0)).ok()?;
+    // This only looks the route up: nothing is sent.
+    socket.connect((to, 9)).ok()?;
+    Some(socket.local_addr().ok()?.ip()).filter(|own| *own != to && !own.is_loopback())
+}
