@@ -35,6 +35,7 @@ system-packages: ## Install the Debian packages that tests need, as root; otherw
 .PHONY: test-programs-setup
 test-programs-setup: ## Get the third-party programs of tests/programs; no system service is enabled or started
 	@tools/system_packages.sh programs
+	@tools/unpack_program.sh dnsmasq dnsmasq-base
 	@tools/unpack_program.sh haproxy haproxy
 	@tools/unpack_program.sh nginx nginx
 	@tools/unpack_program.sh redis-server redis-server

@@ -71,6 +71,7 @@ programs)
   command_needs psql postgresql-client
   command_needs redis-cli redis-tools
   command_needs dig bind9-dnsutils
+  server_needs dnsmasq dnsmasq-base -v
   server_needs haproxy haproxy -v
   server_needs nginx nginx
   server_needs postgres postgresql

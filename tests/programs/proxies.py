@@ -19,9 +19,10 @@ _GUIDE = Path(__file__).parents[2] / "docs" / "guides" / "discovery.md"
 _CLIENTS = 8
 
 
-def block(language: str) -> str:
-    """The guide's first block of code in a language."""
-    return re.search(rf"```{language}\n(.*?)```", _GUIDE.read_text(), re.DOTALL)[1]
+def block(language: str, having: str = "") -> str:
+    """The guide's first block of code in a language that has these words."""
+    blocks = re.findall(rf"```{language}\n(.*?)```", _GUIDE.read_text(), re.DOTALL)
+    return next(text for text in blocks if having in text)
 
 
 @contextlib.contextmanager
@@ -34,11 +35,11 @@ def _running(command: list[str], log: Path) -> Iterator[None]:
 
 
 @contextlib.contextmanager
-def haproxy(root: Path, dns: str) -> Iterator[int]:
+def haproxy(root: Path, dns: str, slots: int = 6) -> Iterator[int]:
     """Runs HAProxy on SRV records; yields its port."""
     port, path = free_port(), root / "haproxy.cfg"
     text = block("haproxy").replace("10.0.0.1:3653", dns).replace(":8080", f"127.0.0.1:{port}")
-    text = text.replace("defaults\n", "defaults\n    retries 0\n")
+    text = text.replace("defaults\n", "defaults\n    retries 0\n").replace("web 6", f"web {slots}")
     path.write_text(f"global\n    maxconn 200\n    nbthread 1\n{text}")
     with _running(["haproxy", "-db", "-f", str(path)], root / "haproxy.log"):
         yield port

@@ -29,7 +29,8 @@ def machines(root: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[list[Machi
     """The page's machines, each with a copy of its files."""
     require(ip="iproute2", unshare="util-linux", hostname="hostname", curl="curl")
     require(
-        by=_SET_UP, **{name: name for name in ("haproxy", "nginx", "redis-server", "prometheus")}
+        by=_SET_UP,
+        **{name: name for name in ("dnsmasq", "haproxy", "nginx", "redis-server", "prometheus")},
     )
     assert _WHEELS.is_dir(), f"there are no wheels; `make {_SET_UP}` downloads them"
     if reason := why_not():
@@ -71,10 +72,11 @@ def _join(worker: Machine) -> None:
     index = worker.path(".config/uv/uv.toml")
     index.parent.mkdir(parents=True)
     index.write_text(f'no-index = true\nfind-links = ["{_WHEELS}"]\n')
-    line = Section(_PAGE, "Start the cluster").quote("nameserver 10.0.0.1")
-    worker.path("resolv.conf").write_text(line.replace("10.0.0.1", address(1)) + "\n")
-    (join,) = _commands("Start the cluster", 1)
+    line = Section(_PAGE, "Start the cluster").quote("nameserver 127.0.0.1")
+    worker.path("resolv.conf").write_text(line + "\n")
+    resolver, join = _commands("Start the cluster", 1)
     mount = "mount --bind resolv.conf /etc/resolv.conf"  # In the worker's own mount namespace.
+    worker.run(f"sh -c '{mount} && exec {resolver} --pid-file'")
     worker.start(f"sh -c '{mount} && exec {join.removesuffix(' &')}'")
 
 

@@ -200,3 +200,24 @@ def test_all_views_agree_and_an_update_and_a_drain_lose_no_request(site):
 def test_twenty_updates_and_five_drains_lose_no_request(site):
     site.deploy(1, "3s")
     check_proxies(site, updates=20, drains=5, per_second=200, delay="3s")
+
+
+@pytest.mark.slow
+def test_haproxy_keeps_more_replicas_than_fit_into_a_udp_answer(root, monkeypatch):
+    require(by="test-programs-setup", haproxy="haproxy")
+    dns, count = f"127.0.0.1:{free_port()}", 300
+    monkeypatch.setenv("ZLAYER_DNS__BIND", dns)
+    with cluster(root, heartbeat_grace=300) as running:
+        running.start_worker("a", running.token())
+        declared = {"replicas": count, "exec": ["sleep", "600"], "ports": {"http": "auto"}}
+        running.client.put("/api/v1/services/web", json=declared).raise_for_status()
+        eventually(
+            lambda: len(running.get("/api/v1/services/web/endpoints")["items"]) == count,
+            within=WITHIN,
+            what="all replicas are endpoints",
+        )
+        with proxies.haproxy(root, dns, slots=2 * count):
+            read = (root / "haproxy.log").read_text
+            eventually(lambda: read().count("is UP") >= count, within=WITHIN, what=read)
+            time.sleep(12)  # Longer than the DNS port keeps an idle connection.
+            assert (read().count("is UP"), read().count("DOWN")) == (count, 0)
