@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import itertools
 import json
 import sys
 import time
@@ -14,7 +15,7 @@ import pytest
 
 from tests.cluster.life.machines import PATIENCE, Machine
 from tests.cluster.support.namespaces import Network, address, why_not
-from tests.harness import Process, eventually, placeable
+from tests.harness import ZLAYERD, Process, eventually, placeable
 from tests.programs.proxies import block
 from tests.requirements import require
 
@@ -58,21 +59,22 @@ class Site:
         self.machines = {number: Machine(network, number, root) for number in network.hosts}
         for machine in self.machines.values():
             cleanup.callback(machine.power_off)
+        self._logs = itertools.count()
         self.server = self.machines[1]
         self.server.start("zlayerd server --dns 0.0.0.0:3653")
         self.server.run("zlayerd token create --uses 9 --out token")
 
     def spawn(self, number: int, *words: str) -> Process:
-        log = self._root / f"{number}-{Path(words[0]).name}.log"
+        log = self._root / f"process-{next(self._logs)}.log"
         process = Process([], log, self._network.program(number, words))
         return self._cleanup.enter_context(contextlib.closing(process))
 
     def join(self, number: int, server: str) -> Process:
         """Starts the worker `w<number>`."""
-        name, zlayerd = f"w{number}", str(Path(sys.executable).with_name("zlayerd"))
+        name = f"w{number}"
         words = ["--name", name, "--data-dir", str(self._root / name), "--server", server]
         words += ["--token-file", str(self.server.path("token"))]
-        worker = self.spawn(number, zlayerd, "worker", *words)
+        worker = self.spawn(number, *ZLAYERD, "worker", *words)
         eventually(lambda: name in placeable(self.nodes().values()), within=PATIENCE, what=name)
         return worker
 
@@ -196,7 +198,7 @@ def test_breaks_of_two_seconds_change_no_endpoint_and_a_dead_host_does(
     peer = address(4 if is_balanced else 1)
     token = ["--token-file", str(server.data / "admin.token")]
     words = ["service", "endpoints", "web", "--watch", "-o", "json", *token]
-    watch = site.spawn(1, sys.executable, "-m", "zlayer_native", *words)
+    watch = site.spawn(1, *ZLAYERD, *words)
 
     def told() -> list[int]:
         return [len(json.loads(line)["items"]) for line in watch.text().splitlines()]
