@@ -102,7 +102,8 @@ class Definitions:
         fields = {}
         for key in dict.fromkeys([*_FIRST.get(name, "").split(), *order, *given]):
             field = _type(given[key])
-            if not is_read and key not in required and _NULL in field.get("anyOf", ()):
+            is_omitted = key not in required and "x-optional" not in given[key]
+            if not is_read and is_omitted and _NULL in field.get("anyOf", ()):
                 field = field["anyOf"][0]  # The core leaves it out in place of writing null.
             fields[key] = field if key in undescribed else field | _described(given[key])
         made = _described(schema)

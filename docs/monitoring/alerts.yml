@@ -1,5 +1,6 @@
 # Alert rules for Prometheus. docs/guides/monitoring.md says what to do about each, under its name.
 # A job stands for one cluster, and its name begins with "zlayer".
+# The series named *_health are the cluster's own verdicts, which docs/health.md defines.
 groups:
   - name: zlayer
     rules:
@@ -53,50 +54,71 @@ groups:
           summary: "{{ $labels.job }}: too many workers fell silent at once to be believed"
           runbook: docs/guides/monitoring.md#zlayerexpiryheld
 
+      - alert: ZlayerServerUnwell
+        expr: max by (job, server) (zlayer_server_health{alarm="true"})
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.job }}: the leader finds fault with server {{ $labels.server }}"
+          runbook: docs/guides/monitoring.md#zlayerserverunwell
+
       - alert: ZlayerNodesUnreachable
-        expr: max by (job) (zlayer_workers{state="Unreachable"}) > 0
+        expr: max by (job) (zlayer_nodes_by_health{health="down"}) > 0
         for: 15m
         labels: {severity: ticket}
         annotations:
           summary: "{{ $labels.job }}: {{ $value }} nodes are unreachable"
           runbook: docs/guides/monitoring.md#zlayernodesunreachable
 
-      - alert: ZlayerServiceShort
+      - alert: ZlayerNodesDegraded
+        expr: max by (job) (zlayer_nodes_by_health{health="degraded"}) > 0
+        for: 15m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.job }}: {{ $value }} nodes have a full disk or no connection"
+          runbook: docs/guides/monitoring.md#zlayernodesdegraded
+
+      - alert: ZlayerServiceDown
         # Without the instance: another leader is no new alert.
-        expr: >-
-          max by (job, service) (zlayer_service_replicas_ready)
-          < max by (job, service) (zlayer_service_replicas_wanted)
+        expr: max by (job, service) (zlayer_service_health{health="down"})
+        for: 2m
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.job }}: {{ $labels.service }} has no ready replica"
+          runbook: docs/guides/monitoring.md#zlayerservicedown
+
+      - alert: ZlayerServiceShort
+        expr: max by (job, service) (zlayer_service_health{health=~"down|degraded|unknown"})
         for: 10m
         labels: {severity: page}
         annotations:
-          summary: "{{ $labels.job }}: {{ $labels.service }} has only {{ $value }} replicas ready"
+          summary: "{{ $labels.job }}: {{ $labels.service }} lacks ready replicas"
           runbook: docs/guides/monitoring.md#zlayerserviceshort
 
+      - alert: ZlayerJobNeverFits
+        expr: max by (job, job_name) (zlayer_job_health{health="down"})
+        for: 15m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.job }}: {{ $labels.job_name }} can never fit on the present nodes"
+          runbook: docs/guides/monitoring.md#zlayerjobneverfits
+
       - alert: ZlayerScheduledJobFailed
-        expr: >-
-          max by (job, job_name) (zlayer_job_last_run_failed) == 1
-          and on (job, job_name) zlayer_job_next_run_seconds
+        expr: max by (job, job_name) (zlayer_job_health{health="failed", alarm="true"})
         labels: {severity: ticket}
         annotations:
           summary: "{{ $labels.job }}: the last run of {{ $labels.job_name }} has failed"
           runbook: docs/guides/monitoring.md#zlayerscheduledjobfailed
 
       - alert: ZlayerScheduleMissed
-        # A run was left out and none has succeeded since, or one is overdue.
-        expr: >-
-          (
-            max by (job, job_name) (zlayer_job_last_missed_seconds)
-            unless max by (job, job_name) (zlayer_job_last_success_seconds > zlayer_job_last_missed_seconds)
-          )
-          and on (job, job_name) zlayer_job_next_run_seconds
-          or max by (job, job_name) (time() - zlayer_job_next_run_seconds) > 300
+        expr: max by (job, job_name) (zlayer_job_health{health="degraded", alarm="true"})
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.job }}: a scheduled run of {{ $labels.job_name }} did not start"
+          summary: "{{ $labels.job }}: {{ $labels.job_name }} does not keep its schedule"
           runbook: docs/guides/monitoring.md#zlayerschedulemissed
 
       - alert: ZlayerUpdateHeld
-        expr: max by (job, service) (zlayer_service_update_held) == 1
+        expr: max by (job, service) (zlayer_service_health{health="failed", alarm="true"})
         for: 5m
         labels: {severity: ticket}
         annotations:

@@ -304,7 +304,9 @@ class WorkerSession:
 
     @staticmethod
     def start(options_json: bytes) -> WorkerSession: ...
-    def set_resources(self, cpu_millicores: int, memory_bytes: int, disk_bytes: int) -> None: ...
+    def set_resources(
+        self, cpu_millicores: int, memory_bytes: int, disk_bytes: int, disk_free_bytes: int = 0
+    ) -> None: ...
     def set_replicas(self, report_json: bytes) -> None:
         """Report what this worker runs for services."""
     def send_logs(self, answer_json: bytes, data: bytes) -> None:

@@ -53,25 +53,19 @@ tests:
   - name: a stopped service lacks nothing, another one does while the leader changes
     interval: 1m
     input_series:
-      - series: zlayer_service_replicas_wanted{job="zlayer-a", service="off"}
-        values: 0x20
-      - series: zlayer_service_replicas_ready{job="zlayer-a", service="off"}
-        values: 0x20
-      - series: zlayer_service_replicas_wanted{job="zlayer-a", instance="1", service="web"}
-        values: 3x8 stale
-      - series: zlayer_service_replicas_ready{job="zlayer-a", instance="1", service="web"}
-        values: 2x8 stale
-      - series: zlayer_service_replicas_wanted{job="zlayer-a", instance="2", service="web"}
-        values: _x8 3x12
-      - series: zlayer_service_replicas_ready{job="zlayer-a", instance="2", service="web"}
-        values: _x8 2x12
+      - series: zlayer_service_health{job="zlayer-a", service="off", health="stopped", alarm="false"}
+        values: 1x20
+      - series: zlayer_service_health{job="zlayer-a", instance="1", service="web", health="down", alarm="true"}
+        values: 1x8 stale
+      - series: zlayer_service_health{job="zlayer-a", instance="2", service="web", health="degraded", alarm="true"}
+        values: _x8 1x12
     alert_rule_test:
       - eval_time: 15m
         alertname: ZlayerServiceShort
         exp_alerts:
           - exp_labels: {job: zlayer-a, service: web, severity: page}
             exp_annotations:
-              summary: "zlayer-a: web has only 2 replicas ready"
+              summary: "zlayer-a: web lacks ready replicas"
               runbook: docs/guides/monitoring.md#zlayerserviceshort
 
   - name: the first copied identity is told of
@@ -92,11 +86,9 @@ tests:
   - name: a failed run is an alert only for a job with a schedule
     interval: 1m
     input_series:
-      - series: zlayer_job_last_run_failed{job="zlayer-a", instance="1", job_name="nightly"}
-        values: 0x4 1x4 0x4
-      - series: zlayer_job_next_run_seconds{job="zlayer-a", instance="1", job_name="nightly"}
-        values: 86400x14
-      - series: zlayer_job_last_run_failed{job="zlayer-a", instance="1", job_name="shards"}
+      - series: zlayer_job_health{job="zlayer-a", job_name="nightly", health="failed", alarm="true"}
+        values: _x5 1x4 stale
+      - series: zlayer_job_health{job="zlayer-a", job_name="shards", health="failed", alarm="false"}
         values: 1x14
     alert_rule_test:
       - {eval_time: 3m, alertname: ZlayerScheduledJobFailed}
@@ -109,15 +101,13 @@ tests:
               runbook: docs/guides/monitoring.md#zlayerscheduledjobfailed
       - {eval_time: 12m, alertname: ZlayerScheduledJobFailed}
 
-  - name: a missed run is an alert until a run succeeds, and so is one that is overdue
+  - name: a schedule that is not kept is an alert, and a run with failed tasks is none
     interval: 1m
     input_series:
-      - series: zlayer_job_next_run_seconds{job="zlayer-a", instance="1", job_name="nightly"}
-        values: 900x25
-      - series: zlayer_job_last_missed_seconds{job="zlayer-a", instance="1", job_name="nightly"}
-        values: _x4 240x21
-      - series: zlayer_job_last_success_seconds{job="zlayer-a", instance="1", job_name="nightly"}
-        values: 0x9 600x15
+      - series: zlayer_job_health{job="zlayer-a", job_name="nightly", health="degraded", alarm="true"}
+        values: _x4 1x5 stale _x9 1x5
+      - series: zlayer_job_health{job="zlayer-a", job_name="shards", health="degraded", alarm="false"}
+        values: 1x25
     alert_rule_test:
       - {eval_time: 3m, alertname: ZlayerScheduleMissed}
       - eval_time: 7m
@@ -125,7 +115,7 @@ tests:
         exp_alerts: &missed
           - exp_labels: {job: zlayer-a, job_name: nightly, severity: ticket}
             exp_annotations:
-              summary: "zlayer-a: a scheduled run of nightly did not start"
+              summary: "zlayer-a: nightly does not keep its schedule"
               runbook: docs/guides/monitoring.md#zlayerschedulemissed
       - {eval_time: 12m, alertname: ZlayerScheduleMissed}
       - {eval_time: 22m, alertname: ZlayerScheduleMissed, exp_alerts: *missed}

@@ -375,4 +375,4 @@ def test_the_leader_dies_under_the_open_page(fleet, new_tab):
     finally:
         if not leader.is_up:
             fleet.cluster.restart(leader)
-    expect(new_tab.row("Servers", "Answers")).to_have_count(3)
+    expect(new_tab.row("Servers", "Healthy")).to_have_count(3)

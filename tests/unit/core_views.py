@@ -5,6 +5,9 @@ from __future__ import annotations
 import time
 from typing import Any
 
+_ALARMS = {"Suspect": "degraded", "Unreachable": "down"}
+_HEALTHS = {"Ready": "ok", "Draining": "stopped", "Left": "stopped", **_ALARMS}
+
 
 def node_view(node_id: int, name: str, state: str = "Ready", **fields: Any) -> dict[str, Any]:
     """A node with every field that the API gives."""
@@ -20,6 +23,7 @@ def node_view(node_id: int, name: str, state: str = "Ready", **fields: Any) -> d
         "enrolled_ms": now_ms - 7_500_000,
         "draining": state == "Draining",
         "drain": None,
+        "verdict": {"health": _HEALTHS[state], "reason": "", "alarm": state in _ALARMS},
         "cordoned": False,
         "pinned_services": [],
         "replicas": 0,
@@ -155,5 +159,24 @@ def status_view(**fields: Any) -> dict[str, Any]:
             "fsync_p99_us": 900,
         },
         "listen": "127.0.0.1:3670",
+        **fields,
+    }
+
+
+def health_view(health: str = "ok", *alarms: str, **fields: Any) -> dict[str, Any]:
+    """The health of a cluster of one server."""
+    well = {"health": "ok", "reason": "", "alarm": False}
+    return {
+        "verdict": {"health": health, "reason": ", ".join(alarms), "alarm": bool(alarms)},
+        "alarms": list(alarms),
+        "findings": [],
+        "omitted": {},
+        "alarm_counts": {},
+        "nodes": {},
+        "servers": [{"kind": "server", "id": 1, "name": "one", "verdict": well}],
+        "servers_answering": 1,
+        "can_lose": 0,
+        "by_leader": True,
+        "is_leader_older": False,
         **fields,
     }

@@ -61,9 +61,11 @@ class Session:
         """What the session is doing now."""
         return cast("SessionState", json.loads(self._session.state()))
 
-    def set_resources(self, cpu_millicores: int, memory_bytes: int, disk_bytes: int) -> None:
+    def set_resources(
+        self, cpu_millicores: int, memory_bytes: int, disk_bytes: int, disk_free_bytes: int = 0
+    ) -> None:
         """Replace the resource use that the next reports carry."""
-        self._session.set_resources(cpu_millicores, memory_bytes, disk_bytes)
+        self._session.set_resources(cpu_millicores, memory_bytes, disk_bytes, disk_free_bytes)
 
     def set_replicas(self, report: NodeReport) -> None:
         """Report what this worker runs for services, with the next heartbeat or earlier."""

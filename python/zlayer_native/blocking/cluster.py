@@ -16,6 +16,7 @@ from zlayer_native.blocking.loop import EventLoopThread
 from zlayer_native.blocking.secrets import ClusterSecrets
 from zlayer_native.blocking.services import ClusterServices
 from zlayer_native.cluster.events import EventsCompacted, NodeEvent
+from zlayer_native.cluster.health import ClusterHealth
 from zlayer_native.cluster.model import LeaderInfo, Node
 from zlayer_native.cluster.modes.open import Cluster as AsyncCluster
 from zlayer_native.errors import CoreStopped, ZLayerError
@@ -142,6 +143,10 @@ class Cluster(Locks):
         """Return the current nodes and a stream of their subsequent events."""
         nodes, events = self._loop.run(self._cluster.watch_nodes(selector))
         return nodes, self._loop.each(events)
+
+    def health(self) -> ClusterHealth:
+        """Return the cluster's health, and what needs attention."""
+        return self._loop.run(self._cluster.health())
 
     def cordon(self, node_id: int) -> None:
         """Stop placing new replicas on a node; its current replicas keep running."""

@@ -28,6 +28,7 @@ if TYPE_CHECKING:
         NodeSuspect,
         NodeUnreachable,
     )
+    from zlayer_native.cluster.health import ClusterHealth, Finding, Verdict
     from zlayer_native.cluster.jobs.access import ClusterJobs
     from zlayer_native.cluster.jobs.model import JobChange, JobRun, JobSummary, JobView, TaskFailure
     from zlayer_native.cluster.kv import KV, KeyValue, ValueChange
@@ -50,6 +51,9 @@ if TYPE_CHECKING:
 _HOMES = {
     "Cluster": "modes.open",
     "ClusterAccess": "access",
+    "ClusterHealth": "health",
+    "Finding": "health",
+    "Verdict": "health",
     "ClusterJobs": "jobs.access",
     "JobChange": "jobs.model",
     "JobRun": "jobs.model",
@@ -92,6 +96,7 @@ __all__ = [
     "KV",
     "Cluster",
     "ClusterAccess",
+    "ClusterHealth",
     "ClusterJobs",
     "ClusterSecrets",
     "ClusterServices",
@@ -99,6 +104,7 @@ __all__ = [
     "Entry",
     "EventsCompacted",
     "EventsLost",
+    "Finding",
     "JobChange",
     "JobRun",
     "JobSummary",
@@ -130,6 +136,7 @@ __all__ = [
     "Term",
     "ValueChange",
     "Values",
+    "Verdict",
 ]
 
 

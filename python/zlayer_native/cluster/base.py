@@ -14,6 +14,7 @@ from zlayer_native._public import public
 from zlayer_native.cluster.drain_wait import wait_drained
 from zlayer_native.cluster.election import Leadership
 from zlayer_native.cluster.events import EventsCompacted, NodeEvent
+from zlayer_native.cluster.health import ClusterHealth
 from zlayer_native.cluster.jobs.access import ClusterJobs
 from zlayer_native.cluster.kv import KV
 from zlayer_native.cluster.lock import Duration, Lock, owner
@@ -157,6 +158,16 @@ class Cluster(ProcessBound, ABC):
         A reader that is too slow gets one `EventsCompacted` in place of the events that were
         dropped, and should list the nodes again. Raises as `nodes`.
         """
+
+    async def health(self) -> ClusterHealth:
+        """Return the cluster's health, and what needs attention, as `zlayerd status` shows it.
+
+        The leader gives the verdict. Without one it is `down`, after up to three seconds.
+
+        Raises:
+            Closed: the cluster was closed.
+        """
+        return ClusterHealth.of(await self._core.admin_request({"health": {}}))
 
     async def cordon(self, node_id: int) -> None:
         """Stop placing new replicas on a node; its current replicas keep running.

@@ -23,6 +23,7 @@ from zlayer_native.cluster.services import ClusterServices
 from zlayer_native.errors import NoLeader
 from zlayer_native.identity.authority import Authority
 from zlayer_native.identity.server_certificates import ServerCertificates
+from zlayer_native.operations.observing import observe
 
 _PAGE = 1000
 #: Seconds between two tries to read while there is no leader. Chosen.
@@ -104,9 +105,11 @@ class CoreCluster(Cluster):
             self.core.check_open()
         else:
             await self.core.read_barrier()
-        return (await self._read(selects))[0]
+        return (await self._read(selects, asks_leader=not stale))[0]
 
-    async def _read(self, selector: Selector) -> tuple[list[Node], int]:
+    async def _read(
+        self, selector: Selector, *, asks_leader: bool = True
+    ) -> tuple[list[Node], int]:
         """Return all nodes that are selected, and the revision of the oldest page of them."""
         found: list[Node] = []
         revision: int | None = None
@@ -116,6 +119,8 @@ class CoreCluster(Cluster):
                 self.core.nodes({"after_id": after, "limit": _PAGE, "selector": str(selector)})
             )
             revision = page["revision"] if revision is None else revision
+            if asks_leader:
+                await observe(self.core, page["items"])
             found += map(Node.of, page["items"])
             if len(page["items"]) < _PAGE:
                 return found, revision

@@ -8,6 +8,7 @@ from types import MappingProxyType
 from typing import Any, Self
 
 from zlayer_native._public import public
+from zlayer_native.cluster.health import NOT_JUDGED, Verdict
 
 
 @public
@@ -48,6 +49,8 @@ class Node:
         cordoned: whether it is closed to new replicas.
         replicas: number of replicas assigned to it.
         address: IP address of the node and its replicas; empty if it is not known.
+        verdict: its health; `unknown` where the leader was not asked, as in events, on workers and
+            on clients.
     """
 
     id: int
@@ -60,6 +63,7 @@ class Node:
     cordoned: bool = False
     replicas: int = 0
     address: str = ""
+    verdict: Verdict = field(default=NOT_JUDGED, compare=False)
 
     @classmethod
     def of(cls, view: Mapping[str, Any]) -> Node:
@@ -75,10 +79,11 @@ class Node:
             cordoned=bool(view["cordoned"]),
             replicas=int(view["replicas"]),
             address=view.get("ip") or "",
+            verdict=Verdict.of(view) if "verdict" in view else NOT_JUDGED,
         )
 
     def __reduce__(self) -> Any:
         """Support pickling: a read-only view of a dict can't be pickled directly."""
         fields = (self.id, self.name, self.state, self.reason, self.since_ms)
-        rest = (self.incarnation, self.cordoned, self.replicas, self.address)
+        rest = (self.incarnation, self.cordoned, self.replicas, self.address, self.verdict)
         return (Node, (*fields, dict(self.labels), *rest))

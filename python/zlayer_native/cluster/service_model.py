@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from zlayer_native._public import public
+from zlayer_native.cluster.health import NOT_JUDGED, Verdict
 from zlayer_native.cluster.replica import Replica, of_view
 from zlayer_native.services import Service, declaration_of, parse_service
 
@@ -112,6 +113,7 @@ class ServiceSummary:
         message: the first thing that the service is waiting for, and the latest failure of a failed
             rollout; None if there is neither.
         moving: replicas that a rebalance has yet to replace.
+        verdict: its health.
     """
 
     name: str
@@ -128,6 +130,7 @@ class ServiceSummary:
     revision: int
     message: str | None
     moving: int = field(default=0, kw_only=True)
+    verdict: Verdict = field(default=NOT_JUDGED, compare=False, kw_only=True)
 
     @classmethod
     def of(cls, view: Mapping[str, Any]) -> ServiceSummary:
@@ -171,7 +174,8 @@ class ServiceView(ServiceSummary):
 
 
 def _summary_of(view: Mapping[str, Any]) -> dict[str, Any]:
-    return of_view(ServiceSummary, {"moving": 0, **view})  # Older servers do not report it.
+    # Older servers do not report `moving`.
+    return of_view(ServiceSummary, {"moving": 0, **view, "verdict": Verdict.of(view)})
 
 
 def reasons_of(counts: list[Any]) -> tuple[PlacementReason, ...]:

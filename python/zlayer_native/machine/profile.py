@@ -93,12 +93,12 @@ def _host_name() -> str:
     return name if is_name(name) else ""
 
 
-def disk_bytes(folder: Path) -> tuple[int, int]:
-    """Return the size and use of the disk that `folder` is or will be on, bytes; 0 if unknown."""
+def disk_bytes(folder: Path) -> tuple[int, int, int]:
+    """Return size, use and free bytes of the disk that `folder` is or will be on; 0 if unknown."""
     while not folder.exists() and folder != folder.parent:
         folder = folder.parent
     try:
         usage = psutil.disk_usage(str(folder))
     except OSError:
-        return 0, 0
-    return usage.total, usage.used
+        return 0, 0, 0
+    return usage.total, usage.used, max(usage.free, 1) if usage.total else 0

@@ -1,4 +1,4 @@
-"""Judgement of a rollout by what the core shows of a service: done, failed, or what it waits for.
+"""What the core says of a rollout, for those who wait: done, failed, or what it waits for.
 
 `version` is the one that a change brought, where that is known. A service that returned to it did
 what was asked for; one that returned to another version has failed.
@@ -9,13 +9,12 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
+from zlayer_native.services import compat
+
 #: States of a replica before its start.
 PREPARING = ("fetching", "installing")
 #: Phases in which a rollout goes on by itself no more, and did not reach its version.
 _FAILED = ("rolled_back", "held")
-#: Milliseconds for which a replica has to be healthy outside an update: at its first run, and after
-#: a restart. Chosen: most programs that can't start fail within the first.
-_FIRST_RUN_MS, _RESTARTED_MS = 2000, 10_000
 #: Seconds between two reads of a service that changes all the time, and while no server answers.
 _GAP_SECS, _RETRY_SECS = 0.05, 0.25
 #: Seconds between two reads while the watch is silent. A watch does not report everything (a pause,
@@ -24,29 +23,12 @@ QUIET_SECS = 2.0
 
 
 def is_done(service: Mapping[str, Any], version: int | None = None) -> bool:
-    """Whether every wanted replica is ready in the new version, and none is moving or stopping.
-
-    A stopped service is done when no replica is left; one that is being removed never is.
-    """
-    if service["intent"] != "run":
-        return service["intent"] == "stop" and not service["running"]
-    if service["phase"] not in ("done", "rolled_back") or failure(service, version):
-        return False
-    replicas = service["replicas"]
-    if service.get("moving") or any(replica["state"] == "stopping" for replica in replicas):
-        return False
-    # Without `waits`, all have been healthy for `update.healthy_for`, however short that is.
-    if service["waits"] and any(map(_unproven_ms, replicas)):
-        return False
-    return bool(service["ready"] >= service["wanted"] and not service["pending"])
+    """Whether the core calls the rollout done, and it has not ended in another version."""
+    return _done_in_ms(service) == 0 and not failure(service, version)
 
 
-def _unproven_ms(replica: Mapping[str, Any]) -> int:
-    """Return how much longer it must stay healthy: without a probe it is so until it crashes."""
-    needed = _RESTARTED_MS if replica["restarts"] else _FIRST_RUN_MS
-    return (
-        max(needed - int(replica["since_ms_ago"] or 0), 0) if replica["state"] == "healthy" else 0
-    )
+def _done_in_ms(service: Mapping[str, Any]) -> int | None:
+    return service["done_in_ms"] if "done_in_ms" in service else compat.done_in_ms(service)
 
 
 def pause(service: Mapping[str, Any] | None) -> tuple[float, float]:
@@ -59,8 +41,8 @@ def pause(service: Mapping[str, Any] | None) -> tuple[float, float]:
     """
     if service is None:
         return _RETRY_SECS, _RETRY_SECS
-    unproven = max(map(_unproven_ms, service["replicas"]), default=0) / 1000
-    return _GAP_SECS, max(min(unproven or QUIET_SECS, QUIET_SECS), _GAP_SECS)
+    left = (_done_in_ms(service) or 0) / 1000
+    return _GAP_SECS, max(min(left or QUIET_SECS, QUIET_SECS), _GAP_SECS)
 
 
 def failure(service: Mapping[str, Any], version: int | None = None) -> str | None:

@@ -102,7 +102,9 @@ class SessionLike(Protocol):
     """The used part of `zlayer_native._bridge.session.Session`."""
 
     def state(self) -> SessionState: ...  # noqa: D102 - see Session
-    def set_resources(self, cpu_millicores: int, memory_bytes: int, disk_bytes: int) -> None: ...  # noqa: D102
+    def set_resources(  # noqa: D102
+        self, cpu_millicores: int, memory_bytes: int, disk_bytes: int, disk_free_bytes: int
+    ) -> None: ...
     def set_identity(self, certificate_pem: str, key_pem: str, ca_pem: str) -> None: ...  # noqa: D102
     def set_replicas(self, report: NodeReport) -> None: ...  # noqa: D102
     def plan(self, running: Sequence[int]) -> Plan | None: ...  # noqa: D102

@@ -34,29 +34,32 @@ class ResourceUsage:
     cpu_millicores: int
     memory_bytes: int
     disk_bytes: int
+    disk_free_bytes: int = 0
 
 
 class ResourceSink(Protocol):
     """The receiver of the samples: a session."""
 
-    def set_resources(self, cpu_millicores: int, memory_bytes: int, disk_bytes: int) -> None:
+    def set_resources(
+        self, cpu_millicores: int, memory_bytes: int, disk_bytes: int, disk_free_bytes: int
+    ) -> None:
         """Replace the use that the next reports carry."""
 
 
 class _BackgroundReading:
-    """A number that is read on a thread of its own: a mount that hangs must block nobody else.
+    """Figures that are read on a thread of their own: a mount that hangs must block nobody else.
 
-    There is one thread at most; while it hangs, the last number stays. It is a daemon thread, so
+    There is one thread at most; while it hangs, the last figures stay. It is a daemon thread, so
     that it keeps no program from ending.
     """
 
-    def __init__(self, read: Callable[[], int]) -> None:
+    def __init__(self, read: Callable[[], tuple[int, int]]) -> None:
         self._read = read
-        self._value = 0
+        self._value = 0, 0
         self._thread: threading.Thread | None = None
 
-    def value(self) -> int:
-        """Return the last number that was read, 0 before there is one, and read it anew."""
+    def value(self) -> tuple[int, int]:
+        """Return the last figures that were read, 0 before there are any, and read them anew."""
         if self._thread is None or not self._thread.is_alive():
             self._thread = threading.Thread(target=self._update, name="zlayer-disk", daemon=True)
             self._thread.start()
@@ -74,7 +77,7 @@ class ResourceSampler:
         data_dir: folder on the disk that is counted.
         cpu: returns busy core seconds and all core seconds since some start.
         memory: returns bytes in use.
-        disk: returns bytes in use.
+        disk: returns bytes in use, and bytes that are free.
         cores: cores that can be used; None counts them.
     """
 
@@ -84,12 +87,12 @@ class ResourceSampler:
         *,
         cpu: Callable[[], tuple[float, float]] | None = None,
         memory: Callable[[], int] | None = None,
-        disk: Callable[[], int] | None = None,
+        disk: Callable[[], tuple[int, int]] | None = None,
         cores: float | None = None,
     ) -> None:
         self._cpu = cpu or _cpu_reader()
         self._memory = memory or _memory_reader()
-        self._disk = _BackgroundReading(disk or (lambda: disk_bytes(data_dir)[1]))
+        self._disk = _BackgroundReading(disk or (lambda: disk_bytes(data_dir)[1:]))
         self._cores = cores or _cores()
         self._last = self._cpu()
 
@@ -99,7 +102,7 @@ class ResourceSampler:
         busy_s, all_s = self._last[0] - last[0], self._last[1] - last[1]
         # Counters may step back a little, as idle time does on Linux.
         share = min(1.0, max(0.0, busy_s / all_s)) if all_s >= _CORE_SECS_MIN else 0.0
-        return ResourceUsage(round(share * self._cores * 1000), self._memory(), self._disk.value())
+        return ResourceUsage(round(share * self._cores * 1000), self._memory(), *self._disk.value())
 
     async def report(
         self, sink: ResourceSink, sleep: Callable[[float], Awaitable[None]] = asyncio.sleep
@@ -113,7 +116,9 @@ class ResourceSampler:
 
 def set_resources(sink: ResourceSink, usage: ResourceUsage) -> None:
     """Pass a sample to `sink`."""
-    sink.set_resources(usage.cpu_millicores, usage.memory_bytes, usage.disk_bytes)
+    sink.set_resources(
+        usage.cpu_millicores, usage.memory_bytes, usage.disk_bytes, usage.disk_free_bytes
+    )
 
 
 def _cores() -> float:

@@ -36,3 +36,4 @@ mod shared_map;
 pub mod state;
 pub mod time;
 pub mod ttl;
+pub mod verdict;

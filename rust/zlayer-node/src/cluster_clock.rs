@@ -153,6 +153,11 @@ impl ClusterClock {
         ClusterTime { time_ms: inner.now(now, wall), agreed: inner.is_agreed, servers }
     }
 
+    /// Whether a server's clock was found to be wrong.
+    pub(crate) fn is_wrong(&self, id: NodeId) -> bool {
+        self.inner().wrong.contains(&id)
+    }
+
     /// Largest difference of a server's clock from the cluster's time, milliseconds, and how many clocks are wrong.
     pub(crate) fn skew(&self) -> (u64, u64) {
         let now = self.clock.now();

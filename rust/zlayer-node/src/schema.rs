@@ -103,6 +103,7 @@ impl Schemas {
         all.module("admin", "Administrative requests to the servers, and their answers.")
             .takes::<requests::AdminRequest>()
             .gives::<members::MembersView>()
+            .gives::<zlayer_core::verdict::ClusterHealth>()
             .gives::<members::Transferred>()
             .gives::<members::WallClock>()
             .gives::<crate::answers::artifacts::ArtifactFile>()

@@ -30,14 +30,21 @@ impl WorkerSession {
         Ok(Self { owner, session })
     }
 
+    #[pyo3(signature = (cpu_millicores, memory_bytes, disk_bytes, disk_free_bytes = 0))]
     fn set_resources(
         &self,
         cpu_millicores: u32,
         memory_bytes: u64,
         disk_bytes: u64,
+        disk_free_bytes: u64,
     ) -> PyResult<()> {
         self.owner.check()?;
-        self.session.set_resources(Resources { cpu_millicores, memory_bytes, disk_bytes });
+        self.session.set_resources(Resources {
+            cpu_millicores,
+            memory_bytes,
+            disk_bytes,
+            disk_free_bytes,
+        });
         Ok(())
     }
 

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from tests.unit.api.fake_values import FakeValues
-from tests.unit.core_views import event_view, status_view
+from tests.unit.core_views import event_view, health_view, status_view
 from tests.unit.jobs.fake_jobs import is_about_jobs, job_answer
 from tests.unit.services.fake_services import FakeServices
 from zlayer_native.errors import CoreStopped
@@ -42,6 +42,7 @@ class FakeCore(FakeValues):
         self.revision = 0
         self.first_kept = 1
         self.status_view = status_view()
+        self.health_view = health_view()
         #: What the leader observes of nodes.
         self.observed: dict[int, dict[str, Any]] = {}
         self.metric_values: dict[str, float] = {"beats_total": 3}
@@ -90,6 +91,8 @@ class FakeCore(FakeValues):
             return self.services.ask(request)
         if "snapshot" in request:
             await asyncio.to_thread(Path(request["snapshot"]["path"]).write_bytes, self.backup)
+        if "health" in request:
+            return json.loads(json.dumps(self.health_view))
         if "transfer" in request:
             return {"leader": request["transfer"]["to"] or 3}
         if "observed" in request:

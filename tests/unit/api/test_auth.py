@@ -21,6 +21,7 @@ GUARDED = [
     ("GET", "/metrics", Scope.MONITOR),
     ("GET", "/api/v1/openapi.json", Scope.READ),
     ("GET", "/api/v1/status", Scope.MONITOR),
+    ("GET", "/api/v1/cluster/health", Scope.MONITOR),
     ("GET", NODES, Scope.READ),
     ("GET", f"{NODES}/1000", Scope.READ),
     ("DELETE", f"{NODES}/1000", Scope.OPERATE),

@@ -17,7 +17,6 @@ from tests.unit.core_views import node_view
 from zlayer_native._bridge.session import Session
 from zlayer_native.api import Scope
 from zlayer_native.api.dashboard import live_view, node_index, paging
-from zlayer_native.api.dashboard.service_health import health_of
 from zlayer_native.api.routes import dashboard_events
 
 BASE = "/api/v1/dashboard"
@@ -275,22 +274,3 @@ async def test_the_history_has_a_point_for_each_sample(running: Running) -> None
     assert history.pop("step_ms") == 10_000
     assert history["replicas_wanted"] == [0, 2]
     assert {len(column) for column in history.values()} == {2}
-
-
-@pytest.mark.parametrize(
-    ("intent", "phase", "ready", "pending", "health"),
-    [
-        ("run", "done", 2, 0, "ok"),
-        ("run", "done", 1, 0, "degraded"),
-        ("run", "done", 0, 0, "down"),
-        ("run", "rolling", 0, 0, "updating"),
-        ("run", "rolling", 0, 2, "down"),
-        ("run", "rolling", 2, 1, "degraded"),
-        ("run", "rolled_back", 2, 0, "failed"),
-        ("run", "held", 0, 0, "down"),
-        ("stop", "done", 0, 0, "stopped"),
-    ],
-)
-def test_health(intent: str, phase: str, ready: int, pending: int, health: str) -> None:
-    service: Any = {"intent": intent, "phase": phase, "ready": ready, "pending": pending}
-    assert health_of(service | {"wanted": 2}) == health

@@ -8,6 +8,7 @@ import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 from tests.unit.api.api import Api, problem, running_api
+from zlayer_native.api.auth import Scope
 from zlayer_native.errors import CoreStopped, NoLeader
 
 
@@ -41,6 +42,16 @@ async def test_status_is_the_cores_and_takes_no_query(api: Api) -> None:
     assert problem(response, 400) == "invalid_request"
 
 
+async def test_a_monitor_gets_the_health_without_what_services_say(api: Api) -> None:
+    verdict = {"health": "down", "reason": "could not start: /srv/web", "alarm": True}
+    api.core.health_view["findings"] = [
+        {"kind": "service", "id": None, "name": "web", "verdict": verdict}
+    ]
+    assert await api.get("/api/v1/cluster/health") == api.core.health_view
+    (finding,) = (await api.get("/api/v1/cluster/health", Scope.MONITOR))["findings"]
+    assert finding["verdict"] == {**verdict, "reason": ""}
+
+
 async def test_metrics_are_prometheus_text(api: Api) -> None:
     api.core.metric_values = {
         "beats_total": 2.0,
@@ -68,6 +79,7 @@ async def test_metrics_are_prometheus_text(api: Api) -> None:
         if sample.name.startswith("zlayer_")
     }
     assert samples == {
+        ("zlayer_cluster_health", ("false", "ok")): 1,
         ("zlayer_beats_total", ()): 2,
         ("zlayer_open_connections", ()): 7,
         ("zlayer_handshakes_failed_total", ()): 5,

@@ -7,7 +7,14 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-from tests.unit.core_views import event_view, node_view, server_view, status_view, token_view
+from tests.unit.core_views import (
+    event_view,
+    health_view,
+    node_view,
+    server_view,
+    status_view,
+    token_view,
+)
 from tests.unit.jobs.fake_jobs import is_about_jobs, job_answer
 from tests.unit.services.fake_services import FakeServices
 from zlayer_native._bridge.selector import Selector
@@ -32,6 +39,8 @@ class FakeState:
         self.feature_level: dict[str, Any] = {"level": 1, "held": False, "servers": []}
         self.clock: dict[str, Any] = {"time_ms": 0, "agreed": True, "servers": []}
         self.is_ready = True
+        #: The verdict; by default the leader is too old to give one, as its feature level says.
+        self.health = health_view("unknown", "too old", by_leader=False, is_leader_older=True)
         self.servers: dict[str, Any] = {
             "items": [server_view(1, None)],
             "leader": 1,
@@ -112,6 +121,8 @@ class FakeState:
                 raise AssertionError(unknown)
 
     def ask(self, request: dict[str, Any]) -> dict[str, Any]:
+        if "health" in request:
+            return self.health
         if "members" not in request:
             self.asked.append(request)
         if self.refusal is not None:

@@ -33,7 +33,7 @@ def test_states_have_colours(settings: dict[str, str]) -> None:
     assert f"{GREEN}Ready" in text
     assert f"{RED}Unreachable" in text
     assert COLOUR.sub("", text).splitlines()[0].split() == [
-        "ID", "NAME", "STATE", "REASON", "SINCE", "LAST", "BEAT", "TTL", "LABELS",
+        "ID", "NAME", "STATE", "REASON", "SINCE", "LAST", "BEAT", "TTL", "LABELS", "HEALTH",
     ]  # fmt: skip
 
 
@@ -59,7 +59,7 @@ def test_a_narrow_terminal_folds_and_cuts_nothing(
 ) -> None:
     cluster.state.add_node(1002, "abcdefghij" * 6)
     text = COLOUR.sub("", shown(settings, "node", "ls", columns=60))
-    table, remark, _ = text.partition("no room for TTL, LAST BEAT, LABELS, REASON, SINCE;")
+    table, remark, _ = text.partition("no room for TTL, LAST BEAT, LABELS, REASON, SINCE, HEALTH;")
     assert remark
     assert max(map(len, table.splitlines())) <= 60
     assert "…" not in table
@@ -70,7 +70,7 @@ def test_columns_give_way_in_order(settings: dict[str, str]) -> None:
     def headers(columns: int, *args: str) -> str:
         return COLOUR.sub("", shown(settings, "node", "ls", *args, columns=columns)).splitlines()[0]
 
-    assert headers(100).split() == [
+    assert headers(108).split() == [
         "ID",
         "NAME",
         "STATE",
@@ -80,8 +80,9 @@ def test_columns_give_way_in_order(settings: dict[str, str]) -> None:
         "BEAT",
         "TTL",
         "LABELS",
+        "HEALTH",
     ]
-    assert "TTL" not in headers(90)
+    assert "TTL" not in headers(98)
     assert "SINCE" in headers(90)
     assert headers(30).split() == ["ID", "NAME", "STATE"]
     assert "LABELS" in headers(400, "-o", "wide")
@@ -89,7 +90,7 @@ def test_columns_give_way_in_order(settings: dict[str, str]) -> None:
 
 def test_facts_and_events_have_colours_too(settings: dict[str, str], cluster: FakeCluster) -> None:
     assert f"{RED}Unreachable" in shown(settings, "node", "inspect", "1001")
-    assert "\x1b[33m1 Unreachable" in shown(settings, "status")
+    assert "\x1b[33mdegraded: 1 Unreachable" in shown(settings, "status")
     cluster.state.add_event("unreachable")
     assert f"{RED}unreachable" in shown(settings, "events")
 

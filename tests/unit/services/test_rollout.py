@@ -69,6 +69,13 @@ def test_a_failure_is_told(fields: dict[str, Any], told: str | None) -> None:
     assert rollout.failure(view(**fields), version=2) == told
 
 
+def test_the_core_decides_where_it_says_anything() -> None:
+    assert not rollout.is_done(view(done_in_ms=None))
+    assert rollout.is_done(view(done_in_ms=0, ready=0))
+    assert not rollout.is_done(view(done_in_ms=0, phase="rolled_back", version=1), version=2)
+    assert rollout.pause(view(done_in_ms=700))[1] == 0.7
+
+
 def test_without_a_version_every_return_is_a_failure() -> None:
     returned = view(phase="rolled_back")
     assert rollout.failure(returned)

@@ -184,8 +184,10 @@ class FakeSession:
             "last_error": self.last_error,
         }
 
-    def set_resources(self, cpu_millicores: int, memory_bytes: int, disk_bytes: int) -> None:
-        self.resources.append((cpu_millicores, memory_bytes, disk_bytes))
+    def set_resources(
+        self, cpu_millicores: int, memory_bytes: int, disk_bytes: int, disk_free_bytes: int
+    ) -> None:
+        self.resources.append((cpu_millicores, memory_bytes, disk_bytes, disk_free_bytes))
 
     def set_identity(self, certificate_pem: str, key_pem: str, ca_pem: str) -> None:
         self.identities.append(certificate_pem)

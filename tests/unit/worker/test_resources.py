@@ -23,14 +23,14 @@ class Counters:
 
 
 def sampler(cpu: Counters, cores: int = 4) -> ResourceSampler:
-    return ResourceSampler(Path("/"), cpu=cpu, memory=lambda: 7, disk=lambda: 9, cores=cores)
+    return ResourceSampler(Path("/"), cpu=cpu, memory=lambda: 7, disk=lambda: (9, 5), cores=cores)
 
 
 def test_cpu_is_the_mean_since_the_last_sample_in_thousandths_of_a_core():
     cpu = Counters()
     sampler_under_test = sampler(cpu)
     cpu.at = (10.0, 40.0)  # A quarter of four cores.
-    assert sampler_under_test.sample() == ResourceUsage(1000, 7, 9)
+    assert sampler_under_test.sample() == ResourceUsage(1000, 7, 9, 5)
     cpu.at = (50.0, 80.0)
     assert sampler_under_test.sample().cpu_millicores == 4000
     cpu.at = (50.0, 120.0)
@@ -59,13 +59,14 @@ async def test_figures_come_soon_and_then_every_ten_seconds():
     with pytest.raises(asyncio.CancelledError):
         await sampler(Counters()).report(session, sleep)
     assert naps == [1.0, 10.0, 10.0, 10.0]
-    assert session.resources == [(0, 7, 9)] * 3
+    assert session.resources == [(0, 7, 9, 5)] * 3
 
 
 def test_the_real_machine_has_figures_that_fit_it(tmp_path: Path):
     use = ResourceSampler(tmp_path).sample()
     assert use.memory_bytes > 0
     assert use.disk_bytes > 0
+    assert use.disk_free_bytes > 0
 
 
 def test_a_folder_that_is_not_there_yet_is_counted_where_it_will_be(tmp_path: Path):
@@ -78,10 +79,10 @@ def test_a_folder_that_is_not_there_yet_is_counted_where_it_will_be(tmp_path: Pa
 def test_a_disk_that_does_not_answer_blocks_nobody_and_the_last_figure_stays():
     answers, reads = threading.Semaphore(1), []
 
-    def disk() -> int:
+    def disk() -> tuple[int, int]:
         answers.acquire()
         reads.append(len(reads) + 9)
-        return reads[-1]
+        return reads[-1], 5
 
     stuck = ResourceSampler(Path("/"), cpu=Counters(), memory=lambda: 7, disk=disk, cores=1)
     while stuck.sample().disk_bytes != 9:

@@ -15,6 +15,7 @@ from zlayer_native._bridge.generated.services import (
     ServiceQuery,
     ServicesQuery,
     TablePosition,
+    Verdict,
 )
 
 
@@ -22,12 +23,6 @@ class Transferred(TypedDict):
     """The new leader."""
 
     leader: int
-
-
-class WallClock(TypedDict):
-    """A server's wall clock, Unix milliseconds."""
-
-    wall_ms: int
 
 
 class ArtifactFile(TypedDict):
@@ -180,6 +175,15 @@ class PeerListsView(TypedDict):
     """
 
 
+class Disk(TypedDict):
+    """The file system of a data folder."""
+
+    used_bytes: int
+    """Bytes in use."""
+    free_bytes: int
+    """Bytes that a process without privileges can still write."""
+
+
 class ArtifactInUse(TypedDict):
     """An artifact used by a retained version of a service."""
 
@@ -225,6 +229,10 @@ class AdminRequestMembersFields(TypedDict):
     pass
 
 
+class AdminRequestHealthFields(TypedDict):
+    pass
+
+
 class AdminRequestObservedFields(TypedDict):
     ids: list[int]
     """Ids of the nodes."""
@@ -261,8 +269,20 @@ class MemberSight(TypedDict):
     """Ids of the nodes that did not respond to its last probe."""
 
 
+Subject: TypeAlias = Literal["server", "node", "service", "job"]
+"""What a finding is about."""
+
+
 ArtifactVerb: TypeAlias = Literal["find", "fetch", "admit", "replicate"]
 """What is asked about an artifact."""
+
+
+class WallClock(TypedDict):
+    """A server's wall clock, Unix milliseconds."""
+
+    wall_ms: int
+    disk: NotRequired[Disk | None]
+    """The disk of its data folder; null if it can't be read."""
 
 
 class ArtifactsInUse(TypedDict):
@@ -309,6 +329,12 @@ class AdminRequestMembers(TypedDict):
     """The members, as the leader sees them. Answered by a document."""
 
     members: AdminRequestMembersFields
+
+
+class AdminRequestHealth(TypedDict):
+    """Judge the cluster's health. Answered by a document, also without a leader."""
+
+    health: AdminRequestHealthFields
 
 
 class AdminRequestObserved(TypedDict):
@@ -377,11 +403,28 @@ class Member(TypedDict):
     """Milliseconds since the server last responded to the leader."""
     refused: str | None
     """Why the server refuses the leader's connection."""
+    verdict: NotRequired[Verdict]
+    """Its health. Absent while the leader runs a release before 0.2.0."""
+    can_lead: NotRequired[bool]
+    """Whether the leadership can be transferred to it."""
     view: NotRequired[MemberSight]
     """
     In mode `static`, the node's view of the others. Omitted if it does not respond or its
     version is too old.
     """
+
+
+class Finding(TypedDict):
+    """The verdict on one part of the cluster."""
+
+    kind: Subject
+    """What it is about."""
+    id: int | None
+    """Id of the node or server; null for a service or job."""
+    name: str
+    """Its name."""
+    verdict: Verdict
+    """Its health."""
 
 
 class ArtifactRequest(TypedDict):
@@ -412,6 +455,39 @@ class MembersView(TypedDict):
     """Present in mode `static` while the nodes' peer lists differ."""
 
 
+class ClusterHealth(TypedDict):
+    """The health of the cluster, and what needs attention."""
+
+    verdict: Verdict
+    """`ok`, `degraded`, `down` without a leader, or `unknown`."""
+    alarms: list[str]
+    """The parts of the verdict's reason, in a few words each."""
+    findings: list[Finding]
+    """What is neither `ok` nor `stopped`: up to five of each kind, alarms and the worst first."""
+    omitted: dict[str, int]
+    """For each kind, the number of findings that are not listed."""
+    alarm_counts: dict[str, int]
+    """For each kind, the number of alarms."""
+    nodes: dict[str, int]
+    """Number of nodes with each health."""
+    servers: list[Finding]
+    """Every server; empty unless the leader has answered."""
+    servers_answering: int | None
+    """
+    Number of servers that answer the leader, itself included; null unless the leader has
+    answered.
+    """
+    can_lose: int | None
+    """
+    Number of further voters that may fail without the loss of the quorum; null if it is
+    unknown, or there is no vote.
+    """
+    by_leader: bool
+    """Whether a leader has given this verdict."""
+    is_leader_older: bool
+    """Whether the leader runs a release before 0.2.0, which gives no verdicts."""
+
+
 class AdminRequestArtifact(TypedDict):
     """Find, fetch, admit or replicate an artifact. Answered by a document."""
 
@@ -427,6 +503,7 @@ AdminRequest: TypeAlias = (
     | AdminRequestTransfer
     | AdminRequestBarrier
     | AdminRequestMembers
+    | AdminRequestHealth
     | AdminRequestObserved
     | AdminRequestRenewLocks
     | AdminRequestChangeService

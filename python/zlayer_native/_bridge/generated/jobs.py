@@ -5,7 +5,7 @@ Generated from the Rust types by `make bridge`; never edited.
 
 from typing import Literal, NotRequired, TypeAlias, TypedDict
 
-from zlayer_native._bridge.generated.services import NodeReason, ReasonCount, ReplicaState
+from zlayer_native._bridge.generated.services import NodeReason, ReasonCount, ReplicaState, Verdict
 from zlayer_native._bridge.generated.session import TaskEnd
 from zlayer_native._bridge.generated.spec import Schedule, Spec
 
@@ -81,6 +81,10 @@ class RunSummary(TypedDict):
     """Estimated time until the run ends."""
     message: str | None
     """What the run is waiting for, or why it was abandoned."""
+    verdict: NotRequired[Verdict]
+    """Its health. Absent while the leader runs a release before 0.2.0."""
+    notes: NotRequired[list[str]]
+    """How its tasks run otherwise than declared, such as a limit that is not enforced."""
 
 
 class LaneView(TypedDict):
@@ -140,6 +144,8 @@ class JobSummary(TypedDict):
     """State of the newest run that has ended."""
     run: RunSummary | None
     """The requested run, or else the newest; null before the first run."""
+    verdict: NotRequired[Verdict]
+    """Its health. Absent while the leader runs a release before 0.2.0."""
 
 
 class FailureView(TypedDict):
@@ -199,6 +205,8 @@ class JobDetails(TypedDict):
     """State of the newest run that has ended."""
     run: RunSummary | None
     """The requested run, or else the newest; null before the first run."""
+    verdict: NotRequired[Verdict]
+    """Its health. Absent while the leader runs a release before 0.2.0."""
     runs: list[RunSummary]
     """The retained runs, newest first."""
     failures: list[FailureView]
@@ -245,6 +253,8 @@ class JobView(TypedDict):
     """State of the newest run that has ended."""
     run: RunSummary | None
     """The requested run, or else the newest; null before the first run."""
+    verdict: NotRequired[Verdict]
+    """Its health. Absent while the leader runs a release before 0.2.0."""
     runs: list[RunSummary]
     """The retained runs, newest first."""
     failures: list[FailureView]

@@ -166,6 +166,12 @@ class VerbRebalanceFields(TypedDict):
     """Replicas that are moved at most."""
 
 
+HealthState: TypeAlias = Literal[
+    "down", "failed", "degraded", "unknown", "updating", "ok", "stopped"
+]
+"""The health of a service, job, run, node, server or cluster. Worst first."""
+
+
 ReplicaState: TypeAlias = Literal[
     "fetching", "installing", "starting", "healthy", "unhealthy", "failed", "stopping", "unknown"
 ]
@@ -291,31 +297,17 @@ class VerbRebalance(TypedDict):
     rebalance: VerbRebalanceFields
 
 
-class ServiceSummary(TypedDict):
-    """A summary of a service."""
+class Verdict(TypedDict):
+    """A health with its reason."""
 
-    name: str
-    kind: ServiceKind
-    intent: Intent
-    wanted: int
-    ready: int
-    running: int
-    pending: int
-    moving: NotRequired[int]
-    """Replicas that a rebalance has yet to replace."""
-    version: int
-    phase: Phase
-    paused: bool
-    rollback_to: int | None
+    health: HealthState
+    """The health, in one word."""
+    reason: str
+    """Why, for people; may be empty if the health is `ok`."""
+    alarm: bool
     """
-    Version that a rollback would restore; null if there is none, or if the service is already
-    returning to it.
-    """
-    revision: int
-    message: str | None
-    """
-    The first thing that the service is waiting for, with its deadline, and the latest error
-    of a failed update.
+    Whether it counts against the cluster's health, and so makes `zlayerd status --check`
+    fail.
     """
 
 
@@ -360,13 +352,6 @@ class ItemOfServiceReplica(TypedDict):
     replica: ReplicaItem
 
 
-class ServicesPage(TypedDict):
-    """A page of services, sorted by name."""
-
-    items: list[ServiceSummary]
-    revision: int
-
-
 class ServiceDetails(TypedDict):
     """All that is known of a service but for its specs."""
 
@@ -392,6 +377,16 @@ class ServiceDetails(TypedDict):
     """
     The first thing that the service is waiting for, with its deadline, and the latest error
     of a failed update.
+    """
+    verdict: NotRequired[Verdict]
+    """Its health. Absent while the leader runs a release before 0.2.0."""
+    abandoned_version: NotRequired[int | None]
+    """Version that the last update has turned back from; null if there is none."""
+    done_in_ms: NotRequired[int | None]
+    """
+    Milliseconds until the rollout of `version` is done if nothing happens meanwhile: 0 if it
+    is done, and null if it waits for more than time. A stopped service is done when no
+    replica is left.
     """
     versions: list[VersionView]
     replicas: list[ReplicaView]
@@ -432,6 +427,16 @@ class ServiceView(TypedDict):
     The first thing that the service is waiting for, with its deadline, and the latest error
     of a failed update.
     """
+    verdict: NotRequired[Verdict]
+    """Its health. Absent while the leader runs a release before 0.2.0."""
+    abandoned_version: NotRequired[int | None]
+    """Version that the last update has turned back from; null if there is none."""
+    done_in_ms: NotRequired[int | None]
+    """
+    Milliseconds until the rollout of `version` is done if nothing happens meanwhile: 0 if it
+    is done, and null if it waits for more than time. A stopped service is done when no
+    replica is left.
+    """
     versions: list[VersionView]
     replicas: list[ReplicaView]
     former: list[FormerReplica]
@@ -448,12 +453,57 @@ class ServiceView(TypedDict):
     """None unless a cut network left two declarations and nobody has changed the service since."""
 
 
+class ServiceSummary(TypedDict):
+    """A summary of a service."""
+
+    name: str
+    kind: ServiceKind
+    intent: Intent
+    wanted: int
+    ready: int
+    running: int
+    pending: int
+    moving: NotRequired[int]
+    """Replicas that a rebalance has yet to replace."""
+    version: int
+    phase: Phase
+    paused: bool
+    rollback_to: int | None
+    """
+    Version that a rollback would restore; null if there is none, or if the service is already
+    returning to it.
+    """
+    revision: int
+    message: str | None
+    """
+    The first thing that the service is waiting for, with its deadline, and the latest error
+    of a failed update.
+    """
+    verdict: NotRequired[Verdict]
+    """Its health. Absent while the leader runs a release before 0.2.0."""
+    abandoned_version: NotRequired[int | None]
+    """Version that the last update has turned back from; null if there is none."""
+    done_in_ms: NotRequired[int | None]
+    """
+    Milliseconds until the rollout of `version` is done if nothing happens meanwhile: 0 if it
+    is done, and null if it waits for more than time. A stopped service is done when no
+    replica is left.
+    """
+
+
 JobVerb: TypeAlias = JobVerbCancel | JobVerbRetry | PlainJobVerb
 """What a person asks of a job. JSON form: `{"cancel": {"run": 3}}`, or `"trigger"`."""
 
 
 ItemOfService: TypeAlias = ItemOfServiceService | ItemOfServiceReplica
 """A service, or one of its replicas."""
+
+
+class ServicesPage(TypedDict):
+    """A page of services, sorted by name."""
+
+    items: list[ServiceSummary]
+    revision: int
 
 
 class VerbJob(TypedDict):

@@ -15,6 +15,7 @@ from zlayer_native._bridge.generated.commands import (
 )
 from zlayer_native._bridge.generated.coordination import Binding
 from zlayer_native._bridge.generated.inventory import Inventory
+from zlayer_native._bridge.generated.services import Verdict
 
 
 class TokensQuery(TypedDict):
@@ -369,6 +370,8 @@ class Observed(TypedDict):
     lease_remaining_ms: int | None
     last_beat_ago_ms: int | None
     resources: ResourceUse | None
+    verdict: NotRequired[Verdict]
+    """The node's health. Absent in releases before 0.2.0."""
 
 
 class ClientsPage(TypedDict):
@@ -487,6 +490,8 @@ class Node(TypedDict):
     incarnation: str
     """A decimal string, because the value has 64 bits and many JSON parsers keep only 53."""
     certificate_not_after_ms: int | None
+    verdict: NotRequired[Verdict]
+    """The node's health. Absent in releases before 0.2.0."""
     pinned_services: NotRequired[list[str]]
     """
     Services with a replica pinned to the node; a drain stops such a replica instead of moving

@@ -9,7 +9,7 @@ from typing import Literal, TypeAlias, get_args
 from zlayer_native._bridge.documents import parse
 from zlayer_native._bridge.generated.jobs import JobSummary
 from zlayer_native._bridge.server import Server
-from zlayer_native.api.dashboard.service_index import LIST_SECS
+from zlayer_native.api.dashboard.service_index import LIST_SECS, STALE
 from zlayer_native.errors import ZLayerError
 from zlayer_native.operations.jobs import list_jobs
 from zlayer_native.supervision import restarted
@@ -79,6 +79,8 @@ class JobIndex:
             async with asyncio.timeout(LIST_SECS):
                 jobs = await list_jobs(self._core)
         except (ZLayerError, TimeoutError):
+            self._has_changed |= not self.is_stale
+            self.rows = self.rows and [{**row, "verdict": STALE} for row in self.rows]
             self.is_stale = True
             return
         rows: list[JobRow] = [

@@ -9,6 +9,7 @@ from collections.abc import AsyncGenerator, Callable
 
 from pydantic_core import to_json
 
+from zlayer_native._bridge.generated.admin import ClusterHealth
 from zlayer_native._bridge.server import Server
 from zlayer_native.api.dashboard.history import History
 from zlayer_native.api.dashboard.job_index import JobIndex
@@ -18,8 +19,8 @@ from zlayer_native.api.dashboard.updates import Changes, DashboardUpdate, FleetS
 from zlayer_native.api.protocol import ApiOptions
 from zlayer_native.api.server_origins import ServerOrigins
 from zlayer_native.api.status import shown_status
-from zlayer_native.errors import CoreStopped
-from zlayer_native.supervision import background_tasks, spawn
+from zlayer_native.errors import CoreStopped, ZLayerError
+from zlayer_native.supervision import background_tasks, restarted, spawn
 
 #: Seconds between two updates: at least, and at most.
 _TICK_SECS, _QUIET_SECS = 0.5, 1.5
@@ -27,6 +28,8 @@ _TICK_SECS, _QUIET_SECS = 0.5, 1.5
 IDLE_SECS = 60.0
 #: Seconds that the first summary waits for the services. Chosen: a page shows up without a leader.
 _SERVICES_SECS = 0.5
+#: Seconds between two questions for the cluster's health.
+_HEALTH_SECS = 1.0
 
 
 class LiveView:
@@ -44,6 +47,8 @@ class LiveView:
         self.nodes, self.services = NodeIndex(core), ServiceIndex(core)
         self.jobs = JobIndex(core)
         self._changes = Changes(core, self.nodes, self.services)
+        self._health: ClusterHealth | None = None
+        self._was_judged = asyncio.Event()
         self.is_over = False
         self._used_at = time.monotonic()
         #: The newest update, encoded, with its number; and an event that is set at the next one.
@@ -55,8 +60,11 @@ class LiveView:
         self._used_at = time.monotonic()
 
     async def wait_for_services(self) -> None:
-        """Wait a moment for the first listing of the services."""
-        await self.services.wait_listed(_SERVICES_SECS)
+        """Wait a moment for the first listing of the services, and the first verdict."""
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(_SERVICES_SECS):
+                await self.services.wait_listed()
+                await self._was_judged.wait()
 
     def summary(self) -> FleetSummary:
         """Return the cluster at a glance."""
@@ -65,6 +73,7 @@ class LiveView:
             "now_ms": int(self._core.cluster_time_s() * 1000),
             "mode": self._options.mode,
             "status": shown_status(self._core),
+            "health": self._health,
             "servers": {
                 "total": len(members) or 1,
                 "voters": sum(member["voter"] for member in members),
@@ -96,7 +105,7 @@ class LiveView:
     async def _run(self) -> None:
         works = self.services.list_forever(), self.services.follow(), self.jobs.list_forever()
         try:
-            async with background_tasks(*works):
+            async with background_tasks(*works, self._ask_health()):
                 try:
                     with contextlib.suppress(CoreStopped):
                         await self._publish()
@@ -104,6 +113,16 @@ class LiveView:
                     self.is_over = True  # Before anything is awaited: no request may begin on it.
         finally:
             self._next.set()
+
+    @restarted("the dashboard's health")
+    async def _ask_health(self) -> None:
+        while True:
+            try:
+                self._health = await self._core.admin_request({"health": {}})
+            except ZLayerError:  # The core stops, or has too many requests.
+                self._health = None
+            self._was_judged.set()
+            await asyncio.sleep(_HEALTH_SECS)
 
     async def _publish(self) -> None:
         await self.nodes.refresh()

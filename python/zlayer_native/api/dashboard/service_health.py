@@ -1,17 +1,17 @@
-"""The health of services in one word each, and their sums."""
+"""The services with their health, and their sums."""
 
 from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Collection
-from typing import Literal, TypeAlias, TypedDict, get_args
+from typing import TypedDict, get_args
 
-from zlayer_native._bridge.generated.services import ServiceSummary
+from zlayer_native._bridge.generated.services import HealthState, ServiceSummary
 from zlayer_native._bridge.server import Server
+from zlayer_native.verdicts import verdict_of
 
-#: Worst first. `failed`: the last update is held, or was rolled back.
-Health: TypeAlias = Literal["down", "failed", "degraded", "updating", "ok", "stopped"]
-HEALTHS: tuple[Health, ...] = get_args(Health)
+#: Worst first.
+HEALTHS: tuple[HealthState, ...] = get_args(HealthState)
 
 _PAGE = 1000
 
@@ -19,9 +19,8 @@ _PAGE = 1000
 class ServiceRow(ServiceSummary):
     """A summary of a service, with its health."""
 
-    #: `down`: no replica is healthy; `failed`: the last update is on hold or was rolled back;
-    #: `degraded`: some replicas are missing.
-    health: Health
+    #: The health of its `verdict`.
+    health: HealthState
 
 
 class ServiceCounts(TypedDict):
@@ -31,6 +30,7 @@ class ServiceCounts(TypedDict):
     down: int
     failed: int
     degraded: int
+    unknown: int
     updating: int
     ok: int
     stopped: int
@@ -38,29 +38,22 @@ class ServiceCounts(TypedDict):
     replicas_wanted: int
 
 
-def health_of(service: ServiceSummary) -> Health:
-    """Sum a service up in a word."""
-    if service["intent"] != "run":
-        return "stopped"
-    # A first rollout begins without replicas; it is in trouble only if they have no place.
-    if service["phase"] in ("rolling", "rolling_back") and not service["pending"]:
-        return "updating"
-    if service["wanted"] and not service["ready"]:
-        return "down"
-    if service["phase"] in ("held", "rolled_back"):
-        return "failed"
-    return "degraded" if service["ready"] < service["wanted"] or service["pending"] else "ok"
+def row_of(service: ServiceSummary) -> ServiceRow:
+    """Make the row of a service."""
+    verdict = verdict_of(service)
+    return {**service, "verdict": verdict, "health": verdict["health"]}
 
 
 def counts_of(rows: Collection[ServiceRow]) -> ServiceCounts:
     """Add services up."""
     by_health = Counter(row["health"] for row in rows)
-    running = [row for row in rows if row["health"] != "stopped"]
+    running = [row for row in rows if row["intent"] == "run"]
     return {
         "total": len(rows),
         "down": by_health["down"],
         "failed": by_health["failed"],
         "degraded": by_health["degraded"],
+        "unknown": by_health["unknown"],
         "updating": by_health["updating"],
         "ok": by_health["ok"],
         "stopped": by_health["stopped"],
@@ -79,8 +72,7 @@ async def list_services(core: Server) -> dict[str, ServiceRow]:
     after = ""
     while True:
         page = (await core.admin_request({"services": {"after": after, "limit": _PAGE}}))["items"]
-        for service in page:
-            rows[service["name"]] = {**service, "health": health_of(service)}
+        rows.update((service["name"], row_of(service)) for service in page)
         if len(page) < _PAGE:
             return rows
         after = page[-1]["name"]

@@ -14,10 +14,12 @@ from zlayer_native.api.dashboard.service_health import (
     ServiceRow,
     counts_of,
     list_services,
+    row_of,
 )
 from zlayer_native.cluster.service_watch import services_of_core
 from zlayer_native.errors import PASSING
 from zlayer_native.supervision import restarted
+from zlayer_native.verdicts import unknown
 
 #: Seconds between two listings: at least, and more for each service, which bounds their cost.
 _GAP_SECS, _GAP_SECS_PER_SERVICE = 0.25, 0.0015
@@ -25,6 +27,8 @@ _GAP_SECS, _GAP_SECS_PER_SERVICE = 0.25, 0.0015
 _AGE_SECS = 5.0
 #: Seconds that the leader has for a listing before the last one counts as stale.
 LIST_SECS = 5.0
+#: The verdict on what was listed before the leader stopped answering.
+STALE = unknown("no leader answers")
 
 
 class ReplicaOnNode(TypedDict):
@@ -122,11 +126,19 @@ class ServiceIndex:
         except (*PASSING, TimeoutError):
             self._noted |= noted
             self.is_stale = True
+            if self.counts is not None:
+                stale = self.rows.items()
+                self._put({name: row_of({**row, "verdict": STALE}) for name, row in stale})  # type: ignore[typeddict-unknown-key]
             return
-        self._changed |= noted | (self.rows.keys() - rows.keys())
-        self._changed.update(name for name, row in rows.items() if self.rows.get(name) != row)
-        self.rows, self.counts, self.is_stale = rows, counts_of(rows.values()), False
+        self._changed |= noted
+        self._put(rows)
+        self.is_stale = False
         self.listings += 1
+
+    def _put(self, rows: dict[str, ServiceRow]) -> None:
+        self._changed |= self.rows.keys() - rows.keys()
+        self._changed.update(name for name, row in rows.items() if self.rows.get(name) != row)
+        self.rows, self.counts = rows, counts_of(rows.values())
 
     @restarted("the dashboard's watch of services")
     async def follow(self) -> None:

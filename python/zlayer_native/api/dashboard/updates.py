@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TypedDict
 
 from zlayer_native._bridge.documents import parse
+from zlayer_native._bridge.generated.admin import ClusterHealth
 from zlayer_native._bridge.generated.views import Event, Status
 from zlayer_native._bridge.server import Server
 from zlayer_native.api.dashboard.node_index import FleetMap, NodeIndex, fleet_map
@@ -30,6 +31,8 @@ class FleetSummary(TypedDict):
     #: Mode of the cluster, such as `static`.
     mode: str
     status: Status
+    #: The cluster's health, about a second old; null until it has been asked for once.
+    health: ClusterHealth | None
     servers: ServerCounts
     #: Service counts; null until a leader has listed the services.
     services: ServiceCounts | None

@@ -97,6 +97,7 @@ def create_app(
         ApiRoute("GET", "/metrics", Scope.MONITOR, overview.metrics),
         ApiRoute("GET", "/api/v1/openapi.json", Scope.READ, document.openapi),
         ApiRoute("GET", "/api/v1/status", Scope.MONITOR, overview.status),
+        ApiRoute("GET", f"{cluster}/health", Scope.MONITOR, overview.cluster_health),
         ApiRoute(
             "GET", f"{cluster}/nodes", Scope.READ, nodes.index, grant=needed_grants.read_nodes
         ),

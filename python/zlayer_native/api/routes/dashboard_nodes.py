@@ -19,7 +19,8 @@ from zlayer_native.api.dashboard.node_index import FleetMap, NodeSort, fleet_map
 from zlayer_native.api.dashboard.service_index import LIST_SECS, ReplicaOnNode
 from zlayer_native.api.dashboard.shared_reads import SharedReads
 from zlayer_native.api.problem import Problem
-from zlayer_native.api.routes.nodes import STATES, checked_selector, no_node, node_id_of, observe
+from zlayer_native.api.routes.nodes import STATES, checked_selector, no_node, node_id_of
+from zlayer_native.operations.observing import observe
 
 
 class NodeSearch(paging.Listing):

@@ -12,6 +12,7 @@ from starlette.requests import Request
 
 from zlayer_native._bridge.generated.services import (
     FormerReplica,
+    HealthState,
     NodeReason,
     ReasonCount,
     ReplicaState,
@@ -24,7 +25,7 @@ from zlayer_native.api.answers import Json
 from zlayer_native.api.dashboard import paging
 from zlayer_native.api.dashboard.counted_service import CountedService, VersionCount, read_counted
 from zlayer_native.api.dashboard.live_view import Dashboard
-from zlayer_native.api.dashboard.service_health import HEALTHS, Health, ServiceRow, health_of
+from zlayer_native.api.dashboard.service_health import HEALTHS, ServiceRow, row_of
 from zlayer_native.api.dashboard.shared_reads import SharedReads
 from zlayer_native.api.problem import Problem
 from zlayer_native.api.routes.services import service_name
@@ -51,7 +52,7 @@ class ServiceSearch(paging.Listing):
         fields.Expected("name, health, wanted, ready or version"),
     ] = "name"
     #: Only services with one of these health values.
-    health: list[Annotated[Health, fields.Expected(f"one of {', '.join(HEALTHS)}")]] = Field(
+    health: list[Annotated[HealthState, fields.Expected(f"one of {', '.join(HEALTHS)}")]] = Field(
         default_factory=list
     )
 
@@ -156,9 +157,8 @@ class DashboardServices:
         items = paging.fitting(query.of(replicas))
         kept = ServiceWithReplicas.__annotations__
         shown = {
-            **{key: value for key, value in view.items() if key in kept},
+            **{key: value for key, value in row_of(view).items() if key in kept},
             **query.position(len(items), len(replicas)),
-            "health": health_of(view),
             "replicas": items,
             "former": view["former"][-_LISTED_MAX:],
             "waits": view["waits"][:_LISTED_MAX],

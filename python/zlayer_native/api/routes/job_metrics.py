@@ -9,10 +9,11 @@ from typing import cast
 from zlayer_native._bridge.calls import Administers
 from zlayer_native._bridge.generated.jobs import JobSummary
 from zlayer_native.api import prometheus
+from zlayer_native.api.routes import health_metrics
 from zlayer_native.errors import ZLayerError
 from zlayer_native.operations.jobs import list_jobs
 
-#: Jobs that are read for one scrape. Chosen: each has up to 13 series, and a scrape has 10 s.
+#: Jobs that are read for one scrape. Chosen: each has up to 14 series, and a scrape has 10 s.
 JOBS_MAX = 10_000
 _TASK_STATES = ("pending", "running", "succeeded", "failed")
 
@@ -50,7 +51,8 @@ def of_jobs(jobs: Sequence[JobSummary], *, is_complete: bool | None) -> Iterator
             ("next_run_seconds", "when the next scheduled run of a job is due, Unix time"),
         )
     )
-    for job in (job for job in jobs if not job["temporary"]):
+    declared = [job for job in jobs if not job["temporary"]]
+    for job in declared:
         name = job["name"]
         for result, count in cast("Mapping[str, int]", job["totals"]).items():
             runs.add_metric([name, result], count)
@@ -62,6 +64,7 @@ def of_jobs(jobs: Sequence[JobSummary], *, is_complete: bool | None) -> Iterator
             if at_ms is not None:
                 family.add_metric([name], at_ms / 1000)
     yield from (runs, tasks, failed, success, missed, due)
+    yield health_metrics.of_each("job", "job_name", declared)
     yield from _of_all(jobs, is_complete)
 
 

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from typing import cast, get_args
 
 from zlayer_native._bridge.generated.services import ServiceSummary
 from zlayer_native._bridge.generated.views import NodeState, Status
 from zlayer_native.api import prometheus
+from zlayer_native.api.routes import health_metrics
 from zlayer_native.api.routes.events import CLASSES
 from zlayer_native.api.routes.metric_texts import text_of
 
@@ -99,9 +100,9 @@ def of_status(status: Status) -> Iterator[prometheus.Metric]:
 
 
 def of_services(
-    services: Iterable[ServiceSummary], *, is_complete: bool | None
+    services: Sequence[ServiceSummary], *, is_complete: bool | None
 ) -> Iterator[prometheus.Metric]:
-    """Convert how many replicas each service lacks, and whether its update waits for a person.
+    """Convert each service's health, its replicas, and whether its update waits for a person.
 
     Args:
         services: the services.
@@ -120,7 +121,7 @@ def of_services(
         wanted.add_metric(name, service["wanted"] if service["intent"] == "run" else 0)
         ready.add_metric(name, service["ready"])
         held.add_metric(name, service["phase"] == "held")
-    yield from (wanted, ready, held)
+    yield from (wanted, ready, held, health_metrics.of_each("service", "service", services))
     if is_complete is not None:
         text = "1 if every service has its series in this answer, 0 if some are left out"
         yield prometheus.GaugeMetricFamily(

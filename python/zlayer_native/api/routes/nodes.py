@@ -2,10 +2,7 @@
 
 from __future__ import annotations
 
-import asyncio
-import contextlib
 import re
-from collections.abc import Sequence
 from typing import Annotated, TypedDict, get_args
 
 from pydantic import Field
@@ -33,14 +30,9 @@ from zlayer_native.config.labels import (
     is_label_key,
     is_label_value,
 )
-from zlayer_native.errors import ConfigError, ZLayerError
+from zlayer_native.errors import ConfigError
 from zlayer_native.operations.nodes import NodeOperations
-
-#: Seconds for the leader to say what it observes. Chosen: a list does not wait for a dead one.
-_OBSERVE_SECS = 1.0
-#: Feature level from which every leader can say it. An older one refuses the question, which is
-#: then asked again for all of that time.
-_OBSERVE_LEVEL = 3
+from zlayer_native.operations.observing import observe
 
 STATES: tuple[NodeState, ...] = get_args(NodeState)
 
@@ -249,27 +241,6 @@ class Nodes:
         page = self._core.clients(query.after, query.limit)
         ids = [client["id"] for client in parse(page)["items"]]
         return Json(page, headers | next_page(request, query.limit, ids))
-
-
-async def observe(core: Server, nodes: Sequence[Node]) -> bool:
-    """Fill in what only the leader observes; return whether anything was.
-
-    It stays unknown while no leader answers.
-    """
-    unknown = [node["id"] for node in nodes if node["connected"] is None]
-    if not unknown:
-        return False
-    status = parse(core.status())
-    if status.get("leader") is None or status["feature_level"]["level"] < _OBSERVE_LEVEL:
-        return False
-    with contextlib.suppress(ZLayerError, TimeoutError):
-        async with asyncio.timeout(_OBSERVE_SECS):
-            observed = await core.admin_request({"observed": {"ids": unknown}})
-        for node in nodes:
-            if (seen := observed.get(str(node["id"]))) is not None:
-                node.update(seen)  # type: ignore[typeddict-item]
-        return True
-    return False
 
 
 def checked_selector(text: str) -> str:

@@ -1,4 +1,4 @@
-"""Handlers of `/health`, `/readyz`, `/api/v1/status` and `/metrics`."""
+"""Handlers of `/health`, `/readyz`, `/metrics`, and the cluster's status and health."""
 
 from __future__ import annotations
 
@@ -11,20 +11,22 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from zlayer_native._bridge.documents import parse
+from zlayer_native._bridge.generated.admin import ClusterHealth
 from zlayer_native._bridge.generated.services import ServicesQuery, ServiceSummary
 from zlayer_native._bridge.generated.views import Status
 from zlayer_native._bridge.server import Server
 from zlayer_native.api import compat, prometheus
 from zlayer_native.api.answers import Json, Unavailable
+from zlayer_native.api.auth import Scope
 from zlayer_native.api.consistency import Consistency, wait_until_fresh
 from zlayer_native.api.protocol import ApiOptions
-from zlayer_native.api.routes import metric_families
+from zlayer_native.api.routes import health_metrics, metric_families
 from zlayer_native.api.routes.certificates import NodeCertificates
 from zlayer_native.api.routes.job_metrics import read_job_metrics
 from zlayer_native.api.status import follows_heartbeats, shown_status
 from zlayer_native.errors import ZLayerError
 
-#: Services whose replicas are counted. Chosen: each has three series, and a scrape has 10 s.
+#: Services whose replicas are counted. Chosen: each has four series, and a scrape has 10 s.
 SERVICES_MAX = 20_000
 _PAGE = 1000
 
@@ -86,6 +88,19 @@ class Overview:
         headers = await wait_until_fresh(query, self._core)
         return Json(shown_status(self._core), headers)
 
+    async def cluster_health(self, request: Request) -> Json[ClusterHealth]:
+        """Get the cluster's health, and what needs attention.
+
+        The leader gives the verdict, whichever server is asked. The answer is 200 for any health,
+        also without a leader. With the scope `monitor`, services and jobs have no reasons.
+        """
+        health = await self._core.admin_request({"health": {}})
+        if request.scope["state"]["token"].scope < Scope.READ:
+            for finding in health["findings"]:
+                if finding["kind"] in ("service", "job"):
+                    finding["verdict"]["reason"] = ""  # It may quote the declaration.
+        return Json(health)
+
     async def metrics(self, request: Request) -> Metrics:
         """Get metrics in the Prometheus text format.
 
@@ -99,12 +114,16 @@ class Overview:
         if not follows_heartbeats(status):
             metrics = {name: value for name, value in metrics.items() if name not in _OF_LEADER}
         # Together: on a leader that has lost its quorum each waits 5 s, and a scrape has 10 s.
-        of_services, of_jobs = await asyncio.gather(
-            self._of_services(status), read_job_metrics(self._core, is_leader=_is_leader(status))
+        is_leader = _is_leader(status)
+        of_services, of_jobs, health = await asyncio.gather(
+            self._of_services(status),
+            read_job_metrics(self._core, is_leader=is_leader),
+            self._health(),
         )
         families = [
             *metric_families.of_core(metrics),
             *metric_families.of_status(status),
+            *health_metrics.of_cluster(health, is_leader=is_leader),
             *of_services,
             *of_jobs,
             *compat.old_metrics(metrics, status),
@@ -112,6 +131,11 @@ class Overview:
         ]
         collector = cast("prometheus.Collector", _Families(families))
         return Metrics(await asyncio.to_thread(prometheus.generate_latest, collector))
+
+    async def _health(self) -> ClusterHealth | None:
+        with contextlib.suppress(ZLayerError):  # The core stops.
+            return await self._core.admin_request({"health": {}})
+        return None
 
     async def _of_services(self, status: Status) -> Iterable[prometheus.Metric]:
         """Describe the services if this server leads: the others would only repeat its numbers."""

@@ -9,27 +9,27 @@ from typing import Annotated, Any
 import typer
 
 from zlayer_native.api_client.client import Api, is_passing
+from zlayer_native.api_client.compat import OlderServer
 from zlayer_native.api_client.connection import Remote
 from zlayer_native.cli import options, output
 from zlayer_native.cli.output import Cell, Format, watching
+from zlayer_native.cli.output.health import verdict_cell
 from zlayer_native.cli.verbs.clock import lacks_measurements, signed_span, wrong_clocks
-from zlayer_native.cli.verbs.service.health import degraded_services
+from zlayer_native.cli.verbs.compat import health_of_older
 from zlayer_native.cli.verbs.service.lookup import list_services
 from zlayer_native.errors import ApiError, Unreachable
 from zlayer_native.process import exits, text
+from zlayer_native.verdicts import verdict_text
 
 app = options.new_app()
-
-#: Milliseconds after which a silent server counts as not answering. Chosen: twenty heartbeats.
-_SILENT_MS = 2000
 
 #: Code of the error of `find_secret` for a file that is not there.
 _NO_SECRET = "no_token"  # noqa: S105 - a word, no secret.
 #: Seconds between two looks whether a server is ready. Chosen: one starts within a second.
 _LOOK_SECS = 0.1
 
-#: Programs read this reason in the JSON document, so only people get other words for it.
-_NO_LEADER = "no server leads"
+#: Words that programs have always found in `degraded` of the JSON document, by those for people.
+_FOR_PROGRAMS = {"there is no leader": "no server leads"}
 _STATES = ("Ready", "Suspect", "Unreachable", "Draining", "Left")
 
 
@@ -40,11 +40,9 @@ def status(
         bool,
         typer.Option(
             "--check",
-            help="Exit with code 3 if the cluster is degraded: a node is Suspect or Unreachable; a"
-            " server is unreachable or has a wrong clock; there is no leader; lease expiry is"
-            " held because many workers went silent at once (only the leader reports this);"
-            " the queried server is not ready; or a service is down, lacks replicas or has a"
-            " held update. The reasons are printed on standard error.",
+            help="Exit with code 3 if the cluster's health is an alarm, for example because a"
+            " server, a node or a service is down, or a scheduled job has failed; or if the queried"
+            " server is not ready. The reasons are printed on standard error.",
         ),
     ] = False,
     wait: Annotated[
@@ -75,17 +73,12 @@ def status(
             watching.show(api, watch, form, lambda: _fetch(api), partial(_show, form))
         found = _fetch(api)
     _show(form, found)
-    leader = found["servers"]["leader"]
-    if check and found["expiry_held"] is None and leader is not None:
+    leader, health = found["servers"]["leader"], found["health"]
+    if check and not health["by_leader"] and found["expiry_held"] is None and leader is not None:
         output.note(f"not checked: whether lease expiry is held; ask the leader, server {leader}")
-    if check and found["degraded"]:
-        output.note(f"degraded: {_reasons(found['degraded'])}")
+    if check and health["verdict"]["alarm"]:
+        output.note(verdict_text(health["verdict"]))
         raise typer.Exit(exits.DEGRADED)
-
-
-def _reasons(reasons: list[str]) -> str:
-    """Say why the cluster is degraded."""
-    return ", ".join("there is no leader" if each == _NO_LEADER else each for each in reasons)
 
 
 def _wait_until_ready(remote: Remote, limit: int) -> None:
@@ -122,55 +115,30 @@ def _leader_answers(api: Api) -> bool:
 
 
 def _fetch(api: Api) -> dict[str, Any]:
-    """Read the status, the servers, and why the cluster is degraded, as one document."""
+    """Read the status, the servers and the cluster's health, as one document."""
     found, servers = api.get("/api/v1/status"), api.get("/api/v1/raft/peers")
-    reasons = degraded(found, servers, api.is_ready())
-    if _NO_LEADER not in reasons:  # Only a leader knows of services.
-        try:
-            reasons += degraded_services(api)
-        except ApiError as error:
-            if error.code != "not_allowed":
-                raise
-            output.note("services are not checked: this API token may not read them")
-    return {**found, "servers": servers, "degraded": reasons}
+    health = _health(api) or health_of_older(api, found, servers)
+    alarms = [_FOR_PROGRAMS.get(each, each) for each in health["alarms"]]
+    if not api.is_ready():
+        alarms.append("the server is not ready")
+        word = health["verdict"]["health"] if health["alarms"] else "degraded"
+        reason = ", ".join([*health["alarms"], alarms[-1]])
+        health["verdict"] = {"health": word, "reason": reason, "alarm": True}
+    verdict = health["verdict"]
+    return {**found, "servers": servers, "verdict": verdict, "health": health, "degraded": alarms}
+
+
+def _health(api: Api) -> dict[str, Any] | None:
+    """Return the cluster's health; None if the server or its leader is too old to give it."""
+    try:
+        health = api.get("/api/v1/cluster/health")
+    except OlderServer:
+        return None
+    return None if health["is_leader_older"] else health
 
 
 def _show(form: Format, found: dict[str, Any]) -> None:
     output.show(form, found, [found["cluster_id"]], lambda _: _print(found))
-
-
-def degraded(found: dict[str, Any], servers: dict[str, Any], is_ready: bool) -> list[str]:
-    """List the reasons why the cluster is degraded; empty if it is healthy."""
-    workers = found["workers"]
-    reasons = [f"{workers[name]} {name}" for name in ("Suspect", "Unreachable") if workers[name]]
-    if found["expiry_held"]:
-        reasons.append("expiry is held: more leases came due at once than is plausible")
-    if servers["items"] and servers["leader"] is None:
-        reasons.append(_NO_LEADER)
-    if found.get("other_leaders"):
-        leaders = sorted([servers["leader"], *found["other_leaders"]])
-        listed = " and ".join(map(str, leaders))
-        reasons.append(f"the network is partitioned: nodes {listed} each lead a partition")
-    if servers.get("peer_lists"):
-        reasons.append("a change of cluster.peers is under way")
-    reasons += [f"server {each['id']} does not answer" for each in _silent(servers)]
-    if "clock" in found:
-        wrong = wrong_clocks(found["clock"])
-        reasons += [f"the clock of server {each['id']} is wrong" for each in wrong]
-    reasons += [
-        f"server {each['id']} has enrolled and is not reached at {each['raft_addr']}"
-        for each in servers.get("joining", ())
-    ]
-    if not is_ready:
-        reasons.append("the server is not ready")
-    return reasons
-
-
-def _silent(servers: dict[str, Any]) -> list[dict[str, Any]]:
-    """List servers that do not answer the leader; none without a leader."""
-    leader = servers["leader"]
-    others = [each for each in servers["items"] if leader is not None and each["id"] != leader]
-    return [each for each in others if each["silent_ms"] is None or each["silent_ms"] > _SILENT_MS]
 
 
 def _clocks(found: dict[str, Any]) -> Cell:
@@ -188,15 +156,15 @@ def _clocks(found: dict[str, Any]) -> Cell:
     return Cell(f"within {text.span(skew_ms)} of each other", "green")
 
 
-def _quorum(servers: dict[str, Any]) -> Cell:
+def _quorum(servers: dict[str, Any], down: set[int]) -> Cell:
     """Describe how many voters answer, and how many a quorum needs; or who leads without a vote."""
     voters = [each for each in servers["items"] if each["voter"]]
     if not voters:
-        return _nodes(servers)
+        return _nodes(servers, down)
     needed = len(voters) // 2 + 1
     if servers["leader"] is None:
         return Cell(f"no leader: an election needs {needed} of {len(voters)} servers", "red")
-    silent = [each for each in _silent(servers) if each["voter"]]
+    silent = [each for each in voters if each["id"] in down]
     answer = len(voters) - len(silent)
     learners = len(servers["items"]) - len(voters)
     more = f"; non-voters: {learners}" if learners else ""
@@ -206,16 +174,18 @@ def _quorum(servers: dict[str, Any]) -> Cell:
     return Cell(said, "yellow" if silent else "green")
 
 
-def _nodes(servers: dict[str, Any]) -> Cell:
+def _nodes(servers: dict[str, Any], down: set[int]) -> Cell:
     """Describe the nodes of mode `static`, as the asked one sees them."""
-    silent = [each["id"] for each in servers["items"] if each.get("refused")]
+    silent = [each["id"] for each in servers["items"] if each["id"] in down]
     answer = len(servers["items"]) - len(silent)
     said = f"{answer} of {len(servers['items'])} reachable; leader: {servers['leader']}"
     return Cell(said, "yellow" if silent else "green")
 
 
 def _print(found: dict[str, Any]) -> None:
-    servers, reasons = found["servers"], found["degraded"]
+    servers, health = found["servers"], found["health"]
+    judged = (each for each in (*servers["items"], *health["servers"]) if "verdict" in each)
+    down = {each["id"] for each in judged if each["verdict"]["health"] == "down"}
     workers, log = found["workers"], found["log"]
     by_state = ", ".join(f"{workers[name]} {name}" for name in _STATES if workers[name])
     # The leader alone knows of the sessions and heartbeats of all workers.
@@ -229,10 +199,11 @@ def _print(found: dict[str, Any]) -> None:
     )
     output.facts(
         [
-            ("health", Cell(_reasons(reasons), "yellow") if reasons else Cell("ok", "green")),
+            ("health", verdict_cell(found)),
+            *map(_finding, health["findings"]),
             ("cluster", Cell(found["cluster_id"])),
             ("server", Cell(server)),
-            *([("servers", _quorum(servers))] if servers["items"] else []),
+            *([("servers", _quorum(servers, down))] if servers["items"] else []),
             *(("peers", Cell(told, "yellow")) for told in servers.get("notes", ())),
             *([("clocks", _clocks(found))] if "clock" in found else []),
             ("workers", Cell(f"{workers['total']}{connected}")),
@@ -246,6 +217,12 @@ def _print(found: dict[str, Any]) -> None:
             ("fsync", Cell(f"p50 {_ms(log['fsync_p50_us'])}, p99 {_ms(log['fsync_p99_us'])}")),
         ]
     )
+
+
+def _finding(finding: dict[str, Any]) -> tuple[str, Cell]:
+    cell = verdict_cell(finding)
+    told = f"{finding['kind']} {finding['name'] or finding['id']}: {cell.text}"
+    return "alarm" if finding["verdict"]["alarm"] else "notice", Cell(told, cell.style)
 
 
 def _ms(microseconds: float) -> str:

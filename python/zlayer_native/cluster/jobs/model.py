@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from zlayer_native._public import public
+from zlayer_native.cluster.health import NOT_JUDGED, Verdict
 from zlayer_native.cluster.replica import of_view
 from zlayer_native.cluster.service_model import PlacementReason, reasons_of
 from zlayer_native.jobs.declaration import Job
@@ -68,6 +69,8 @@ class JobRun:
         retried: failed attempts that were tried again.
         left_ms: estimate of the milliseconds until it ends.
         message: why the run is waiting or was abandoned.
+        verdict: its health.
+        notes: how its tasks run otherwise than declared, such as a limit that is not enforced.
     """
 
     run: int
@@ -86,11 +89,14 @@ class JobRun:
     retried: int
     left_ms: int | None
     message: str | None
+    verdict: Verdict = field(default=NOT_JUDGED, compare=False, kw_only=True)
+    notes: tuple[str, ...] = field(default=(), compare=False, kw_only=True)
 
     @classmethod
     def of(cls, view: Mapping[str, Any]) -> JobRun:
         """Create an instance from the core's view of a run."""
-        return cls(**of_view(cls, view))
+        given = {**view, "verdict": Verdict.of(view), "notes": tuple(view.get("notes", ()))}
+        return cls(**of_view(cls, given))
 
 
 @public
@@ -133,6 +139,7 @@ class JobSummary:
         next_run_ms: when its schedule starts the next run.
         last_success_ms: when a run last succeeded.
         last_missed_ms: when a scheduled run was last missed.
+        verdict: its health.
     """
 
     name: str
@@ -144,6 +151,7 @@ class JobSummary:
     next_run_ms: int | None
     last_success_ms: int | None
     last_missed_ms: int | None
+    verdict: Verdict = field(default=NOT_JUDGED, compare=False, kw_only=True)
 
     @classmethod
     def of(cls, view: Mapping[str, Any]) -> JobSummary:
@@ -182,4 +190,4 @@ class JobView(JobSummary):
 
 
 def _with_run(view: Mapping[str, Any]) -> dict[str, Any]:
-    return {**view, "run": view["run"] and JobRun.of(view["run"])}
+    return {**view, "run": view["run"] and JobRun.of(view["run"]), "verdict": Verdict.of(view)}

@@ -20,6 +20,7 @@
 mod allocation;
 mod avoid;
 mod candidates;
+mod capacity;
 mod class;
 mod demand;
 mod explain;

@@ -137,6 +137,23 @@ impl Room {
         self.cpu.div_ceil(1_000)
     }
 
+    /// Number of replicas with this demand that would fit if nothing were granted here.
+    pub(super) fn places_if_empty(&self, demand: &Demand) -> u64 {
+        let times = |has: u64, wants: u64| has.checked_div(wants).unwrap_or(u64::MAX);
+        let of_devices = demand.devices.iter().map(|wanted| {
+            let count = self.devices_of(&wanted.kind).filter(|one| one.present).count() as u64;
+            match wanted.whole() {
+                0 => count.saturating_mul(times(WHOLE_DEVICE.into(), wanted.thousandths.into())),
+                whole => count / whole as u64,
+            }
+        });
+        let of_fixed_ports = demand.ports.iter().filter(|port| port.port != 0).map(|_| 1);
+        let of_amounts = times(self.cpu.into(), demand.cpu_millicores.into())
+            .min(times(self.memory, demand.memory_bytes))
+            .min(times(self.range.len() as u64, demand.range_ports() as u64));
+        of_devices.chain(of_fixed_ports).fold(of_amounts, u64::min)
+    }
+
     fn free_cpu(&self) -> u32 {
         u64::from(self.cpu).saturating_sub(self.cpu_used) as u32
     }

@@ -15,6 +15,7 @@ use crate::state::State;
 use crate::time::MonoMs;
 
 use super::cause::cause_of;
+use super::crashes::Crashes;
 use super::endpoints::Reachability;
 use super::report::{NodeReport, ReplicaState, ReplicaStatus};
 
@@ -37,6 +38,8 @@ pub struct FleetState {
     pub view: View,
     /// What is known of replicas, by fence.
     pub statuses: BTreeMap<u64, ReplicaStatus>,
+    /// Which replicas keep crashing.
+    pub crashes: Crashes,
     /// Where nodes are, and whether requests may be sent there.
     pub reachability: Reachability,
     /// Revision of the assignments that each worker has carried out, as it said last.
@@ -104,6 +107,7 @@ impl FleetState {
         self.view.successors.retain(|fence, _| fences.contains(fence));
         self.view.outcomes.retain(|fence, _| fences.contains(fence));
         self.statuses.retain(|fence, _| fences.contains(fence));
+        self.crashes.retain(|fence| fences.contains(fence));
     }
 
     /// Follow the events since the last call, as far as they are kept; return the services that they concern.
@@ -378,7 +382,12 @@ impl FleetState {
             Some(next) => self.view.successors.insert(status.fence, (next.version, next.state)),
             None => self.view.successors.remove(&status.fence),
         };
-        self.statuses.insert(status.fence, status.clone());
+        if let Some(before) = self.statuses.insert(status.fence, status.clone()) {
+            // A machine that was restarted counts from 0 again.
+            let is_anew = before.state == ReplicaState::Healthy && seen.stage == Stage::Starting;
+            let restarts = status.restarts.saturating_sub(before.restarts);
+            self.crashes.note(status.fence, restarts.max(is_anew.into()), now);
+        }
     }
 
     /// Note that a replica is to run. If it was told to stop, another leader has decided otherwise.
@@ -425,7 +434,7 @@ impl FleetState {
     }
 
     /// Whether a node holds a lease, and its worker is out of contact.
-    pub(super) fn is_silent(&self, node: NodeId) -> bool {
+    pub(crate) fn is_silent(&self, node: NodeId) -> bool {
         self.suspect.contains(&node) || self.is_unheard(node)
     }
 
@@ -486,6 +495,7 @@ impl FleetState {
             self.view.successors.remove(fence);
             self.view.outcomes.remove(fence);
             self.statuses.remove(fence);
+            self.crashes.forget(*fence);
         }
         for (_, replica) in service.replicas_among(fences) {
             if let Ok(spec) = service.spec(replica.version) {

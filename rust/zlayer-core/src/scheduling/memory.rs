@@ -1,6 +1,7 @@
 //! What the leader remembers of a service between two decisions.
 
 use crate::placement::Failures;
+use crate::record::NodeId;
 use crate::rollout::{Rollout, Wait};
 use crate::service::{NewReplica, ServiceRecord};
 use crate::time::MonoMs;
@@ -24,6 +25,8 @@ pub struct ServiceMemory {
     pub pending: usize,
     /// The runs of a job whose turn it is, each with the number of lanes that it has no room for.
     pub runs: Vec<(u64, u32)>,
+    /// What workers said of lanes that run otherwise than declared: the number of the run, the node, and the text.
+    pub remarks: Vec<(u64, NodeId, String)>,
     /// The job has lanes, or had at the last decision.
     pub(super) has_lanes: bool,
     /// What the fleet holds for the job, while a decision that starts or forgets lanes is on its way into the log.

@@ -12,6 +12,7 @@
 //! services to look at, and remembers what no entry has: since when a replica is healthy, what failed where.
 
 mod cause;
+mod crashes;
 mod decision;
 mod endpoints;
 mod fleet_state;
@@ -22,6 +23,7 @@ mod queue;
 mod report;
 mod resting;
 
+pub use crashes::Crashes;
 pub use decision::{Decision, Draft, ServiceRequest, Undecided};
 pub use endpoints::Reachability;
 pub use fleet_state::FleetState;

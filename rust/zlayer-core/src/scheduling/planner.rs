@@ -140,6 +140,7 @@ impl Planner {
         for (node, report) in reports {
             let (names, failed) = self.fleet.take_report(state, *node, report, now);
             self.touch(names);
+            self.note_remarks(state, *node, report);
             for failure in failed {
                 if let Some(service) = state.service_by_id(failure.service) {
                     self.note_failure(service, &failure, now);

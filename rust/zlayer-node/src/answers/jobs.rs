@@ -6,6 +6,7 @@ use zlayer_core::record::NodeId;
 use zlayer_core::schedule::Schedule;
 use zlayer_core::service::Spec;
 use zlayer_core::time::UnixMs;
+use zlayer_core::verdict::Verdict;
 
 use super::services::{NodeReason, ReasonCount, ShownState};
 
@@ -37,6 +38,9 @@ pub(crate) struct JobSummary {
     pub(crate) last_result: Option<RunState>,
     /// The requested run, or else the newest; null before the first run.
     pub(crate) run: Option<RunSummary>,
+    /// Its health. Absent while the leader runs a release before 0.2.0.
+    #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
+    pub(crate) verdict: Verdict,
 }
 
 /// A summary of a run. `succeeded`, `failed`, `running` and `pending` add up to `count`.
@@ -66,6 +70,12 @@ pub(crate) struct RunSummary {
     pub(crate) left_ms: Option<u64>,
     /// What the run is waiting for, or why it was abandoned.
     pub(crate) message: Option<String>,
+    /// Its health. Absent while the leader runs a release before 0.2.0.
+    #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
+    pub(crate) verdict: Verdict,
+    /// How its tasks run otherwise than declared, such as a limit that is not enforced.
+    #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
+    pub(crate) notes: Vec<String>,
 }
 
 /// A page of jobs, sorted by name.

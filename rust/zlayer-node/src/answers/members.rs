@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 use zlayer_core::record::NodeId;
 use zlayer_core::time::UnixMs;
+use zlayer_core::verdict::{Disk, Verdict};
 
 /// A member's role, as the other servers see it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -43,6 +44,12 @@ pub(crate) struct Member {
     /// In mode `static`, the node's view of the others. Omitted if it does not respond or its version is too old.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) view: Option<MemberSight>,
+    /// Its health. Absent while the leader runs a release before 0.2.0.
+    #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
+    pub(crate) verdict: Verdict,
+    /// Whether the leadership can be transferred to it.
+    #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
+    pub(crate) can_lead: bool,
 }
 
 /// A node's view of the other nodes, in mode `static`.
@@ -106,6 +113,9 @@ pub(crate) struct Transferred {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct WallClock {
     pub(crate) wall_ms: UnixMs,
+    /// The disk of its data folder; null if it can't be read.
+    #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
+    pub(crate) disk: Option<Disk>,
 }
 
 /// The servers and the CAs of the cluster that a backup was saved from.

@@ -5,6 +5,7 @@ use zlayer_core::event_record::{EventClass, EventKind, EventRecord};
 use zlayer_core::grant::Grant;
 use zlayer_core::record::{DrainRecord, Inventory, Labels, NodeId, Profile, Reason, TokenRole};
 use zlayer_core::time::UnixMs;
+use zlayer_core::verdict::Verdict;
 
 use super::page::{Page, Stale};
 
@@ -54,6 +55,9 @@ pub(crate) struct ObservedView {
     pub(crate) lease_remaining_ms: Option<u64>,
     pub(crate) last_beat_ago_ms: Option<u64>,
     pub(crate) resources: Option<ResourcesView>,
+    /// The node's health. Absent in releases before 0.2.0.
+    #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
+    pub(crate) verdict: Verdict,
 }
 
 /// A node of the cluster.

@@ -8,6 +8,7 @@ use zlayer_core::placement::ReasonKind;
 use zlayer_core::record::NodeId;
 use zlayer_core::service::{Intent, Kind, Spec};
 use zlayer_core::time::UnixMs;
+use zlayer_core::verdict::Verdict;
 
 /// Where a service's rollout is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -126,6 +127,16 @@ pub(crate) struct ServiceOverview {
     pub(crate) revision: u64,
     /// The first thing that the service is waiting for, with its deadline, and the latest error of a failed update.
     pub(crate) message: Option<String>,
+    /// Its health. Absent while the leader runs a release before 0.2.0.
+    #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
+    pub(crate) verdict: Verdict,
+    /// Version that the last update has turned back from; null if there is none.
+    #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
+    pub(crate) abandoned_version: Option<u64>,
+    /// Milliseconds until the rollout of `version` is done if nothing happens meanwhile: 0 if it is done, and null if it waits
+    /// for more than time. A stopped service is done when no replica is left.
+    #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
+    pub(crate) done_in_ms: Option<u64>,
 }
 
 /// A page of services, sorted by name.

@@ -54,6 +54,8 @@ pub enum AdminRequest {
     Barrier {},
     /// The members, as the leader sees them. Answered by a document.
     Members {},
+    /// Judge the cluster's health. Answered by a document, also without a leader.
+    Health {},
     /// Tell what the leader observes of nodes, such as heartbeats. Answered by a document, by the ids as text.
     Observed {
         /// Ids of the nodes.

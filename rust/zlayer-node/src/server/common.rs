@@ -8,6 +8,7 @@ use zlayer_core::record::NodeId;
 use zlayer_raft::{ControlLog, StateView};
 
 use super::check_clock::CheckClock;
+use super::disks::Disks;
 use crate::clock::Clock;
 use crate::cluster_clock::ClusterClock;
 use crate::options::{ServerLimits, ServerOptions};
@@ -21,6 +22,8 @@ pub(crate) struct Common {
     pub(crate) clock: Clock,
     /// The cluster's time, for stamps, tokens and certificates.
     pub(crate) cluster_clock: Arc<ClusterClock>,
+    /// The disks of this server and of the others.
+    pub(crate) disks: Arc<Disks>,
     /// When periodic checks are made.
     pub(crate) checks: CheckClock,
     pub(crate) limits: ServerLimits,
@@ -53,6 +56,7 @@ impl Common {
             node_id: options.node_id,
             clock: cluster_clock.monotonic(),
             cluster_clock,
+            disks: Arc::new(Disks::new(options.node_id, options.control_dir.clone())),
             checks: CheckClock::new(),
             limits: options.limits.clone(),
             state: log.state(),

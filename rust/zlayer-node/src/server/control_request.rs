@@ -75,6 +75,7 @@ impl ControlRequest {
             | Self::Admin(
                 AdminRequest::Barrier {}
                 | AdminRequest::Members {}
+                | AdminRequest::Health {}
                 | AdminRequest::Services(_)
                 | AdminRequest::Service(_)
                 | AdminRequest::Jobs(_)
@@ -111,6 +112,7 @@ impl ControlRequest {
                     request,
                     AdminRequest::Members {}
                         | AdminRequest::Barrier {}
+                        | AdminRequest::Health {}
                         | AdminRequest::Clock {}
                         | AdminRequest::Observed { .. }
                         | AdminRequest::RenewLocks { .. }

@@ -28,6 +28,7 @@ mod common;
 mod control;
 mod control_request;
 mod coordination;
+mod disks;
 mod dns;
 mod lead;
 mod leases;

@@ -53,7 +53,12 @@ async fn what_a_report_says_of_its_use_is_shown() {
     let (id, leaf) = cluster.enrol();
     let (_worker, mut session) = Worker::join(&cluster, &leaf).await;
     assert!(cluster.show(id)["resources"].is_null());
-    let resources = Resources { cpu_millicores: u32::MAX, memory_bytes: u64::MAX, disk_bytes: 3 };
+    let resources = Resources {
+        cpu_millicores: u32::MAX,
+        memory_bytes: u64::MAX,
+        disk_bytes: 3,
+        disk_free_bytes: 4,
+    };
     let report =
         ReportStatusRequest { resources: Some(resources), ..ReportStatusRequest::default() };
     session.ask(report).await.unwrap();

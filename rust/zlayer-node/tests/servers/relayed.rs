@@ -22,7 +22,12 @@ fn three_servers_form_and_each_serves_a_worker_that_the_leader_knows() {
         until("three beats", || session(&worker)["beats"].as_u64() >= Some(3));
         assert_eq!(session(&worker)["lapses"], 0);
         // The leader alone knows of beats, and all that a worker tells, wherever it is.
-        worker.set_resources(Resources { cpu_millicores: 7, memory_bytes: 8, disk_bytes: 9 });
+        worker.set_resources(Resources {
+            cpu_millicores: 7,
+            memory_bytes: 8,
+            disk_bytes: 9,
+            disk_free_bytes: 10,
+        });
         let shown = || crate::fleet::json(&fleet.server(leader).node_json(node).unwrap());
         until("its resources", || shown()["resources"]["memory_bytes"] == 8);
         assert_eq!(shown()["connected"], true);

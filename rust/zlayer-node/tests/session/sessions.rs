@@ -102,7 +102,8 @@ fn a_server_without_batches_gets_each_transaction_once_and_no_further_batches() 
 fn resources_arrive() {
     let (_, server, mut worker) = start();
     worker.wait_connected();
-    let used = Resources { cpu_millicores: 250, memory_bytes: 1 << 40, disk_bytes: 3 };
+    let used =
+        Resources { cpu_millicores: 250, memory_bytes: 1 << 40, disk_bytes: 3, disk_free_bytes: 4 };
     worker.session.set_resources(used);
     server.state.wait("resources", |seen| seen.reports.iter().any(|r| r.resources == Some(used)));
 }

@@ -35,6 +35,7 @@ mod world;
 
 pub use bug::ServiceBug;
 pub use failure::{ServiceFailure, ServiceSummary};
+pub use invariants::verdicts::VerdictBug;
 pub use jobs::{JobBug, JobSummary};
 pub use static_cluster::{StaticBug, StaticSummary, StaticWorld};
 pub use tight::{TightSummary, TightWorld};

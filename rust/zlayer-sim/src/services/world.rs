@@ -12,6 +12,7 @@ use super::bug::ServiceBug;
 use super::failure::{ServiceFailure, ServiceSummary};
 use super::fault;
 use super::host::{GRACE_MS, Host, LEASE_MS};
+use super::invariants::verdicts::{VerdictBug, Verdicts};
 use super::invariants::{self, CheckResult, Invariant, Moment, convergence};
 use super::jobs::specs::FINALE_MS;
 use super::jobs::{JobBug, TaskFact, Workload};
@@ -101,8 +102,17 @@ impl ServiceWorld {
 
     /// Plant a bug.
     #[must_use]
-    pub fn with_bug(self, bug: ServiceBug) -> Self {
+    pub fn with_bug(mut self, bug: ServiceBug) -> Self {
+        // A worker that misreports makes verdicts wrong too, but the bug has to be found by the promise that it breaks.
+        self.invariants.retain(|invariant| invariant.name() != Verdicts::NAME);
         Self { bug: Some(bug), ..self }
+    }
+
+    /// Plant a bug in the verdicts.
+    #[must_use]
+    pub fn with_verdict_bug(mut self, bug: VerdictBug) -> Self {
+        self.invariants.push(Box::new(Verdicts::with_bug(bug)));
+        self
     }
 
     /// Keep this number of last facts for the report of a failure.

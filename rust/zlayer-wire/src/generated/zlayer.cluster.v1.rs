@@ -184,6 +184,9 @@ pub struct Resources {
     /// Space in use on the file system of the worker's data directory, in bytes.
     #[prost(uint64, tag = "3")]
     pub disk_bytes: u64,
+    /// Space left on that file system for a process without privileges, in bytes; 1 if there is none, since 0 means unknown.
+    #[prost(uint64, tag = "4")]
+    pub disk_free_bytes: u64,
 }
 /// The answer to a heartbeat: how long the lease lasts, and when the next one is due. Set by the server.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

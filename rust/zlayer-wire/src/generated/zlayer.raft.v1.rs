@@ -112,6 +112,9 @@ pub struct SessionResources {
     /// Space in use on the file system of the worker's data directory, in bytes.
     #[prost(uint64, tag = "4")]
     pub disk_bytes: u64,
+    /// Space left on that file system, in bytes; 0 if unknown.
+    #[prost(uint64, tag = "5")]
+    pub disk_free_bytes: u64,
 }
 /// A session that ended. Set by the follower.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

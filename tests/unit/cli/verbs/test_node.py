@@ -38,9 +38,19 @@ def three_nodes(cluster: FakeCluster) -> None:
 
 def test_a_list_is_aligned_columns_in_a_pipe(zlayerd: Zlayerd) -> None:
     header, first, second, third = zlayerd("node", "ls").rows
-    assert header == ["ID", "NAME", "STATE", "REASON", "SINCE", "LAST BEAT", "TTL", "LABELS"]
+    assert header == [
+        "ID",
+        "NAME",
+        "STATE",
+        "REASON",
+        "SINCE",
+        "LAST BEAT",
+        "TTL",
+        "LABELS",
+        "HEALTH",
+    ]
     assert first[:4] == ["1000", "w00", "Ready", "session_opened"]
-    assert first[4:] == ["12s ago", "1s ago", "10s", "gpu=a100,zone=eu-1"]
+    assert first[4:] == ["12s ago", "1s ago", "10s", "gpu=a100,zone=eu-1", "ok"]
     assert second[1:4] == ["w01", "Suspect", "connection_lost"]
     assert third[1:6] == ["w02", "Unreachable", "lease_expired", "12s ago", "-"]
 

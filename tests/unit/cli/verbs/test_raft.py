@@ -28,12 +28,17 @@ def test_peers_are_listed_with_who_leads(zlayerd: Zlayerd, cluster: FakeCluster)
         server_view(4, 20, voter=False),
     ]
     rows = zlayerd("raft", "peers").rows
-    assert rows[0] == ["ID", "ROLE", "NAME", "RAFT", "API", "HEARD", "LAG", "NOTE"]
+    assert rows[0] == ["ID", "ROLE", "NAME", "RAFT", "API", "HEARD", "LAG", "HEALTH", "NOTE"]
     assert [row[:3] for row in rows[1:]] == [
         ["1", "leader", "server-1"], ["2", "voter", "server-2"], ["3", "voter", "server-3"],
         ["4", "learner", "server-4"],
     ]  # fmt: skip
-    assert rows[3][5:] == ["4s ago", "12", "server 3's data directory was lost or replaced"]
+    assert rows[3][5:] == [
+        "4s ago",
+        "12",
+        "unknown",
+        "server 3's data directory was lost or replaced",
+    ]
     assert json.loads(zlayerd("raft", "peers", "-o", "json").out) == cluster.state.servers
     assert zlayerd("raft", "peers", "-o", "name").out == "1\n2\n3\n4\n"
 

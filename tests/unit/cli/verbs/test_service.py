@@ -43,11 +43,14 @@ def _quick(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def test_a_list(zlayerd: Zlayerd, services: FakeServices) -> None:
     waits = "health of api.1, 41 s of 300 s"
-    services.add("api", phase="rolling", ready=1, pending=1, message=waits)
+    verdict = {"health": "degraded", "reason": "1 of 2 ready", "alarm": True}
+    services.add("api", phase="rolling", ready=1, pending=1, message=waits, verdict=verdict)
     header, first, second = zlayerd("service", "ls").rows
-    assert header == ["NAME", "KIND", "STATE", "READY", "PENDING", "VERSION", "WAITS FOR"]
-    assert first == ["api", "service", "rolling", "1/2", "1", "1", waits]
-    assert second == ["web", "service", "running", "2/2", "0", "1", "-"]
+    assert header == ["NAME", "KIND", "STATE", "READY", "PENDING", "VERSION", "HEALTH", "REASON"]
+    assert first == ["api", "service", "rolling", "1/2", "1", "1", "degraded", "1 of 2 ready"]
+    # As from a leader that gives no verdict.
+    assert second == ["web", "service", "running", "2/2", "0", "1", "unknown", "-"]
+    assert zlayerd("service", "ls", "-o", "wide").rows[1][-1] == waits
     assert zlayerd("service", "ls", "-o", "name").out == "api\nweb\n"
     assert zlayerd("service", "ls", "--limit", 1, "-o", "name").out == "api\n"
     assert "REVISION" in zlayerd("service", "ls", "-o", "wide").out

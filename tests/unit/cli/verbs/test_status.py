@@ -1,4 +1,7 @@
-"""`zlayerd status`, and when `--check` says that something is wrong."""
+"""`zlayerd status`, and when `--check` says that something is wrong.
+
+Unless a test sets `health`, the leader gives no verdict, so the checks for older releases apply.
+"""
 
 from __future__ import annotations
 
@@ -10,12 +13,14 @@ import yaml
 from tests.unit.cli.fake_cluster import FakeCluster
 from tests.unit.cli.fake_state import server_view
 from tests.unit.cli.running import Zlayerd
+from tests.unit.core_views import health_view
 from zlayer_native.errors import NoLeader
 
 
 def test_at_a_glance(zlayerd: Zlayerd, cluster: FakeCluster) -> None:
     cluster.state.add_node(1000, "w00")
     cluster.state.add_node(1001, "w01", "Draining")
+    cluster.state.health = health_view()
     facts = dict(zlayerd("status").rows)
     assert facts["health"] == "ok"
     assert facts["server"] == "1 (leader, term 3), version 0.1.0, up 2h5m"
@@ -25,6 +30,22 @@ def test_at_a_glance(zlayerd: Zlayerd, cluster: FakeCluster) -> None:
     assert facts["servers"] == "1 of 1 reachable, 1 needed; leader: 1"
     assert facts["commit"] == "p50 0.4ms, p99 1.2ms"
     assert facts["fsync"] == "p50 0.3ms, p99 0.9ms"
+
+
+def test_the_leaders_verdict_alone_decides(zlayerd: Zlayerd, cluster: FakeCluster) -> None:
+    cluster.state.services.add("web", ready=0)
+    cluster.state.health = health_view()
+    assert zlayerd("status", "--check").err == ""
+    verdict = {"health": "failed", "reason": "run 6: exit code 1", "alarm": True}
+    findings = [{"kind": "job", "id": None, "name": "nightly", "verdict": verdict}]
+    cluster.state.health = health_view("degraded", "job nightly failed", findings=findings)
+    done = zlayerd("status", "--check", code=3)
+    assert done.err == "degraded: job nightly failed\n"
+    assert dict(done.rows)["alarm"] == "job nightly: failed: run 6: exit code 1"
+
+
+def test_an_older_leader_is_not_called_well(zlayerd: Zlayerd) -> None:
+    assert dict(zlayerd("status", "--check").rows)["health"].startswith("unknown: a release before")
 
 
 def test_a_follower_says_what_it_does_not_know(
@@ -61,14 +82,17 @@ def test_a_quorum_at_a_glance(zlayerd: Zlayerd, cluster: FakeCluster) -> None:
     servers["leader"] = None
     done = zlayerd("status", "--check", code=3)
     assert dict(done.rows)["servers"] == "no leader: an election needs 2 of 3 servers"
-    assert done.err == "degraded: there is no leader\n"
-    assert dict(done.rows)["health"] == "there is no leader"
+    assert done.err == "down: there is no leader\n"
+    assert dict(done.rows)["health"] == "down: there is no leader"
+    assert json.loads(zlayerd("status", "-o", "json").out)["degraded"] == ["no server leads"]
 
 
 @pytest.mark.parametrize("form", ["json", "yaml"])
 def test_documents_are_the_apis_own(zlayerd: Zlayerd, cluster: FakeCluster, form: str) -> None:
     read = {"json": json.loads, "yaml": yaml.safe_load}[form]
+    health = cluster.state.health = health_view()
     whole = {**cluster.state.status(), "servers": cluster.state.servers, "degraded": []}
+    whole |= {"health": health, "verdict": health["verdict"]}
     assert read(zlayerd("status", "-o", form).out) == whole
 
 
@@ -86,7 +110,7 @@ def test_check_exits_3_for_a_node_that_is_not_well(
     done = zlayerd("status", "--check", "-o", "json", code=3)
     assert done.err == f"degraded: 1 {state}\n"
     assert json.loads(done.out)["workers"][state] == 1
-    assert dict(zlayerd("status").rows)["health"] == f"1 {state}"
+    assert dict(zlayerd("status").rows)["health"] == f"degraded: 1 {state}"
 
 
 def test_check_exits_3_while_expiry_is_held(zlayerd: Zlayerd, cluster: FakeCluster) -> None:
@@ -168,4 +192,6 @@ def test_wait_lasts_until_the_leader_answers(
         return ask(request)
 
     monkeypatch.setattr(cluster.state.services, "ask", refuse_at_first)
+    cluster.state.health = health_view()
     assert dict(zlayerd("status", "--wait", "60s").rows)["health"] == "ok"
+    assert not refusals

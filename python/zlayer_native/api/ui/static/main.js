@@ -1,7 +1,7 @@
 // Starts the dashboard: signs in, follows the cluster, and shows the page that the URL names.
 
 import { secret, signIn } from "./lib/api.js";
-import { capital } from "./lib/format.js";
+import { capital, sum } from "./lib/format.js";
 import { fleet, isPaused, lost, startLive, summary } from "./lib/live.js";
 import { useResource } from "./lib/resource.js";
 import { link, replace, route } from "./lib/route.js";
@@ -20,7 +20,7 @@ import { ServicesPage } from "./pages/services.js";
 import { SignInPage } from "./pages/sign_in.js";
 import { Actions, caller } from "./parts/action.js";
 import { Heading, Notice } from "./parts/basics.js";
-import { Banners, Footer, TopBar, troubles } from "./parts/frame.js";
+import { Banners, Footer, TopBar } from "./parts/frame.js";
 
 /** The list and the page of one item, by the path's first part. */
 const PAGES = new Map([
@@ -42,10 +42,11 @@ function Page({ path, query }) {
     <${Notice} tone="bad" title=${String(error)}>If the servers were upgraded, reload the page.<//>`;
 }
 
-/** Return the tab's title, with the number of problems. A hidden tab gets no updates, so it has none. */
+/** Return the tab's title, with the number of alarms. A hidden tab gets no updates, so it has none. */
 function title(path) {
-  const { nodes, services } = summary.value ? troubles(summary.value) : {};
-  const mark = lost.value ? "(offline) " : nodes + services > 0 ? `(${nodes + services}) ` : "";
+  const health = summary.value?.health;
+  const alarms = Math.max(sum(Object.values(health?.alarm_counts ?? {})), health?.verdict.alarm ? 1 : 0);
+  const mark = lost.value ? "(offline) " : alarms > 0 ? `(${alarms}) ` : "";
   return `${document.hidden ? "" : mark}${path[1] ?? capital(path[0] ?? "overview")} · zlayer`;
 }
 

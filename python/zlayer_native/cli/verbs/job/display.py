@@ -8,6 +8,7 @@ from typing import Any
 
 from zlayer_native.cli import output
 from zlayer_native.cli.output import Cell, Format
+from zlayer_native.cli.output.health import health_cell, reason_cell, verdict_cell
 from zlayer_native.cli.output.listing import Listing
 from zlayer_native.cli.verbs.service.display import draw_node_reasons, draw_notes, draw_reasons
 from zlayer_native.jobs import runs
@@ -47,7 +48,8 @@ def _job_row(job: Mapping[str, Any], wide: bool) -> list[Cell]:
     cells = _run_cells(run) if run else [Cell(None)] * len(_RUN_HEADERS)
     if job["removing"] or not run:
         cells[1] = _state("removing" if job["removing"] else "scheduled")
-    cells += [Cell(text.until(job["next_run_ms"])), Cell(run and run["message"])]
+    detail = reason_cell(job, run and run["message"])
+    cells += [Cell(text.until(job["next_run_ms"])), health_cell(job), detail]
     more = (schedule and _schedule_text(schedule), job["priority"], job["version"])
     return [Cell(job["name"]), *cells, *map(Cell, more * wide)]
 
@@ -57,7 +59,7 @@ def _schedule_text(schedule: Mapping[str, Any]) -> str:
 
 
 JOBS = Listing(
-    headers=("NAME", *_RUN_HEADERS, "NEXT RUN", "DETAIL"),
+    headers=("NAME", *_RUN_HEADERS, "NEXT RUN", "HEALTH", "DETAIL"),
     wide_headers=("SCHEDULE", "PRIORITY", "VERSION"),
     row=_job_row,
     name="name",
@@ -65,12 +67,14 @@ JOBS = Listing(
     gives_way=("TOOK", "RUN", "STARTED", "RUNNING"),
 )
 RUNS = Listing(
-    headers=(*_RUN_HEADERS, "BY", "DETAIL"),
+    headers=(*_RUN_HEADERS, "BY", "HEALTH", "DETAIL"),
     wide_headers=("RETRIED", "VERSION"),
     row=lambda run, wide: [
         *_run_cells(run),
         Cell("schedule" if run["scheduled_ms"] else run["by"]),
-        *(Cell(run[key]) for key in ("message", *("retried", "version") * wide)),
+        health_cell(run),
+        reason_cell(run, run["message"]),
+        *(Cell(run[key]) for key in ("retried", "version") * wide),
     ],
     name="run",
     empty="no runs",
@@ -116,6 +120,10 @@ def draw_run(job: Mapping[str, Any], wide: bool) -> None:
     if job["nodes"] or job["reasons"]:
         output.plain_line()
         (draw_node_reasons if job["nodes"] else draw_reasons)(job["nodes"] or job["reasons"])
+    for told in (run or {}).get("notes", ()):
+        output.note(f"{name}: {told}")
+    if "verdict" in job and job["verdict"]["alarm"]:
+        output.note(f"{name}: {verdict_cell(job).text}")
     if job["schedule"]:
         at, rule = text.local_time(job["next_run_ms"]), _schedule_text(job["schedule"])
         output.note(f"{name}: next run at {at}, by the schedule {rule}")

@@ -49,6 +49,7 @@ def wait_for_end(api: Api, name: str, run: int | None, timeout: float) -> dict[s
     """
     reader, deadline = PatientReader(api), time.monotonic() + timeout
     revision = wait_ms = 0
+    noted: set[str] = set()
     with _progress(name) as show:
         while True:
             query = given(run=run, after_revision=revision, wait_ms=wait_ms, max_lanes=0)
@@ -57,6 +58,9 @@ def wait_for_end(api: Api, name: str, run: int | None, timeout: float) -> dict[s
                 if job["run"] is None:
                     hint = f"`zlayerd job trigger {name} --wait` starts one"
                     raise ApiError(f"{name} has not run yet", code="no_run", hint=hint)
+                for told in set(job["run"].get("notes", ())) - noted:
+                    noted.add(told)
+                    output.note(f"{name}: {told}")
                 if runs.has_ended(job["run"]):
                     return job
                 run, revision = job["run"]["run"], job["revision"]

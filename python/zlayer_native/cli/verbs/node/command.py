@@ -12,6 +12,7 @@ from zlayer_native.api_client.connection import Remote
 from zlayer_native.api_client.node_lookup import cluster_time_ms, list_nodes
 from zlayer_native.cli import compat, options, output
 from zlayer_native.cli.output import Cell, Format, watching
+from zlayer_native.cli.output.health import health_cell, verdict_cell
 from zlayer_native.cli.output.listing import Listing
 from zlayer_native.cli.verbs.node.choice import (
     NodeChoice,
@@ -71,6 +72,14 @@ def _drain(drain: dict[str, Any]) -> str:
     return f"{told}: {drain['reason']}" if drain["reason"] else told
 
 
+def _cause(node: dict[str, Any]) -> str:
+    """Say why a node is in its state; or why it is an alarm, where the state does not show that."""
+    verdict = node.get("verdict")
+    if verdict and verdict["alarm"] and node["state"] in ("Ready", "Draining"):
+        return str(verdict["reason"])
+    return _drain(node["drain"]) if node["drain"] else str(node["reason"])
+
+
 def _since_ms(node: dict[str, Any]) -> int:
     """Return when a node entered the state that is shown; its `since_ms` ignores drains."""
     drain = node["drain"] if node["state"] == "Draining" else None
@@ -82,11 +91,12 @@ def _row(node: dict[str, Any], wide: bool) -> list[Cell]:
         Cell(node["id"]),
         Cell(node["name"]),
         _state(node),
-        Cell(_drain(node["drain"]) if node["drain"] else node["reason"]),
+        Cell(_cause(node)),
         Cell(text.since(_since_ms(node))),
         Cell(text.ago(node["last_beat_ago_ms"])),
         Cell(text.span(node["ttl_ms"])),
         Cell(text.labels(node["labels"])),
+        health_cell(node),
     ]
     if wide:
         row += [
@@ -101,12 +111,12 @@ def _row(node: dict[str, Any], wide: bool) -> list[Cell]:
 
 
 _NODES = Listing(
-    headers=("ID", "NAME", "STATE", "REASON", "SINCE", "LAST BEAT", "TTL", "LABELS"),
+    headers=("ID", "NAME", "STATE", "REASON", "SINCE", "LAST BEAT", "TTL", "LABELS", "HEALTH"),
     wide_headers=("ADDRESS", "NEXT BEAT", "LEASE LEFT", "CERTIFICATE", "VERSION", "TOKEN"),
     row=_row,
     name="id",
     empty="no nodes",
-    gives_way=("TTL", "LAST BEAT", "LABELS", "REASON", "SINCE"),
+    gives_way=("TTL", "LAST BEAT", "LABELS", "REASON", "SINCE", "HEALTH"),
 )
 
 
@@ -156,6 +166,7 @@ def _print(found: dict[str, Any], now_ms: float) -> None:
             ("id", Cell(found["id"])),
             ("name", Cell(found["name"])),
             ("role", Cell(found["role"])),
+            ("health", verdict_cell(found)),
             ("state", _state(found)),
             ("reason", Cell(_reason(found, now_ms))),
             ("since", _moment(_since_ms(found))),

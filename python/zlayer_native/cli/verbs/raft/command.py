@@ -13,6 +13,7 @@ from zlayer_native.cli import options, output, suggestions
 from zlayer_native.cli.connection_options import DefaultTimeout
 from zlayer_native.cli.output import Cell, Format, watching
 from zlayer_native.cli.output.confirm import check_can_ask, confirm
+from zlayer_native.cli.output.health import health_cell, reason_cell
 from zlayer_native.cli.verbs.raft.feature_level import app as feature_level
 from zlayer_native.cli.verbs.raft.snapshot import app as snapshot
 from zlayer_native.cli.verbs.raft.stopped_server import StoppedServer
@@ -78,7 +79,7 @@ def _print(seen: dict[str, Any]) -> None:
         )
 
 
-_HEADERS = ("ID", "ROLE", "NAME", "RAFT", "API", "HEARD", "LAG", "NOTE")
+_HEADERS = ("ID", "ROLE", "NAME", "RAFT", "API", "HEARD", "LAG", "HEALTH", "NOTE")
 
 
 def _old_role(item: dict[str, Any]) -> str:
@@ -96,7 +97,8 @@ def _row(item: dict[str, Any], leader: int | None) -> list[Cell]:
         Cell(item["api_addr"]),
         Cell("-" if item["id"] == leader else text.ago(item.get("silent_ms"))),
         Cell(item.get("lag")),
-        Cell(item.get("refused") or ""),
+        health_cell(item),
+        Cell(reason_cell(item, item.get("refused")).value or ""),
     ]
 
 

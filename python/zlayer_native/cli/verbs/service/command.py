@@ -11,6 +11,7 @@ import typer
 from zlayer_native.api_client.connection import Remote
 from zlayer_native.cli import options, output
 from zlayer_native.cli.output import Cell, Format, watching
+from zlayer_native.cli.output.health import verdict_cell
 from zlayer_native.cli.verbs.service import display as service_output
 from zlayer_native.cli.verbs.service.change import (
     pause,
@@ -92,6 +93,7 @@ def _print(found: dict[str, Any]) -> None:
         spec = {**spec, "exec": shlex.join(spec["exec"])}
     output.facts(
         [
+            ("health", verdict_cell(found)),
             ("state", service_output.state(found)),
             ("ready", Cell(f"{found['ready']} of {found['wanted']}, {found['pending']} pending")),
             ("rollout", Cell(found["phase"])),

@@ -7,6 +7,7 @@ from typing import Any
 
 from zlayer_native.cli import output
 from zlayer_native.cli.output import Cell, Format
+from zlayer_native.cli.output.health import health_cell, reason_cell, verdict_cell
 from zlayer_native.cli.output.listing import Listing
 from zlayer_native.process import text
 
@@ -25,7 +26,7 @@ _STYLES = {
 
 
 def state(service: Mapping[str, Any]) -> Cell:
-    """Make the cell of a service's state: one word for its intent, phase and readiness."""
+    """Make the cell of a service's state: its intent or phase, which scripts read. No verdict."""
     if service["intent"] == "remove":
         word = "removing"
     elif service["intent"] == "stop":
@@ -53,18 +54,20 @@ def _row(service: Mapping[str, Any], wide: bool) -> list[Cell]:
         Cell(f"{service['ready']}/{service['wanted']}"),
         Cell(service["pending"]),
         Cell(service["version"]),
-        Cell(service["message"]),
+        health_cell(service),
+        reason_cell(service, service["message"]),
     ]
-    return cells + [Cell(service[key]) for key in ("running", "phase", "revision")] * wide
+    more = ("running", "phase", "revision", "message")
+    return cells + [Cell(service[key]) for key in more] * wide
 
 
 SERVICES = Listing(
-    headers=("NAME", "KIND", "STATE", "READY", "PENDING", "VERSION", "WAITS FOR"),
-    wide_headers=("RUNNING", "PHASE", "REVISION"),
+    headers=("NAME", "KIND", "STATE", "READY", "PENDING", "VERSION", "HEALTH", "REASON"),
+    wide_headers=("RUNNING", "PHASE", "REVISION", "WAITS FOR"),
     row=_row,
     name="name",
     empty="no services; declare one with `zlayerd service apply -f FILE`",
-    gives_way=("KIND", "VERSION", "PENDING"),
+    gives_way=("KIND", "VERSION", "PENDING", "STATE"),
 )
 
 
@@ -119,6 +122,8 @@ def replicas(form: Format, service: Mapping[str, Any]) -> None:
 
 def _draw_replicas(service: Mapping[str, Any], wide: bool) -> None:
     _REPLICAS.draw(service["replicas"], wide)
+    if "verdict" in service and service["verdict"]["health"] != "ok":
+        output.note(f"{service['name']}: {verdict_cell(service).text}")
     for awaited in service["waits"]:
         output.note(f"waiting for {awaited}")
     if service["pending"]:

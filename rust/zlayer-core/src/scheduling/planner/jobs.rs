@@ -3,17 +3,22 @@
 use super::{Planner, memories};
 use crate::placement::Failures;
 use crate::reconcile::{Reservations, Surroundings, reconcile_job};
+use crate::record::NodeId;
 use crate::scheduling::decision::{Decision, ServiceRequest};
 use crate::scheduling::fleet_state::FleetState;
 use crate::scheduling::memory::{ServiceMemory, Unsettled};
 use crate::scheduling::next_look::{LOOK_MS, ROOM_LOOK_MS};
 use crate::scheduling::queue::reserve;
+use crate::scheduling::report::{NodeReport, ReplicaState};
 use crate::service::ServiceRecord;
 use crate::state::State;
 use crate::time::{MonoMs, UnixMs};
 
 /// Longest time between two looks at a job that waits for a time of day, milliseconds. Chosen: the clock may be set meanwhile.
 const CALENDAR_LOOK_MS: u64 = 60_000;
+
+/// Remarks that are kept of a job. Chosen: one for each of the runs that are kept by default.
+const REMARKS_MAX: usize = 10;
 
 impl Planner {
     /// Tell the cluster's time, which schedules and back-offs go by.
@@ -35,6 +40,23 @@ impl Planner {
     pub(super) fn next_expiry(&self) -> Option<MonoMs> {
         let (now, time) = self.time;
         self.resting.next().map(|at| now.plus(at.0.saturating_sub(time.0).min(CALENDAR_LOOK_MS)))
+    }
+
+    /// Keep what a worker says of its healthy lanes, such as a limit that is not enforced: a lane may be gone before anybody looks.
+    pub(super) fn note_remarks(&mut self, state: &State, node: NodeId, report: &NodeReport) {
+        let healthy = report.replicas.iter().filter(|one| one.state == ReplicaState::Healthy);
+        for status in healthy.filter(|one| !one.detail.is_empty()) {
+            let mut items = state.assignments(node).into_iter().flat_map(|all| all.items());
+            let Some(item) = items.find(|item| item.fence == status.fence) else { continue };
+            let (Some(lane), Some(job)) = (&item.lane, state.service_by_id(item.service)) else {
+                continue;
+            };
+            let remarks = &mut self.services.entry(job.name.clone()).or_default().remarks;
+            if !remarks.iter().any(|(run, _, text)| *run == lane.run && *text == status.detail) {
+                remarks.push((lane.run, node, status.detail.clone()));
+                remarks.drain(..remarks.len().saturating_sub(REMARKS_MAX));
+            }
+        }
     }
 
     /// Decide for whom room is kept, and have those looked at that it concerns.

@@ -7,11 +7,11 @@ use zlayer_core::command::{Command, HeldLock, Outcome};
 use zlayer_core::record::ServerRecord;
 use zlayer_raft::{ControlLog, MembershipError, ProposeError, Replicated, backup};
 
-use super::members::{addresses, document, local_document, transfer_to_any};
+use super::members::{addresses, document, joining, local_document, transfer_to_any};
 use super::state::Admin;
-use super::views;
+use super::{health, views};
 use crate::answers::coordination::LocksRenewed;
-use crate::answers::members::{JoiningServer, Transferred, WallClock};
+use crate::answers::members::{Transferred, WallClock};
 use crate::clock::Clock;
 use crate::options::MemberOptions;
 use crate::requests::{AdminError, AdminRequest, AdminResponse};
@@ -31,8 +31,10 @@ pub(crate) async fn handle_admin_request(
         }
         AdminRequest::Snapshot { path } => return save_backup(log, path).await,
         AdminRequest::Clock {} => {
-            return Ok(AdminResponse::document(&WallClock { wall_ms: Clock::unix() }));
+            let disk = admin.common.disks.of(admin.common.node_id);
+            return Ok(AdminResponse::document(&WallClock { wall_ms: Clock::unix(), disk }));
         }
+        AdminRequest::Health {} => return health::judge(admin, replicated.map(Arc::as_ref)).await,
         AdminRequest::Observed { ids } => {
             return Ok(AdminResponse::document(&views::observed(admin, &ids)));
         }
@@ -89,13 +91,14 @@ pub(crate) async fn handle_admin_request(
         AdminRequest::Members {} => {
             replicated.confirm_leader().await?;
             let mut members = document(admin, replicated);
-            members.joining = Some(joining(log, replicated));
+            members.joining = Some(joining(admin, replicated));
             return Ok(AdminResponse::document(&members));
         }
         AdminRequest::Barrier {}
         | AdminRequest::Artifact(_)
         | AdminRequest::Artifacts {}
         | AdminRequest::Clock {}
+        | AdminRequest::Health {}
         | AdminRequest::Snapshot { .. }
         | AdminRequest::Observed { .. }
         | AdminRequest::RenewLocks { .. }
@@ -111,19 +114,6 @@ pub(crate) async fn handle_admin_request(
     }
     .await?;
     Ok(Outcome::Done.into())
-}
-
-/// The servers that have enrolled and are no members: nobody has reached them yet.
-fn joining(log: &Arc<dyn ControlLog>, replicated: &Replicated) -> Vec<JoiningServer> {
-    let members = replicated.members().peers;
-    log.state().with_state(|state| {
-        let servers = state.servers().filter(|server| {
-            !server.removed && server.certificate.is_some() && !members.contains_key(&server.id)
-        });
-        servers
-            .map(|server| JoiningServer { id: server.id, raft_addr: server.raft_addr.clone() })
-            .collect()
-    })
 }
 
 /// Renew locks on the leader; answered once a quorum has confirmed the leader.

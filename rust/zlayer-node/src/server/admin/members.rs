@@ -5,10 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::timeout;
+use zlayer_core::verdict::{Contact, ServerFacts, Verdict};
 use zlayer_raft::{ControlLog, LogHealth, MembershipError, PeerHealth, Replicated, Role};
 
 use super::state::Admin;
-use crate::answers::members::{Member, MemberRole, MembersView};
+use crate::answers::members::{JoiningServer, Member, MemberRole, MembersView};
 use crate::options::MemberOptions;
 
 /// Time between two tries to form the cluster. Chosen: the other servers start within seconds.
@@ -129,13 +130,63 @@ pub(crate) fn local_document(admin: &Admin) -> MembersView {
             silent_ms,
             refused,
             view: cluster.sight_of(id, leader),
+            verdict: Verdict::ok(),
+            can_lead: false,
         }
+        .judged(admin, true)
     };
     let items: Vec<_> =
         cluster.options.peers.iter().map(|peer| item(peer.id, &peer.api_addr)).collect();
     let peer_lists = cluster.lists.view();
     let is_changing = peer_lists.is_some();
     MembersView { items, is_changing, peer_lists, leader: Some(leader), term: 0, joining: None }
+}
+
+impl Member {
+    /// Return what its verdict goes by. `is_observed`: this server is the one that hears of the others.
+    pub(super) fn facts(&self, admin: &Admin, is_observed: bool) -> ServerFacts {
+        let contact = match (&self.refused, self.silent_ms) {
+            _ if !is_observed => Contact::NoLeader,
+            _ if self.id == admin.common.node_id => Contact::Heard(0),
+            (Some(why), _) => Contact::Refused(why.clone()),
+            (None, silent_ms) => silent_ms.map_or(Contact::Never, Contact::Heard),
+        };
+        let (name, lag) = (self.name.clone(), self.lag.unwrap_or(0));
+        ServerFacts { name, is_voter: self.voter, contact, lag, ..local_facts(admin, self.id) }
+    }
+
+    fn judged(self, admin: &Admin, is_observed: bool) -> Self {
+        let facts = self.facts(admin, is_observed);
+        let can_lead = facts.can_lead() && self.role != MemberRole::Leader;
+        Self { verdict: facts.verdict(), can_lead, ..self }
+    }
+}
+
+/// What every server knows of a server, as if that were the only one.
+pub(super) fn local_facts(admin: &Admin, id: u64) -> ServerFacts {
+    ServerFacts {
+        id,
+        name: String::new(),
+        is_voter: true,
+        contact: Contact::Heard(0),
+        lag: 0,
+        is_clock_wrong: admin.common.cluster_clock.is_wrong(id),
+        is_log_full: id == admin.common.node_id && admin.common.log.health().is_full,
+        disk: admin.common.disks.of(id),
+    }
+}
+
+/// The servers that have enrolled and are no members: nobody has reached them yet.
+pub(super) fn joining(admin: &Admin, replicated: &Replicated) -> Vec<JoiningServer> {
+    let members = replicated.members().peers;
+    admin.common.state.with_state(|state| {
+        let servers = state.servers().filter(|server| {
+            !server.removed && server.certificate.is_some() && !members.contains_key(&server.id)
+        });
+        servers
+            .map(|server| JoiningServer { id: server.id, raft_addr: server.raft_addr.clone() })
+            .collect()
+    })
 }
 
 /// A member's role, as the other servers see it.
@@ -176,7 +227,10 @@ pub(crate) fn document(admin: &Admin, replicated: &Replicated) -> MembersView {
                 silent_ms: seen.and_then(|seen| seen.silent_ms),
                 refused: seen.and_then(|seen| seen.refused.clone()),
                 view: None,
+                verdict: Verdict::ok(),
+                can_lead: false,
             }
+            .judged(admin, health.role == Role::Leader)
         })
         .collect();
     MembersView {

@@ -3,6 +3,7 @@
 pub(super) mod api_token_views;
 pub(super) mod ca_views;
 pub(super) mod handler;
+pub(super) mod health;
 pub(super) mod members;
 pub(super) mod secret_views;
 pub(super) mod state;

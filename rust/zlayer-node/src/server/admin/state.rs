@@ -2,6 +2,11 @@
 
 use std::sync::Arc;
 
+use tokio::sync::Mutex;
+use zlayer_core::time::MonoMs;
+use zlayer_raft::LeaderId;
+
+use crate::requests::AdminResponse;
 use crate::server::artifacts::state::Artifacts;
 use crate::server::common::Common;
 use crate::server::services::state::Services;
@@ -9,6 +14,7 @@ use crate::server::session::state::Sessions;
 use crate::server::static_cluster::cluster::StaticCluster;
 
 /// The parts of a server that requests and views work with.
+#[derive(Clone)]
 pub(crate) struct Admin {
     pub(crate) common: Common,
     pub(crate) sessions: Arc<Sessions>,
@@ -16,6 +22,8 @@ pub(crate) struct Admin {
     pub(crate) artifacts: Arc<Artifacts>,
     /// The other nodes of a cluster without a vote; `None` in any other.
     pub(crate) static_cluster: Option<Arc<StaticCluster>>,
+    /// The last verdict on the cluster, with the leadership that gave it and the time until which it is used again.
+    pub(crate) last_health: Arc<Mutex<Option<(LeaderId, MonoMs, AdminResponse)>>>,
 }
 
 impl Admin {
@@ -26,6 +34,7 @@ impl Admin {
             services: Arc::clone(services),
             artifacts: Arc::clone(artifacts),
             static_cluster: services.static_cluster.clone(),
+            last_health: Arc::default(),
         }
     }
 }

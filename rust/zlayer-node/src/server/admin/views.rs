@@ -10,6 +10,7 @@ use zlayer_core::record::{FIRST_WORKER_ID, Liveness, NodeId, NodeRecord, TokenRo
 use zlayer_core::service::Kind;
 use zlayer_core::state::{ClassCount, EventsQuery, State};
 use zlayer_core::time::MonoMs;
+use zlayer_core::verdict::{self, Disk};
 use zlayer_raft::{CommitStages, LogHealth, Role};
 
 use super::state::Admin;
@@ -52,19 +53,31 @@ impl NodesQuery {
     }
 }
 
-fn observed_view(admin: &Admin, now: MonoMs, id: NodeId, recorded_ttl_ms: u64) -> ObservedView {
+/// What this server knows of a node beyond its record and its replicas.
+pub(super) fn sight(admin: &Admin, id: NodeId) -> verdict::NodeFacts {
+    let engine = &admin.sessions.leases.engine;
+    let reported = admin.sessions.registry.observed(id).resources;
+    let reported = reported.filter(|resources| resources.disk_free_bytes > 0);
+    let disk =
+        reported.map(|it| Disk { used_bytes: it.disk_bytes, free_bytes: it.disk_free_bytes });
+    verdict::NodeFacts {
+        connected: engine.is_leader().then(|| engine.view(id).is_some_and(|node| node.connected)),
+        disk: disk.or_else(|| admin.common.disks.of(id)),
+        replicas: 0,
+    }
+}
+
+fn observed_view(admin: &Admin, now: MonoMs, record: &NodeRecord, replicas: usize) -> ObservedView {
+    let (id, recorded_ttl_ms) = (record.id, record.ttl_ms);
+    let facts = verdict::NodeFacts { replicas, ..sight(admin, id) };
     let known = admin.sessions.leases.engine.view(id);
     let observed = admin.sessions.registry.observed(id);
     let relayed =
         || known.and_then(|node| node.session).and_then(|id| admin.sessions.remote.address(id));
     let address = observed.address.or_else(relayed);
     ObservedView {
-        connected: admin
-            .sessions
-            .leases
-            .engine
-            .is_leader()
-            .then(|| known.is_some_and(|node| node.connected)),
+        connected: facts.connected,
+        verdict: facts.verdict(record),
         address: address.map(|address| address.to_string()),
         ttl_ms: known.map(|node| node.ttl_ms).filter(|ttl| *ttl != 0).unwrap_or(recorded_ttl_ms),
         next_beat_in_ms: known.and_then(|node| node.next_beat).map(|at| at.since(now)),
@@ -79,7 +92,7 @@ fn observed_view(admin: &Admin, now: MonoMs, id: NodeId, recorded_ttl_ms: u64) -
 }
 
 fn node_view(admin: &Admin, now: MonoMs, (record, replicas, pinned): NodeFacts) -> NodeView {
-    let observed = observed_view(admin, now, record.id, record.ttl_ms);
+    let observed = observed_view(admin, now, &record, replicas);
     let source = || observed.address.as_ref()?.parse::<std::net::SocketAddr>().ok();
     let source = || source().map(|address| address.ip().to_canonical().to_string());
     NodeView {
@@ -110,13 +123,14 @@ fn node_view(admin: &Admin, now: MonoMs, (record, replicas, pinned): NodeFacts) 
 
 /// What this server observes of some nodes, by their ids as text; those that are no members are left out.
 pub(super) fn observed(admin: &Admin, ids: &[NodeId]) -> BTreeMap<String, ObservedView> {
-    let members: Vec<(NodeId, u64)> = admin.common.state.with_state(|state| {
-        ids.iter().filter_map(|id| state.node(*id)).map(|node| (node.id, node.ttl_ms)).collect()
+    let members: Vec<(NodeRecord, usize)> = admin.common.state.with_state(|state| {
+        let members = ids.iter().filter_map(|id| state.node(*id));
+        members.map(|node| (node.clone(), replicas_on(state, node.id))).collect()
     });
     let now = admin.common.clock.now();
     members
         .into_iter()
-        .map(|(id, ttl_ms)| (id.to_string(), observed_view(admin, now, id, ttl_ms)))
+        .map(|(node, replicas)| (node.id.to_string(), observed_view(admin, now, &node, replicas)))
         .collect()
 }
 

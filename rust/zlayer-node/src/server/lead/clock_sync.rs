@@ -1,4 +1,5 @@
-//! Asks the other servers for their wall clocks, over the round trip of a request, on every server.
+//! Asks the other servers for their wall clocks, over the round trip of a request, on every server. The answers have their
+//! disks too.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -67,6 +68,7 @@ impl ClockSync {
             && let Some(wall_ms) = document["wall_ms"].as_u64()
         {
             self.common.cluster_clock.note(id, UnixMs(wall_ms), sent, received);
+            self.common.disks.note(id, serde_json::from_value(document["disk"].clone()).ok());
         }
     }
 }

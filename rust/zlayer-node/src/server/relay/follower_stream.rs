@@ -184,6 +184,7 @@ impl FollowerStream {
                     cpu_millicores: reported.cpu_millicores,
                     memory_bytes: reported.memory_bytes,
                     disk_bytes: reported.disk_bytes,
+                    disk_free_bytes: reported.disk_free_bytes,
                 };
                 self.sessions.registry.note_resources(*node, &resources);
             }

@@ -21,6 +21,7 @@ use super::static_requests;
 use crate::options::MemberOptions;
 use crate::peers::PeerTransport;
 use crate::requests::{AdminError, AdminRequest, AdminResponse};
+use crate::server::admin::health;
 use crate::server::admin::state::Admin;
 use crate::server::control_request::{ANNOUNCE_LIMIT, ControlRequest, decode_answer};
 
@@ -85,6 +86,14 @@ impl Forwarder {
         {
             return Ok(answer);
         }
+        if matches!(request, ControlRequest::Admin(AdminRequest::Health {})) {
+            return health::ask(&self.admin, Box::pin(self.route(request))).await;
+        }
+        self.route(request).await
+    }
+
+    /// Bring a request to the server that carries it out.
+    async fn route(&self, request: ControlRequest) -> Result<AdminResponse, AdminError> {
         if let Some(cluster) = &self.admin.static_cluster {
             return static_requests::submit(cluster, &self.admin, request).await;
         }
@@ -234,6 +243,7 @@ impl Forwarder {
             ControlRequest::Admin(
                 AdminRequest::Barrier {}
                     | AdminRequest::Members {}
+                    | AdminRequest::Health {}
                     | AdminRequest::Observed { .. }
                     | AdminRequest::RenewLocks { .. }
                     | AdminRequest::Services(_)

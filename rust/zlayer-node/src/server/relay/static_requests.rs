@@ -168,6 +168,7 @@ fn needs_leader(request: &ControlRequest) -> bool {
         ControlRequest::Admin(request) => matches!(
             request,
             AdminRequest::ChangeService(_)
+                | AdminRequest::Health {}
                 | AdminRequest::Services(_)
                 | AdminRequest::Service(_)
                 | AdminRequest::Jobs(_)

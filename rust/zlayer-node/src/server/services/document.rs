@@ -9,6 +9,7 @@ use zlayer_core::rollout::{Order, Phase, Stage};
 use zlayer_core::scheduling::{Decision, FleetState, ReplicaState, ServiceMemory};
 use zlayer_core::service::{Intent, Kind, ReplicaRecord, ServiceRecord, Spec};
 use zlayer_core::time::MonoMs;
+use zlayer_core::verdict::Verdict;
 
 use super::table::{Item, ReplicaSummary, ServiceItems, ServiceSummary};
 use crate::answers::services::{
@@ -104,11 +105,15 @@ fn lack_of_room(fleet: &FleetState, decision: &Decision, spec: &Spec) -> Option<
     ))
 }
 
+/// The verdict on a service, and the time until its rollout is done.
+pub(super) type Judged = (Verdict, Option<u64>);
+
 /// One service in a line.
 pub(super) fn summary(
     fleet: &FleetState,
     service: &ServiceRecord,
     memory: &ServiceMemory,
+    (verdict, done_in_ms): Judged,
     now: MonoMs,
 ) -> ServiceOverview {
     let version = service.rollout.target();
@@ -134,6 +139,9 @@ pub(super) fn summary(
         rollback_to: service.rollout.former(),
         revision: service.revision,
         message,
+        verdict,
+        abandoned_version: service.rollout.goes_back.then_some(service.rollout.to),
+        done_in_ms,
     }
 }
 
@@ -187,7 +195,7 @@ pub(super) fn items(
 }
 
 /// What keeps a service from being as it was declared.
-fn message(
+pub(super) fn message(
     fleet: &FleetState,
     service: &ServiceRecord,
     memory: &ServiceMemory,
@@ -237,6 +245,7 @@ pub(super) fn service(
     fleet: &FleetState,
     service: &ServiceRecord,
     memory: &ServiceMemory,
+    judged: Judged,
     why: bool,
     names: &BTreeMap<NodeId, String>,
     now: MonoMs,
@@ -272,7 +281,7 @@ pub(super) fn service(
         text: reason.to_string(),
     });
     let details = ServiceDetails {
-        summary: summary(fleet, service, memory, now),
+        summary: summary(fleet, service, memory, judged, now),
         versions: versions.collect(),
         replicas: replicas.collect(),
         former: former.collect(),
@@ -355,7 +364,7 @@ pub(super) fn state_of(fleet: &FleetState, replica: &ReplicaRecord) -> ShownStat
     }
 }
 
-fn explain(
+pub(super) fn explain(
     fleet: &FleetState,
     service: &ServiceRecord,
     spec: &Spec,

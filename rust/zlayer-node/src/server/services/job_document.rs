@@ -10,6 +10,7 @@ use zlayer_core::scheduling::{Decision, Planner, ServiceMemory};
 use zlayer_core::service::{Intent, ServiceRecord, ServiceVerb};
 use zlayer_core::state::State;
 use zlayer_core::time::{MonoMs, UnixMs};
+use zlayer_core::verdict::{JobFacts, RunFacts, Verdict};
 
 use super::document::{counts, state_of};
 use crate::answers::jobs::{
@@ -24,6 +25,12 @@ const RANGES_MAX: usize = 100;
 
 /// Most letters of the overview of a run's tasks.
 const STRIP_MAX: u32 = 500;
+
+/// Say why a run waits or has given up, or else how most of its failed tasks ended.
+fn detail(run: &RunRecord, message: Option<String>) -> Option<String> {
+    let most = run.failures.iter().max_by_key(|group| group.tasks.count());
+    message.or_else(|| most.map(|group| group.first.end.to_string()))
+}
 
 /// A job, with what the leader knows of it.
 pub(super) struct JobDocument<'a> {
@@ -50,7 +57,9 @@ impl<'a> JobDocument<'a> {
         let (service, job, spec) = (self.service, self.job, self.service.job_spec()?);
         let number = run.unwrap_or(job.last_run);
         let last_ended = job.runs.values().rfind(|run| run.ended_ms.is_some());
+        let run = job.runs.get(&number).map(|run| self.run(number, run));
         Some(JobSummary {
+            verdict: self.verdict(run.as_ref())?,
             name: service.name.clone(),
             revision: service.revision,
             version: service.rollout.target(),
@@ -66,8 +75,19 @@ impl<'a> JobDocument<'a> {
             last_missed_ms: job.last_missed_ms,
             last_success_ms: job.last_success_ms,
             last_result: last_ended.map(|run| run.state()),
-            run: job.runs.get(&number).map(|run| self.run(number, run)),
+            run,
         })
+    }
+
+    /// The verdict on the job, with the details of the run that it is about. `shown` is a run that is described already.
+    pub(super) fn verdict(&self, shown: Option<&RunSummary>) -> Option<Verdict> {
+        let (verdict, about) = JobFacts::of(self.planner, self.service, self.now)?.verdict();
+        let detail = about.and_then(|number| {
+            let run = self.job.runs.get(&number)?;
+            let shown = shown.filter(|shown| shown.run == number).map(|it| it.message.clone());
+            detail(run, shown.unwrap_or_else(|| self.run(number, run).message))
+        });
+        Some(verdict.with_detail(detail))
     }
 
     /// The job with one run in full.
@@ -165,6 +185,14 @@ impl<'a> JobDocument<'a> {
         let left = run.count.saturating_sub(run.succeeded + failed);
         let is_estimated = running > 0 && run.gang.is_none() && run.halt.is_none();
         let rounds = |mean: u64| mean.saturating_mul(left.div_ceil(running).into()) / 1_000;
+        let message = self.message(number, run, running).or_else(|| {
+            let nodes = self.service.lanes_of(number).map(|(_, one, _)| one.grant.node);
+            let traced = run.traces.iter().filter(|_| failed > 0).map(|trace| trace.node);
+            self.gang_warning(nodes.chain(traced))
+        });
+        let verdict = RunFacts::of(self.planner, self.service, number, run).verdict();
+        let remarks = self.memory.into_iter().flat_map(|memory| &memory.remarks);
+        let notes = remarks.filter(|(of, ..)| *of == number);
         RunSummary {
             run: number,
             version: run.version,
@@ -181,11 +209,9 @@ impl<'a> JobDocument<'a> {
             pending: left.saturating_sub(running),
             retried: run.retried,
             left_ms: run.mean_micros().filter(|_| is_estimated).map(rounds),
-            message: self.message(number, run, running).or_else(|| {
-                let nodes = self.service.lanes_of(number).map(|(_, one, _)| one.grant.node);
-                let traced = run.traces.iter().filter(|_| failed > 0).map(|trace| trace.node);
-                self.gang_warning(nodes.chain(traced))
-            }),
+            verdict: verdict.with_detail(detail(run, message.clone())),
+            notes: notes.map(|(_, node, text)| format!("on node {node}: {text}")).collect(),
+            message,
         }
     }
 

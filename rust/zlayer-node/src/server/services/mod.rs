@@ -16,3 +16,4 @@ mod quota;
 pub(super) mod scheduler;
 pub(super) mod state;
 pub(super) mod table;
+mod verdicts;

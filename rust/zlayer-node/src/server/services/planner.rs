@@ -9,12 +9,14 @@ use zlayer_core::scheduling::{
 };
 use zlayer_core::service::ServiceRecord;
 use zlayer_core::time::MonoMs;
+use zlayer_core::verdict::{ClusterFacts, ClusterHealth, Survey};
 use zlayer_raft::{LeaderId, StateView};
 
 use super::document;
 use super::job_document::JobDocument;
 use super::quota::ServiceQuota;
 use super::table::ServiceItems;
+use super::verdicts::Judge;
 use crate::answers::jobs::{JobView, JobsPage};
 use crate::answers::services::{ServiceChanged, ServiceView, ServicesPage};
 use crate::cluster_clock::ClusterClock;
@@ -215,9 +217,10 @@ impl SharedPlanner {
         });
         let unknown = ServiceMemory::default();
         self.with(state, leader, now, |planner| {
+            let judge = Judge::new(planner, state, now);
             let items = services.iter().map(|service| {
                 let memory = planner.memory(&service.name).unwrap_or(&unknown);
-                document::summary(planner.fleet(), service, memory, now)
+                document::summary(planner.fleet(), service, memory, judge.service(service), now)
             });
             ServicesPage { items: items.collect(), revision }
         })
@@ -247,7 +250,22 @@ impl SharedPlanner {
         let unknown = ServiceMemory::default();
         self.with(state, leader, now, |planner| {
             let memory = planner.memory(&service.name).unwrap_or(&unknown);
-            document::service(planner.fleet(), &service, memory, query.why, &names, now)
+            let judged = Judge::new(planner, state, now).service(&service);
+            document::service(planner.fleet(), &service, memory, judged, query.why, &names, now)
+        })
+    }
+
+    /// Add all services and jobs to a survey, and finish it.
+    pub(crate) fn health(
+        &self,
+        state: &StateView,
+        leader: LeaderId,
+        now: MonoMs,
+        survey: Survey,
+        facts: &ClusterFacts,
+    ) -> ClusterHealth {
+        self.with(state, leader, now, |planner| {
+            Judge::new(planner, state, now).cluster(survey, facts)
         })
     }
 

@@ -139,7 +139,7 @@ pub(crate) fn leader(services: &Services) -> Option<LeaderId> {
     own.filter(|_| leads && services.sessions.leases.engine.is_leader())
 }
 
-pub(super) fn leader_or_error(services: &Services) -> Result<LeaderId, AdminError> {
+pub(crate) fn leader_or_error(services: &Services) -> Result<LeaderId, AdminError> {
     leader(services).ok_or_else(|| ProposeError::NoLeader.into())
 }
 

@@ -356,6 +356,7 @@ pub(crate) struct LastResources {
     cpu_millicores: AtomicU32,
     memory_bytes: AtomicU64,
     disk_bytes: AtomicU64,
+    disk_free_bytes: AtomicU64,
 }
 
 impl LastResources {
@@ -364,6 +365,7 @@ impl LastResources {
         self.cpu_millicores.store(resources.cpu_millicores, Ordering::Relaxed);
         self.memory_bytes.store(resources.memory_bytes, Ordering::Relaxed);
         self.disk_bytes.store(resources.disk_bytes, Ordering::Relaxed);
+        self.disk_free_bytes.store(resources.disk_free_bytes, Ordering::Relaxed);
         self.reported.store(true, Ordering::Relaxed);
     }
 
@@ -373,6 +375,7 @@ impl LastResources {
             cpu_millicores: self.cpu_millicores.load(Ordering::Relaxed),
             memory_bytes: self.memory_bytes.load(Ordering::Relaxed),
             disk_bytes: self.disk_bytes.load(Ordering::Relaxed),
+            disk_free_bytes: self.disk_free_bytes.load(Ordering::Relaxed),
         })
     }
 }

@@ -105,6 +105,7 @@ fn reported(session: SessionId, resources: &Resources) -> SessionResources {
         cpu_millicores: resources.cpu_millicores,
         memory_bytes: resources.memory_bytes,
         disk_bytes: resources.disk_bytes,
+        disk_free_bytes: resources.disk_free_bytes,
     }
 }
 

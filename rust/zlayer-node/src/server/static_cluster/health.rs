@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 use zlayer_core::feature_level::{FeatureLevel, MAX, MIN};
 use zlayer_core::record::{Inventory, NodeId};
 use zlayer_core::state::State;
+use zlayer_core::verdict::Disk;
 
 use super::cluster::StaticCluster;
 use super::peer_lists::{IdRuns, runs_of};
@@ -55,6 +56,9 @@ pub(crate) struct HealthDocument {
     /// Ids of the nodes that did not answer its last probe, for people; none before level 4.
     #[serde(default)]
     pub(super) misses: Option<IdRuns>,
+    /// The disk of its data folder; none before level 5.
+    #[serde(default)]
+    pub(super) disk: Option<Disk>,
 }
 
 impl HealthDocument {
@@ -81,6 +85,7 @@ impl HealthDocument {
             feature_level: Some(MAX),
             secret_hash: cluster.secrets.hash_of(cluster.node_id),
             misses: Some(runs_of(&cluster.misses())),
+            disk: common.disks.of(cluster.node_id),
         }
     }
 

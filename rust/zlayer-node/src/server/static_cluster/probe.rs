@@ -128,6 +128,7 @@ impl PeerProbe {
         let checked = match checked {
             Ok((health, incarnation)) => {
                 self.sessions.common.cluster_clock.note(id, UnixMs(health.wall_ms), sent, received);
+                self.sessions.common.disks.note(id, health.disk);
                 self.cluster.secrets.note(id, &health.secret_hash);
                 let list =
                     self.cluster.lists.compare(&health.peers_hash, health.peer_ids.as_deref());

@@ -9,6 +9,7 @@ mod one_owner;
 mod one_run;
 mod reasons;
 mod room;
+pub(super) mod verdicts;
 mod wanted;
 
 pub(super) use invariant::{CheckResult, Invariant, Moment};
@@ -24,6 +25,7 @@ pub(super) fn all() -> Vec<Box<dyn Invariant>> {
         Box::new(wanted::Wanted),
         Box::new(reasons::Reasons),
         Box::new(convergence::Convergence),
+        Box::new(verdicts::Verdicts::default()),
     ]
 }
 

@@ -523,22 +523,26 @@ class Resources(_message.Message):
     CPU_MILLICORES_FIELD_NUMBER: _builtins.int
     MEMORY_BYTES_FIELD_NUMBER: _builtins.int
     DISK_BYTES_FIELD_NUMBER: _builtins.int
+    DISK_FREE_BYTES_FIELD_NUMBER: _builtins.int
     cpu_millicores: _builtins.int
     """CPU time in use, in thousandths of one logical core."""
     memory_bytes: _builtins.int
     """Memory in use, in bytes."""
     disk_bytes: _builtins.int
     """Space in use on the file system of the worker's data directory, in bytes."""
+    disk_free_bytes: _builtins.int
+    """Space left on that file system for a process without privileges, in bytes; 1 if there is none, since 0 means unknown."""
     def __init__(
         self,
         *,
         cpu_millicores: _builtins.int = ...,
         memory_bytes: _builtins.int = ...,
         disk_bytes: _builtins.int = ...,
+        disk_free_bytes: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cpu_millicores", b"cpu_millicores", "disk_bytes", b"disk_bytes", "memory_bytes", b"memory_bytes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cpu_millicores", b"cpu_millicores", "disk_bytes", b"disk_bytes", "disk_free_bytes", b"disk_free_bytes", "memory_bytes", b"memory_bytes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

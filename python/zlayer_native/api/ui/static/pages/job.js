@@ -7,7 +7,7 @@ import { jobsChanged, useResource } from "../lib/resource.js";
 import { go, link, linkWith, whole } from "../lib/route.js";
 import { html, useMemo } from "../lib/view.js";
 import { ActionButton } from "../parts/action.js";
-import { Bar, Card, Count, Heading, Loaded, Notice, SameInCli, Sentence, State, Tabs, Tile, When, nodeLink, toneOf } from "../parts/basics.js";
+import { Bar, Card, Count, Heading, Health, Loaded, Notice, Reason, SameInCli, Sentence, State, Tabs, Tile, When, nodeLink, toneOf, verdictOf } from "../parts/basics.js";
 import { Cells } from "../parts/cells.js";
 import { Log } from "../parts/log.js";
 import { PAGE_ROWS, Search, Table } from "../parts/table.js";
@@ -122,6 +122,17 @@ function Figures({ job: { run, schedule, next_run_ms, totals } }) {
   </div>`;
 }
 
+/** What is to be said of the run that is shown, and of the job if that is something else. */
+function Notices({ job }) {
+  const [own, ofRun] = [verdictOf(job), job.run?.verdict];
+  const tone = ({ health }) => (health === "ok" ? "warn" : toneOf(health));
+  const isOfRun = ofRun?.reason && own.reason === `run ${job.run.run}: ${ofRun.reason}`;
+  return html`
+    ${own.reason && html`<${Notice} tone=${tone(own)}>${own.health !== "ok" && html`<${Health} health=${own.health} /> `}<${Reason} of=${job} /><//>`}
+    ${ofRun?.reason && !isOfRun && html`<${Notice} tone=${tone(ofRun)}><${Sentence} text=${`run ${job.run.run}: ${ofRun.reason}`} /><//>`}
+    ${job.run?.notes?.map((text) => html`<${Notice} tone="warn"><${Sentence} text=${text} /><//>`)}`;
+}
+
 export function JobPage({ name, query }) {
   const tab = TABS.has(query.tab) ? query.tab : "tasks";
   const run = whole(query.run);
@@ -134,7 +145,7 @@ export function JobPage({ name, query }) {
     <//>
     <${Loaded} resource=${resource}>${() => html`
       <${Figures} job=${job} />
-      ${job.run?.message && html`<${Notice} tone=${job.run.state === "failed" ? "bad" : "warn"}><${Sentence} text=${job.run.message} /><//>`}
+      <${Notices} job=${job} />
       <${Tabs} label="Views of ${name}" tabs=${tabs} chosen=${tab} keep=${{ run }} />
       <${TABS.get(tab)[1]} job=${job} query=${query} />`}
     <//>`;

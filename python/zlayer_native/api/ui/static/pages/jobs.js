@@ -5,7 +5,7 @@ import { now } from "../lib/live.js";
 import { jobsChanged, sorting, useResource } from "../lib/resource.js";
 import { link } from "../lib/route.js";
 import { html } from "../lib/view.js";
-import { Card, Heading, Loaded, Meter, SameInCli, Sentence, State, When } from "../parts/basics.js";
+import { Card, Heading, Health, Loaded, Meter, Reason, SameInCli, State, When, verdictOf } from "../parts/basics.js";
 import { Filters, PAGE_ROWS, Pager, Search, Table, pageOffset } from "../parts/table.js";
 
 const STATES = ["running", "queued", "scheduled", "succeeded", "failed", "cancelling", "cancelled"];
@@ -25,12 +25,13 @@ export function runTime({ started_ms, ended_ms }) {
 
 const COLUMNS = [
   { name: "Name", sort: "name", isName: true, cell: ({ name }) => html`<a href=${link(["jobs", name])}>${name}</a>` },
+  { name: "Health", cell: (job) => html`<${Health} health=${verdictOf(job).health} />` },
   { name: "Newest run", sort: "state", cell: ({ state }) => html`<${State} state=${state} />` },
   { name: "Tasks done", cell: ({ run }) => (run ? html`<${Progress} run=${run} />` : "–") },
   { name: "Started", kind: "muted wide", cell: ({ run }) => html`<${When} ms=${run?.started_ms} />` },
   { name: "Took", kind: "number muted wide", cell: ({ run }) => runTime(run ?? {}) },
   { name: "Next run", kind: "muted wide", cell: ({ next_run_ms }) => html`<${When} ms=${next_run_ms} />` },
-  { name: "Status", kind: "text", cell: ({ run, removing }) => (removing ? "Being removed" : run?.message && html`<${Sentence} text=${run.message} />`) },
+  { name: "Status", kind: "text", cell: (job) => html`<${Reason} of=${job} />` },
 ];
 
 export function JobsPage({ query: { q, state, sort = "state" } }) {

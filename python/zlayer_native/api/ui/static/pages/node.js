@@ -6,7 +6,7 @@ import { nodesChanged, servicesChanged, useResource } from "../lib/resource.js";
 import { link } from "../lib/route.js";
 import { html } from "../lib/view.js";
 import { ActionButton } from "../parts/action.js";
-import { Card, Facts, Heading, Loaded, Notice, SameInCli, State, When, serviceLink, toneOf } from "../parts/basics.js";
+import { Card, Facts, Heading, Loaded, Notice, SameInCli, State, When, serviceLink, toneOf, verdictOf } from "../parts/basics.js";
 import { EventTable, useEvents } from "../parts/events.js";
 import { NodeState } from "../parts/fleet.js";
 import { PAGE_ROWS, Pager, Table, pageOffset } from "../parts/table.js";
@@ -27,7 +27,7 @@ const REPLICA_COLUMNS = [
 function Note({ node }) {
   const note = nodeNote(node);
   const pinned = node.draining ? (node.pinned_services ?? []) : [];
-  return note && html`<${Notice} tone=${node.state === "Ready" ? "busy" : toneOf(node.state)}>
+  return note && html`<${Notice} tone=${verdictOf(node).alarm ? toneOf(verdictOf(node).health) : "busy"}>
     ${note}
     ${node.drain?.by && html` Started by ${node.drain.by}, <${When} ms=${node.drain.since_ms} />.`}
     ${node.state === "Suspect" && node.lease_remaining_ms != null && ` Its lease ends in ${duration(node.lease_remaining_ms)}.`}

@@ -1,12 +1,12 @@
 // All nodes: the map of the fleet, and a table of one page.
 
-import { bytes, capital, command, counted, duration, number, sum, words } from "../lib/format.js";
+import { bytes, capital, command, duration, number, sum } from "../lib/format.js";
 import { fleet } from "../lib/live.js";
 import { nodesChanged, sorting, useResource } from "../lib/resource.js";
 import { link } from "../lib/route.js";
 import { html, useState } from "../lib/view.js";
 import { ActionButton, canOperate } from "../parts/action.js";
-import { Card, Heading, Loaded, Meter, SameInCli, State, When, nodeLink } from "../parts/basics.js";
+import { Card, Heading, Health, Loaded, Meter, SameInCli, State, When, nodeLink, verdictOf } from "../parts/basics.js";
 import { FleetMap, NoNodes, NodeState } from "../parts/fleet.js";
 import { Filters, PAGE_ROWS, Pager, Search, Table, pageOffset } from "../parts/table.js";
 import { nodeActions } from "./node_actions.js";
@@ -14,12 +14,10 @@ import { nodeActions } from "./node_actions.js";
 const STATES = ["Ready", "Suspect", "Unreachable", "Draining", "Left"];
 const LABELS_SHOWN = 2;
 
-/** Say why a node is not simply ready; "" if it is. */
+/** Return the reason of a node's health, and that of its drain; "" if there is none. */
 export function nodeNote(node) {
-  if (node.state === "Ready") return node.cordoned ? "Cordoned: it gets no new replicas." : "";
-  if (node.state !== "Draining") return `${capital([words(node.reason), node.detail].filter(Boolean).join(": "))}.`;
-  const progress = node.replicas ? `${counted(node.replicas, "replica")} left to move.` : "Drained.";
-  return node.drain?.reason ? `${progress} Reason: ${node.drain.reason}.` : progress;
+  const { reason } = verdictOf(node);
+  return [reason && `${capital(reason)}.`, node.drain?.reason && `Reason: ${node.drain.reason}.`].filter(Boolean).join(" ");
 }
 
 /** When a node entered the state that is shown; its `since_ms` ignores drains. */
@@ -47,7 +45,8 @@ export const memoryUse = ({ resources, profile }) =>
 
 const COLUMNS = [
   { name: "Name", sort: "name", isName: true, cell: (node) => nodeLink(node.id, node.name) },
-  { name: "State", sort: "state", cell: (node) => html`<span title=${nodeNote(node)}><${NodeState} node=${node} /></span>` },
+  { name: "State", sort: "state", cell: (node) => html`<${NodeState} node=${node} />` },
+  { name: "Health", cell: (node) => html`<span title=${nodeNote(node)}><${Health} health=${verdictOf(node).health} /></span>` },
   { name: "Since", sort: "since", kind: "muted wide", cell: (node) => html`<${When} ms=${stateSince(node)} />` },
   { name: "Heartbeat", kind: "muted wide", cell: (node) => (node.last_beat_ago_ms == null ? "–" : `${duration(node.last_beat_ago_ms)} ago`) },
   { name: "Replicas", sort: "replicas", kind: "number", cell: (node) => number(node.replicas) },

@@ -1,43 +1,33 @@
 // The servers: who leads, who lags, and in mode static who sees whom.
 
 import { request } from "../lib/api.js";
-import { bytes, capital, command, counted, duration, micros, number } from "../lib/format.js";
+import { bytes, capital, command, counted, micros, number } from "../lib/format.js";
 import { summary } from "../lib/live.js";
 import { useResource } from "../lib/resource.js";
 import { html, useMemo, useRef } from "../lib/view.js";
 import { ActionButton, canOperate } from "../parts/action.js";
-import { Card, Heading, Loaded, Notice, SameInCli, Sentence, State, Tile } from "../parts/basics.js";
+import { Card, Heading, Health, Loaded, Notice, Reason, SameInCli, Sentence, State, Tile, verdictOf } from "../parts/basics.js";
 import { Chart } from "../parts/chart.js";
 import { Table } from "../parts/table.js";
 
-/** Milliseconds without an answer to the leader after which a server is shown as silent. */
-const SILENT_MS = 3000;
-
-const isSilent = ({ silent_ms, refused }) => Boolean(refused) || silent_ms > SILENT_MS;
-
-/** Return `{total, answering, missing, note}` of the servers; `answering` is null without a leader. */
-export function quorum({ status, servers: { total, voters }, mode }, members = status.peers) {
-  if (status.leader === null) return { total, answering: null, missing: 0, note: "No leader" };
-  if (mode === "static") {
-    // They are the nodes, and are reported as missing there.
-    const answering = status.workers.Ready + status.workers.Draining;
-    return { total, answering, missing: 0, note: `Node ${status.leader} is the leader (static mode)` };
-  }
-  const silent = members.filter((member) => member.id !== status.leader && isSilent(member));
-  const spare = voters - silent.filter((member) => member.voter).length - (Math.floor(voters / 2) + 1);
-  const note = `Server ${status.leader} is the leader; ${spare > 0 ? `can lose ${spare}` : "can't lose any"}`;
-  return { total, answering: total - silent.length, missing: silent.length, note };
+/** Return `{total, answering, note}` of the servers; `answering` is null unless the leader has said it. */
+export function quorum({ status, servers: { total }, mode, health }) {
+  const answering = health?.servers_answering ?? null;
+  if (status.leader === null) return { total, answering: null, note: "No leader" };
+  if (mode === "static") return { total, answering, note: `Node ${status.leader} is the leader (static mode)` };
+  const spare = health?.can_lose == null ? "" : health.can_lose > 0 ? `; can lose\u00a0${health.can_lose}` : "; can't lose any";
+  return { total, answering, note: `Server ${status.leader} is the leader${spare}` };
 }
 
-/** Return the resource of the servers as the leader sees them, fetched again when the leadership changes. */
-export function useMembers(isWanted = true) {
+/** Return the resource of the servers as the leader sees them, fetched again when the leadership or their health changes. */
+function useMembers() {
   const seen = useRef();
-  function changed({ summary: { status, servers }, nodes_changed }) {
+  function changed({ summary: { status, servers, health }, nodes_changed }) {
     const before = seen.current;
-    seen.current = JSON.stringify([status.leader, status.term, status.other_leaders, servers, status.peers.map(isSilent)]);
+    seen.current = JSON.stringify([status.leader, status.term, status.other_leaders, servers, health?.servers]);
     return before !== seen.current || (nodes_changed && summary.value.mode === "static");
   }
-  return useResource(isWanted ? "raft/peers" : null, { changed });
+  return useResource("raft/peers", { changed });
 }
 
 const nameOf = ({ id, name }) => name || `server ${id}`;
@@ -50,26 +40,19 @@ const transfer = (member) => ({
   run: async () => `Server ${(await request("raft/leader", { method: "POST", body: { to: member.id } })).leader} is now the leader.`,
 });
 
-function contact(member, leader) {
-  if (member.refused) return html`<${State} tone="bad">Refuses the leader<//> ${member.refused}`;
-  if (isSilent(member)) return html`<${State} tone="bad">Silent for ${duration(member.silent_ms)}<//>`;
-  return member.id === leader || member.silent_ms != null ? html`<${State} tone="ok">Answers<//>` : html`<${State} tone="idle">Unknown<//>`;
-}
-
-function Members({ members: { items, leader }, status, isStatic }) {
+function Members({ members: { items }, status, isStatic }) {
   const skews = new Map(status.clock.servers.map(({ id, skew_ms }) => [id, skew_ms]));
-  const mayLead = (member) => leader !== null && member.voter && member.id !== leader && !isSilent(member);
   const columns = [
     { name: "Server", isName: true, cell: nameOf },
     { name: "Id", kind: "number muted wide", cell: ({ id }) => id },
     { name: "Role", cell: ({ role }) => (role === "leader" ? html`<b>Leader</b>` : capital(role)) },
-    !isStatic && { name: "Contact", cell: (member) => contact(member, leader) },
+    { name: "Health", kind: "text", cell: (member) => html`<${Health} health=${verdictOf(member).health} /> <${Reason} of=${member} />` },
     !isStatic && { name: "Entries behind", kind: "number wide", cell: ({ lag }) => number(lag) },
     !isStatic && { name: "Clock skew", kind: "number wide", cell: ({ id }) => (skews.get(id) == null ? "–" : `${number(skews.get(id))} ms`) },
     { name: "API", kind: "muted wide", cell: ({ api_addr }) => api_addr },
     !isStatic && { name: "Raft", kind: "muted wide", cell: ({ raft_addr }) => raft_addr },
     !isStatic && canOperate() && items.length > 1 &&
-      { name: "Action", kind: "tight", cell: (member) => mayLead(member) && html`<${ActionButton} action=${transfer(member)} />` },
+      { name: "Action", kind: "tight", cell: (member) => member.can_lead && html`<${ActionButton} action=${transfer(member)} />` },
   ];
   return html`<${Table} label="Servers" columns=${columns} rows=${items} rowKey=${({ id }) => id}>No servers are known.<//>`;
 }
@@ -113,7 +96,7 @@ export function ServersPage() {
   const { status, mode } = summary.value;
   const members = useMembers();
   const isStatic = mode === "static";
-  const { total, answering, note } = quorum(summary.value, members.data?.items);
+  const { total, answering, note } = quorum(summary.value);
   const { log, feature_level: level } = status;
   return html`
     <${Heading} title="Servers" />

@@ -6,14 +6,13 @@ import { serviceChanged, useResource } from "../lib/resource.js";
 import { link, linkWith, replace, whole } from "../lib/route.js";
 import { html, useEffect } from "../lib/view.js";
 import { ActionButton } from "../parts/action.js";
-import { Bar, Card, Count, Heading, Loaded, Notice, SameInCli, State, Tabs, Tile, nodeLink, serviceLink, toneOf } from "../parts/basics.js";
+import { Bar, Card, Count, Heading, Health, Loaded, Notice, Reason, SameInCli, State, Tabs, Tile, nodeLink, serviceLink, toneOf } from "../parts/basics.js";
 import { EventTable, useEvents } from "../parts/events.js";
 import { Log } from "../parts/log.js";
 import { Choice, Filters, PAGE_ROWS, Pager, Table, pageOffset } from "../parts/table.js";
 import { serviceActions } from "./service_actions.js";
 import { RolloutTab, VersionsTab, rolloutParts } from "./service_versions.js";
-import { WhyTab, failingCount, firstCause } from "./service_why.js";
-import { Health } from "./services.js";
+import { WhyTab, failingCount } from "./service_why.js";
 
 /** The most replicas whose output the API merges. */
 const LOG_REPLICAS_MAX = 100;
@@ -118,11 +117,10 @@ function Figures({ service }) {
 }
 
 function Cause({ service, tab }) {
-  const cause = service.health !== "ok" && service.health !== "stopped" && firstCause(service);
   const isStuck = service.pending > 0 || failingCount(service) > 0;
   const detail = isStuck || service.phase === "done" ? "why" : "rollout";
-  return cause && html`<${Notice} tone=${isStuck && service.health === "updating" ? "warn" : toneOf(service.health)}>
-    ${cause} ${tab !== detail && serviceLink(service.name, { tab: detail }, "Details")}
+  return !["ok", "stopped"].includes(service.health) && html`<${Notice} tone=${toneOf(service.health)}>
+    <${Reason} of=${service} />. ${tab !== detail && serviceLink(service.name, { tab: detail }, "Details")}
   <//>`;
 }
 
@@ -139,7 +137,7 @@ export function ServicePage({ name, query }) {
   useEffect(() => void (job && replace(link(["jobs", name], { tab: tab === "logs" ? tab : null }))), [job]);
   const tabs = [...TABS].map(([value, [label]]) => [value, label, value === "why" && html`<${Count} count=${service?.pending} tone="warn" />`]);
   return html`
-    <${Heading} parent="Services" title=${name} state=${service && html`<${Health} health=${service.health} />`}>
+    <${Heading} parent="Services" title=${name} state=${service && html`<${Health} kind="service" health=${service.health} />`}>
       ${service && serviceActions(service).map((action) => html`<${ActionButton} key=${action.verb} action=${action} />`)}
     <//>
     <${Loaded} resource=${resource}>${() => html`

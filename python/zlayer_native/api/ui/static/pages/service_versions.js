@@ -29,10 +29,11 @@ export function RolloutTab({ service }) {
       ${number(one.healthy)} of ${number(one.replicas)} healthy
     <//>`;
   }
-  const mayReturnTo = ({ version }) => version !== service.version && service.intent === "run";
+  const mayReturnTo = ({ version }) => version !== service.version && version !== service.abandoned_version && service.intent === "run";
   const columns = [
     { name: "Version", isName: true, cell: ({ version }) => html`
-      <a href=${linkWith({ tab: "versions", to: version })}>Version ${version}</a>${version === service.version && html` <span class="chip">wanted</span>`}` },
+      <a href=${linkWith({ tab: "versions", to: version })}>Version ${version}</a>${version === service.version && html` <span class="chip">wanted</span>`}
+      ${version === service.abandoned_version && html` <span class="chip">rolled back</span>`}` },
     { name: "Replicas", cell: replicas },
     { name: "Applied", kind: "muted wide", cell: ({ at_ms }) => html`${dateTime(at_ms)} (<${When} ms=${at_ms} />)` },
     { name: "By", kind: "muted wide", cell: ({ by }) => by },

@@ -18,22 +18,6 @@ const FAILING = ["failed", "unhealthy"];
 /** Return how many replicas fail, of all and not only of the page. */
 export const failingCount = ({ counts }) => FAILING.reduce((sum, state) => sum + (counts[state] ?? 0), 0);
 
-/** Say why replicas have no node, by the reason that most nodes give. */
-function placementCause(count, [reason]) {
-  const cause = reason ? `Top reason, on ${counted(reason.nodes, "node")}: “${reason.text}”` : "No node runs replicas";
-  return `No node for ${counted(count, "replica")}. ${cause}.`;
-}
-
-/** Return the first thing to know about a service that is not as declared; null if there is none. */
-export function firstCause({ pending, reasons, replicas, counts, message, waits, paused }) {
-  const failing = replicas.find(isFailing);
-  if (pending) return placementCause(pending, reasons);
-  if (failing) return `${failing.name} on ${failing.node_name}: ${failing.detail}.`;
-  if (paused) return "The update is paused.";
-  if (message) return `${message.startsWith(waits[0]) ? `Waiting for ${message}` : capital(message)}.`;
-  return failingCount({ counts }) ? `Not healthy: ${counted(failingCount({ counts }), "replica")}.` : null;
-}
-
 /** The reasons with the number of nodes that give each. With `hasLinks`, a reason leads to its nodes. */
 export function ReasonTable({ reasons, hasLinks = false }) {
   const total = reasons.reduce((sum, { nodes }) => sum + nodes, 0);

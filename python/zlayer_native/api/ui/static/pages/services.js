@@ -1,26 +1,18 @@
 // All services, those in trouble first.
 
-import { command, counted, number, sum } from "../lib/format.js";
+import { command, number, sum } from "../lib/format.js";
 import { servicesChanged, sorting, useResource } from "../lib/resource.js";
 import { html } from "../lib/view.js";
-import { Card, Heading, Loaded, Meter, SameInCli, Sentence, State, serviceLink } from "../parts/basics.js";
+import { Card, Heading, Health, Loaded, Meter, Reason, SameInCli, serviceLink } from "../parts/basics.js";
 import { Filters, PAGE_ROWS, Pager, Search, Table, pageOffset } from "../parts/table.js";
 
-const HEALTHS = ["ok", "updating", "degraded", "failed", "down", "stopped"];
+const HEALTHS = ["ok", "updating", "unknown", "degraded", "failed", "down", "stopped"];
 
-export const Health = ({ health }) =>
-  html`<${State} state=${health}>${{ ok: "Healthy", failed: "Update failed" }[health]}<//>`;
-
-function note({ name, pending, paused, intent, phase, message }) {
-  if (intent === "remove") return "Being removed";
-  if (pending) return html`${counted(pending, "replica")} without a node: ${serviceLink(name, { tab: "why" }, html`<u>why?</u>`)}`;
-  if (paused) return "The update is paused";
-  return message && html`<${Sentence} text=${phase === "rolling" ? `waiting for ${message}` : message} />`;
-}
+const note = (service) => html`<${Reason} of=${service} /> ${service.pending > 0 && serviceLink(service.name, { tab: "why" }, html`<u>Why?</u>`)}`;
 
 const COLUMNS = [
   { name: "Name", sort: "name", isName: true, cell: ({ name }) => serviceLink(name) },
-  { name: "Health", sort: "health", cell: ({ health }) => html`<${Health} health=${health} />` },
+  { name: "Health", sort: "health", cell: ({ health }) => html`<${Health} kind="service" health=${health} />` },
   { name: "Ready", sort: "ready", cell: (one) => html`<${Meter} parts=${[["ok", one.ready]]} total=${one.wanted}>${number(one.ready)} of ${number(one.wanted)}<//>` },
   { name: "Version", sort: "version", kind: "number wide", cell: ({ version }) => version },
   { name: "Kind", kind: "muted wide", cell: ({ kind }) => (kind === "per_node" ? "on each node" : kind) },
@@ -40,7 +32,7 @@ export function ServicesPage({ query: { q, health, sort = "health" } }) {
     <div class="row">
       <${Search} name="q" label="Filter by name" />
       <${Filters} name="health" label="Health"
-        choices=${[["", "All", all], ...healths.map((one) => [one, html`<${Health} health=${one} />`, counts?.[one]])]} />
+        choices=${[["", "All", all], ...healths.map((one) => [one, html`<${Health} kind="service" health=${one} />`, counts?.[one]])]} />
     </div>
     <${Card}><${Loaded} resource=${services}>${({ items, total, next_offset }) => html`
       <${Table} label="Services" columns=${COLUMNS} rows=${items} rowKey=${({ name }) => name} order=${sort}>

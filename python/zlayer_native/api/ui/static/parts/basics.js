@@ -19,6 +19,18 @@ export const toneOf = (state) => TONES.get(String(state).toLowerCase()) ?? "idle
 export const State = ({ state, tone = toneOf(state), children }) =>
   html`<span class="state ${tone}">${children ?? capital(words(state))}</span>`;
 
+/** The verdict on a service, job, run, node or server. A leader of a release before 0.2.0 gives none. */
+export const verdictOf = ({ verdict }) => verdict ?? { health: "unknown", reason: "no verdict from a release before 0.2.0", alarm: true };
+
+/** The core's word for a health, in its colour. */
+export function Health({ health, kind, children }) {
+  const label = { ok: "Healthy", failed: kind === "service" ? "Update failed" : null }[health];
+  return html`<span class="state ${toneOf(health)}" data-health=${health}>${children ?? label ?? capital(health)}</span>`;
+}
+
+/** The reason of a verdict; nothing if it has none. */
+export const Reason = ({ of }) => verdictOf(of).reason && html`<${Sentence} text=${verdictOf(of).reason} />`;
+
 /** A time as its distance from now; the time itself is in the tooltip. */
 export function When({ ms }) {
   if (!ms) return "–";

@@ -22,14 +22,6 @@ const KEYS = [
 
 const togglePause = () => isPaused.set(!isPaused.value);
 
-/** Return how many nodes and services need attention. */
-export function troubles({ status: { workers }, services }) {
-  return {
-    nodes: workers.Suspect + workers.Unreachable,
-    services: services ? services.down + services.failed + services.degraded : 0,
-  };
-}
-
 function Switch({ store, children }) {
   return html`<label class="check">
     <input type="checkbox" checked=${useStore(store)} onChange=${({ target }) => store.set(target.checked)} />${children}
@@ -67,14 +59,14 @@ function Connection() {
 export function TopBar() {
   const [hasSettings, setHasSettings] = useState(false);
   useEffect(() => listenToKeys({ "?": () => setHasSettings(true), p: togglePause }), []);
-  const counts = summary.value ? troubles(summary.value) : {};
+  const counts = summary.value?.health?.alarm_counts ?? {};
   const who = caller.value;
   return html`<header class="top"><div>
     <button type="button" class="skip" onClick=${() => document.querySelector("h1")?.focus()}>Skip to the content</button>
     <span class="brand"><img src="icon.svg" alt="" width="22" height="22" />zlayer</span>
     <nav class="tabs" aria-label="Pages">
       ${SECTIONS.map(({ name, path }) => html`
-        <a href=${link(path)} aria-current=${path[0] === route.value.path[0] ? "page" : undefined}>${name}<${Count} count=${counts[path[0]]} tone="bad" /></a>`)}
+        <a href=${link(path)} aria-current=${path[0] === route.value.path[0] ? "page" : undefined}>${name}<${Count} count=${counts[path[0]?.slice(0, -1)]} tone="bad" /></a>`)}
     </nav>
     <div class="tools row end">
       <${Connection} />

@@ -1,0 +1,27 @@
+"""Cells that show the core's verdicts."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from zlayer_native.cli.output import Cell
+from zlayer_native.verdicts import verdict_of, verdict_text
+
+_STYLES = {"ok": "green", "updating": "cyan", "stopped": "dim", "down": "red", "failed": "red"}
+
+
+def health_cell(judged: Mapping[str, Any]) -> Cell:
+    """Make the cell of the health of a service, job, run, node or server."""
+    health = verdict_of(judged)["health"]
+    return Cell(health, _STYLES.get(health, "yellow"))
+
+
+def verdict_cell(judged: Mapping[str, Any]) -> Cell:
+    """Make the cell of its health and the reason."""
+    return Cell(verdict_text(verdict_of(judged)), health_cell(judged).style)
+
+
+def reason_cell(judged: Mapping[str, Any], older: object = None) -> Cell:
+    """Make the cell of the reason; a release before 0.2.0 gives none, and `older` is shown."""
+    return Cell(judged["verdict"]["reason"] or None if "verdict" in judged else older)

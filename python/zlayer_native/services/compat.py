@@ -1,0 +1,26 @@
+"""When a rollout is done, for leaders of releases before 0.2.0, which do not say."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+#: Milliseconds for which a replica has to be healthy: at its first run, and after a restart.
+_FIRST_RUN_MS, _RESTARTED_MS = 2000, 10_000
+
+
+def done_in_ms(service: Mapping[str, Any]) -> int | None:
+    """Work out the field `done_in_ms` as those releases did."""
+    if service["intent"] != "run":
+        return 0 if service["intent"] == "stop" and not service["running"] else None
+    replicas = service["replicas"]
+    is_changing = service.get("moving") or any(one["state"] == "stopping" for one in replicas)
+    is_short = service["ready"] < service["wanted"] or service["pending"]
+    if service["phase"] not in ("done", "rolled_back") or is_changing or is_short:
+        return None
+    left = [
+        (_RESTARTED_MS if one["restarts"] else _FIRST_RUN_MS) - int(one["since_ms_ago"] or 0)
+        for one in replicas
+        if one["state"] == "healthy" and service["waits"]
+    ]
+    return max([0, *left])

@@ -1,0 +1,30 @@
+//! Whether work could fit at all.
+
+use std::collections::BTreeMap;
+
+use super::demand::Demand;
+use super::fleet::Fleet;
+use super::node::Availability;
+
+impl Fleet {
+    /// Whether the nodes could run this many replicas at once if all of them were ready and empty.
+    pub fn could_ever_hold(&self, demand: &Demand, wanted: u32) -> bool {
+        let limit = |max: u32| if max == 0 { u64::MAX } else { max.into() };
+        let (mut places, mut in_zone) = (0_u64, BTreeMap::<&str, u64>::new());
+        for class in self.classes.iter().filter(|class| class.key.lacks(demand).is_none()) {
+            let in_zone = in_zone.entry(class.key.zone(&demand.over)).or_default();
+            let slots = class.members.iter().map(|(_, at)| &self.slots[*at as usize]);
+            for slot in slots.filter(|slot| slot.availability != Availability::RunsNothing) {
+                let here = slot.room.places_if_empty(demand).min(wanted.into());
+                let here = here.min(limit(demand.max_per_node));
+                let here = here.min(limit(demand.max_per_zone) - *in_zone);
+                *in_zone += here;
+                places += here;
+                if places >= wanted.into() {
+                    return true;
+                }
+            }
+        }
+        wanted == 0
+    }
+}

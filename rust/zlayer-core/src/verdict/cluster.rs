@@ -1,0 +1,288 @@
+//! The health of the cluster: the sum of the verdicts of its parts.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::Serialize;
+
+use super::health::HealthState::{self, Degraded, Down, Unknown};
+use super::health::{Verdict, counted};
+use super::job::JobFacts;
+use super::node::NodeFacts;
+use super::server::ServerFacts;
+use super::service::ServiceFacts;
+use crate::record::{Liveness, NodeId, NodeRecord};
+
+/// Findings of one kind that are listed; the others are counted. Chosen: a screenful in all.
+const LISTED_MAX: usize = 5;
+
+/// What a finding is about.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "snake_case")]
+#[allow(missing_docs)] // The names say it.
+pub enum Subject {
+    Server,
+    Node,
+    Service,
+    Job,
+}
+
+/// The verdict on one part of the cluster.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct Finding {
+    /// What it is about.
+    pub kind: Subject,
+    /// Id of the node or server; null for a service or job.
+    pub id: Option<NodeId>,
+    /// Its name.
+    pub name: String,
+    /// Its health.
+    pub verdict: Verdict,
+}
+
+/// The health of the cluster, and what needs attention.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct ClusterHealth {
+    /// `ok`, `degraded`, `down` without a leader, or `unknown`.
+    pub verdict: Verdict,
+    /// The parts of the verdict's reason, in a few words each.
+    pub alarms: Vec<String>,
+    /// What is neither `ok` nor `stopped`: up to five of each kind, alarms and the worst first.
+    pub findings: Vec<Finding>,
+    /// For each kind, the number of findings that are not listed.
+    #[cfg_attr(feature = "schema", schemars(with = "BTreeMap<String, u64>"))]
+    pub omitted: BTreeMap<Subject, u64>,
+    /// For each kind, the number of alarms.
+    #[cfg_attr(feature = "schema", schemars(with = "BTreeMap<String, u64>"))]
+    pub alarm_counts: BTreeMap<Subject, u64>,
+    /// Number of nodes with each health.
+    #[cfg_attr(feature = "schema", schemars(with = "BTreeMap<String, u64>"))]
+    pub nodes: BTreeMap<HealthState, u64>,
+    /// Every server; empty unless the leader has answered.
+    pub servers: Vec<Finding>,
+    /// Number of servers that answer the leader, itself included; null unless the leader has answered.
+    pub servers_answering: Option<usize>,
+    /// Number of further voters that may fail without the loss of the quorum; null if it is unknown, or there is no vote.
+    pub can_lose: Option<usize>,
+    /// Whether a leader has given this verdict.
+    pub by_leader: bool,
+    /// Whether the leader runs a release before 0.2.0, which gives no verdicts.
+    pub is_leader_older: bool,
+}
+
+/// What is known of the cluster as a whole.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ClusterFacts {
+    /// The brake holds back the expiry of leases.
+    pub is_expiry_held: bool,
+    /// In mode `static`, all nodes that are taken for the leader, if there are several.
+    pub leaders: BTreeSet<NodeId>,
+    /// In mode `static`, the nodes have different lists of peers.
+    pub do_peers_differ: bool,
+    /// Id and address of each server that has enrolled, and has not been reached.
+    pub joining: Vec<(NodeId, String)>,
+}
+
+impl ClusterFacts {
+    fn alarms(&self) -> Vec<String> {
+        let mut alarms = Vec::new();
+        if self.is_expiry_held {
+            alarms.push("expiry is held: more leases came due at once than is plausible".into());
+        }
+        if self.leaders.len() > 1 {
+            let ids: Vec<String> = self.leaders.iter().map(u64::to_string).collect();
+            let ids = ids.join(" and ");
+            alarms.push(format!("the network is partitioned: nodes {ids} each lead a partition"));
+        }
+        if self.do_peers_differ {
+            alarms.push("a change of cluster.peers is under way".into());
+        }
+        let joining = self.joining.iter();
+        alarms.extend(
+            joining.map(|(id, at)| format!("server {id} has enrolled and is not reached at {at}")),
+        );
+        alarms
+    }
+
+    /// Judge a cluster in which this server finds no leader.
+    pub fn without_leader(&self) -> ClusterHealth {
+        self.unsurveyed(Down, "there is no leader")
+    }
+
+    /// Judge a cluster whose leader does not answer this server.
+    pub fn without_answer(&self) -> ClusterHealth {
+        self.unsurveyed(Unknown, "the leader does not answer")
+    }
+
+    /// Judge a cluster whose leader is too old to give a verdict.
+    pub fn under_older_leader(&self) -> ClusterHealth {
+        let why = "the leader runs a release before 0.2.0, which gives no verdicts";
+        ClusterHealth { is_leader_older: true, ..self.unsurveyed(Unknown, why) }
+    }
+
+    fn unsurveyed(&self, health: HealthState, why: &str) -> ClusterHealth {
+        let mut alarms = self.alarms();
+        alarms.insert(0, why.to_owned());
+        ClusterHealth::of(health, alarms)
+    }
+}
+
+impl ClusterHealth {
+    fn of(health: HealthState, alarms: Vec<String>) -> Self {
+        Self {
+            verdict: Verdict { health, reason: alarms.join(", "), alarm: !alarms.is_empty() },
+            alarms,
+            findings: Vec::new(),
+            omitted: BTreeMap::new(),
+            alarm_counts: BTreeMap::new(),
+            nodes: BTreeMap::new(),
+            servers: Vec::new(),
+            servers_answering: None,
+            can_lose: None,
+            by_leader: false,
+            is_leader_older: false,
+        }
+    }
+}
+
+/// The leader's look at every part of the cluster. Its size does not grow with the nodes, services and jobs.
+#[derive(Debug)]
+pub struct Survey {
+    /// The worst findings of each kind, each with its headline.
+    worst: BTreeMap<Subject, Vec<(Finding, String)>>,
+    /// Nodes that are alarms, by the words for their trouble.
+    node_alarms: BTreeMap<&'static str, u64>,
+    /// Some alarm is about more than a lack of knowledge.
+    is_certain: bool,
+    /// What is counted so far.
+    sums: ClusterHealth,
+}
+
+impl Survey {
+    /// Begin with the servers.
+    pub fn new(servers: &[ServerFacts]) -> Self {
+        let mut survey = Self {
+            worst: BTreeMap::new(),
+            node_alarms: BTreeMap::new(),
+            is_certain: false,
+            sums: ClusterHealth::of(HealthState::Ok, Vec::new()),
+        };
+        for server in servers {
+            let (id, name, verdict) = (Some(server.id), server.name.clone(), server.verdict());
+            survey.note(Subject::Server, (id, &name), verdict.clone(), || server.headline());
+            survey.sums.servers.push(Finding { kind: Subject::Server, id, name, verdict });
+        }
+        let count = |is_it: fn(&ServerFacts) -> bool| servers.iter().filter(|s| is_it(s)).count();
+        let voters = count(|server| server.is_voter);
+        survey.sums.servers_answering = Some(count(ServerFacts::answers));
+        survey.sums.can_lose =
+            (voters > 0).then(|| count(ServerFacts::can_lead).saturating_sub(voters / 2 + 1));
+        survey
+    }
+
+    /// Add a node.
+    pub fn node(&mut self, record: &NodeRecord, facts: &NodeFacts) {
+        let verdict = facts.verdict(record);
+        *self.sums.nodes.entry(verdict.health).or_default() += 1;
+        // A server that is a node too has one disk, and is listed once.
+        let is_same = |server: &Finding| server.id == Some(record.id) && server.verdict == verdict;
+        if verdict.alarm && self.sums.servers.iter().any(is_same) {
+            return;
+        }
+        if verdict.alarm {
+            let words = match record.liveness {
+                Liveness::Suspect => "Suspect",
+                Liveness::Unreachable => "Unreachable",
+                _ if verdict.health == Unknown => "not connected to the leader",
+                _ => "with a full disk",
+            };
+            *self.node_alarms.entry(words).or_default() += 1;
+        }
+        self.note(Subject::Node, (Some(record.id), &record.name), verdict, String::new);
+    }
+
+    /// Add a service.
+    pub fn service(&mut self, name: &str, facts: &ServiceFacts) {
+        let verdict = facts.verdict();
+        let health = verdict.health;
+        let headline = || format!("service {name} {}", facts.headline(health));
+        self.note(Subject::Service, (None, name), verdict, headline);
+    }
+
+    /// Add a job. Whoever ran a one-off command has seen how it ended.
+    pub fn job(&mut self, name: &str, facts: &JobFacts) {
+        let (verdict, _) = facts.verdict();
+        let health = verdict.health;
+        if !facts.is_temporary || health == Down {
+            let headline = || format!("job {name} {}", JobFacts::headline(health));
+            self.note(Subject::Job, (None, name), verdict, headline);
+        }
+    }
+
+    fn note(
+        &mut self,
+        kind: Subject,
+        (id, name): (Option<NodeId>, &str),
+        verdict: Verdict,
+        headline: impl FnOnce() -> String,
+    ) {
+        if verdict.health >= HealthState::Ok {
+            return;
+        }
+        if verdict.alarm {
+            *self.sums.alarm_counts.entry(kind).or_default() += 1;
+            self.is_certain |= verdict.health != Unknown;
+        }
+        let rank = |verdict: &Verdict| (!verdict.alarm, verdict.health);
+        let listed = self.worst.entry(kind).or_default();
+        let at = listed.partition_point(|(known, _)| rank(&known.verdict) <= rank(&verdict));
+        if listed.len() == LISTED_MAX {
+            *self.sums.omitted.entry(kind).or_default() += 1;
+        }
+        if at < LISTED_MAX {
+            listed.insert(at, (Finding { kind, id, name: name.to_owned(), verdict }, headline()));
+            listed.truncate(LISTED_MAX);
+        }
+    }
+
+    /// Judge the cluster.
+    pub fn finish(self, facts: &ClusterFacts) -> ClusterHealth {
+        let Self { worst, node_alarms, is_certain, sums } = self;
+        let of_nodes = node_alarms.into_iter().map(|(words, count)| match words {
+            "Suspect" | "Unreachable" => format!("{count} {words}"),
+            _ => format!("{} {words}", counted(count, "node")),
+        });
+        let of_cluster = facts.alarms();
+        let is_certain = is_certain || !of_cluster.is_empty();
+        let mut alarms: Vec<String> = of_nodes.chain(of_cluster).collect();
+        let mut findings = Vec::new();
+        for (kind, listed) in worst {
+            let command = match kind {
+                Subject::Server => Some("raft peers"),
+                Subject::Node => None,
+                Subject::Service => Some("service ls"),
+                Subject::Job => Some("job ls"),
+            };
+            let mut unnamed = sums.alarm_counts.get(&kind).copied().unwrap_or(0);
+            for (finding, headline) in listed {
+                if finding.verdict.alarm && command.is_some() {
+                    alarms.push(headline);
+                    unnamed -= 1;
+                }
+                findings.push(finding);
+            }
+            let command = command.filter(|_| unnamed > 0);
+            alarms.extend(command.map(|command| format!("{unnamed} more in `zlayerd {command}`")));
+        }
+        findings.sort_by_key(|finding| (!finding.verdict.alarm, finding.verdict.health));
+        let health = match (alarms.is_empty(), is_certain) {
+            (true, _) => HealthState::Ok,
+            (false, true) => Degraded,
+            (false, false) => Unknown,
+        };
+        let ClusterHealth { verdict, alarms, .. } = ClusterHealth::of(health, alarms);
+        ClusterHealth { verdict, alarms, findings, by_leader: true, ..sums }
+    }
+}

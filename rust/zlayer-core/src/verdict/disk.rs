@@ -1,0 +1,28 @@
+//! When a disk counts as full.
+
+use serde::{Deserialize, Serialize};
+
+/// Free space below which a disk is full, bytes. Derived: servers accept no artifacts below it.
+const FREE_MIN: u64 = 256 << 20;
+
+/// Part of a small disk, one in this many, that is enough free space. Chosen.
+const FREE_SHARE: u64 = 20;
+
+/// The file system of a data folder.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct Disk {
+    /// Bytes in use.
+    pub used_bytes: u64,
+    /// Bytes that a process without privileges can still write.
+    pub free_bytes: u64,
+}
+
+impl Disk {
+    /// Say that it is full; none if it is not.
+    pub(super) fn trouble(self) -> Option<String> {
+        let size = self.used_bytes.saturating_add(self.free_bytes);
+        (self.free_bytes < FREE_MIN.min(size / FREE_SHARE))
+            .then(|| format!("its disk is full: {} MiB free", self.free_bytes >> 20))
+    }
+}

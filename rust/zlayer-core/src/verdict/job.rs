@@ -1,0 +1,163 @@
+//! The health of a job, and of its runs.
+
+use super::health::HealthState::{Degraded, Down, Failed, Stopped, Unknown};
+use super::health::{HealthState, Verdict, counted};
+use crate::job::{JobRecord, RunRecord, RunState};
+use crate::schedule::Overlap;
+use crate::scheduling::Planner;
+use crate::service::{Intent, ServiceRecord};
+use crate::time::MonoMs;
+
+/// Lateness from which on a scheduled run is overdue, milliseconds. Chosen: far longer than an election.
+const OVERDUE_MS: u64 = 60_000;
+
+/// What the leader knows of a run.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct RunFacts {
+    /// Its number.
+    pub number: u64,
+    /// Where it is.
+    pub state: RunState,
+    /// Number of its tasks.
+    pub count: u32,
+    /// Tasks that failed for good.
+    pub failed: u32,
+    /// Tasks that run on workers which are out of contact.
+    pub unsure: u32,
+    /// The nodes would have no room for a task, or for the whole gang, even if they were empty.
+    pub never_fits: bool,
+}
+
+impl RunFacts {
+    /// Gather the facts of a run of a job.
+    pub fn of(planner: &Planner, service: &ServiceRecord, number: u64, run: &RunRecord) -> Self {
+        let (state, count, failed) = (run.state(), run.count, run.failed());
+        let mut facts = Self { number, state, count, failed, unsure: 0, never_fits: false };
+        if run.ended_ms.is_some() {
+            return facts;
+        }
+        let (fleet, mut busy) = (planner.fleet(), 0);
+        for (_, replica, _) in service.lanes_of(number).filter(|(.., lane)| !lane.tasks.is_empty())
+        {
+            let node = replica.grant.node;
+            busy += 1;
+            facts.unsure +=
+                u32::from(fleet.is_silent(node) || fleet.view.not_ready.contains(&node));
+        }
+        if let (0, Ok(spec)) = (busy, service.spec(run.version)) {
+            let is_gang = spec.job.as_ref().is_some_and(|job| job.gang);
+            let needed = if is_gang { count } else { 1 };
+            let mut waiting = planner.memory(&service.name).into_iter().flat_map(|one| &one.runs);
+            facts.never_fits = waiting.any(|(of, missing)| *of == number && *missing > 0)
+                && !fleet.fleet.could_ever_hold(&spec.demand(), needed);
+        }
+        facts
+    }
+
+    /// Judge the run. It is no alarm by itself; its job may be one.
+    pub fn verdict(&self) -> Verdict {
+        let tasks = |count: u32| counted(count.into(), "task");
+        let failures = || format!("{} of {} failed", self.failed, tasks(self.count));
+        match self.state {
+            RunState::Succeeded => Verdict::ok(),
+            RunState::Cancelled | RunState::Cancelling => {
+                Verdict::notice(Stopped, "it was cancelled")
+            }
+            RunState::Failed => Verdict::notice(Failed, failures()),
+            _ if self.never_fits => Verdict::notice(Down, "it can never fit on the present nodes"),
+            _ if self.failed > 0 => Verdict::notice(Degraded, failures()),
+            _ if self.unsure > 0 => {
+                let lost = tasks(self.unsure);
+                Verdict::notice(Unknown, format!("no contact with the worker of {lost}"))
+            }
+            RunState::Queued | RunState::Running => Verdict::ok(),
+        }
+    }
+}
+
+/// What the leader knows of a job.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "facts that do not depend on each other")]
+pub struct JobFacts {
+    /// It is being removed.
+    pub is_removing: bool,
+    /// It is a one-off command, as of `zlayerd run`.
+    pub is_temporary: bool,
+    /// It has a schedule.
+    pub is_scheduled: bool,
+    /// What is wrong with its schedule.
+    pub lapse: Option<&'static str>,
+    /// Of its unfinished runs the one in the worst health; without any, its newest run.
+    pub current: Option<RunFacts>,
+    /// The newest run that has succeeded or failed.
+    pub last: Option<RunFacts>,
+}
+
+impl JobFacts {
+    /// Gather the facts of a job; none if the service is no job.
+    pub fn of(planner: &Planner, service: &ServiceRecord, now: MonoMs) -> Option<Self> {
+        let (job, spec) = (service.job.as_ref()?, service.job_spec()?);
+        let facts = |(number, run): (u64, &RunRecord)| RunFacts::of(planner, service, number, run);
+        let newest_first = || job.runs.iter().rev().map(|(number, run)| (*number, run.as_ref()));
+        let is_result = |(_, run): &(u64, &RunRecord)| {
+            matches!(run.state(), RunState::Succeeded | RunState::Failed)
+        };
+        let worst = job.unfinished().map(facts).min_by_key(|run| run.verdict().health);
+        let lapse = spec.schedule.as_ref().and_then(|schedule| {
+            let is_overdue = |due: u64| planner.time(now).0 > due.saturating_add(OVERDUE_MS);
+            if job.next_run_ms.is_some_and(|due| is_overdue(due.0)) {
+                Some("a scheduled run is overdue")
+            } else if job.last_missed_ms > job.last_success_ms {
+                Some("a scheduled run was missed or skipped, and none has succeeded since")
+            } else {
+                (schedule.overlap == Overlap::Replace && keeps_being_cancelled(job))
+                    .then_some("its last runs were cancelled before they could finish")
+            }
+        });
+        Some(Self {
+            is_removing: service.intent == Intent::Remove,
+            is_temporary: spec.temporary,
+            is_scheduled: spec.schedule.is_some(),
+            lapse,
+            current: worst.or_else(|| newest_first().next().map(facts)),
+            last: newest_first().find(is_result).map(facts),
+        })
+    }
+
+    /// Judge the job; return also the number of the run that the reason is about.
+    pub fn verdict(&self) -> (Verdict, Option<u64>) {
+        let of_run = |run: RunFacts, alarm| {
+            let Verdict { health, reason, .. } = run.verdict();
+            let number = run.number;
+            let reason = if reason.is_empty() { reason } else { format!("run {number}: {reason}") };
+            (Verdict { health, reason, alarm }, Some(number))
+        };
+        let failed = self.last.filter(|run| self.is_scheduled && run.state == RunState::Failed);
+        match (self.current, failed, self.lapse) {
+            _ if self.is_removing => (Verdict::notice(Stopped, "it is being removed"), None),
+            (Some(run), ..) if run.verdict().health == Down => of_run(run, !self.is_temporary),
+            // Also while the next run is under way, or a job that always runs would never have failed.
+            (_, Some(run), _) => of_run(run, true),
+            (.., Some(lapse)) => (Verdict::alarm(Degraded, lapse), None),
+            (Some(run), ..) if !self.is_scheduled || run.verdict().health != Stopped => {
+                of_run(run, false)
+            }
+            _ => (Verdict::ok(), None),
+        }
+    }
+
+    /// Say in a few words, which follow its name, why it is an alarm.
+    pub(super) fn headline(health: HealthState) -> &'static str {
+        match health {
+            Down => "can never fit",
+            Failed => "failed its last run",
+            _ => "does not keep its schedule",
+        }
+    }
+}
+
+/// Whether the last two runs that have ended were cancelled.
+fn keeps_being_cancelled(job: &JobRecord) -> bool {
+    let ended = job.runs.values().rev().filter(|run| run.ended_ms.is_some());
+    ended.take(2).filter(|run| run.state() == RunState::Cancelled).count() == 2
+}

@@ -1,0 +1,24 @@
+//! The health of services, jobs, runs, nodes, servers and the cluster, each with its reason.
+//!
+//! This is the only place that decides it: the command line, the API, metrics and the dashboard show a [`Verdict`]. Each kind has a
+//! type of facts, and a function from those to the verdict. What is not known is [`HealthState::Unknown`], never healthy.
+//! `docs/health.md` has the rules for users.
+
+mod cluster;
+mod disk;
+mod health;
+mod job;
+mod node;
+mod server;
+mod service;
+
+pub use cluster::{ClusterFacts, ClusterHealth, Finding, Subject, Survey};
+pub use disk::Disk;
+pub use health::{HealthState, Verdict};
+pub use job::{JobFacts, RunFacts};
+pub use node::NodeFacts;
+pub use server::{Contact, ServerFacts};
+pub use service::{ReplicaRef, ServiceFacts};
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,58 @@
+//! The health of a node.
+
+use super::disk::Disk;
+use super::health::HealthState::{self, Degraded, Down, Stopped, Unknown, Updating};
+use super::health::{Verdict, counted};
+use crate::record::{Liveness, NodeRecord, Reason};
+
+/// What is known of a node beyond its record.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct NodeFacts {
+    /// Whether the leader has a session with it; none if the leader was not asked.
+    pub connected: Option<bool>,
+    /// Its disk; none if it has not said.
+    pub disk: Option<Disk>,
+    /// Number of replicas that are assigned to it.
+    pub replicas: usize,
+}
+
+impl NodeFacts {
+    /// Judge the node.
+    pub fn verdict(&self, record: &NodeRecord) -> Verdict {
+        let cause = || {
+            let cause = match record.reason {
+                Reason::Enrolled => "it has enrolled, but never connected",
+                Reason::NotReconnected => "it has not reconnected since the leader changed",
+                Reason::LeaseExpired => "its lease has expired",
+                _ => "connection lost",
+            };
+            let detail = if record.detail.is_empty() { "" } else { ": " };
+            format!("{cause}{detail}{}", record.detail)
+        };
+        match (record.liveness, self.connected) {
+            (Liveness::Left, _) => Verdict::notice(Stopped, "it was shut down"),
+            (Liveness::Unreachable, _) => Verdict::alarm(Down, cause()),
+            (Liveness::Suspect, _) => Verdict::alarm(Degraded, cause()),
+            (Liveness::Ready, None) => Verdict::alarm(Unknown, "no leader has given a verdict"),
+            (Liveness::Ready, Some(false)) => {
+                Verdict::alarm(Unknown, "it is not connected to the present leader")
+            }
+            (Liveness::Ready, Some(true)) => self.of_connected(record),
+        }
+    }
+
+    fn of_connected(&self, record: &NodeRecord) -> Verdict {
+        if let Some(trouble) = self.disk.and_then(Disk::trouble) {
+            Verdict::alarm(Degraded, trouble)
+        } else if record.draining && self.replicas > 0 {
+            let left = counted(self.replicas as u64, "replica");
+            Verdict::notice(Updating, format!("draining, {left} left to move"))
+        } else if record.draining {
+            Verdict::notice(Stopped, "drained")
+        } else if record.cordoned {
+            Verdict::notice(HealthState::Ok, "cordoned: it gets no new replicas")
+        } else {
+            Verdict::ok()
+        }
+    }
+}

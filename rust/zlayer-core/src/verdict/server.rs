@@ -1,0 +1,92 @@
+//! The health of a server.
+
+use super::disk::Disk;
+use super::health::HealthState::{Degraded, Down, Unknown};
+use super::health::Verdict;
+use crate::record::NodeId;
+
+/// Silence after which a server is down, milliseconds. Chosen: twenty heartbeats.
+const SILENT_MS: u64 = 2_000;
+
+/// Entries by which a server may be behind. Chosen: far more than the writes in flight under full load.
+const LAG_MAX: u64 = 10_000;
+
+/// What the leader hears of a server.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Contact {
+    /// There is no leader to ask.
+    NoLeader,
+    /// Its last answer is this old, milliseconds; 0 for the leader itself.
+    Heard(u64),
+    /// It has not answered this leader. One that runs does so within a heartbeat of the election.
+    Never,
+    /// It can't be reached, or refuses the leader, for this reason.
+    Refused(String),
+}
+
+/// What is known of a server.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ServerFacts {
+    /// Its id.
+    pub id: NodeId,
+    /// Its name; may be empty.
+    pub name: String,
+    /// Whether it votes.
+    pub is_voter: bool,
+    /// What the leader hears of it.
+    pub contact: Contact,
+    /// Entries of the log that it lacks.
+    pub lag: u64,
+    /// Its wall clock differs from the cluster's time.
+    pub is_clock_wrong: bool,
+    /// It refuses changes, because it can't save a snapshot.
+    pub is_log_full: bool,
+    /// Its disk; none if it has not said.
+    pub disk: Option<Disk>,
+}
+
+impl ServerFacts {
+    /// Whether it is known to answer the leader.
+    pub fn answers(&self) -> bool {
+        matches!(self.contact, Contact::Heard(silent_ms) if silent_ms <= SILENT_MS)
+    }
+
+    /// Whether the leadership can be handed to it.
+    pub fn can_lead(&self) -> bool {
+        self.is_voter && self.answers()
+    }
+
+    /// Judge the server.
+    pub fn verdict(&self) -> Verdict {
+        match &self.contact {
+            Contact::NoLeader => Verdict::alarm(Unknown, "there is no leader"),
+            Contact::Refused(why) => Verdict::alarm(Down, format!("it does not answer: {why}")),
+            _ if !self.answers() => Verdict::alarm(Down, "it does not answer the leader"),
+            _ => self.fault().map_or(Verdict::ok(), |(why, _)| Verdict::alarm(Degraded, why)),
+        }
+    }
+
+    /// Say in a few words why it is an alarm.
+    pub(super) fn headline(&self) -> String {
+        match self.fault().filter(|_| self.answers()) {
+            Some((_, headline)) => headline,
+            None => format!("server {} does not answer", self.id),
+        }
+    }
+
+    /// Return the reason and the headline of what is wrong with a server that answers.
+    fn fault(&self) -> Option<(String, String)> {
+        let Self { id, lag, .. } = self;
+        if let Some(trouble) = self.disk.and_then(Disk::trouble) {
+            Some((trouble, format!("the disk of server {id} is full")))
+        } else if self.is_log_full {
+            let why = "it refuses changes, because it can't save a snapshot";
+            Some((why.to_owned(), format!("the log of server {id} is full")))
+        } else if self.is_clock_wrong {
+            Some(("its clock is wrong".to_owned(), format!("the clock of server {id} is wrong")))
+        } else {
+            (*lag > LAG_MAX)
+                .then(|| (format!("it is {lag} entries behind"), format!("server {id} is behind")))
+        }
+    }
+}

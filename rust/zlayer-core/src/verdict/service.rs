@@ -1,0 +1,312 @@
+//! The health of a service, and when its rollout is done.
+
+use super::health::HealthState::{Degraded, Down, Failed, Stopped, Unknown, Updating};
+use super::health::{HealthState, Verdict};
+use crate::record::NodeId;
+use crate::rollout::{Phase, Stage};
+use crate::scheduling::{FleetState, Planner};
+use crate::service::{FORMER_KEPT, Intent, Kind, ReplicaRecord, ServiceRecord};
+use crate::time::MonoMs;
+
+/// Time for which a replica has to be healthy outside an update, milliseconds. Chosen: most programs that can't start fail
+/// within it.
+const FIRST_RUN_MS: u64 = 2_000;
+
+/// The same after a restart. Chosen.
+const RESTARTED_MS: u64 = 10_000;
+
+/// A replica that a reason can name.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ReplicaRef {
+    /// Its slot.
+    pub slot: u32,
+    /// Its fence.
+    pub fence: u64,
+    /// Its node.
+    pub node: NodeId,
+}
+
+/// What the leader knows of a service.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ServiceFacts {
+    /// Whether it is to run.
+    pub intent: Intent,
+    /// Where its rollout is.
+    pub phase: Phase,
+    /// An operator has paused its rollout.
+    pub paused: bool,
+    /// Version that its rollout has turned back from.
+    pub abandoned: Option<u64>,
+    /// Slots that an update may take away at a time.
+    pub parallel: usize,
+    /// Slots that it shall have.
+    pub wanted: usize,
+    /// Slots with a replica that is known to be healthy, and does not keep crashing.
+    pub serving: usize,
+    /// Other slots with a replica whose worker is out of contact.
+    pub unsure: usize,
+    /// Other slots whose very first replica is starting, and has neither failed nor run out of time.
+    pub fresh: usize,
+    /// Other slots whose replica has failed, or is on a lost node.
+    pub broken: usize,
+    /// Slots for which no node has room.
+    pub pending: usize,
+    /// The nodes would have no room for all slots even if they were empty.
+    pub never_fits: bool,
+    /// Replicas that have not ended.
+    pub running: usize,
+    /// A replica that has failed, or keeps crashing.
+    pub failing: Option<ReplicaRef>,
+    /// The replica of an unsure slot.
+    pub unheard: Option<ReplicaRef>,
+    /// Time until its rollout is done if nothing happens meanwhile, milliseconds; none if it waits for more than time.
+    pub done_in_ms: Option<u64>,
+}
+
+/// What a replica does for its slot. Best first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Standing {
+    Serving,
+    Unsure,
+    Failing,
+    Lost,
+    /// It is stopping, starts anew, or is late with its start.
+    Absent,
+    Starting,
+}
+
+impl ServiceFacts {
+    /// Gather the facts of a service that is no job.
+    pub fn of(planner: &Planner, service: &ServiceRecord, now: MonoMs) -> Self {
+        let (fleet, rollout) = (planner.fleet(), &service.rollout);
+        let spec = service.spec(rollout.target()).ok();
+        let memory = planner.memory(&service.name);
+        let pending = memory.map_or(0, |memory| memory.pending);
+        let is_counted = spec.is_some_and(|spec| spec.kind == Kind::Service);
+        let wanted = if is_counted { service.wanted as usize } else { service.slots.len() };
+        let needed = if is_counted { service.wanted } else { 1 };
+        let mut facts = Self {
+            intent: service.intent,
+            phase: rollout.phase,
+            paused: rollout.paused,
+            abandoned: rollout.goes_back.then_some(rollout.to),
+            parallel: spec.map_or(1, |spec| spec.update.parallel.max(1) as usize),
+            wanted,
+            serving: 0,
+            unsure: 0,
+            fresh: 0,
+            broken: 0,
+            pending,
+            never_fits: pending > 0
+                && spec.is_some_and(|spec| !fleet.fleet.could_ever_hold(&spec.demand(), needed)),
+            running: service.replicas().filter(|(_, one)| !has_ended(fleet, one)).count(),
+            failing: None,
+            unheard: None,
+            done_in_ms: None,
+        };
+        let start_ms = spec.map_or(0, |spec| spec.update.healthy_within_ms);
+        facts.count_slots(fleet, service, is_counted, (now, start_ms));
+        if memory.is_none() {
+            // Nobody has looked for room yet.
+            let filled = service.slots.range(..service.wanted).count();
+            let empty = if is_counted { wanted - filled } else { usize::from(wanted == 0) };
+            facts.unsure += empty;
+            facts.fresh = facts.fresh.saturating_sub(empty);
+        }
+        let has_waits = memory.is_some_and(|memory| !memory.waits.is_empty());
+        facts.done_in_ms = facts.time_until_done(fleet, service, has_waits, now);
+        facts
+    }
+
+    /// Count the wanted slots by the best that their replicas do. `start_ms` is the time that a start may take.
+    fn count_slots(
+        &mut self,
+        fleet: &FleetState,
+        service: &ServiceRecord,
+        is_counted: bool,
+        (now, start_ms): (MonoMs, u64),
+    ) {
+        let is_wanted = |slot: u32| !is_counted || slot < service.wanted;
+        let is_used = |slot: u32| {
+            service.former.len() >= FORMER_KEPT || service.former.iter().any(|one| one.slot == slot)
+        };
+        let mut filled = 0;
+        for (&slot, record) in service.slots.iter().filter(|(slot, _)| is_wanted(**slot)) {
+            filled += 1;
+            let (mut best, mut unheard) = (Standing::Starting, None);
+            for replica in &record.replicas {
+                let standing = standing(fleet, replica, now, start_ms);
+                let named = ReplicaRef { slot, fence: replica.fence, node: replica.grant.node };
+                match standing {
+                    Standing::Failing => self.failing = self.failing.or(Some(named)),
+                    Standing::Unsure => unheard = Some(named),
+                    _ => {}
+                }
+                best = best.min(standing);
+            }
+            match best {
+                Standing::Serving => self.serving += 1,
+                Standing::Unsure => {
+                    self.unsure += 1;
+                    self.unheard = self.unheard.or(unheard);
+                }
+                Standing::Failing | Standing::Lost => self.broken += 1,
+                Standing::Starting if !is_used(slot) => self.fresh += 1,
+                Standing::Starting | Standing::Absent => {}
+            }
+        }
+        // The starts of a large service take several entries.
+        if self.pending == 0 && service.former.len() < FORMER_KEPT {
+            let is_emptied = |slot: &u32| is_wanted(*slot) && !service.slots.contains_key(slot);
+            let emptied = service.former.iter().map(|one| one.slot).filter(is_emptied).count();
+            self.fresh += self.wanted.saturating_sub(filled + emptied);
+        }
+    }
+
+    /// A rollout is done when every wanted slot is ready in its version, and no replica is moving or stopping. A stopped service is
+    /// done when no replica is left; one that is being removed never is.
+    fn time_until_done(
+        &self,
+        fleet: &FleetState,
+        service: &ServiceRecord,
+        has_waits: bool,
+        now: MonoMs,
+    ) -> Option<u64> {
+        if self.intent != Intent::Run {
+            return (self.intent == Intent::Stop && self.running == 0).then_some(0);
+        }
+        if !matches!(self.phase, Phase::Done | Phase::RolledBack) || self.pending > 0 {
+            return None;
+        }
+        let (mut ready, mut left_ms) = (0, 0);
+        for slot in service.slots.values() {
+            let mut is_ready = false;
+            for replica in slot.replicas.iter().filter(|one| !is_lost(fleet, one)) {
+                let stage = fleet.view.replicas.get(&replica.fence).map(|seen| seen.stage);
+                match stage.filter(|_| !has_ended(fleet, replica)) {
+                    _ if replica.stopping || replica.leaving => return None,
+                    Some(Stage::Stopping { .. }) => return None,
+                    Some(Stage::Healthy { since }) => {
+                        is_ready = true;
+                        // Without a probe it is healthy until it crashes.
+                        let is_first = restarts(fleet, replica) == 0;
+                        let needed = if is_first { FIRST_RUN_MS } else { RESTARTED_MS };
+                        left_ms = left_ms.max(needed.saturating_sub(now.since(since)));
+                    }
+                    _ => {}
+                }
+            }
+            ready += usize::from(is_ready);
+        }
+        // Without waits, all have been healthy for `update.healthy_for`, however short that is.
+        (ready >= self.wanted).then_some(if has_waits { left_ms } else { 0 })
+    }
+
+    /// Judge the service. The reason has the figures; the caller may add what a replica or a node says.
+    pub fn verdict(&self) -> Verdict {
+        match self.intent {
+            Intent::Remove => return Verdict::notice(Stopped, "it is being removed"),
+            Intent::Stop if self.running > 0 => return Verdict::notice(Stopped, "it is stopping"),
+            Intent::Stop => return Verdict::notice(Stopped, "it was stopped"),
+            Intent::Run => {}
+        }
+        let (health, alarm) = self.health();
+        if health == HealthState::Ok {
+            return Verdict::ok();
+        }
+        let rollout = match (self.phase, self.abandoned) {
+            (Phase::Held(why), _) => Some(format!("the update is held, because {why}")),
+            (Phase::RolledBack, Some(to)) => Some(format!("version {to} was rolled back")),
+            (Phase::RollingBack, Some(to)) => Some(format!("version {to} is being rolled back")),
+            (Phase::Rolling, _) if self.paused => Some("the update is paused".to_owned()),
+            _ => None,
+        };
+        let fit = self.never_fits.then(|| "it can never fit on the present nodes".to_owned());
+        Verdict { health, reason: self.figures(), alarm }.with_detail(rollout).with_detail(fit)
+    }
+
+    /// Return the health of a service that is to run, and whether it is an alarm.
+    fn health(&self) -> (HealthState, bool) {
+        let is_updating = matches!(self.phase, Phase::Rolling | Phase::RollingBack);
+        let is_held = matches!(self.phase, Phase::Held(_));
+        let missing = self.wanted.saturating_sub(self.serving + self.unsure);
+        let lacks_room = self.pending > 0;
+        let is_starting = missing <= self.fresh && !lacks_room && !is_held;
+        let is_in_turn = is_updating
+            && !self.paused
+            && self.broken == 0
+            && missing <= self.fresh + self.parallel;
+        if self.serving + self.unsure == 0 && (missing > 0 || lacks_room) && !is_starting {
+            (Down, true)
+        } else if is_held {
+            (Failed, true)
+        } else if lacks_room || !is_starting && !is_in_turn {
+            (Degraded, true)
+        } else if self.unsure > 0 {
+            (Unknown, true)
+        } else if is_updating || missing > 0 {
+            (Updating, false)
+        } else if self.phase == Phase::RolledBack {
+            // It serves in full, and an operator may have asked for it.
+            (Failed, false)
+        } else {
+            (HealthState::Ok, false)
+        }
+    }
+
+    fn figures(&self) -> String {
+        let Self { serving, wanted, unsure, .. } = self;
+        match unsure {
+            0 => format!("{serving} of {wanted} ready"),
+            _ => format!("{serving} of {wanted} ready, {unsure} unknown"),
+        }
+    }
+
+    /// Say in a few words, which follow its name, why it is an alarm.
+    pub(super) fn headline(&self, health: HealthState) -> String {
+        match health {
+            Down => format!("is down ({})", self.figures()),
+            Failed => "has a failed update that is held".to_owned(),
+            Degraded if self.serving >= self.wanted => "has replicas without a node".to_owned(),
+            Degraded => format!("has {} of {} replicas ready", self.serving, self.wanted),
+            _ => "has replicas whose state is unknown".to_owned(),
+        }
+    }
+}
+
+fn standing(fleet: &FleetState, replica: &ReplicaRecord, now: MonoMs, start_ms: u64) -> Standing {
+    let seen = fleet.view.replicas.get(&replica.fence);
+    let is_late = seen.is_some_and(|seen| now.since(seen.placed) > start_ms)
+        && !fleet.view.preparing.contains(&replica.fence);
+    match seen.map_or(Stage::Starting, |seen| seen.stage) {
+        _ if is_lost(fleet, replica) => Standing::Lost,
+        _ if replica.stopping => Standing::Absent,
+        _ if has_ended(fleet, replica) => Standing::Failing,
+        Stage::Failed | Stage::Unhealthy { .. } => Standing::Failing,
+        Stage::Stopping { .. } => Standing::Absent,
+        _ if fleet.is_silent(replica.grant.node) => Standing::Unsure,
+        Stage::Healthy { .. } if fleet.crashes.is_looping(replica.fence, now) => Standing::Failing,
+        Stage::Healthy { .. } => Standing::Serving,
+        Stage::Starting
+            if restarts(fleet, replica) > 0 || fleet.view.causes.contains_key(&replica.fence) =>
+        {
+            Standing::Failing
+        }
+        Stage::Starting if is_late || fleet.crashes.has_restarted(replica.fence) => {
+            Standing::Absent
+        }
+        Stage::Starting => Standing::Starting,
+    }
+}
+
+fn is_lost(fleet: &FleetState, replica: &ReplicaRecord) -> bool {
+    fleet.view.not_ready.contains(&replica.grant.node)
+}
+
+fn has_ended(fleet: &FleetState, replica: &ReplicaRecord) -> bool {
+    fleet.view.ended.contains(&replica.fence)
+}
+
+fn restarts(fleet: &FleetState, replica: &ReplicaRecord) -> u32 {
+    fleet.statuses.get(&replica.fence).map_or(0, |status| status.restarts)
+}

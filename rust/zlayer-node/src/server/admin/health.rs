@@ -1,0 +1,142 @@
+//! The cluster's health: the leader gathers the facts for the core's verdict, and any server asks it.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use tokio::time::timeout;
+use zlayer_core::feature_level::FeatureLevel;
+use zlayer_core::record::NodeId;
+use zlayer_core::verdict::{ClusterFacts, NodeFacts, ServerFacts, Survey};
+use zlayer_raft::{ProposeError, Replicated};
+
+use super::members::{document, joining, local_document, local_facts};
+use super::state::Admin;
+use super::views::{replicas_on, sight};
+use crate::requests::{AdminError, AdminResponse};
+use crate::server::services::scheduler::{leader_or_error, plan};
+
+/// Feature level from which a leader gives verdicts.
+const VERDICTS_FROM: FeatureLevel = 5;
+
+/// Time for the leader's verdict. Chosen: longer than an election, and well within a scrape.
+const ANSWER_LIMIT: Duration = Duration::from_secs(3);
+
+/// A verdict is used again for this many times as long as it took. Chosen: that bounds its cost to a tenth of a core.
+const REUSE: u64 = 9;
+
+/// Longest time for which a verdict is used again, milliseconds. Chosen.
+const REUSE_MS_MAX: u64 = 2_000;
+
+/// Nodes, and services, up to which a cluster is judged anew for each request. Chosen: that takes less than a millisecond.
+const SMALL: usize = 100;
+
+/// Return the leader's verdict, which `asking` gets; or else what this server can say without it.
+pub(crate) async fn ask(
+    admin: &Admin,
+    asking: impl Future<Output = Result<AdminResponse, AdminError>>,
+) -> Result<AdminResponse, AdminError> {
+    let health = if is_leader_too_old(admin) {
+        cluster_facts(admin, None).under_older_leader()
+    } else {
+        match timeout(ANSWER_LIMIT, asking).await {
+            Ok(answer @ (Ok(_) | Err(AdminError::Log(ProposeError::Stopped { .. })))) => {
+                return answer;
+            }
+            _ if has_leader(admin) => cluster_facts(admin, None).without_answer(),
+            _ => cluster_facts(admin, None).without_leader(),
+        }
+    };
+    Ok(AdminResponse::document(&health))
+}
+
+fn is_leader_too_old(admin: &Admin) -> bool {
+    let Admin { common, static_cluster, .. } = admin;
+    if let Some(cluster) = static_cluster {
+        return cluster.answers(cluster.leader(&common.state))
+            && cluster.leader_level(&common.state) < VERDICTS_FROM;
+    }
+    let leader = common.log.leadership().borrow().leader.filter(|id| *id != common.node_id);
+    common.state.with_state(|state| {
+        leader.and_then(|id| state.server(id)).is_some_and(|it| it.levels.max < VERDICTS_FROM)
+    })
+}
+
+/// Whether a server is known to act as the leader. In mode `static`, one that answers its probes but gives no verdict does not act.
+fn has_leader(admin: &Admin) -> bool {
+    let leadership = *admin.services.leadership.borrow();
+    let other = leadership.leader.filter(|id| *id != admin.common.node_id);
+    let is_idle = |id| admin.static_cluster.as_ref().is_some_and(|cluster| cluster.answers(id));
+    leadership.own.is_some() || other.is_some_and(|id| !is_idle(id))
+}
+
+/// Judge the cluster, on the leader.
+pub(super) async fn judge(
+    admin: &Admin,
+    replicated: Option<&Replicated>,
+) -> Result<AdminResponse, AdminError> {
+    admin.common.log.confirm_leader().await?;
+    let leader = leader_or_error(&admin.services)?;
+    let mut last = admin.last_health.lock().await;
+    let begin = admin.common.clock.now();
+    if let Some((.., answer)) = last.as_ref().filter(|(of, end, _)| *of == leader && begin < *end) {
+        return Ok(answer.clone());
+    }
+    let (servers, facts) = (servers(admin, replicated), cluster_facts(admin, replicated));
+    let own = admin.clone();
+    let surveyed = plan(&admin.services, move |services| {
+        let (survey, common) = (with_nodes(&own, Survey::new(&servers)), &services.common);
+        let health =
+            services.planner.health(&common.state, leader, common.clock.now(), survey, &facts);
+        AdminResponse::document(&health)
+    });
+    let answer = surveyed.await.map_err(|error| ProposeError::stopped(&error))?;
+    let now = admin.common.clock.now();
+    let reuse_ms = (now.since(begin) * REUSE).min(REUSE_MS_MAX);
+    let is_large = admin.common.state.with_state(|state| {
+        state.node_count() > SMALL || state.services_after("").nth(SMALL).is_some()
+    });
+    *last = is_large.then(|| (leader, now.plus(reuse_ms), answer.clone()));
+    Ok(answer)
+}
+
+fn servers(admin: &Admin, replicated: Option<&Replicated>) -> Vec<ServerFacts> {
+    let members = replicated.map_or_else(|| local_document(admin), |log| document(admin, log));
+    if members.items.is_empty() {
+        let id = admin.common.node_id;
+        let name = admin.common.state.with_state(|state| state.node(id).map(|it| it.name.clone()));
+        return vec![ServerFacts { name: name.unwrap_or_default(), ..local_facts(admin, id) }];
+    }
+    members.items.iter().map(|member| member.facts(admin, true)).collect()
+}
+
+/// Add all nodes to a survey. The state's lock is not held while the sessions are looked at.
+fn with_nodes(admin: &Admin, mut survey: Survey) -> Survey {
+    let state = &admin.common.state;
+    let ids: Vec<NodeId> = state.with_state(|state| state.nodes().map(|node| node.id).collect());
+    let sights: Vec<(NodeId, NodeFacts)> =
+        ids.into_iter().map(|id| (id, sight(admin, id))).collect();
+    state.with_state(|state| {
+        for (id, facts) in sights {
+            let Some(record) = state.node(id) else { continue };
+            let replicas = if record.draining { replicas_on(state, id) } else { 0 };
+            survey.node(record, &NodeFacts { replicas, ..facts });
+        }
+    });
+    survey
+}
+
+/// What this server knows of the cluster as a whole; `replicated` is given on the leader alone.
+fn cluster_facts(admin: &Admin, replicated: Option<&Replicated>) -> ClusterFacts {
+    let (mut leaders, cluster) = (BTreeSet::new(), admin.static_cluster.as_ref());
+    if let Some(cluster) = cluster {
+        leaders.extend(cluster.other_leaders());
+        leaders.insert(cluster.leader(&admin.common.state));
+    }
+    let joining = replicated.map(|log| joining(admin, log)).unwrap_or_default();
+    ClusterFacts {
+        is_expiry_held: admin.sessions.leases.engine.counts().expiry_held,
+        leaders,
+        do_peers_differ: cluster.is_some_and(|cluster| cluster.lists.view().is_some()),
+        joining: joining.into_iter().map(|server| (server.id, server.raft_addr)).collect(),
+    }
+}

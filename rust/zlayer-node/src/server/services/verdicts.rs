@@ -1,0 +1,113 @@
+//! The core's verdicts on services, with the details that people need: which replica, which node, and what it says.
+
+use std::cell::Cell;
+use std::sync::Arc;
+
+use zlayer_core::placement::PlacementReason;
+use zlayer_core::record::NodeId;
+use zlayer_core::scheduling::{Planner, ServiceMemory};
+use zlayer_core::service::ServiceRecord;
+use zlayer_core::time::MonoMs;
+use zlayer_core::verdict::{
+    ClusterFacts, ClusterHealth, HealthState, JobFacts, ReplicaRef, ServiceFacts, Survey,
+};
+use zlayer_raft::StateView;
+
+use super::document::{Judged, counts, explain, message};
+use super::job_document::JobDocument;
+
+/// Nodes whose reasons one answer may look at, summed over its services. Chosen: some milliseconds.
+const EXPLAINED_MAX: usize = 200_000;
+
+/// Gives the verdicts of one answer.
+pub(super) struct Judge<'a> {
+    planner: &'a Planner,
+    state: &'a StateView,
+    now: MonoMs,
+    explained: Cell<usize>,
+}
+
+impl<'a> Judge<'a> {
+    pub(super) fn new(planner: &'a Planner, state: &'a StateView, now: MonoMs) -> Self {
+        Self { planner, state, now, explained: Cell::new(0) }
+    }
+
+    /// Judge a service that is no job.
+    pub(super) fn service(&self, service: &ServiceRecord) -> Judged {
+        let facts = ServiceFacts::of(self.planner, service, self.now);
+        let verdict = facts.verdict();
+        let detail = (verdict.health < HealthState::Ok).then(|| self.detail(service, &facts));
+        (verdict.with_detail(detail.flatten()), facts.done_in_ms)
+    }
+
+    /// Add all services and jobs to a survey, and finish it. Only those that it lists get their details.
+    pub(super) fn cluster(&self, mut survey: Survey, facts: &ClusterFacts) -> ClusterHealth {
+        let all: Vec<Arc<ServiceRecord>> =
+            self.state.with_state(|state| state.services_after("").cloned().collect());
+        for one in &all {
+            match JobFacts::of(self.planner, one, self.now) {
+                Some(job) => survey.job(&one.name, &job),
+                None => survey.service(&one.name, &ServiceFacts::of(self.planner, one, self.now)),
+            }
+        }
+        let mut health = survey.finish(facts);
+        for finding in health.findings.iter_mut().filter(|finding| finding.id.is_none()) {
+            let Some(one) = all.iter().find(|one| one.name == finding.name) else { continue };
+            let of_job = JobDocument::of(self.planner, one, self.now);
+            let of_job = of_job.and_then(|job| job.verdict(None));
+            finding.verdict = of_job.unwrap_or_else(|| self.service(one).0);
+        }
+        health
+    }
+
+    /// Say the first thing to know about a service that is not as declared.
+    fn detail(&self, service: &ServiceRecord, facts: &ServiceFacts) -> Option<String> {
+        let (fleet, memory) = (self.planner.fleet(), self.planner.memory(&service.name));
+        let named = |replica: ReplicaRef| {
+            format!("{}.{} on {}", service.name, replica.slot, self.name_of(replica.node))
+        };
+        if let Some(replica) = facts.failing {
+            let status = fleet.statuses.get(&replica.fence);
+            let said = status.filter(|status| !status.detail.is_empty());
+            return Some(match (said, status.map_or(0, |status| status.restarts)) {
+                (Some(status), _) => format!("{}: {}", named(replica), status.detail),
+                (None, 0) => format!("{} is not healthy", named(replica)),
+                (None, restarts) => format!("{} keeps restarting ({restarts})", named(replica)),
+            });
+        }
+        let memory = memory?;
+        if facts.pending > 0 {
+            let noun = if facts.pending == 1 { "replica" } else { "replicas" };
+            let why = [self.lack_of_room(service, memory), memory.last_failure.clone()];
+            let why = why.into_iter().flatten().collect::<Vec<_>>().join("; ");
+            let colon = if why.is_empty() { "" } else { ": " };
+            return Some(format!("no node for {} {noun}{colon}{why}", facts.pending));
+        }
+        if let Some(replica) = facts.unheard {
+            return Some(format!("no contact with the worker of {}", named(replica)));
+        }
+        let waiting = if memory.waits.is_empty() { "" } else { "waiting for " };
+        message(fleet, service, memory, self.now).map(|message| format!("{waiting}{message}"))
+    }
+
+    /// Say why replicas have no node; nothing once this answer has explained many.
+    fn lack_of_room(&self, service: &ServiceRecord, memory: &ServiceMemory) -> Option<String> {
+        let fleet = self.planner.fleet();
+        if self.explained.replace(self.explained.get() + fleet.fleet.len()) > EXPLAINED_MAX {
+            return None;
+        }
+        let spec = service.spec(service.rollout.target()).ok()?;
+        let mut reasons = explain(fleet, service, spec, &memory.failures.avoided(self.now));
+        if reasons.is_empty() {
+            return Some("there are no nodes".to_owned());
+        }
+        reasons.retain(|(_, reason)| *reason != PlacementReason::NotChosen);
+        let first = counts(&reasons).into_iter().next()?;
+        Some(format!("{} ({})", first.text, self.name_of(first.node_id)))
+    }
+
+    fn name_of(&self, id: NodeId) -> String {
+        let name = self.state.with_state(|state| state.node(id).map(|node| node.name.clone()));
+        name.filter(|name| !name.is_empty()).unwrap_or_else(|| format!("node {id}"))
+    }
+}

@@ -1,0 +1,202 @@
+//! The core's verdicts on services, nodes and the cluster agree with what the machines really do, after [`DELAY_MS`].
+//!
+//! * A service that lacks a healthy process is not `ok`. One that has served and has none at all is an alarm.
+//! * A node that is out of contact is an alarm. With either, so is the cluster.
+//! * A service whose replicas are all healthy and in contact is neither `down` nor `unknown`, and a node in contact is no alarm.
+//! * Once the world has become what was declared, everything is `ok`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use zlayer_core::placement::ServiceId;
+use zlayer_core::record::{Liveness, NodeId};
+use zlayer_core::rollout::Phase;
+use zlayer_core::service::{Intent, Kind, ServiceRecord};
+use zlayer_core::time::MonoMs;
+use zlayer_core::verdict::{ClusterFacts, HealthState, NodeFacts, ServiceFacts, Survey, Verdict};
+
+use super::convergence::is_settled;
+use super::invariant::{CheckResult, Invariant, Moment};
+use crate::Ms;
+
+/// Time that a verdict may lag behind the truth. Derived: a slow daemon's 5 s twice, a lease with its grace, and a report's way.
+const DELAY_MS: Ms = 20_000;
+
+/// Time between two verdicts. The truth is looked at in every step.
+const INTERVAL_MS: Ms = 1_000;
+
+/// One deliberate bug in the facts that verdicts go by.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum VerdictBug {
+    /// Whatever is missing during a rollout is taken for a start.
+    UpdateHidesOutage,
+    /// Replicas that have failed, or are on lost nodes, count as serving.
+    BrokenReplicasCount,
+    /// A node is ready whatever became of its lease.
+    LostNodeIgnored,
+    /// The cluster's verdict leaves the services out.
+    ServicesLeftOut,
+    /// A slot that has once lost a replica stays unknown.
+    DoubtNeverEnds,
+}
+
+impl VerdictBug {
+    /// Every bug.
+    pub const ALL: [Self; 5] = [
+        Self::UpdateHidesOutage,
+        Self::BrokenReplicasCount,
+        Self::LostNodeIgnored,
+        Self::ServicesLeftOut,
+        Self::DoubtNeverEnds,
+    ];
+}
+
+/// Something that is true in the world.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Truth {
+    /// A wanted slot of the service has no healthy process.
+    Short(ServiceId),
+    /// None has, though one had before.
+    Outage(ServiceId),
+    /// All of its replicas are healthy and in contact with one leader, and all slots have one.
+    Whole(ServiceId),
+    /// The node is in contact, or is not.
+    Connected(NodeId, bool),
+}
+
+#[derive(Default)]
+pub(in crate::services) struct Verdicts {
+    bug: Option<VerdictBug>,
+    /// What is true, and since when without a break.
+    since: BTreeMap<Truth, Ms>,
+    /// Slots that have had a healthy process since the last restore.
+    served: BTreeSet<(ServiceId, u32)>,
+    first_fence: u64,
+}
+
+impl Verdicts {
+    pub(in crate::services) const NAME: &str = "verdicts";
+
+    pub(in crate::services) fn with_bug(bug: VerdictBug) -> Self {
+        Self { bug: Some(bug), ..Self::default() }
+    }
+
+    /// Note what is true now, by the machines.
+    fn observe(&mut self, moment: &Moment<'_>) {
+        if std::mem::replace(&mut self.first_fence, moment.first_fence()) != self.first_fence {
+            self.since.clear();
+            self.served.clear();
+        }
+        let mut truths = Vec::new();
+        let mut healthy = BTreeSet::new();
+        for (id, host) in moment.hosts {
+            truths.push(Truth::Connected(*id, host.is_connected(moment.now)));
+            let processes = host.guard.processes.values().filter(|one| one.is_healthy(moment.now));
+            healthy.extend(processes.map(|one| (one.service, one.slot)));
+        }
+        for service in services(moment).filter(|service| service.intent == Intent::Run) {
+            let (id, slots) = (service.id, wanted_slots(service));
+            let serving = slots.iter().filter(|slot| healthy.contains(&(id, **slot))).count();
+            let is_sound = |node: NodeId, fence: u64| {
+                let host = moment.hosts.get(&node).filter(|host| host.is_connected(moment.now));
+                let process = host.and_then(|host| host.guard.processes.get(&fence));
+                process.is_some_and(|one| one.is_healthy(moment.now))
+            };
+            let is_whole = moment.planner.is_some()
+                && !slots.is_empty()
+                && slots.iter().all(|slot| service.slots.contains_key(slot))
+                && service
+                    .replicas()
+                    .all(|(_, it)| !it.stopping && is_sound(it.grant.node, it.fence));
+            let has_served = slots.iter().any(|slot| self.served.contains(&(id, *slot)));
+            truths.extend((serving < slots.len()).then_some(Truth::Short(id)));
+            truths.extend((serving == 0 && has_served).then_some(Truth::Outage(id)));
+            truths.extend(is_whole.then_some(Truth::Whole(id)));
+            let assigned = service.replicas().filter(|(_, it)| is_sound(it.grant.node, it.fence));
+            self.served.extend(assigned.map(|(slot, _)| (id, slot)));
+        }
+        let since = |truth| (truth, self.since.get(&truth).copied().unwrap_or(moment.now));
+        self.since = truths.into_iter().map(since).collect();
+    }
+
+    /// Whether something has been true for longer than a verdict may lag.
+    fn lasts(&self, truth: Truth, now: Ms) -> bool {
+        self.since.get(&truth).is_some_and(|since| now > since + DELAY_MS)
+    }
+
+    fn spoil(&self, service: &ServiceRecord, facts: &mut ServiceFacts) {
+        match self.bug {
+            Some(VerdictBug::UpdateHidesOutage) if facts.phase == Phase::Rolling => {
+                facts.fresh = facts.wanted;
+            }
+            Some(VerdictBug::BrokenReplicasCount) => facts.serving += facts.broken,
+            Some(VerdictBug::DoubtNeverEnds) => facts.unsure += service.former.len(),
+            _ => {}
+        }
+    }
+}
+
+impl Invariant for Verdicts {
+    fn name(&self) -> &'static str {
+        Self::NAME
+    }
+
+    fn look(&mut self, moment: &Moment<'_>) -> CheckResult {
+        self.observe(moment);
+        let now = moment.now;
+        let Some(planner) = moment.planner.filter(|_| now.is_multiple_of(INTERVAL_MS)) else {
+            return Ok(());
+        };
+        let (mut survey, mut trouble) = (Survey::new(&[]), None);
+        let check = |name: &str, verdict: &Verdict, is_wrong: bool, truth: &str| {
+            let is_stuck = is_settled(moment) && verdict.health != HealthState::Ok;
+            match (is_wrong, is_stuck) {
+                (true, _) => Err(format!("{name} {truth}, and the verdict is {verdict:?}")),
+                (_, true) => Err(format!("all is as declared, and {name} is {verdict:?}")),
+                _ => Ok(()),
+            }
+        };
+        for record in moment.state.nodes() {
+            let mut record = record.clone();
+            if self.bug == Some(VerdictBug::LostNodeIgnored) {
+                record.liveness = Liveness::Ready;
+            }
+            // This world has no sessions, so the record alone has to tell.
+            let facts = NodeFacts { connected: Some(true), ..NodeFacts::default() };
+            let (name, verdict) = (format!("node {}", record.id), facts.verdict(&record));
+            let has_been = |connected| self.lasts(Truth::Connected(record.id, connected), now);
+            check(&name, &verdict, has_been(false) && !verdict.alarm, "is out of contact")?;
+            check(&name, &verdict, has_been(true) && verdict.alarm, "is in contact")?;
+            trouble = trouble.or(has_been(false).then_some(name));
+            survey.node(&record, &facts);
+        }
+        for service in services(moment) {
+            let mut facts = ServiceFacts::of(planner, service, MonoMs(now));
+            self.spoil(service, &mut facts);
+            let (name, verdict) = (&service.name, facts.verdict());
+            let is = |truth: fn(ServiceId) -> Truth| self.lasts(truth(service.id), now);
+            let is_ok = matches!(verdict.health, HealthState::Ok | HealthState::Stopped);
+            let is_gone = matches!(verdict.health, HealthState::Down | HealthState::Unknown);
+            check(name, &verdict, is(Truth::Short) && is_ok, "lacks a healthy process")?;
+            check(name, &verdict, is(Truth::Outage) && !verdict.alarm, "has no healthy process")?;
+            check(name, &verdict, is(Truth::Whole) && is_gone, "is healthy in all slots")?;
+            trouble = trouble.or_else(|| is(Truth::Outage).then(|| name.clone()));
+            if self.bug != Some(VerdictBug::ServicesLeftOut) {
+                survey.service(name, &facts);
+            }
+        }
+        let verdict = survey.finish(&ClusterFacts::default()).verdict;
+        let truth = format!("has lost {}", trouble.as_deref().unwrap_or_default());
+        check("the cluster", &verdict, trouble.is_some() && !verdict.alarm, &truth)
+    }
+}
+
+fn services<'a>(moment: &Moment<'a>) -> impl Iterator<Item = &'a ServiceRecord> + use<'a> {
+    moment.state.services_after("").map(AsRef::as_ref).filter(|service| service.job.is_none())
+}
+
+fn wanted_slots(service: &ServiceRecord) -> Vec<u32> {
+    match service.spec(service.rollout.target()).map(|spec| spec.kind) {
+        Ok(Kind::Service) => (0..service.wanted).collect(),
+        _ => service.slots.keys().copied().collect(),
+    }
+}
