@@ -119,6 +119,12 @@ class WantedMaterialSecret(TypedDict):
     secret: str
 
 
+class WantedMaterialSuccessorSecret(TypedDict):
+    """The same of the version that will replace the replica, which the worker installs ahead."""
+
+    successor_secret: str
+
+
 PlainWantedMaterial: TypeAlias = Literal["identity"]
 
 
@@ -183,7 +189,9 @@ class WatchedServices(TypedDict):
     services: WatchedServicesFields
 
 
-WantedMaterial: TypeAlias = WantedMaterialSecret | PlainWantedMaterial
+WantedMaterial: TypeAlias = (
+    WantedMaterialSecret | WantedMaterialSuccessorSecret | PlainWantedMaterial
+)
 """Private material of a replica."""
 
 

@@ -388,6 +388,11 @@ class Spec(TypedDict):
     """The file that holds the program; none if the program is installed on the workers."""
     env_from_secret: NotRequired[dict[str, str]]
     """Variables whose values are secrets: the name of the secret for each."""
+    exact_requirements: NotRequired[bool]
+    """
+    Packages are installed as uv or pip would, with the project itself. The leader sets it,
+    once all nodes are new enough; without it, they are installed as at feature level 4.
+    """
     files: NotRequired[dict[str, ReplicaFile]]
     """Files that each replica gets, by name."""
     job: NotRequired[JobSpec | None]

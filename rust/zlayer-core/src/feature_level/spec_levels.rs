@@ -61,6 +61,7 @@ impl Spec {
             disconnect: Disconnect { lost_after_ms: _, stop_on_worker_after_ms: _, replace: _ },
             artifact,
             requirements,
+            exact_requirements,
             env_from_secret,
             files,
             allow,
@@ -90,6 +91,7 @@ impl Spec {
                 None => FIRST,
                 Some(Requirements::File(_) | Requirements::List(_)) => 4,
             },
+            if *exact_requirements { 5 } else { FIRST },
         ])
     }
 }

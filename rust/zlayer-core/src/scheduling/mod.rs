@@ -15,6 +15,7 @@ mod cause;
 mod crashes;
 mod decision;
 mod endpoints;
+mod exact_requirements;
 mod fleet_state;
 mod memory;
 mod next_look;

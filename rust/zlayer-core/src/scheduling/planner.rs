@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use super::cause::may_be_versions;
 use super::decision::{Decision, Draft, ServiceRequest, Undecided};
+use super::exact_requirements;
 use super::fleet_state::{Failed, FleetState};
 use super::memory::ServiceMemory;
 use super::next_look::next_look;
@@ -224,10 +225,11 @@ impl Planner {
         request: &ServiceRequest,
         now: MonoMs,
     ) -> Result<Draft, Undecided> {
-        let ServiceRequest { name, verb, actor, .. } = request;
-        if self.must_load || self.is_in_flight(name) {
+        if self.must_load || self.is_in_flight(&request.name) {
             return Err(Undecided::Busy);
         }
+        let request = exact_requirements::decided(state, request.clone());
+        let ServiceRequest { name, verb, actor, .. } = &request;
         let known = state.service(name);
         if known.is_some_and(|known| self.fleet.hears_soon(state, known, now)) {
             return Err(Undecided::Busy);
@@ -254,7 +256,7 @@ impl Planner {
         };
         let service = Arc::new(service.map_err(Undecided::Refused)?);
         state.check_secrets_of(&service, verb).map_err(Undecided::Refused)?;
-        Ok(Draft { service, if_revision, request: Some(request.clone()) })
+        Ok(Draft { service, if_revision, request: Some(request) })
     }
 
     /// Decide on a service; nothing if it is as it should be.

@@ -79,6 +79,10 @@ pub struct Spec {
     /// Python packages that the worker installs for the program.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub requirements: Option<Requirements>,
+    /// Packages are installed as uv or pip would, with the project itself. The leader sets it, once all nodes are new
+    /// enough; without it, they are installed as at feature level 4.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub exact_requirements: bool,
     /// Variables whose values are secrets: the name of the secret for each.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub env_from_secret: BTreeMap<String, String>,
@@ -165,6 +169,7 @@ impl Spec {
             disconnect: Disconnect::default(),
             artifact: None,
             requirements: None,
+            exact_requirements: false,
             env_from_secret: BTreeMap::new(),
             files: BTreeMap::new(),
             allow: Vec::new(),
@@ -226,7 +231,7 @@ impl Spec {
     }
 
     /// Fill in what follows from being a job.
-    pub(super) fn complete_job(&mut self) {
+    pub(crate) fn complete_job(&mut self) {
         if !self.is_job() || self.kind == Kind::PerNode {
             return;
         }
@@ -321,8 +326,16 @@ impl Spec {
     /// Whether a worker that runs `former` has to fetch or install something before it can start this version.
     pub fn needs_preparation_after(&self, former: &Self) -> bool {
         (self.artifact.is_some() || self.requirements.is_some())
-            && (&self.artifact, &self.requirements, &self.user)
-                != (&former.artifact, &former.requirements, &former.user)
+            && (&self.artifact, &self.requirements, self.exact_requirements, &self.user)
+                != (&former.artifact, &former.requirements, former.exact_requirements, &former.user)
+    }
+
+    /// Whether a worker installs Python packages for it: requirements, or an artifact that is a wheel.
+    pub fn installs_packages(&self) -> bool {
+        let is_wheel = |artifact: &Artifact| {
+            artifact.name.rsplit_once('.').is_some_and(|(_, end)| end.eq_ignore_ascii_case("whl"))
+        };
+        self.requirements.is_some() || self.artifact.as_ref().is_some_and(is_wheel)
     }
 
     /// Return each place where a secret is named.

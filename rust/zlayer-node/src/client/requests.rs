@@ -64,6 +64,8 @@ pub enum ClientRequest {
 pub enum WantedMaterial {
     /// The value of the secret with this name.
     Secret(String),
+    /// The same of the version that will replace the replica, which the worker installs ahead.
+    SuccessorSecret(String),
     /// A new identity for the replica.
     Identity,
 }
@@ -97,6 +99,7 @@ impl Calls {
             ClientRequest::ReplicaMaterial { fence, wanted } => {
                 let wanted = Some(match wanted {
                     WantedMaterial::Secret(name) => Wanted::Secret(name),
+                    WantedMaterial::SuccessorSecret(name) => Wanted::SuccessorSecret(name),
                     WantedMaterial::Identity => Wanted::Identity(true),
                 });
                 let read = self.call(Repeat::Idempotent, |mut client| {

@@ -1716,7 +1716,7 @@ pub struct GetReplicaMaterialRequest {
     #[prost(uint64, tag = "1")]
     pub fence: u64,
     /// The requested item.
-    #[prost(oneof = "get_replica_material_request::Wanted", tags = "2, 3")]
+    #[prost(oneof = "get_replica_material_request::Wanted", tags = "2, 3, 4")]
     pub wanted: ::core::option::Option<get_replica_material_request::Wanted>,
 }
 /// Nested message and enum types in `GetReplicaMaterialRequest`.
@@ -1731,6 +1731,10 @@ pub mod get_replica_material_request {
         /// `cluster_id`, `node_id`, `fence`, `certificate_pem`, `key_pem`, `ca_pem` and `renew_after_secs`.
         #[prost(bool, tag = "3")]
         Identity(bool),
+        /// Name of a secret in `env_from_secret` of the version that will replace the replica, for a package index. Only a node
+        /// that matches that version's selector gets it.
+        #[prost(string, tag = "4")]
+        SuccessorSecret(::prost::alloc::string::String),
     }
 }
 /// A replica's secret or identity. The worker must not log it or write it to disk.

@@ -5,6 +5,7 @@ mod arrays;
 mod gangs;
 mod histories;
 mod queue;
+mod requirements;
 mod rig;
 mod runs;
 mod services;

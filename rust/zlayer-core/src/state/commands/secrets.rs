@@ -98,6 +98,23 @@ impl State {
         Some((service, service.versions.get(&item.version)?))
     }
 
+    /// Return the version that will replace a node's replica, if the node may need this secret to install its packages.
+    pub fn successor_with_secret(
+        &self,
+        node: NodeId,
+        fence: u64,
+        secret: &str,
+    ) -> Option<&VersionRecord> {
+        let (service, _) = self.assigned_version(node, fence)?;
+        let (_, replica) = service.replicas().find(|(_, replica)| replica.fence == fence)?;
+        let version = service.versions.get(&service.successor_of(replica)?)?;
+        let spec = &version.spec;
+        let is_entitled = spec.exact_requirements
+            && spec.env_from_secret.values().any(|name| name == secret)
+            && spec.place.selector.matches(&self.node(node)?.labels);
+        is_entitled.then_some(version)
+    }
+
     /// Replace all secrets by the same ones under another key, during a restore.
     pub fn reseal_secrets(&mut self, secrets: Vec<SecretRecord>) {
         self.digest.fold(&secrets);

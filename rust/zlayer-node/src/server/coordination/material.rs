@@ -46,11 +46,15 @@ fn order(
     wanted: &Wanted,
 ) -> Result<MaterialOrder, Refusal> {
     let refused = || Refusal::NotAssigned { node_id, fence };
-    let (_, version) = state.assigned_version(node_id, fence).ok_or_else(refused)?;
+    let version = match wanted {
+        Wanted::SuccessorSecret(name) => state.successor_with_secret(node_id, fence, name),
+        _ => state.assigned_version(node_id, fence).map(|(_, version)| version),
+    };
+    let version = version.ok_or_else(refused)?;
     match wanted {
         Wanted::Identity(_) if version.spec.allow.is_empty() => Err(refused()),
         Wanted::Identity(_) => Ok(MaterialOrder::Identity),
-        Wanted::Secret(name) => {
+        Wanted::Secret(name) | Wanted::SuccessorSecret(name) => {
             let id = version.secrets.get(name).ok_or_else(refused)?;
             // In mode `static`, a service's copy may arrive before that of its secret.
             let value = state.secret(name).and_then(|secret| secret.value_with(id));

@@ -1,0 +1,50 @@
+//! Which versions get the exact rules for their packages, through an upgrade.
+
+use super::rig::{Rig, gang, job};
+use crate::command::Command;
+use crate::service::{Requirements, Run, ServiceVerb, Spec};
+
+fn with(package: &str, spec: &Spec) -> Spec {
+    Spec { requirements: Some(Requirements::List(vec![package.into()])), ..spec.clone() }
+}
+
+/// Return the number of the current version, and whether it has the exact rules.
+fn current(rig: &Rig) -> (u64, bool) {
+    let service = rig.state.service("app").unwrap();
+    let target = service.rollout.target();
+    (target, service.spec(target).unwrap().exact_requirements)
+}
+
+#[test]
+fn a_changed_declaration_gets_the_exact_rules_once_the_upgrade_is_complete() {
+    for spec in [Spec::new(Run::Exec(vec!["serve".into()])), job(1, gang(1))] {
+        let mut rig = Rig::new(&[], 20);
+        let applied = |rig: &mut Rig, package| {
+            rig.apply("app", with(package, &spec));
+            rig.tick();
+            current(rig)
+        };
+        rig.add_node(8, Some(5));
+        assert_eq!(applied(&mut rig, "a"), (1, false), "the cluster is at level 4");
+        rig.commit(Command::RaiseFeatureLevel { to: 5 });
+        assert_eq!(applied(&mut rig, "a"), (1, false), "the file is unchanged");
+        let old = rig.add_node(8, Some(4));
+        assert_eq!(applied(&mut rig, "b"), (2, false), "a worker is too old");
+        rig.lose(old);
+        assert_eq!(applied(&mut rig, "c"), (3, true));
+        rig.revive(old);
+        assert_eq!(applied(&mut rig, "c"), (3, true));
+        assert_eq!(applied(&mut rig, "d"), (4, true), "it never goes back");
+    }
+}
+
+#[test]
+fn a_restart_keeps_the_rules_and_a_spec_without_packages_gets_none() {
+    let (mut rig, plain) = (Rig::new(&[], 20), Spec::new(Run::Exec(vec!["serve".into()])));
+    rig.apply("app", with("a", &plain));
+    rig.commit(Command::RaiseFeatureLevel { to: 5 });
+    rig.ask("app", ServiceVerb::Restart).unwrap();
+    assert_eq!(current(&rig), (2, false));
+    rig.apply("app", plain);
+    assert_eq!(current(&rig), (3, false));
+}
