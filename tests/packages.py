@@ -13,15 +13,24 @@ from collections.abc import Iterator
 from pathlib import Path
 
 
-def wheel(folder: Path, name: str, version: str, needs: tuple[str, ...] = ()) -> Path:
+def wheel(
+    folder: Path,
+    name: str,
+    version: str,
+    needs: tuple[str, ...] = (),
+    *,
+    headers: str = "",
+    more: dict[str, str] | None = None,
+) -> Path:
     """Write a wheel with the module and the command `name`, which prints its version."""
     info = f"{name}-{version}.dist-info"
-    metadata = f"Metadata-Version: 2.1\nName: {name}\nVersion: {version}\n"
+    metadata = f"Metadata-Version: 2.1\nName: {name}\nVersion: {version}\n{headers}"
     files = {
         f"{name}.py": f"VERSION = {version!r}\ndef main(): print({name!r}, VERSION)\n",
         f"{info}/METADATA": metadata + "".join(f"Requires-Dist: {one}\n" for one in needs),
         f"{info}/WHEEL": "Wheel-Version: 1.0\nRoot-Is-Purelib: true\nTag: py3-none-any\n",
         f"{info}/entry_points.txt": f"[console_scripts]\n{name} = {name}:main\n",
+        **(more or {}),
     }
     files[f"{info}/RECORD"] = "".join(f"{path},,\n" for path in (*files, f"{info}/RECORD"))
     folder.mkdir(parents=True, exist_ok=True)

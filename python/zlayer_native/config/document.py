@@ -159,7 +159,7 @@ class ServicesConfig(Model):
             Without it they run as the daemon's user, and can read its keys.
         max_unpacked_size: maximum unpacked size of an artifact on this node, in bytes.
         max_unpacked_files: maximum number of files and folders in an artifact on this node.
-        cache_size: disk space for cached artifacts and environments that no replica uses.
+        cache_size: disk space for cached artifacts and packages. Those in use are never deleted.
     """
 
     enabled: Switch = True

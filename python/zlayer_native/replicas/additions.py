@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from collections.abc import Set as AbstractSet
 from pathlib import Path
 from typing import NamedTuple, Protocol
@@ -18,11 +18,15 @@ class Additions(NamedTuple):
         folder: its copy of the unpacked artifact.
         environment: the virtual environment with its requirements.
         variables: from providers; they override the service's `env`.
+        packages: its copy of the artifact's own installed packages, with `bin` and `lib`.
+        warnings: about its installation.
     """
 
     folder: Path | None = None
     environment: Path | None = None
     variables: Mapping[str, str] = {}
+    packages: Path | None = None
+    warnings: Sequence[str] = ()
 
 
 NOTHING = Additions()

@@ -72,6 +72,8 @@ def guard_spec(
     env = variables_of(replica, node_id, gpus or {}, base, prepared) | dict(additions.variables)
     if (venv := additions.environment) is not None:
         env |= {"VIRTUAL_ENV": str(venv), "PATH": f"{venv}/bin:{env.get('PATH', os.defpath)}"}
+    if (packages := additions.packages) is not None:
+        env |= {"REPLICA_PACKAGES": str(packages), "PATH": f"{packages}/bin:{env['PATH']}"}
     health = spec["health"]
     return {
         **{key: value for key, value in spec.items() if key in _COPIED},

@@ -56,6 +56,7 @@ class _Job:
             except Exception as error:
                 self.error = failure = _sorted(error)
                 await self.progress.note(str(failure))
+                self.progress.begin_again()
             finally:
                 self.progress.changed.set()
             if not (failure.is_early or never_gives_up):
@@ -103,6 +104,8 @@ class Preparer:
         self._providers = providers
         self._user = user
         self._jobs: dict[int, _Job] = {}
+        #: About the installation of running replicas, by their fences.
+        self._warnings: dict[int, str] = {}
         #: By the fence of the running replica, and the version that will replace it.
         self._successors: dict[tuple[int, int], _Job] = {}
 
@@ -144,8 +147,11 @@ class Preparer:
         return any(job.result is None for job in self._successors.values())
 
     def add_successors(self, statuses: Sequence[ReplicaStatus]) -> list[ReplicaStatus]:
-        """Return the statuses, with how far the versions that replace them are."""
+        """Return the statuses, with warnings, and how far the versions that replace them are."""
         found = {status["fence"]: status for status in statuses}
+        for fence, warning in self._warnings.items():
+            if (status := found.get(fence)) and status["state"] == "healthy":
+                found[fence] = {**status, "detail": status["detail"] or warning}
         for (fence, version), job in self._successors.items():
             if (status := found.get(fence)) is None or status["state"] != "healthy":
                 continue
@@ -166,6 +172,7 @@ class Preparer:
         for fence in self._jobs.keys() - starting:
             self._jobs.pop(fence).task.cancel()
         fences = {*starting, *alive}
+        self._warnings = {fence: one for fence, one in self._warnings.items() if fence in fences}
         for provider in self._providers:
             provider.keep_only(fences)
         if self._has_cache:
@@ -194,7 +201,8 @@ class Preparer:
         return await asyncio.to_thread(account_of, replica["spec"]["user"] or self._user)
 
     async def _prepare_ahead(self, replica: NewReplica, progress: Progress) -> Additions:
-        return await self._programs().cached(replica, await self._account(replica), progress)
+        await self._programs().ahead(replica, await self._account(replica), progress)
+        return NOTHING
 
     async def _prepare(self, replica: NewReplica, progress: Progress) -> Additions:
         account, additions = await self._account(replica), NOTHING
@@ -205,6 +213,9 @@ class Preparer:
             if provider.wants(replica):
                 progress.enter("starting")
                 variables |= await provider.provide(replica, account.ids)
+        for warning in additions.warnings:
+            await progress.output(f"warning: {warning}\n")
+            self._warnings[replica["fence"]] = f"warning: {warning}"[:250]
         return additions._replace(variables=variables)
 
 

@@ -39,16 +39,17 @@ def process_runner(
     """
     user = None if services is None else services.user
     driver = GuardDriver(folder, node_id, gpus, data_dir=data_dir, user=user, session=session)
+    secrets = SecretsProvider(session, folder, data_dir)
 
     def programs() -> Programs:
         # A node without artifacts and requirements does not load their code.
         from zlayer_native.replicas.preparing.programs import Programs
 
         settings = CacheSettings() if services is None else services.cache
-        return Programs(folder, data_dir, settings, session.fetch_artifact)
+        return Programs(folder, data_dir, settings, session.fetch_artifact, secrets.text)
 
     providers: list[Provider] = [
-        SecretsProvider(session, folder, data_dir),
+        secrets,
         IdentityProvider(session, folder, data_dir),
     ]
     preparer = Preparer(driver, folder, programs, providers, user=user)

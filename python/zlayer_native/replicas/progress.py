@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from collections.abc import Awaitable, Callable
 from typing import Literal
 
 State = Literal["fetching", "installing", "starting"]
+#: Lines of output that are remembered, so that further attempts do not repeat them.
+_REMEMBERED_MAX = 2000
 
 
 class Progress:
@@ -33,6 +36,12 @@ class Progress:
         self._prefix = prefix
         self.state: State = "starting"
         self.detail: Callable[[], str] = str
+        self._written: set[int] = set()
+        self._repeated: frozenset[int] = frozenset()
+
+    def begin_again(self) -> None:
+        """Leave the lines that a failed attempt has written out of the next one's output."""
+        self._repeated = frozenset(self._written)
 
     def enter(self, state: State, detail: Callable[[], str] = str) -> None:
         """Go on to the next step."""
@@ -45,4 +54,9 @@ class Progress:
 
     async def output(self, text: str) -> None:
         """Write the output of a tool into the log."""
-        await self._write("stderr", text)
+        # Times and the names of temporary folders differ each time.
+        line = hash(re.sub(r"[\d.]+m?s\b|[0-9a-f]{16}|\.tmp\w+", "", text))
+        if len(self._written) < _REMEMBERED_MAX:
+            self._written.add(line)
+        if line not in self._repeated:
+            await self._write("stderr", text)

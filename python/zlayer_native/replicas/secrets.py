@@ -75,6 +75,10 @@ class SecretsProvider:
             )
         return {**variables, "REPLICA_FILES": str(path)}
 
+    async def text(self, fence: int, of_successor: bool, name: str) -> str:
+        """Return a secret of a replica, or of the version that will replace it, as a variable."""
+        return _text(name, await self._fetch(fence, name, of_successor=of_successor))
+
     def keep_only(self, fences: Set[int]) -> None:  # noqa: D102 - see Provider
         if self._folders is not None:
             self._folders.keep_only(fences)
@@ -85,10 +89,12 @@ class SecretsProvider:
 
         return PrivateFolders(self._folder, _KIND, self._data_dir)
 
-    async def _fetch(self, fence: int, name: str) -> bytes:
+    async def _fetch(self, fence: int, name: str, *, of_successor: bool = False) -> bytes:
         try:
             async with self._requests:
                 with contextlib.closing(self._session.client()) as client:
+                    if of_successor:
+                        return await client.replica_material(fence, {"successor_secret": name})
                     return await client.replica_material(fence, {"secret": name})
         except ZLayerError as error:
             told = f"waits for secret {name}: {str(error).removeprefix('request: ')}"

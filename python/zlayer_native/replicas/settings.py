@@ -26,12 +26,12 @@ class CacheSettings:
     Attributes:
         unpacked_bytes: most bytes that an artifact may unpack to.
         unpacked_files: most files and folders that it may have.
-        unused_bytes: room for those that no replica uses.
+        size_bytes: size of the cache.
     """
 
     unpacked_bytes: int = 2 << 30
     unpacked_files: int = 200_000
-    unused_bytes: int = 5 << 30
+    size_bytes: int = 5 << 30
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -64,7 +64,7 @@ class ServiceSettings:
         cache = CacheSettings(
             unpacked_bytes=config.max_unpacked_size,
             unpacked_files=config.max_unpacked_files,
-            unused_bytes=config.cache_size,
+            size_bytes=config.cache_size,
         )
         return cls(
             ports=(int(first), int(last)),

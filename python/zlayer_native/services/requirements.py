@@ -10,17 +10,16 @@ from pydantic import BeforeValidator
 
 from zlayer_native.config.reporting.field_errors import field_error
 from zlayer_native.config.reporting.problems import shown
+from zlayer_native.services.requirements_file import ENTRIES_MAX, ENTRY_BYTES_MAX
 
-#: These two limits are the core's, too.
-_ENTRIES_MAX, _BYTES_MAX = 100, 300
 _FORMS = "a file in the artifact, such as requirements.txt, or a list such as [fastapi, uvicorn]"
 
 
 def _line(value: object) -> str:
     if not isinstance(value, str) or not value.strip() or not value.isprintable():
         raise field_error(f"got {shown(value)}", _FORMS)
-    if len(value.encode()) > _BYTES_MAX:
-        raise field_error(f"{shown(value)} is too long", f"at most {_BYTES_MAX} bytes")
+    if len(value.encode()) > ENTRY_BYTES_MAX:
+        raise field_error(f"{shown(value)} is too long", f"at most {ENTRY_BYTES_MAX} bytes")
     return value.strip()
 
 
@@ -30,8 +29,8 @@ def _requirements(value: object) -> str | tuple[str, ...]:
         if path.startswith("/") or path.split("/")[0] in (".", ".."):
             raise field_error(f"{shown(value)} is not inside the artifact", _FORMS)
         return path
-    if len(value) > _ENTRIES_MAX:
-        raise field_error(f"got {len(value)} entries", f"at most {_ENTRIES_MAX}, or a file")
+    if len(value) > ENTRIES_MAX:
+        raise field_error(f"got {len(value)} entries", f"at most {ENTRIES_MAX}, or a file")
     lines = tuple(map(_line, value))
     if option := next((line for line in lines if line.startswith("-")), None):
         raise field_error(

@@ -1,14 +1,20 @@
 """What a worker does before a replica starts, as the cluster's user sees it."""
 
 import json
+import os
+import subprocess
+import sys
 
 import httpx
 import psutil
 import pytest
 
-from tests import packages
+from tests import package_index, packages
+from tests.cluster.secrets.using import put
 from tests.harness import NO_CAS, cluster, eventually
 from tests.ports import free_port
+from zlayer_native.replicas.preparing.index_settings import IndexSettings
+from zlayer_native.replicas.preparing.pip_options import translate
 
 pytestmark = pytest.mark.cluster
 
@@ -83,6 +89,39 @@ def test_a_replica_that_has_to_stop_first_runs_until_its_successor_is_prepared(t
         until(running, lambda found: states(found) == [(3, "healthy")])
         eventually(lambda: runs.read_text() == "1.0\n2.0\n", within=60, what="the second run")
         assert [name for name, _ in site.asked].count("app.tar") == 1
+
+
+def test_a_successor_is_installed_with_its_own_secret_and_a_warning_is_shown(tmp_path, monkeypatch):
+    app = tmp_path / "app"
+    with package_index.indexes(tmp_path / "www") as index:
+        index.add("private", "inhouse", "1")
+        monkeypatch.setenv("UV_DEFAULT_INDEX", f"{index.url}/main")
+        monkeypatch.setenv("NO_PROXY", "127.0.0.1")
+        corp = f"[[tool.uv.index]]\nname = 'corp'\nurl = '{index.url}/private'"
+        (app / "src").mkdir(parents=True)
+        for name, text in package_index.project("inhouse", more=corp).items():
+            (app / name).write_text(text)
+        (app / "fails").write_text("no tag is found")
+        keys = {"exec": ["sleep", "1000"], "ports": {"fixed": free_port()}}
+        private = {"env": {"UV_INDEX_CORP_USERNAME": "ci"}, "requirements": "pyproject.toml"}
+        private |= {"env_from_secret": {"UV_INDEX_CORP_PASSWORD": "index"}, "artifact": "./app"}
+        file = tmp_path / "app.json"
+        file.write_text(
+            json.dumps({"name": "app", "update": {"healthy_for": "0s"}, **keys, **private})
+        )
+        with cluster(tmp_path) as running:
+            running.start_worker("a", running.token())
+            declare(running, **keys)
+            until(running, lambda found: found["phase"] == "done")
+            put(running.client, "index", b"wrong-word")
+            running.cli("service", "apply", "-f", str(file))
+            found = until(running, lambda found: "401" in found["replicas"][0]["detail"])
+            assert states(found) == [(1, "healthy")]
+            put(running.client, "index", package_index.PASSWORD.encode())
+            found = until(running, lambda found: states(found) == [(3, "healthy")])
+            assert "warning: the project fails to build" in found["replicas"][0]["detail"]
+            text = logs(running)
+            assert ("no tag is found" in text, "-word" in text) == (True, False)
 
 
 @pytest.mark.slow
@@ -175,3 +214,25 @@ def test_fastapi_is_installed_from_the_package_index_once(tmp_path):
             ports = [one["ports"]["http"] for one in until(running, bool)["replicas"]]
             answers = [httpx.get(f"http://127.0.0.1:{port}/", verify=NO_CAS) for port in ports]
             assert [answer.json() for answer in answers] == [word, word]
+
+
+@pytest.mark.slow
+def test_poetry_from_the_package_index_reads_its_lock_file(tmp_path):
+    project = "[tool.poetry]\npackage-mode = false\n[tool.poetry.dependencies]\npython = '^3.11'\n"
+    with package_index.indexes(tmp_path / "www") as index, cluster(tmp_path) as running:
+        index.add("own", "inhouse", "1.0")
+        project += "inhouse = {version = '^1', source = 'own'}\n[[tool.poetry.source]]\n"
+        project += f"name = 'own'\nurl = '{index.url}/own'\npriority = 'explicit'\n"
+        file = tmp_path / "app/pyproject.toml"
+        file.parent.mkdir()
+        file.write_text(project)
+        uv = [sys.executable, "-m", "uv", "tool", "run", f"--cache-dir={tmp_path}/uv"]
+        own = {"POETRY_VIRTUALENVS_CREATE": "false", "POETRY_CACHE_DIR": f"{tmp_path}/poetry"}
+        own |= translate(IndexSettings(os.environ), {}, (), ()).variables | {"UV_NATIVE_TLS": "1"}
+        subprocess.run([*uv, "poetry", "lock"], cwd=file.parent, env=os.environ | own, check=True)
+        index.add("own", "inhouse", "1.1")
+        running.start_worker("a", running.token())
+        run = ("run", f"--artifact={file.parent}", "--requirements=pyproject.toml", "inhouse")
+        assert running.cli(*run).strip() == "inhouse 1.0"
+        file.write_text(project.replace("^1'", "^1.1'"))
+        assert "poetry.lock" in running.cli_result(*run).stderr

@@ -16,15 +16,18 @@ import contextlib
 import json
 import os
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from collections.abc import Set as AbstractSet
 from pathlib import Path
-from typing import TypedDict
+from typing import Any, NotRequired, TypedDict
 
 #: Seconds for which an entry is kept after its last use: at least, and at most. Chosen.
 _KEPT_MIN_SECS, _KEPT_MAX_SECS = 60, 7 * 86_400
 #: Seconds for which a download can be resumed. Chosen.
 _DOWNLOAD_KEPT_SECS = 3600
+#: Share of the size that uv's own files may always have. Without them, the next environment would
+#: download and store again what this one has.
+_UV_SHARE = 0.1
 
 
 class _Record(TypedDict):
@@ -32,6 +35,7 @@ class _Record(TypedDict):
     bytes: int
     #: Id of the boot that it was made in; None once it is on the disk.
     boot: str | None
+    notes: NotRequired[Mapping[str, Any]]
 
 
 class Cache:
@@ -39,17 +43,19 @@ class Cache:
 
     Args:
         root: its folder.
-        unused_bytes_max: room for the entries that no replica uses.
+        bytes_max: its size. What replicas use stays even if that is more.
     """
 
-    def __init__(self, root: Path, unused_bytes_max: int) -> None:
+    def __init__(self, root: Path, bytes_max: int) -> None:
         self._root = root
-        self._unused_bytes_max = unused_bytes_max
+        self._bytes_max = bytes_max
         self._entries, self._replicas = root / "entries", root / "replicas"
         self.downloads, self.trash = root / "downloads", root / "trash"
         self._boot = _boot_id()
         #: Paths that a step is working on, once for each.
         self._busy: list[Path] = []
+        #: Disk space of uv's folders that no entry shares; missing where it may have changed.
+        self.uv_bytes: dict[Path, int] = {}
 
     def make_folders(self) -> None:
         """Make what is missing. Other users reach the folders whose names they are given."""
@@ -74,6 +80,16 @@ class Cache:
         record = self._record(key)
         return None if record is None else self._entries / record["folder"]
 
+    def notes(self, key: str) -> Mapping[str, Any]:
+        """Return what an entry was published with."""
+        record = self._record(key)
+        return {} if record is None else record.get("notes", {})
+
+    def with_prefix(self, prefix: str) -> dict[str, Path]:
+        """Return the folders of the entries whose keys begin so, the last one used first."""
+        files = sorted(self._entries.glob(f"{prefix}*.json"), key=os.path.getmtime, reverse=True)
+        return {path.stem: folder for path in files if (folder := self.find(path.stem))}
+
     @contextlib.contextmanager
     def new_folder(self, key: str, mode: int) -> Iterator[Path]:
         """Yield an empty folder for an entry. It is thrown away unless it is published."""
@@ -87,9 +103,12 @@ class Cache:
             if self.find(key) != folder:
                 self.discard(folder)
 
-    def publish(self, key: str, folder: Path, size: int) -> None:
+    def publish(
+        self, key: str, folder: Path, size: int, notes: Mapping[str, Any] | None = None
+    ) -> None:
         """Make a complete folder the entry of its key."""
-        self._write(key, {"folder": folder.name, "bytes": size, "boot": self._boot})
+        record: _Record = {"folder": folder.name, "bytes": size, "boot": self._boot}
+        self._write(key, {**record, "notes": notes} if notes else record)
 
     def new_copy(self, fence: int) -> Path:
         """Return an empty folder that is a replica's own for as long as it is there."""
@@ -116,33 +135,60 @@ class Cache:
         finally:
             for path in paths:
                 self._busy.remove(path)
+                self.uv_bytes.pop(path, None)
 
     def discard(self, path: Path) -> None:
         """Move something into the trash. If that fails, the collector finds it again."""
         with contextlib.suppress(OSError):
             path.rename(self.trash / os.urandom(8).hex())
 
-    def collect(self, fences: AbstractSet[int], *, is_disk_full: bool = False) -> None:
-        """Move into the trash what these replicas do not use, and what is not worth keeping."""
-        claimed = self._release(fences)
-        now, room, kept = time.time(), self._unused_bytes_max, set()
-        files = {path: path.stat().st_mtime for path in self._entries.glob("*.json")}
-        for path in sorted(files, key=files.__getitem__, reverse=True):
-            record, age = self._record(path.stem), now - files[path]
+    def collect(self, fences: AbstractSet[int], *, is_disk_full: bool = False) -> bool:
+        """Move into the trash what these replicas do not use, and what is not worth keeping.
+
+        Room goes to the entries in use, then to the others by their last use, then to downloads
+        and to uv. Return whether something without room is still too new or too busy to go.
+        """
+        claimed, now, is_over = self._release(fences), time.time(), False
+        ages = {path: now - path.stat().st_mtime for path in self._entries.glob("*.json")}
+        reserved = min(sum(self.uv_bytes.values()), int(self._bytes_max * _UV_SHARE))
+        room, kept = self._bytes_max - reserved, set(self._busy)
+        for path in sorted(ages, key=lambda path: (path.stem not in claimed, ages[path])):
+            record = self._record(path.stem)
             if record is not None and path.stem not in claimed:
-                room -= record["bytes"]
-                if is_disk_full or age > (_KEPT_MIN_SECS if room < 0 else _KEPT_MAX_SECS):
+                fits, is_busy = record["bytes"] <= room, self._entries / record["folder"] in kept
+                age_max = -1 if is_disk_full else _KEPT_MAX_SECS if fits else _KEPT_MIN_SECS
+                if ages[path] > age_max and not is_busy:
                     record = None
+                    self.uv_bytes.clear()  # It may have shared files with them.
+                is_over |= record is not None and not fits
             if record is None:
                 path.unlink()
             else:
+                room -= record["bytes"]
                 kept |= {path, self._entries / record["folder"]}
-        for path in {*self._entries.iterdir()} - kept - {*self._busy}:
+        for path in {*self._entries.iterdir()} - kept:
             self.discard(path)
-        for folder, secs in (("downloads", _DOWNLOAD_KEPT_SECS), ("uv", _KEPT_MAX_SECS)):
-            for path in {*(self._root / folder).iterdir()} - {*self._busy}:
-                if is_disk_full or now - path.lstat().st_mtime > secs:
+        room = max(room, 0)
+        for folder, secs, secs_min in (
+            ("downloads", _DOWNLOAD_KEPT_SECS, _KEPT_MIN_SECS),
+            ("uv", _KEPT_MAX_SECS, -1),  # A busy worker uses it all the time.
+        ):
+            room += reserved if folder == "uv" else 0
+            for path in sorted((self._root / folder).iterdir(), key=os.path.getmtime, reverse=True):
+                found = path.lstat()
+                size = self.uv_bytes.get(path, 0) if folder == "uv" else found.st_size
+                age_max = -1 if is_disk_full else secs if size <= room else secs_min
+                if now - found.st_mtime > age_max and path not in self._busy:
                     self.discard(path)
+                    self.uv_bytes.pop(path, None)
+                else:
+                    is_over |= size > room
+                    room = max(room - size, 0)
+        return is_over
+
+    def unmeasured(self) -> list[Path]:
+        """Return uv's folders that `uv_bytes` lacks."""
+        return [*{*(self._root / "uv").iterdir()} - self.uv_bytes.keys()]
 
     def unsynced(self) -> dict[str, str]:
         """Return the names of the folders that may not be on the disk yet, by their keys."""

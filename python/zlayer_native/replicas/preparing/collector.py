@@ -14,8 +14,8 @@ from zlayer_native.replicas.preparing.helper import run_step
 from zlayer_native.supervision import spawn
 
 #: Seconds from a change until the cache is cleaned, so that a start has the disk to itself; and
-#: between two rounds without a change. Chosen.
-_DELAY_SECS, _INTERVAL_SECS = 5.0, 3600.0
+#: between two rounds without a change, while the cache is too large and otherwise.
+_DELAY_SECS, _OVER_SECS, _INTERVAL_SECS = 5.0, 30.0, 3600.0
 
 _log = get_logger(__name__)
 
@@ -28,6 +28,7 @@ class Collector:
         #: None until the runner has said which replicas there are.
         self._fences: frozenset[int] | None = None
         self._due = asyncio.Event()
+        self._is_over = False
         self._working = asyncio.Lock()
         self._task: asyncio.Task[None] | None = None
 
@@ -62,7 +63,7 @@ class Collector:
     async def _run(self) -> None:
         while True:
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(_INTERVAL_SECS):
+                async with asyncio.timeout(_OVER_SECS if self._is_over else _INTERVAL_SECS):
                     await self._due.wait()
             await asyncio.sleep(_DELAY_SECS)
             self._due.clear()
@@ -75,10 +76,20 @@ class Collector:
                 return
             try:
                 cache.make_folders()
-                cache.collect(self._fences, is_disk_full=is_disk_full)
-                unsynced = {} if is_disk_full else cache.unsynced()
-                if unsynced or any(cache.trash.iterdir()):
-                    await run_step("sweep", {"trash": cache.trash, "must_sync": bool(unsynced)})
-                    cache.mark_synced(unsynced)
+                await self._collect(is_disk_full=is_disk_full)
+                # What uv keeps for itself alone is known only once the entries are deleted.
+                if folders := cache.unmeasured():
+                    sizes = await run_step("measure", {"folders": folders})
+                    cache.uv_bytes.update(zip(folders, sizes, strict=True))
+                    await self._collect(is_disk_full=is_disk_full)
+                    self._is_over |= bool(cache.unmeasured())
             except (Failure, OSError, ZLayerError) as error:
                 _log.warning("the cache of artifacts can't be cleaned", why=str(error))
+
+    async def _collect(self, *, is_disk_full: bool) -> None:
+        cache = self._cache
+        self._is_over = cache.collect(self._fences or frozenset(), is_disk_full=is_disk_full)
+        unsynced = {} if is_disk_full else cache.unsynced()
+        if unsynced or any(cache.trash.iterdir()):
+            await run_step("sweep", {"trash": cache.trash, "must_sync": bool(unsynced)})
+            cache.mark_synced(unsynced)

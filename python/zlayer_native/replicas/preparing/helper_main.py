@@ -20,6 +20,8 @@ _STEPS = {
     "download": ("download", "saving the artifact"),
     "unpack": ("unpack", "unpacking the artifact"),
     "copy": ("trees", "copying the artifact"),
+    "clone": ("trees", "copying the artifact"),
+    "measure": ("trees", "measuring the cache"),
     "sweep": ("trees", "cleaning the cache"),
     "install": ("install", "installing the requirements"),
 }

@@ -4,63 +4,137 @@ from __future__ import annotations
 
 import configparser
 import contextlib
-from collections.abc import Mapping
+import os
+import re
+import sys
+import tomllib
+from collections.abc import Iterable, Mapping
 from pathlib import Path
+from typing import Any
 
-_PASSED = {"HTTP_PROXY", "HTTPS_PROXY", "ALL_PROXY", "NO_PROXY", "SSL_CERT_FILE", "SSL_CERT_DIR"}
-_PASSED |= {"SSL_CLIENT_CERT", "PATH", "LANG", "LC_ALL", "LD_LIBRARY_PATH", "XDG_CONFIG_DIRS"}
+from zlayer_native.replicas.preparing.recipe import table_of
+
+#: Variables of the worker that uv, git and compilers get.
+_PASSED = re.compile(
+    r"(?i:(HTTPS?|ALL|NO)_PROXY)|SSL_(CERT_FILE|CERT_DIR|CLIENT_CERT)|GIT_(SSH|SSL|CONFIG)\w*"
+    r"|SSH_AUTH_SOCK|PATH|LANG|LC_ALL|LD_LIBRARY_PATH|XDG_CONFIG_DIRS|UV_\w+"
+    r"|CC|CXX|(C|CXX|CPP|LD)FLAGS|PKG_CONFIG_PATH|(CUDA|CARGO|RUSTUP)_HOME"
+)
 #: Variables of uv that would take the installation out of the cache's hands.
-_WITHHELD = {"UV_CACHE_DIR", "UV_LINK_MODE", "UV_SYSTEM_PYTHON", "UV_PYTHON", "UV_PROJECT"}
-_WITHHELD |= {"UV_WORKING_DIR", "UV_WORKING_DIRECTORY", "UV_CONFIG_FILE", "UV_LOCKED"}
-#: uv's variables for pip's settings of where packages come from.
-_OF_PIP = {
-    "index-url": "UV_DEFAULT_INDEX",
-    "extra-index-url": "UV_INDEX",
-    "find-links": "UV_FIND_LINKS",
-    "trusted-host": "UV_INSECURE_HOST",
-    "cert": "SSL_CERT_FILE",
-}
-_CHOOSE_INDEX = {"UV_DEFAULT_INDEX", "UV_INDEX", "UV_INDEX_URL", "UV_EXTRA_INDEX_URL"}
-_CHOOSE_INDEX |= {"UV_FIND_LINKS", "UV_OFFLINE", "UV_NO_CONFIG"}
+_WITHHELD = re.compile(
+    r"UV_(CACHE_DIR|LINK_MODE|SYSTEM_PYTHON|PYTHON|PROJECT\w*|WORKING_DIR\w*|CONFIG_FILE|LOCKED"
+    r"|FROZEN|VENV_\w+)"
+)
+_SYSTEM_CAS = ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt"]
+_SYSTEM_CAS += ["/etc/ssl/ca-bundle.pem", "/etc/ssl/cert.pem"]
+_CREDENTIALS = re.compile(r"(?<=://)[^/\s]*@")
 
 
-def index_settings(environ: Mapping[str, str]) -> tuple[dict[str, str], dict[str, bytes]]:
-    """Return uv's variables, and the files of its home folder by their paths in it.
+def without_credentials(text: str) -> str:
+    """Remove users and passwords from the URLs in a text."""
+    return _CREDENTIALS.sub("", text)
 
-    uv does not read pip's settings. They are translated if the worker has none for uv.
+
+class IndexSettings:
+    """What the worker's environment and files say to uv and to pip.
+
+    Attributes:
+        variables: for uv.
+        files: for its home folder, by their paths in it.
+        git_files: the same of git, for replicas that run as the worker's own user.
+        uv: the worker's `uv.toml` files.
+        pip: pip's options by their long names.
+        problem: why one of pip's files can't be read, if so.
     """
-    variables = {
-        name: value
-        for name, value in environ.items()
-        if name.upper() in _PASSED or (name.startswith("UV_") and name not in _WITHHELD)
-    }
-    home = Path(environ.get("HOME") or "/")
-    config = Path(environ.get("XDG_CONFIG_HOME") or home / ".config")
-    files = {}
-    for name, path in (
-        (".config/uv/uv.toml", environ.get("UV_CONFIG_FILE") or config / "uv/uv.toml"),
-        (".netrc", environ.get("NETRC") or home / ".netrc"),
-    ):
-        with contextlib.suppress(OSError):
-            files[name] = Path(path).read_bytes()
-    has_config = ".config/uv/uv.toml" in files or Path("/etc/uv/uv.toml").exists()
-    if not has_config and _CHOOSE_INDEX.isdisjoint(variables):
-        variables = _of_pip(environ, [home / ".pip/pip.conf", config / "pip/pip.conf"]) | variables
-    return variables, files
+
+    def __init__(self, environ: Mapping[str, str]) -> None:
+        self._environ = environ
+        self.variables = {
+            name: value
+            for name, value in environ.items()
+            if _PASSED.fullmatch(name) and not _WITHHELD.fullmatch(name)
+        }
+        home = Path(environ.get("HOME") or "/")
+        config = Path(environ.get("XDG_CONFIG_HOME") or home / ".config")
+        shared = [Path(one) for one in (environ.get("XDG_CONFIG_DIRS") or "/etc/xdg").split(":")]
+        own_uv = Path(environ.get("UV_CONFIG_FILE") or config / "uv/uv.toml")
+        places = {".config/uv/uv.toml": own_uv, ".netrc": environ.get("NETRC") or home / ".netrc"}
+        self.files = {name: data for name, path in places.items() if (data := _read(path))}
+        of_git = (".gitconfig", ".git-credentials", ".config/git/config")
+        self.git_files = {name: data for name in of_git if (data := _read(home / name))}
+        self.uv: list[dict[str, Any]] = []
+        for path in (own_uv, *(one / "uv/uv.toml" for one in (*shared, Path("/etc")))):
+            with contextlib.suppress(ValueError):  # uv reports it.
+                self.uv.append(tomllib.loads(_read(path).decode()))
+        self.pip: dict[str, str] = {}
+        self.problem = ""
+        named = environ.get("PIP_CONFIG_FILE", "")
+        own = [] if Path(named).is_file() else [home / ".pip/pip.conf", config / "pip/pip.conf"]
+        if named != os.devnull:
+            system = [*(one / "pip/pip.conf" for one in shared), Path("/etc/pip.conf")]
+            self._read_pip([*system, *own, Path(sys.prefix, "pip.conf"), Path(named)])
+        self.pip |= pip_variables(environ)
+
+    def trusted(self) -> bytes:
+        """Return the certificates that pip trusts: the system's, and those that it is given."""
+        system = self._environ.get("SSL_CERT_FILE")
+        found = _read(system) if system else next(filter(None, map(_read, _SYSTEM_CAS)), b"")
+        given = [self._environ.get(name) for name in ("REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE")]
+        files = [Path(one).expanduser() for one in (self.pip.get("cert"), *given) if one]
+        files += [inner for one in files if one.is_dir() for inner in one.iterdir()]
+        return b"\n".join(dict.fromkeys(filter(None, (found, *map(_read, files)))))
+
+    def described(self) -> str:
+        """Return the settings that decide which packages are installed, without passwords."""
+        of_uv = {
+            name: value
+            for name, value in self.variables.items()
+            if name.startswith("UV_") and not name.endswith(("_PASSWORD", "_USERNAME", "_TOKEN"))
+        }
+        named = f"{self.pip.get('constraint', '')} {of_uv.get('UV_CONSTRAINT', '')}".split()
+        found = [sorted(of_uv.items()), sorted(self.pip.items()), self.uv, [*map(_read, named)]]
+        return without_credentials(str(found))
+
+    def _read_pip(self, files: list[Path]) -> None:
+        parser = configparser.RawConfigParser(strict=False)
+        parser.optionxform = _option_name  # type: ignore[method-assign,assignment]
+        for file in files:
+            try:
+                parser.read_string(_read(file).decode("utf-8-sig", errors="replace"))
+            except configparser.Error as error:  # Its text may quote a password.
+                line = getattr(error, "lineno", None) or getattr(error, "errors", [[1]])[0][0]
+                self.problem = f"{file}, line {line}: expected [global], or name = value"
+        for section in filter(parser.has_section, ("global", "install")):
+            self.pip |= {name: value.strip() for name, value in parser.items(section) if value}
 
 
-def _of_pip(environ: Mapping[str, str], own_files: list[Path]) -> dict[str, str]:
-    parser = configparser.RawConfigParser(strict=False)
-    with contextlib.suppress(configparser.Error, UnicodeError):
-        parser.read([Path("/etc/pip.conf"), *own_files, Path(environ.get("PIP_CONFIG_FILE", ""))])
-    written = {
-        key.replace("_", "-"): value
-        for section in ("global", "install")
-        if parser.has_section(section)
-        for key, value in parser.items(section)
-    }
-    found = {}
-    for key, variable in _OF_PIP.items():
-        if value := environ.get(f"PIP_{key.upper().replace('-', '_')}") or written.get(key):
-            found[variable] = ",".join(value.split()) if key == "find-links" else value.strip()
-    return found
+def pip_variables(environ: Mapping[str, str]) -> dict[str, str]:
+    """Return the options that `PIP_*` variables stand for."""
+    found = {name: value for name, value in environ.items() if name.startswith("PIP_") and value}
+    return {_option_name(name[4:]): value for name, value in found.items()}
+
+
+def indexes_of(tables: Iterable[Mapping[str, Any]], *, default: bool) -> list[str]:
+    """Return the URLs of the default indexes in settings of uv, or of the other ones."""
+    found: list[object] = []
+    for table in tables:
+        for one in (table, table_of(table, "pip")):
+            plain = one.get("index-url" if default else "extra-index-url") or []
+            found += plain if isinstance(plain, list) else [plain]
+        listed = table.get("index")
+        for index in map(table_of, listed if isinstance(listed, list) else ()):
+            if bool(index.get("default")) == default:
+                found.append(index.get("url"))
+    return [*map(str, found)]
+
+
+def _option_name(written: str) -> str:
+    name = written.lower().replace("_", "-").removeprefix("--")
+    return name.replace("default-timeout", "timeout")
+
+
+def _read(path: str | Path) -> bytes:
+    try:
+        return Path(path).read_bytes()
+    except OSError:
+        return b""

@@ -1,143 +1,167 @@
-"""Installation of requirements by uv, as the replica's user. Runs in the helper."""
+"""Installation of requirements, in two layers. Runs in the helper.
+
+    TARGET/venv    the packages from elsewhere, shared by all versions that need the same ones
+    CODE/source    the artifact after its own packages were built
+    CODE/packages  those packages; a `.pth` file in the environment adds a replica's copy of them
+
+So a change of the code leaves the environment as it is.
+"""
 
 from __future__ import annotations
 
 import os
 import re
-import subprocess
-from collections import deque
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any
+from typing import NotRequired, TypedDict
 
-from zlayer_native.replicas.preparing import trees
-from zlayer_native.replicas.preparing.failure import Blame, Failure
-from zlayer_native.replicas.preparing.index_settings import index_settings
-from zlayer_native.replicas.preparing.recipe import Recipe
+from zlayer_native.replicas.preparing import compat, trees
+from zlayer_native.replicas.preparing.failure import Failure
+from zlayer_native.replicas.preparing.index_settings import without_credentials
+from zlayer_native.replicas.preparing.installation import Installation, Order
+from zlayer_native.replicas.preparing.projects import open_project
+from zlayer_native.replicas.preparing.recipe import PACKAGES, Recipe, file_hash, hash_of
+from zlayer_native.replicas.preparing.resolution import Unlocked
+from zlayer_native.replicas.preparing.uv_errors import MissingTool
 
-_LINE_CHARACTERS_MAX, _LINES_KEPT = 8192, 200
-_FULL_DISK = re.compile(r"No space left on device|quota exceeded", re.IGNORECASE)
-#: uv's words for an index or a host that does not answer, or not now.
-_UNREACHABLE = re.compile(
-    r"error sending request|Request failed after|HTTP status server error|429 Too Many Requests"
-    r"|network timeout|operation timed out|error decoding response body|dns error"
-    r"|Could not resolve host|Too many open files|Cannot allocate memory|Read-only file system"
+_PTH = (
+    "import os, site; (folder := os.environ.get('REPLICA_PACKAGES'))"
+    " and site.addsitedir(os.path.join(folder, {!r}))\n"
 )
-#: uv's words for a setting of this worker that can't be used.
-_OF_WORKER = re.compile(r"Failed to read `--find-links` directory: /|Failed to initialize cache")
-_ERROR = re.compile(r"^\s*(?:error:|\u00d7)")
-_DRAWING = re.compile(r"[\u00d7\u2500-\u257f\u25b6]|^\s*error:")
 
 
-def install(
-    recipe: list[Any],
-    folders: dict[str, str],
-    tools: dict[str, str],
-    ids: dict[str, Any] | None,
-    output: Callable[[str], None],
-) -> int:
-    """Make the virtual environment `TARGET/venv`; return the bytes that `target` then has.
+class Environment(TypedDict):
+    """What the cache remembers of an environment that leaves out the artifact's own packages."""
+
+    folder: str
+    #: Hash of its packages.
+    digest: str
+    #: The packages that have a version.
+    pins: list[str]
+    #: The requirements that it leaves out.
+    folders: list[str]
+
+
+class Installed(TypedDict):
+    """The result of an installation."""
+
+    #: Size of `target`.
+    bytes: int
+    warnings: list[str]
+    #: With `code`: its size, whether it has packages, and the environment, perhaps a known one.
+    code_bytes: NotRequired[int]
+    has_packages: NotRequired[bool]
+    environment: NotRequired[Environment]
+
+
+def install(order: Order, known: list[Environment], output: Callable[[str], None]) -> Installed:
+    """Install into `target` and, if the order has it, `code`.
 
     Args:
-        recipe: what to install.
-        folders: `target`, which is empty; `scratch`, which is empty and is deleted afterwards;
-            uv's `cache`; and `tree`, the artifact, if there is one.
-        tools: paths of `uv` and of `python`.
-        ids: `uid`, `gid` and `groups` of the replica; None for this process's own.
+        order: what and where.
+        known: environments for the same requirements files and settings, the newest first.
         output: takes what uv writes.
     """
-    _, arguments, locked_project, builds = Recipe(*recipe)
-    target, scratch = Path(folders["target"]), Path(folders["scratch"])
-    owner = None if ids is None else [ids["uid"], ids["gid"]]
-    workdir = folders.get("tree") or str(scratch)
-    if builds:  # It stays, for editable installations.
-        workdir = str(target / "source")
-        Path(workdir).mkdir()
-        trees.copy(folders["tree"], workdir, owner)
-    variables = {"UV_PYTHON_DOWNLOADS": "never", **_make_home(scratch, owner)}
-    variables |= {"UV_CACHE_DIR": folders["cache"], "UV_NO_PROGRESS": "1", "NO_COLOR": "1"}
-    if owner is not None:
-        for folder in (target, folders["cache"]):
-            os.lchown(folder, *owner)
-    uv = _Uv(tools["uv"], variables, ids, output)
-    venv = target / "venv"
-    python = f"--python={venv}/bin/python"
-    create = ["venv", "--quiet", "--no-project", f"--python={tools['python']}", str(venv)]
-    uv.run(create, "unsupported", workdir=str(scratch))
-    if locked_project is not None:
-        pinned = scratch / "requirements.txt"
-        export = ["export", "--quiet", "--frozen", "--no-dev", "--no-emit-project", python]
-        workdir = f"{workdir}/{locked_project}"
-        uv.run([*export, f"--output-file={pinned}"], "version", workdir=workdir)
-        arguments = [f"--requirements={pinned}", *arguments]
-    if arguments != ["--"]:
-        uv.run(["pip", "install", python, *arguments], "version", workdir=workdir)
-    return trees.size_of(target)
+    recipe = Recipe(order["spec"], None if order["tree"] is None else Path(order["tree"]))
+    target = Path(order["target"])
+    if not order["spec"].get("exact_requirements"):
+        compat.install(order, recipe, output)
+        return {"bytes": trees.size_of(target), "warnings": []}
+    around = target if recipe.is_opaque() else Path(order.get("code") or order["scratch"])
+    at = Installation(order, recipe, around, output)
+    at.uv.texts = texts = {name: at.for_uv(one) for name, one in recipe.texts.items()}
+    at.write({at.source / name: text.encode() for name, text in texts.items()})
+    listed = [*map(at.for_uv, recipe.listed)]
+    at.follow_pip(recipe.lines)
+    for name in at.translated.ignored:
+        output(f"warning: uv has no equivalent of the worker's pip setting {name}; it is ignored\n")
+    for name in sorted(recipe.variables() - at.uv.variables.keys() - {"PROJECT_ROOT"}):
+        output(f"warning: the requirements use ${{{name}}}, which is not set\n")
+    plain = Unlocked(at, [recipe.file] if recipe.file else [], listed)
+    if "code" not in order:
+        plain.install(at.make_venv(order["python"]), None)
+        return {"bytes": trees.size_of(target), "warnings": at.warnings}
+    try:
+        environment, has_packages = _install_layers(at, plain, known)
+    except Failure as failure:
+        if failure is not at.uv.shown:  # A replica's status has only the start of it.
+            output(f"error: {failure}\n")
+        raise
+    at.write({at.source / name: recipe.read(name) for name in texts})
+    if not has_packages:
+        with trees.as_user(order["ids"]):
+            at.source.rename(at.scratch / "unused")
+    return {
+        "bytes": trees.size_of(target),
+        "warnings": at.warnings,
+        "code_bytes": trees.size_of(around),
+        "has_packages": has_packages,
+        "environment": environment,
+    }
 
 
-def _make_home(home: Path, owner: list[int] | None) -> dict[str, str]:
-    """Put the worker's index settings where uv finds them; return its variables."""
-    variables, files = index_settings(os.environ)
-    for name, data in files.items():
-        (home / name).parent.mkdir(parents=True, exist_ok=True)
-        (home / name).write_bytes(data)
-    if owner is not None:
-        for path in (*home.rglob("*"), home):
-            os.lchown(path, *owner)
-    return {**variables, "HOME": str(home), "TMPDIR": str(home)}
+def _install_layers(
+    at: Installation, plain: Unlocked, known: list[Environment]
+) -> tuple[Environment, bool]:
+    """Return the environment, and whether the artifact has packages of its own."""
+    project = at.recipe.project
+    found, python, itself = (
+        (plain, at.order["python"], None) if project is None else open_project(at, project)
+    )
+    walked = os.walk(at.order["tree"] or at.source)
+    files = [Path(folder, one) for folder, _, names in walked for one in names]
+    archives = sorted(one for one in files if one.name.endswith(PACKAGES) and one.is_file())
+
+    def digest(pins: list[str]) -> str:
+        text = re.sub(at.source_pattern, "", without_credentials("\n".join(pins)))
+        used = [one for one in archives if one.name in text or f"{_name_of(one)}==" in text]
+        return hash_of(python, text, [*map(file_hash, used)])
+
+    by_digest = {one["digest"]: one for one in reversed(known)}
+    former = known[0]["pins"] if known else []
+    pins = found.resolve(python, former, lambda pins: digest(pins) in by_digest)
+    if (environment := by_digest.get(digest(pins))) is None:
+        venv = at.make_venv(python)
+        environment = {
+            "folder": at.order["target"],
+            "digest": digest(pins),
+            "pins": [one.split()[0] for one in pins if re.match(r"[\w.-]+==", one)],
+            "folders": found.install(venv, pins),
+        }
+        site = next(venv.glob("lib/*/site-packages"))
+        at.write({site / "_replica.pth": _PTH.format(str(site.relative_to(venv))).encode()})
+    folders = environment["folders"]
+    if isinstance(found, Unlocked):
+        folders = [re.sub(r"(-e |@ )\.", rf"\1{at.source.as_uri()}", one) for one in folders]
+    elif itself not in folders:
+        itself = None
+    return environment, _install_code(at, environment, folders, itself)
 
 
-class _Uv:
-    """Runs uv as one user."""
-
-    def __init__(
-        self,
-        program: str,
-        variables: dict[str, str],
-        ids: dict[str, Any] | None,
-        output: Callable[[str], None],
-    ) -> None:
-        self._program, self._variables, self._output = program, variables, output
-        self._as_user: dict[str, Any] = {}
-        if ids is not None:
-            self._as_user = {"user": ids["uid"], "group": ids["gid"], "extra_groups": ids["groups"]}
-
-    def run(self, arguments: list[str], blame: Blame, *, workdir: str) -> None:
-        """Run a command. `blame` is for a failure that does not point to something else."""
+def _install_code(
+    at: Installation, environment: Environment, folders: list[str], itself: str | None
+) -> bool:
+    """Install folders of the artifact; return whether any was. Only the project itself may fail."""
+    prefix = at.source.with_name("packages")
+    with trees.as_user(at.order["ids"]):
+        (prefix / "lib").mkdir(parents=True)
+        (prefix / "lib64").symlink_to("lib")
+    command = ["pip", "install", f"--python={environment['folder']}/venv/bin/python", "--no-deps"]
+    command += (f"--prefix={prefix}", *at.translated.index_arguments, "--requirements=-")
+    if others := [one for one in folders if one != itself]:
+        at.uv.run_cached(*command, given=others)
+    if itself is not None:
         try:
-            child = subprocess.Popen(  # noqa: S603 - uv, without a shell
-                [self._program, *arguments],
-                cwd=workdir,
-                env=self._variables,
-                stdin=subprocess.DEVNULL,
-                stdout=subprocess.PIPE,
-                stderr=subprocess.STDOUT,
-                encoding="utf-8",
-                errors="replace",
-                **self._as_user,
-            )
-        except PermissionError:
-            told = f"the replica's user can't run {self._program}"
-            raise Failure(told, "unsupported") from None
-        last: deque[str] = deque(maxlen=_LINES_KEPT)
-        with child:
-            while child.stdout and (line := child.stdout.readline(_LINE_CHARACTERS_MAX)):
-                self._output(line)
-                last.append(line)
-        if child.returncode < 0:
-            raise Failure(f"uv was killed by signal {-child.returncode}", "node")
-        if child.returncode:
-            raise failure_of([*last], blame)
+            at.uv.run_cached(*command, given=[itself])
+        except Failure as failure:
+            if failure.blame != "version" and not isinstance(failure, MissingTool):
+                raise
+            why = re.sub(at.source_pattern, ".", str(failure))
+            at.warnings.append(f"the project fails to build, so it runs uninstalled. {why}")
+        else:
+            return True
+    return bool(others)
 
 
-def failure_of(lines: list[str], blame: Blame) -> Failure:
-    """Return a failure in uv's words. Its exit code does not tell whose fault it is."""
-    begin = next((at for at, line in enumerate(lines) if _ERROR.match(line)), 0)
-    words = " ".join(" ".join(_DRAWING.sub("", line) for line in lines[begin:]).split())
-    if _FULL_DISK.search(words):
-        blame = "disk"
-    elif _UNREACHABLE.search(words):
-        blame = "node"
-    elif _OF_WORKER.search(words):
-        blame = "unsupported"
-    return Failure(f"uv: {words[:1000]}", blame)
+def _name_of(archive: Path) -> str:
+    return re.sub(r"[_.]", "-", re.split(r"-\d", archive.name)[0].lower())

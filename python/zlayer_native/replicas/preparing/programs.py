@@ -5,10 +5,8 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import dataclasses
+import functools
 import hashlib
-import os
-import shutil
-import sys
 import weakref
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from collections.abc import Set as AbstractSet
@@ -17,23 +15,21 @@ from typing import Any
 
 from zlayer_native._bridge.generated.session import NewReplica
 from zlayer_native.errors import ArtifactError
-from zlayer_native.machine.interpreter import find_interpreter
 from zlayer_native.replicas.account import Account
 from zlayer_native.replicas.additions import Additions
 from zlayer_native.replicas.driver import CannotStart
+from zlayer_native.replicas.preparing import environments
 from zlayer_native.replicas.preparing.cache import Cache
 from zlayer_native.replicas.preparing.collector import Collector
+from zlayer_native.replicas.preparing.environments import Packages, Wanted
 from zlayer_native.replicas.preparing.failure import Failure, of_os_error
 from zlayer_native.replicas.preparing.formats import KEPT_TARS
 from zlayer_native.replicas.preparing.helper import run_step
-from zlayer_native.replicas.preparing.recipe import Recipe, recipe_of
 from zlayer_native.replicas.progress import Progress
 from zlayer_native.replicas.settings import CacheSettings
 from zlayer_native.replicas.status import NODE_FAULT
 from zlayer_native.replicas.workdir import cache_folder, let_users_through
 
-#: Seconds that an installation may take. Chosen: enough for large packages over a slow link.
-_INSTALL_SECS = 3600
 #: Helper processes that work on the disk at once. Chosen.
 _LOCAL_STEPS_MAX = 4
 
@@ -46,6 +42,7 @@ class Programs:
         data_dir: the outermost folder around `folder` whose mode may be changed.
         settings: the limits.
         fetch: gets an artifact from the servers, by its hash and size, into a verified file.
+        secret: gets a secret, by a replica's fence, whether it is its successor's, and its name.
     """
 
     def __init__(
@@ -54,54 +51,69 @@ class Programs:
         data_dir: Path,
         settings: CacheSettings,
         fetch: Callable[[str, int, Path], Awaitable[None]],
+        secret: Callable[[int, bool, str], Awaitable[str]],
     ) -> None:
         self._folder, self._data_dir = folder.absolute(), data_dir.absolute()
-        self._settings, self._fetch = settings, fetch
-        self._cache = Cache(cache_folder(self._folder), settings.unused_bytes)
+        self._settings, self._fetch, self._secret = settings, fetch, secret
+        self._cache = Cache(cache_folder(self._folder), settings.size_bytes)
         self._collector = Collector(self._cache)
         self._locks: weakref.WeakValueDictionary[str, asyncio.Lock] = weakref.WeakValueDictionary()
         self._local_steps = asyncio.Semaphore(_LOCAL_STEPS_MAX)
 
-    async def cached(self, replica: NewReplica, account: Account, progress: Progress) -> Additions:
-        """Put a version into the cache; return its entries, which no program may write to.
+    async def ahead(self, successor: NewReplica, account: Account, progress: Progress) -> None:
+        """Put the version that will replace a running replica into the cache.
 
         Raises:
             CannotStart: with what is to blame.
         """
-        async with self._sorting_failures():
-            self._cache.make_folders()
-            if account.ids is not None:
-                let_users_through(self._folder, self._data_dir, always=True)
-            artifact, fence = replica["spec"].get("artifact"), replica["fence"]
-            self._collector.add(fence)
-            tree = await self._tree(artifact, fence, progress) if artifact else None
-            python = _find_python()
-            uid = os.geteuid() if account.ids is None else account.ids.uid
-            context = [python, sys.version, uid]
-            recipe = await asyncio.to_thread(recipe_of, replica["spec"], tree, context)
-            if recipe is None:
-                return Additions(tree)
-            self._cache.claim(fence, recipe.key)
-            if (found := self._cache.find(recipe.key)) is None:
-                progress.enter("installing")
-                async with self._lock(recipe.key):
-                    found = self._cache.find(recipe.key) or await self._install(
-                        recipe, tree, python, account, progress
-                    )
-            return Additions(tree, found / "venv")
+        await self._cached(successor, account, progress, is_successor=True)
 
     async def for_replica(
         self, replica: NewReplica, account: Account, progress: Progress
     ) -> Additions:
-        """As `cached`, but with a copy of the artifact that is the replica's own."""
-        shared = await self.cached(replica, account, progress)
-        if shared.folder is None:
-            return shared
-        owner = None if account.ids is None else [account.ids.uid, account.ids.gid]
+        """Return a replica's environment, and a copy of its artifact that is its own.
+
+        Raises:
+            CannotStart: with what is to blame.
+        """
+        tree, packages = await self._cached(replica, account, progress, is_successor=False)
+        additions, ids = Additions(), account.ids
+        if packages is not None:
+            additions = Additions(None, packages.environment, warnings=packages.warnings)
+        if tree is None:
+            return additions
         async with self._sorting_failures(), self._local_steps:
             own = self._cache.new_copy(replica["fence"])
-            await run_step("copy", {"source": shared.folder, "target": own, "owner": owner})
-        return shared._replace(folder=own)
+            if packages is None or packages.code is None:
+                owner = None if ids is None else [ids.uid, ids.gid]
+                await run_step("copy", {"source": tree, "target": own, "owner": owner})
+                return additions._replace(folder=own)
+            user = None if ids is None else dataclasses.asdict(ids)
+            await run_step("clone", {"code": packages.code, "target": own, "ids": user})
+        return additions._replace(folder=own / "source", packages=own / "packages")
+
+    async def _cached(
+        self, replica: NewReplica, account: Account, progress: Progress, *, is_successor: bool
+    ) -> tuple[Path | None, Packages | None]:
+        """Put a version into the cache; return its entries, which no program may write to."""
+        async with self._sorting_failures():
+            cache, spec, fence = self._cache, replica["spec"], replica["fence"]
+            cache.make_folders()
+            if account.ids is not None:
+                let_users_through(self._folder, self._data_dir, always=True)
+            self._collector.add(fence)
+            artifact = spec.get("artifact")
+            tree = await self._tree(artifact, fence, progress) if artifact else None
+            if not environments.is_wanted(spec):
+                return tree, None
+            wanted = await asyncio.to_thread(Wanted, spec, tree, account.ids)
+            if (found := environments.find(cache, wanted, fence)) is None:
+                progress.enter("installing")
+                async with self._lock(wanted.family):
+                    while (found := environments.find(cache, wanted, fence)) is None:
+                        secret = functools.partial(self._secret, fence, is_successor)
+                        await environments.install(cache, wanted, secret, progress)
+            return tree, found
 
     def keep_only(self, fences: AbstractSet[int]) -> None:
         """Release what other replicas than these have used."""
@@ -175,32 +187,6 @@ class Programs:
             await progress.note(note)
         return tree
 
-    async def _install(
-        self, recipe: Recipe, tree: Path | None, python: str, account: Account, progress: Progress
-    ) -> Path:
-        ids, cache = account.ids, self._cache
-        tools = {"uv": _find_uv(), "python": python}
-        uv_folder = cache.uv_folder(os.geteuid() if ids is None else ids.uid)
-        await progress.note("installing the requirements")
-        with (
-            cache.holding(uv_folder),
-            cache.new_folder("scratch", 0o700) as scratch,
-            cache.new_folder(recipe.key, 0o700) as target,
-        ):
-            arguments = {
-                "recipe": recipe,
-                "folders": {"target": target, "scratch": scratch, "cache": uv_folder, "tree": tree},
-                "tools": tools,
-                "ids": None if ids is None else dataclasses.asdict(ids),
-            }
-            try:
-                async with asyncio.timeout(_INSTALL_SECS):
-                    size = await run_step("install", arguments, progress.output)
-            except TimeoutError:
-                raise Failure(f"uv did not finish within {_INSTALL_SECS} s", "node") from None
-            cache.publish(recipe.key, target, size)
-        return target
-
 
 def _fetched(part: Path, size: int) -> str:
     try:
@@ -209,18 +195,3 @@ def _fetched(part: Path, size: int) -> str:
         return ""
     whole = f" of {size >> 20}" if size else ""
     return f"{mebibytes}{whole} MiB" if mebibytes else ""
-
-
-def _find_python() -> str:
-    # Not the link in the worker's own environment, which an upgrade may replace.
-    return os.environ.get("UV_PYTHON") or str(Path(find_interpreter()).resolve())
-
-
-def _find_uv() -> str:
-    with contextlib.suppress(ImportError, FileNotFoundError):
-        import uv
-
-        return str(uv.find_uv_bin())
-    if found := shutil.which("uv"):
-        return found
-    raise Failure("uv is not installed on this node: run `pip install uv`", "unsupported")

@@ -1,160 +1,171 @@
-"""What an environment is made from, and its hash. A change of the code alone leaves it as it is."""
+"""What a service asks to be installed, and the files of its artifact that have a say in it."""
 
 from __future__ import annotations
 
+import contextlib
 import hashlib
 import json
 import os
 import re
-from collections.abc import Iterator, Mapping
+import tomllib
+from collections.abc import Mapping
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any
 from urllib.parse import unquote
 
 from zlayer_native.replicas.preparing.failure import Failure
+from zlayer_native.services.requirements_file import FILE_BYTES_MAX, lines_of, text_of
 
-#: Bytes of a file of requirements at most. Chosen: a large lock file has a tenth.
-_FILE_BYTES_MAX = 16 << 20
-#: Files in the root of an artifact that uv takes settings from.
-_SETTINGS = ("uv.toml", "pyproject.toml")
-_INCLUDE = re.compile(r"(?:-r|-c|--requirement|--constraint)[\s=]*(\S+)")
+PACKAGES = (".whl", ".tar.gz", ".zip")
+#: Names of files that stand for the project in their folder.
+_PROJECTS = ("pyproject.toml", "setup.py", "setup.cfg", "uv.lock", "poetry.lock")
+_DECLARED = ("name", "requires-python", "dependencies", "optional-dependencies")
+_INCLUDE = re.compile(r"(?:-r|-c|--requirement|--constraint)[\s=]*(\"[^\"]*|'[^']*|\S+)")
 #: A path as a requirement, after `name @`, or as the value of an option.
 _LOCAL = re.compile(
-    r"(?:(?:-e|-f|-i|--editable|--find-links|--index-url|--extra-index-url)[\s=]*(?P<option>\S+)"
-    r"|(?:[\w.\[\], -]+@\s*)?(?P<path>[^\s;\[]+))"
-)
-_PACKAGES = (".whl", ".tar.gz", ".zip")
-#: In a project's or a lock file: what it needs can't be told from the file alone.
-_NOT_SELF_CONTAINED = re.compile(
-    r"\b(?:path|directory|workspace)\s*=|\beditable\s*=\s*\"(?!\.\")|file:|\bfind-links\b"
-    r"|\bdynamic\s*=\s*\[[^\]]*[\"']dependencies|\[tool\.uv\.workspace"
+    r"(?:-e|-f|-i|--editable|--find-links|--index-url|--extra-index-url)[\s=]*(?P<option>\S.*)"
+    r"|(?:[\w.\[\], -]+@\s*)?(?P<path>.+)"
 )
 
 
-class Recipe(NamedTuple):
-    """How to make an environment.
+def hash_of(*parts: object) -> str:
+    """Return a key of the cache."""
+    described = json.dumps(parts, sort_keys=True, default=str)
+    return hashlib.sha256(described.encode()).hexdigest()[:32]
+
+
+def file_hash(path: Path) -> str:
+    """Return the SHA-256 of a file."""
+    with path.open("rb") as file:
+        return hashlib.file_digest(file, "sha256").hexdigest()
+
+
+class Recipe:
+    """The requirements of a service. Reads files of `tree`, its unpacked artifact.
 
     Attributes:
-        key: hash of all that goes into it.
-        arguments: of `uv pip install`, in the artifact's folder.
-        locked_project: folder of a project whose `uv.lock` says what to install.
-        builds: packages are built from folders of the artifact, which a build writes to.
-    """
-
-    key: str
-    arguments: list[str]
-    locked_project: str | None
-    builds: bool
-
-
-def recipe_of(spec: Mapping[str, Any], tree: Path | None, context: object) -> Recipe | None:
-    """Return how to make a service's environment; None if it needs none. Reads files.
-
-    Args:
-        spec: the service.
-        tree: its unpacked artifact.
-        context: whatever else the environment depends on, as JSON.
+        file: the requirements file, or a file of the project.
+        project: the project's folder in the artifact, if `file` stands for one.
+        listed: the requirements that are in no file.
+        lines: those, and the lines of all requirements files.
+        texts: of those files, by their paths.
+        hashes: of those files, and of the packages that they name.
+        has_code: folders of the artifact may be installed, so uv must say what these need.
 
     Raises:
-        Failure: a file is missing or too large.
+        Failure: a file is missing, too large, or not text.
     """
-    artifact, wanted = spec.get("artifact") or {}, spec.get("requirements") or {}
-    inputs, arguments, locked = _Inputs(tree), [], None
-    if (file := wanted.get("file")) is not None:
-        lock = str(Path(file).with_name("uv.lock"))
-        if Path(file).name != "pyproject.toml":
-            inputs.add_requirements(file)
-        else:
-            inputs.add_project(file)
-            if inputs.has(lock):
-                inputs.add_project(lock)
-                locked = str(Path(file).parent)
-        arguments = [] if locked else [f"--requirements={file}"]
-    lines = [*wanted.get("list", ())]
-    if artifact.get("name", "").lower().endswith(".whl"):
-        lines.append(f"./{artifact['name']}")
-    if not (wanted or lines):
-        return None
-    for line in lines:
-        inputs.add_line(line, Path())
-    for name in filter(inputs.has, _SETTINGS):
-        if name == "uv.toml" or "[tool.uv" in inputs.read(name):
-            inputs.add_project(name)
-    whole = artifact.get("sha256") if inputs.needs_all else None
-    described = json.dumps([context, file, lines, inputs.hashes, whole], sort_keys=True)
-    key = hashlib.sha256(described.encode()).hexdigest()[:32]
-    return Recipe(key, [*arguments, "--", *lines], locked, inputs.needs_all and tree is not None)
 
-
-class _Inputs:
-    """The files of an artifact that an installation reads."""
-
-    def __init__(self, tree: Path | None) -> None:
+    def __init__(self, spec: Mapping[str, Any], tree: Path | None) -> None:
+        artifact, wanted = spec.get("artifact") or {}, spec.get("requirements") or {}
         self._tree = tree
+        self.file: str | None = wanted.get("file")
+        self.project: Path | None = None
+        self.listed: list[str] = [*wanted.get("list", ())]
+        self.lines: list[str] = []
+        self.texts: dict[str, str] = {}
         self.hashes: dict[str, str] = {}
-        #: Any file of the artifact may count.
-        self.needs_all = False
+        self.has_code = False
+        if artifact.get("name", "").lower().endswith(".whl"):
+            self.listed.append(f"./{artifact['name']}")
+        if self.file is not None and Path(self.file).name in _PROJECTS:
+            self.read(self.file)
+            self.project = Path(self.file).parent
+        elif self.file is not None:
+            self._add_requirements(self.file)
+        for line in self.listed:
+            self._add_line(line, Path())
 
-    def has(self, name: str) -> bool:
+    def has(self, name: str | Path) -> bool:
+        """Return whether the artifact has this file."""
         return (path := self._inside(name)) is not None and path.is_file()
 
-    def read(self, name: str) -> str:
-        path = self._inside(name)
-        if path is None or not path.is_file():
+    def read(self, name: str | Path) -> bytes:
+        """Return a file of the artifact."""
+        if (path := self._inside(name)) is None or not path.is_file():
             raise Failure(f"requirements: there is no file {name} in the artifact", "version")
-        if path.stat().st_size > _FILE_BYTES_MAX:
-            raise Failure(f"requirements: {name} has more than {_FILE_BYTES_MAX} bytes", "version")
-        data = path.read_bytes()
-        is_wide = data.startswith((b"\xff\xfe", b"\xfe\xff"))  # As PowerShell writes it.
-        return data.decode("utf-16" if is_wide else "utf-8-sig", errors="replace")
+        if path.stat().st_size > FILE_BYTES_MAX:
+            raise Failure(f"requirements: {name} has more than {FILE_BYTES_MAX} bytes", "version")
+        return path.read_bytes()
 
-    def add_project(self, name: str) -> None:
-        text = self.read(name)
-        self._add_file(name)
-        self.needs_all |= bool(_NOT_SELF_CONTAINED.search(text))
+    def toml(self, name: str | Path) -> dict[str, Any]:
+        """Return a TOML file; nothing if it is missing, or has an error, which uv will report."""
+        with contextlib.suppress(ValueError):
+            if self.has(name):
+                return tomllib.loads(self.read(name).decode("utf-8-sig"))
+        return {}
 
-    def add_requirements(self, name: str) -> None:
-        name = os.path.normpath(name)
-        if name not in self.hashes:
-            text = self.read(name)
-            self._add_file(name)
-            for line in _lines(text):
-                self.add_line(line, Path(name).parent)
+    def uv_settings(self) -> list[dict[str, Any]]:
+        """Return uv's settings in the project's folder and above it, or in the artifact's root."""
+        folder = self.project or Path()
+        return [
+            table
+            for one in (folder, *folder.parents)
+            for table in (
+                self.toml(one / "uv.toml"),
+                table_of(self.toml(one / "pyproject.toml"), "tool", "uv"),
+            )
+        ]
 
-    def add_line(self, line: str, folder: Path) -> None:
+    def variables(self) -> set[str]:
+        """Return the names of the variables that the requirements use."""
+        return {*re.findall(r"\$\{([A-Z0-9_]+)\}", "\n".join(self.lines))}
+
+    def is_opaque(self) -> bool:
+        """Return whether it is a `pylock.toml` with paths, so that any file may count."""
+        text = self.texts.get(self.file or "", "")
+        return Path(self.file or "").match("pylock*.toml") and bool(re.search(r"\bpath *=", text))
+
+    def described(self) -> list[object]:
+        """Return what the artifact's files say about packages, without the project's code."""
+        found: list[object] = [self.file, self.listed, self.hashes, self.uv_settings()]
+        if self.project is not None or self.has_code:
+            folder = self.project or Path()
+            declared = self.toml(folder / "pyproject.toml")
+            found += [table_of(declared, "project").get(key) for key in _DECLARED]
+            found += [table_of(declared, "tool", "poetry", "dependencies")]
+            found += map(self.read, filter(self.has, (folder / "setup.cfg", folder / "setup.py")))
+        return found
+
+    def _add_requirements(self, name: str) -> None:
+        if (name := os.path.normpath(name)) not in self.texts:
+            try:
+                self.texts[name] = text_of(self.read(name), name)
+            except ValueError as error:
+                raise Failure(f"requirements: {error}", "version") from None
+            self._add_path(name)
+            for line in lines_of(self.texts[name]):
+                self._add_line(line, Path(name).parent)
+
+    def _add_line(self, line: str, folder: Path) -> None:
+        self.lines.append(line)
         if found := _INCLUDE.match(line):
             # One that is a URL, or on the worker, is read by uv alone.
             if self.has(name := str(folder / found[1].strip("\"'"))):
-                self.add_requirements(name)
+                self._add_requirements(name)
         elif "${" in line and ("file:" in line or "://" not in line):
-            self.needs_all = True
+            self.has_code = True
         elif found := _LOCAL.match(line):
-            named = (found["option"] or found["path"]).strip("\"'").partition("[")[0]
+            named = re.split(r"\s-|[;\[#]", found["option"] or found["path"])[0].strip("\"' ")
             name = unquote(named.removeprefix("file:"))
-            is_path = name.startswith(".") or "/" in name or name.endswith(_PACKAGES)
+            is_path = name.startswith(".") or "/" in name or name.endswith(PACKAGES)
             if "://" not in named and (is_path or found["option"]):
                 for base in dict.fromkeys((Path(), folder)):
-                    self._add_path(str(base / name), is_links=line.startswith(("-f", "--find")))
+                    self._add_path(base / name, is_links=line.startswith(("-f", "--find")))
 
-    def _add_path(self, name: str, *, is_links: bool) -> None:
+    def _add_path(self, name: str | Path, *, is_links: bool = False) -> None:
         if (path := self._inside(name)) is None:
             return
         if path.is_file():
-            self._add_file(name)
-        elif path.is_dir() and is_links:
+            self.hashes[os.path.normpath(name)] = file_hash(path)
+        elif is_links:
             for one in path.iterdir():
-                if one.name.endswith(_PACKAGES) and one.is_file():
-                    self._add_file(f"{name}/{one.name}")
-        elif path.is_dir():
-            self.needs_all = True
+                if one.name.endswith(PACKAGES) and one.is_file():
+                    self._add_path(f"{name}/{one.name}")
+        else:
+            self.has_code = True
 
-    def _add_file(self, name: str) -> None:
-        if (path := self._inside(name)) is not None:
-            with path.open("rb") as file:
-                digest = hashlib.file_digest(file, "sha256").hexdigest()
-            self.hashes[os.path.normpath(name)] = digest
-
-    def _inside(self, name: str) -> Path | None:
+    def _inside(self, name: str | Path) -> Path | None:
         name = os.path.normpath(name)
         if self._tree is None or name.startswith("/") or name.split("/")[0] == "..":
             return None
@@ -162,7 +173,8 @@ class _Inputs:
         return path if os.path.exists(path) else None  # noqa: PTH110 - False for any bad name
 
 
-def _lines(text: str) -> Iterator[str]:
-    for line in text.replace("\\\n", "").splitlines():
-        if stripped := re.sub(r"(^|\s)#.*", "", line).strip():
-            yield stripped
+def table_of(document: object, *keys: str) -> dict[str, Any]:
+    """Return a table of a TOML document; nothing if it is missing or is something else."""
+    for key in keys:
+        document = document.get(key) if isinstance(document, dict) else None
+    return document if isinstance(document, dict) else {}

@@ -7,7 +7,9 @@ import fcntl
 import os
 import shutil
 import stat
+from collections.abc import Iterator, Mapping
 from pathlib import Path
+from typing import Any
 
 #: From linux/fs.h: share the blocks of another file until one of the two is written.
 _FICLONE = 0x40049409
@@ -39,6 +41,36 @@ def copy(source: str, target: str, owner: list[int] | None) -> None:
         os.lchown(target, *owner)
 
 
+def clone(code: str, target: str, ids: Mapping[str, Any] | None) -> None:
+    """Copy an artifact with its installed packages, and point the editable ones at the copy."""
+    if ids is not None:
+        os.lchown(target, ids["uid"], ids["gid"])
+    built_in = os.fsencode(Path(code).resolve())
+    with as_user(ids):
+        copy(code, target, None)
+        for file in Path(target).glob("packages/lib/*/site-packages/*"):
+            if file.is_file() and (file.suffix == ".pth" or "editable" in file.name):
+                file.write_bytes(file.read_bytes().replace(built_in, os.fsencode(target)))
+
+
+@contextlib.contextmanager
+def as_user(ids: Mapping[str, Any] | None) -> Iterator[None]:
+    """Have only a replica's rights, for work in a folder where its user may have put links."""
+    if ids is None:
+        yield
+        return
+    uid, gid, groups = os.geteuid(), os.getegid(), os.getgroups()
+    os.setgroups(ids["groups"])
+    os.setegid(ids["gid"])
+    os.seteuid(ids["uid"])
+    try:
+        yield
+    finally:
+        os.seteuid(uid)
+        os.setegid(gid)
+        os.setgroups(groups)
+
+
 def _copy_file(source: Path, target: Path) -> None:
     with source.open("rb") as old, target.open("xb") as new, contextlib.suppress(OSError):
         fcntl.ioctl(new, _FICLONE, old.fileno())
@@ -46,10 +78,21 @@ def _copy_file(source: Path, target: Path) -> None:
     shutil.copyfile(source, target)
 
 
-def size_of(folder: Path) -> int:
-    """Return the bytes of the files below a folder."""
-    found = os.walk(folder)
-    return sum(Path(parent, name).lstat().st_size for parent, _, names in found for name in names)
+def size_of(folder: Path, *, unshared: bool = False) -> int:
+    """Return the disk space below a folder; with `unshared`, only of files with one link."""
+    total = 0
+    for parent, folders, files in os.walk(folder):
+        for name in (*folders, *files):
+            with contextlib.suppress(OSError):  # uv may be at work in it.
+                found = os.lstat(f"{parent}/{name}")
+                if not (unshared and found.st_nlink > 1 and stat.S_ISREG(found.st_mode)):
+                    total += found.st_blocks * 512
+    return total
+
+
+def measure(folders: list[str]) -> list[int]:
+    """Return the disk space that deleting each folder would free."""
+    return [size_of(Path(folder), unshared=True) for folder in folders]
 
 
 def sweep(trash: str, *, must_sync: bool) -> None:

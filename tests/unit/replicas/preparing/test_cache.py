@@ -7,6 +7,7 @@ import pytest
 
 from zlayer_native.replicas.preparing import cache as module
 from zlayer_native.replicas.preparing.cache import Cache
+from zlayer_native.replicas.preparing.collector import Collector
 from zlayer_native.replicas.preparing.trees import sweep
 
 
@@ -47,7 +48,7 @@ def test_only_a_synced_entry_outlives_a_restart_of_the_machine(cache, tmp_path, 
 
 
 def test_what_is_used_stays_and_the_rest_goes_by_age_and_size(cache):
-    for key, size, hours in (("a", 999, 999), ("b", 60, 1), ("c", 60, 2)):
+    for key, size, hours in (("a", 30, 999), ("b", 60, 1), ("c", 60, 2)):
         add(cache, key, size, hours)
     cache.claim(7, "a")
     own = cache.new_copy(7)
@@ -62,3 +63,33 @@ def test_what_is_used_stays_and_the_rest_goes_by_age_and_size(cache):
     assert (kept(cache), own.is_dir()) == ("a", False), "it was in use a moment ago"
     cache.collect(set(), is_disk_full=True)
     assert kept(cache) == ""
+
+
+def test_what_is_in_use_takes_its_room_first(cache):
+    add(cache, "a", 999, hours=999)
+    add(cache, "b", 1, hours=1)
+    add(cache, "c", 1)
+    cache.claim(7, "a")
+    assert cache.collect({7}), "c is too new to go, so it has to be looked at again"
+    assert kept(cache) == "ac"
+
+
+async def test_the_files_of_uv_count_also_after_a_restart(tmp_path):
+    root, size = tmp_path / "guard/work/cache", 100 << 10
+    cache = Cache(root, size)
+    cache.make_folders()
+    with cache.new_folder("a", 0o755) as folder:
+        (folder / "shared").write_bytes(os.urandom(size * 8 // 10))
+        cache.publish("a", folder, size * 8 // 10)
+    uv = cache.uv_folder(0)
+    (uv / "shared").hardlink_to(folder / "shared")
+
+    async def is_kept():
+        collector = Collector(Cache(root, size))
+        collector._fences = frozenset()
+        await collector._clean(is_disk_full=False)
+        return uv.exists()
+
+    assert await is_kept(), "its file takes no space of its own"
+    (uv / "own").write_bytes(os.urandom(size // 2))
+    assert (await is_kept(), kept(cache), [*cache.trash.iterdir()]) == (False, "a", [])

@@ -41,7 +41,9 @@ class Node(Session):
 
     def begin(self, fence, script=None, **keys):
         keys |= {"exec": ["sh", "-c", script]} if script else {}
-        self.assign(replica(fence, restart={"on": "never"}, **keys))
+        one = replica(fence, restart={"on": "never"}, **keys)
+        one["spec"]["exact_requirements"] = True
+        self.assign(one)
         self.runner.wake()
 
     async def run(self, fence, script=None, **keys):

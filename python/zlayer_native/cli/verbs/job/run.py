@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import re
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Annotated, Any
@@ -26,6 +27,7 @@ from zlayer_native.config.labels import NAME_EXPECTED, is_name
 from zlayer_native.errors import ApiError
 from zlayer_native.process.exits import UNKNOWN_CODE
 from zlayer_native.process.limited_input import read_limited
+from zlayer_native.services import requirements_file
 
 app = options.new_app()
 
@@ -38,8 +40,6 @@ _OPTIONS = {
     "resources.devices.gpu": "--gpu",
     "place.max_per_node": "--max-per-node",
 }
-#: More than the 100 entries of a list of requirements take, with comments.
-_REQUIREMENTS_BYTES_MAX = 256 << 10
 #: Log files of 10 MiB for a single task: it may write an archive faster than that is read.
 _LOG_FILES = 50
 
@@ -106,8 +106,8 @@ def run(
         str | None,
         _option(
             "FILE",
-            "Python requirements file: a path in the artifact, or a local path if there is no"
-            " artifact.",
+            "Requirements file or pyproject.toml: a path in the artifact, or a local path if there"
+            " is no artifact.",
         ),
     ] = None,
     user: Annotated[str | None, _option("NAME", "Account to run as.")] = None,
@@ -164,6 +164,8 @@ def run(
         "temporary": True,
         "keep_for": "1d" if detach else "1h",
     }
+    if requirements and artifact is None and isinstance(job["requirements"], str):
+        artifact = Path(requirements)  # No list can hold it.
     chosen = name or f"run-{os.urandom(5).hex()}"
     with remote.connect() as api, _noting_unused_input():
         if artifact is not None:
@@ -224,14 +226,24 @@ def _requirements(file: str, artifact: Path | None) -> str | list[str]:
     return file
 
 
-def _packages(file: str) -> list[str]:
-    """Read a local file of requirements as a list."""
+def _packages(file: str) -> str | list[str]:
+    """Read a local file of requirements as a list; return its name if it has to go as it is."""
     try:
-        content = read_limited(Path(file).absolute(), _REQUIREMENTS_BYTES_MAX)
+        content = read_limited(Path(file).absolute(), requirements_file.FILE_BYTES_MAX)
+        lines = requirements_file.lines_of(requirements_file.text_of(content, file))
     except OSError as error:
         raise typer.BadParameter(f"{file}: {error.strerror}", param_hint="--requirements") from None
-    lines = (f" {line}".partition(" #")[0] for line in content.decode(errors="replace").split("\n"))
-    return [line.strip() for line in lines if line.strip()]
+    except ValueError as error:
+        raise typer.BadParameter(str(error), param_hint="--requirements") from None
+    names_files = re.compile(r"-[rc]|--(requirement|constraint)|(-e|--editable)?[\s=]*\.").match
+    if re.search(r"(pyproject\.toml|setup\.(py|cfg)|(uv|poetry)\.lock)$", file) or any(
+        names_files(line) and "://" not in line for line in lines
+    ):
+        told = f"{file} needs other files of its project: add --artifact {Path(file).parent}"
+        raise typer.BadParameter(told, param_hint="--requirements")
+    is_entry = re.compile(rf"(?!-|.* --)[ -~]{{1,{requirements_file.ENTRY_BYTES_MAX}}}").fullmatch
+    is_list = len(lines) <= requirements_file.ENTRIES_MAX and all(map(is_entry, lines))
+    return lines if is_list and not file.endswith(".toml") else Path(file).name
 
 
 def _uploaded(api: Api, name: str, path: Path, *, dry_run: bool) -> dict[str, Any]:

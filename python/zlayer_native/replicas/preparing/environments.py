@@ -1,0 +1,172 @@
+"""Finds the packages of a service in the cache, or has them installed."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import dataclasses
+import os
+import re
+import shutil
+import sys
+from collections.abc import Awaitable, Callable, Mapping
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from zlayer_native.machine.interpreter import find_interpreter
+from zlayer_native.replicas.account import Ids
+from zlayer_native.replicas.preparing.cache import Cache
+from zlayer_native.replicas.preparing.failure import Failure
+from zlayer_native.replicas.preparing.helper import run_step
+from zlayer_native.replicas.preparing.index_settings import IndexSettings, without_credentials
+from zlayer_native.replicas.preparing.recipe import Recipe, hash_of
+from zlayer_native.replicas.progress import Progress
+from zlayer_native.services.variables import fill
+
+if TYPE_CHECKING:
+    from zlayer_native.replicas.preparing.install import Installed
+
+#: Seconds that an installation may take: enough for large packages over a slow link.
+_INSTALL_SECS = 3600
+#: Variables of a service that its installation gets, beside those that its requirements name.
+_OF_INDEXES = re.compile(
+    r"UV_(INDEX\w*|DEFAULT_INDEX|EXTRA_INDEX_URL)|PIP_(EXTRA_)?INDEX_URL|POETRY_HTTP_BASIC_\w+"
+)
+_OF_BUILDS = re.compile(r"SETUPTOOLS_SCM_PRETEND_VERSION\w*")
+
+
+class Packages(NamedTuple):
+    """A service's entries in the cache.
+
+    Attributes:
+        environment: the virtual environment.
+        code: the artifact with its own packages installed; None if it has none.
+        warnings: for each replica's log.
+    """
+
+    environment: Path
+    code: Path | None
+    warnings: list[str]
+
+
+class Wanted:
+    """The packages that a service needs on this worker. Reads files.
+
+    Attributes:
+        family: hash of the requirements, the settings, the interpreter and the user.
+        key: of the entry to look for: `family`, or with two layers that of the artifact's own.
+        variables: what the installation gets of the service's `env`.
+        secrets: the same of its `env_from_secret`.
+    """
+
+    def __init__(self, spec: Mapping[str, Any], tree: Path | None, ids: Ids | None) -> None:
+        self.spec, self.tree, self.ids = spec, tree, ids
+        # Not the link in the worker's own environment, which an upgrade may replace.
+        self.python = os.environ.get("UV_PYTHON") or str(Path(find_interpreter()).resolve())
+        self.uid = os.geteuid() if ids is None else ids.uid
+        self.variables: dict[str, str] = {}
+        self.secrets: dict[str, str] = {}
+        recipe, context = Recipe(spec, tree), [self.python, sys.version, self.uid]
+        if not spec.get("exact_requirements"):
+            from zlayer_native.replicas.preparing import compat
+
+            self.family = self.key = compat.key_of(spec, recipe, context)
+            return
+        named = recipe.variables()
+        of_worker = {name: os.environ[name] for name in named & os.environ.keys()}
+        self.variables = {name: one for name, one in of_worker.items() if name[:7] != "ZLAYER_"}
+        for name, value in spec["env"].items():
+            if name in named or _OF_INDEXES.fullmatch(name) or _OF_BUILDS.fullmatch(name):
+                self.variables[name] = fill(value, self.variables)
+        for name, secret in spec.get("env_from_secret", {}).items():
+            if name in named or _OF_INDEXES.fullmatch(name):
+                self.secrets[name] = secret
+                self.variables.pop(name, None)
+        deciding = [fill(line, self.variables) for line in recipe.lines if "${" in line]
+        deciding += [
+            f"{name}={value}"
+            for name, value in sorted(self.variables.items())
+            if _OF_INDEXES.fullmatch(name) and not name.endswith("_PASSWORD")
+        ]
+        settings = [IndexSettings(os.environ).described(), without_credentials(" ".join(deciding))]
+        artifact = (spec.get("artifact") or {}).get("sha256")
+        whole = artifact if recipe.is_opaque() else None
+        self.family = self.key = hash_of(context, settings, self.secrets, recipe.described(), whole)
+        if (recipe.project is not None or recipe.has_code) and not whole:
+            of_builds = {
+                name: one for name, one in spec["env"].items() if _OF_BUILDS.fullmatch(name)
+            }
+            self.key = hash_of(self.family, artifact, of_builds)
+
+
+def is_wanted(spec: Mapping[str, Any]) -> bool:
+    """Return whether a service needs an environment."""
+    name = (spec.get("artifact") or {}).get("name", "")
+    return bool(spec.get("requirements")) or name.lower().endswith(".whl")
+
+
+def find(cache: Cache, wanted: Wanted, fence: int) -> Packages | None:
+    """Claim the entries for a replica, and return them if they are all there."""
+    cache.claim(fence, wanted.key)
+    if (folder := cache.find(wanted.key)) is None:
+        return None
+    notes = cache.notes(wanted.key)
+    if "environment" not in notes:
+        return Packages(folder / "venv", None, [])
+    cache.claim(fence, notes["environment"])
+    if (environment := cache.find(notes["environment"])) is None:
+        return None
+    code = folder if notes["has_packages"] else None
+    return Packages(environment / "venv", code, notes["warnings"])
+
+
+async def install(
+    cache: Cache, wanted: Wanted, secret: Callable[[str], Awaitable[str]], progress: Progress
+) -> None:
+    """Put the entries into the cache. Only one call at a time may have the same `family`."""
+    secrets = {name: await secret(one) for name, one in wanted.secrets.items()}
+    has_layers, prefix = wanted.key != wanted.family, f"{wanted.family}-"
+    key = f"{prefix}{os.urandom(4).hex()}" if has_layers else wanted.key
+    known = cache.with_prefix(prefix)
+    uv_folder = cache.uv_folder(wanted.uid)
+    await progress.note("installing the requirements")
+    with (
+        cache.holding(uv_folder, *known.values()),
+        cache.new_folder("scratch", 0o700) as scratch,
+        cache.new_folder(key, 0o700) as target,
+        cache.new_folder(wanted.key, 0o700) if has_layers else contextlib.nullcontext() as code,
+    ):
+        kept = ("artifact", "requirements", "exact_requirements")
+        order = {
+            "spec": {name: wanted.spec.get(name) for name in kept},
+            **{"tree": wanted.tree, "target": target, "scratch": scratch, "cache": uv_folder},
+            **({"code": code} if code else {}),
+            **{"uv": _find_uv(), "python": wanted.python},
+            "ids": None if wanted.ids is None else dataclasses.asdict(wanted.ids),
+            **{"variables": wanted.variables, "secrets": secrets},
+        }
+        environments = [{**cache.notes(one), "folder": folder} for one, folder in known.items()]
+        try:
+            async with asyncio.timeout(_INSTALL_SECS):
+                arguments = {"order": order, "known": environments}
+                done: Installed = await run_step("install", arguments, progress.output)
+        except TimeoutError:
+            raise Failure(f"uv did not finish within {_INSTALL_SECS} s", "node") from None
+        if code is None:
+            cache.publish(key, target, done["bytes"])
+            return
+        keys = {str(folder): one for one, folder in known.items()}
+        if (used := keys.get(done["environment"]["folder"])) is None:
+            cache.publish(key, target, done["bytes"], done["environment"])
+        notes = {"warnings": done["warnings"], "has_packages": done["has_packages"]}
+        cache.publish(wanted.key, code, done["code_bytes"], {**notes, "environment": used or key})
+
+
+def _find_uv() -> str:
+    with contextlib.suppress(ImportError, FileNotFoundError):
+        import uv
+
+        return str(uv.find_uv_bin())
+    if found := shutil.which("uv"):
+        return found
+    raise Failure("uv is not installed on this node: run `pip install uv`", "unsupported")

@@ -1,0 +1,139 @@
+"""Makes uv choose packages as pip would. uv reads neither pip's settings nor all of its options."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Any, NamedTuple
+
+from zlayer_native.replicas.preparing.index_settings import (
+    IndexSettings,
+    indexes_of,
+    pip_variables,
+)
+
+#: Options in requirements files that uv ignores, or ranks below the worker's settings.
+OF_FILES = re.compile(
+    r"(?:^|\s)(?:(-i|--index-url|--trusted-host)[\s=]*(\S+)|(--pre|--require-hashes|--hash)\b(?!-))"
+)
+_VARIABLES = {
+    "index-url": "UV_DEFAULT_INDEX",
+    "extra-index-url": "UV_EXTRA_INDEX_URL",
+    "client-cert": "SSL_CLIENT_CERT",
+    "retries": "UV_HTTP_RETRIES",
+    "keyring-provider": "UV_KEYRING_PROVIDER",
+    "uploaded-prior-to": "UV_EXCLUDE_NEWER",
+    "build-constraint": "UV_BUILD_CONSTRAINT",
+}
+#: Options of pip that change what is installed, and that uv is not given.
+_UNSUPPORTED = {"prefer-binary", "ignore-requires-python", "no-build-isolation", "use-deprecated"}
+_UNSUPPORTED |= {"config-settings", "global-option", "requirement", "all-releases", "only-final"}
+_UV_DEFAULT, _UV_EXTRA = ("UV_DEFAULT_INDEX", "UV_INDEX_URL"), ("UV_INDEX", "UV_EXTRA_INDEX_URL")
+
+
+class Translation(NamedTuple):
+    """What uv is told.
+
+    Attributes:
+        variables: for all its commands.
+        index_arguments: for those that may use an index.
+        arguments: for those that resolve requirements; they include the former.
+        needs_hashes: every package must have one.
+        has_own_index: the worker, and not the project, says where packages come from.
+        ignored: the settings of pip that have no effect.
+    """
+
+    variables: dict[str, str]
+    index_arguments: list[str]
+    arguments: list[str]
+    needs_hashes: bool
+    has_own_index: bool
+    ignored: list[str]
+
+
+def translate(
+    worker: IndexSettings,
+    of_service: Mapping[str, str],
+    lines: Iterable[str],
+    of_project: Sequence[Mapping[str, Any]],
+) -> Translation:
+    """Combine the settings. The index that the artifact names comes first, the worker's last.
+
+    Args:
+        worker: its settings.
+        of_service: the variables that the service gives to the installation.
+        lines: of the requirements files, with their variables put in.
+        of_project: the settings of uv in the artifact.
+    """
+    pip, variables, own_pip = dict(worker.pip), dict(worker.variables), pip_variables(of_service)
+    hosts = [*variables.get("UV_INSECURE_HOST", "").split(), *pip.get("trusted-host", "").split()]
+    if "index-url" in own_pip or any(map(of_service.get, _UV_DEFAULT)):
+        _remove(variables, *_UV_DEFAULT)
+    elif any(map(variables.get, _UV_DEFAULT)) or indexes_of(worker.uv, default=True):
+        _remove(pip, "index-url", "no-index")
+    pip |= own_pip
+    variables |= of_service
+    if indexes_of(of_project, default=True):
+        _remove(variables, *_UV_DEFAULT)
+        _remove(pip, "index-url", "extra-index-url")
+    of_uv = [*of_project, *worker.uv]
+    for option, value, flag in (one for line in lines for one in OF_FILES.findall(line)):
+        if option == "--trusted-host":
+            hosts.append(value)
+        elif flag:
+            pip["pre" if flag == "--pre" else "require-hashes"] = "yes"
+        else:  # As for pip, it replaces all indexes of the worker.
+            _remove(variables, *_UV_DEFAULT, *_UV_EXTRA)
+            _remove(pip, "extra-index-url")
+            pip["index-url"] = value.strip("\"'")
+            if indexes_of(worker.uv, default=False):
+                variables["UV_NO_CONFIG"], of_uv = "1", []
+    # pip takes the best version of all indexes. Those that are named in uv's way keep uv's rule.
+    tables = [*of_uv, *(one["pip"] for one in of_uv if isinstance(one.get("pip"), dict))]
+    has_rule = indexes_of(of_uv, default=False) or any("index-strategy" in one for one in tables)
+    if not (has_rule or any(map(variables.get, _UV_EXTRA))):
+        variables.setdefault("UV_INDEX_STRATEGY", "unsafe-best-match")
+    elif indexes_of(of_project, default=False):
+        _remove(pip, "extra-index-url")  # It would come before them.
+    for option, name in _VARIABLES.items():
+        if option in pip and (option != "keyring-provider" or pip[option] == "subprocess"):
+            # Of equal versions pip takes the last index's, and uv the first one's.
+            variables.setdefault(name, " ".join(reversed(pip[option].split())))
+    links = ",".join(filter(None, (variables.get("UV_FIND_LINKS"), *find_links(pip))))
+    variables |= {"UV_FIND_LINKS": links, "UV_INSECURE_HOST": " ".join(hosts)}
+    if seconds := re.match(r"[1-9]\d*", pip.get("timeout", "")):
+        variables.setdefault("UV_HTTP_TIMEOUT", seconds[0])
+    if proxy := pip.get("proxy"):
+        variables |= dict.fromkeys(
+            ("HTTP_PROXY", "HTTPS_PROXY", "http_proxy", "https_proxy"), proxy
+        )
+    is_on = {name for name, value in pip.items() if re.fullmatch(r"(?i)y|yes|t|true|on|1", value)}
+    of_index = ["--no-index"] if "no-index" in is_on else []
+    arguments = [*of_index, *(f"--constraints={one}" for one in pip.get("constraint", "").split())]
+    for option in ("only-binary", "no-binary"):
+        arguments += [f"--{option}={one}" for one in pip.get(option, "").replace(",", " ").split()]
+    arguments += ["--prerelease=allow"] * ("pre" in is_on) + ["--no-deps"] * ("no-deps" in is_on)
+    has_own = any(map(variables.get, (*_UV_DEFAULT, "UV_FIND_LINKS"))) or any(
+        indexes_of([one], default=True) or one.get("find-links") for one in worker.uv
+    )
+    return Translation(
+        {name: value for name, value in variables.items() if value},
+        of_index,
+        arguments,
+        "require-hashes" in is_on,
+        has_own and not indexes_of(of_project, default=True),
+        sorted(_UNSUPPORTED & pip.keys()),
+    )
+
+
+def find_links(pip: Mapping[str, str]) -> list[str]:
+    """Return pip's `find-links` without the folders that are missing, at which uv would stop."""
+    places = map(os.path.expanduser, pip.get("find-links", "").split())
+    paths = {one: one.removeprefix("file://") for one in places}
+    return [one for one, path in paths.items() if not path.startswith("/") or os.access(path, 0)]
+
+
+def _remove(settings: dict[str, str], *names: str) -> None:
+    for name in names:
+        settings.pop(name, None)

@@ -1,0 +1,177 @@
+"""Asks uv which packages a project or a requirements file needs, and has it install them."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import re
+from collections.abc import Callable, Iterator, Sequence
+from pathlib import Path
+
+from zlayer_native.replicas.preparing.failure import Failure
+from zlayer_native.replicas.preparing.index_settings import indexes_of, without_credentials
+from zlayer_native.replicas.preparing.installation import Installation
+from zlayer_native.replicas.preparing.recipe import PACKAGES, table_of
+from zlayer_native.services.requirements_file import lines_of
+
+_PLAIN = ("--no-header", "--no-annotate")
+_PIN = re.compile(r"([\w.-]+)==\S+")
+
+
+class Unlocked:
+    """Requirements that are resolved on the worker, as by `pip install`.
+
+    Args:
+        installation: where.
+        files: of requirements, or of a project.
+        listed: further requirements.
+        arguments: further ones of uv.
+    """
+
+    def __init__(
+        self,
+        installation: Installation,
+        files: Sequence[str],
+        listed: Sequence[str],
+        arguments: Sequence[str] = (),
+    ) -> None:
+        self._at, self._uv, self._listed = installation, installation.uv, listed
+        self._inputs = [*files, "-"] if listed or not files else [*files]
+        self._arguments = [*dict.fromkeys((*installation.translated.arguments, *arguments))]
+
+    def resolve(
+        self, python: str, former: Sequence[str], is_known: Callable[[list[str]], bool]
+    ) -> list[str]:
+        """Return the packages. The `former` versions stay if they give a known result."""
+        command = ("pip", "compile", f"--python={python}", *_PLAIN, *self._arguments, *self._inputs)
+        if former:
+            for network in (["--offline"], []):
+                arguments = (*network, *command, self._constraints(former))
+                found = self._uv.attempt(*arguments, given=self._listed)
+                if found is not None and is_known(lines_of(found)):
+                    return lines_of(found)
+        return lines_of(self._run(*command, silent=True))
+
+    def install(self, venv: Path, pins: Sequence[str] | None) -> list[str]:
+        """Install all but the artifact's folders, and return those; without `pins`, install all."""
+        python = f"--python={venv}/bin/python"
+        arguments = [*self._arguments, *(f"--requirements={one}" for one in self._inputs)]
+        if pins is not None:
+            arguments.append(self._constraints(pins))
+        elif self._at.translated.needs_hashes and len(self._inputs) == 1:
+            arguments.append("--require-hashes")
+        if self._listed or self._inputs != ["-"]:
+            self._run("pip", "install", python, *arguments)
+        if pins is None:
+            return []
+        inside = re.compile(rf"(-e |\S+ @ ){self._at.source_pattern}")
+        frozen = self._uv.run("pip", "freeze", python, silent=True).splitlines()
+        folders = [line for line in frozen if inside.match(line) and not line.endswith(PACKAGES)]
+        if folders:
+            self._uv.run("pip", "uninstall", python, "--requirements=-", given=folders, silent=True)
+        return [inside.sub(r"\1.", line) for line in folders]
+
+    def _constraints(self, pins: Sequence[str]) -> str:
+        file = self._at.scratch / "versions.txt"
+        self._at.write({file: "\n".join(one[0] for one in map(_PIN.match, pins) if one).encode()})
+        return f"--constraints={file}"
+
+    def _run(self, *arguments: str, silent: bool = False) -> str:
+        try:
+            return self._uv.run(*arguments, given=self._listed, silent=silent)
+        except Failure as failure:
+            if failure.blame in ("version", "unsupported") and "No solution" in str(failure):
+                # Only with this strategy does uv tell that an index has refused the worker.
+                again = (*arguments, "--index-strategy=first-index")
+                try:
+                    dry_run = ["--dry-run"] * ("install" in arguments)
+                    self._uv.run(*again, *dry_run, given=self._listed, silent=True)
+                except Failure as other:
+                    failure = other if other.blame == "node" else failure
+            raise failure from None
+
+
+class Locked:
+    """A project with `uv.lock`, as by `uv sync --locked --no-dev`.
+
+    Args:
+        installation: where.
+        root: the folder of the lock file in the artifact.
+        project: the folder of the project in the artifact.
+    """
+
+    def __init__(self, installation: Installation, root: Path, project: Path) -> None:
+        self._at, self._uv, self._name = installation, installation.uv, root / "uv.lock"
+        self._uv.workdir = installation.source / root
+        self._project = f"--project={installation.source / project}"
+        packages = installation.recipe.toml(self._name).get("package")
+        self._packages = [*map(table_of, packages if isinstance(packages, list) else ())]
+
+    def resolve(self, python: str, *_: object) -> list[str]:
+        """Return the packages, and where they come from."""
+        self._check(python)
+        export = ("export", "--frozen", "--no-dev", self._project, f"--python={python}", *_PLAIN)
+        lines = lines_of(self._uv.run(*export, silent=True))
+        sources = {f"# {source}" for _, source in self._sources()}
+        return [*lines, *sorted(sources)]
+
+    def install(self, venv: Path, pins: Sequence[str] | None) -> list[str]:
+        """Install all but the artifact's folders, and return those."""
+        python, lines = f"--python={venv}/bin/python", pins or ()
+        self._install_from_mirror(python, lines)
+        own = [name for name, source in self._sources() if {"editable", "directory"} & {*source}]
+        self._uv.run(
+            *("sync", "--frozen", "--no-dev", self._project, python),
+            *self._at.translated.index_arguments,
+            *(f"--no-install-package={name}" for name in own),
+            variables={**self._uv.variables, "UV_PROJECT_ENVIRONMENT": str(venv)},
+        )
+        paths = [line for line in lines if line.startswith(("-e ", ".", "/", "file:"))]
+        return [one for one in paths if not re.split(r" ;| +--hash", one)[0].endswith(PACKAGES)]
+
+    def _sources(self) -> Iterator[tuple[str, dict[str, object]]]:
+        return ((str(one.get("name")), table_of(one, "source")) for one in self._packages)
+
+    def _check(self, python: str) -> None:
+        """Refuse a stale lock. uv also calls it stale if the worker has other indexes."""
+        check = ("lock", "--check", self._project, f"--python={python}")
+        empty = self._at.scratch / "no-settings"
+        self._at.write({empty / "uv/uv.toml": b""})
+        bare = {**self._at.fixed, "PATH": os.environ.get("PATH", os.defpath), "UV_OFFLINE": "1"}
+        bare |= {"XDG_CONFIG_HOME": str(empty), "XDG_CONFIG_DIRS": str(empty)}
+        if self._uv.attempt(*check, variables=bare) is not None:
+            return
+        try:  # A build may have to tell the dependencies; uv remembers them for the last attempt.
+            self._uv.run(*check, *self._at.translated.index_arguments, silent=True)
+        except Failure as failure:
+            if self._uv.attempt(*check, variables=bare) is not None:
+                return
+            if failure.blame != "version":
+                raise
+            if re.match(r"uv: Failed to (build|generate package metadata)", str(failure)):
+                self._at.warnings.append(f"{self._name} is used, but can't be checked: {failure}")
+                return
+            told = f"{self._name} is out of date or invalid: run `uv lock`. {failure}"
+            raise Failure(told, "version") from None
+
+    def _install_from_mirror(self, python: str, lines: Sequence[str]) -> None:
+        """Get the files from the worker's index rather than the lock's, if their hashes match."""
+        at = self._at
+        if not at.translated.has_own_index:
+            return
+        tables = [*at.recipe.uv_settings(), *at.settings.uv]
+        named = [*indexes_of(tables, default=True), *indexes_of(tables, default=False)]
+        named += [self._uv.variables.get(name, "") for name in ("UV_DEFAULT_INDEX", "UV_INDEX_URL")]
+        direct = {without_credentials(url).rstrip("/") for url in named}
+        urls = {name: str(source.get("registry")).rstrip("/") for name, source in self._sources()}
+        foreign = {name for name, url in urls.items() if "://" in url and url not in direct}
+        hashed = (line for line in lines if "--hash=" in line)
+        if wanted := [one for one in hashed if (pin := _PIN.match(one)) and pin[1] in foreign]:
+            with contextlib.suppress(Failure):
+                arguments = ("--no-deps", "--require-hashes", *at.translated.index_arguments)
+                install = ("pip", "install", python, *arguments, "--requirements=-")
+                self._uv.run(*install, given=wanted, workdir=at.scratch)
+                return
+            at.output(
+                f"The worker's index can't supply these files; trying those of {self._name}\n"
+            )

@@ -1,0 +1,140 @@
+"""Runs uv as the replica's user, and keeps secrets out of what it writes. Runs in the helper."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import re
+import subprocess
+from collections import deque
+from collections.abc import Callable, Iterable, Mapping
+from pathlib import Path
+from typing import Any, TextIO
+from urllib.parse import quote
+
+from zlayer_native.replicas.preparing.failure import Blame, Failure
+from zlayer_native.replicas.preparing.uv_errors import failure_of
+
+_LINE_CHARACTERS_MAX, _LINES_KEPT = 8192, 200
+_USER_AND_PASSWORD = re.compile(r"(?<=://)[^/\s]+(?=@)")
+#: uv's warning about options of a requirements file that it is given in another way.
+_UNTRUE = re.compile(r"Ignoring unsupported option.*`--(pre|trusted-host|require-hashes)\b(?!-)")
+_POSITION = re.compile(r"`([^`]+)` at position (\d+)")
+
+
+class Uv:
+    """Runs commands of uv.
+
+    Args:
+        program: its path.
+        ids: `uid`, `gid` and `groups` of the replica; None for this process's own.
+        output: takes what uv writes.
+        secrets: values that must not be shown.
+
+    Attributes:
+        variables: of the next commands.
+        workdir: of the next commands.
+        shown: the last failure, if its messages were passed on.
+        texts: requirements files by their paths, to name the line of an error.
+    """
+
+    def __init__(
+        self,
+        program: str,
+        ids: Mapping[str, Any] | None,
+        output: Callable[[str], None],
+        secrets: Iterable[str],
+    ) -> None:
+        self._program, self._output = program, output
+        self._as_user: dict[str, Any] = {}
+        if ids is not None:
+            self._as_user = {"user": ids["uid"], "group": ids["gid"], "extra_groups": ids["groups"]}
+        hidden = {part for value in secrets for part in value.split()}
+        hidden |= {one.split(":")[-1] for one in _USER_AND_PASSWORD.findall(" ".join(hidden))}
+        hidden |= {quote(one, safe=safe) for one in hidden for safe in ("", "/@:!$&'()*+,;=%")}
+        self._hidden = sorted(filter(None, hidden), key=len, reverse=True)
+        self.variables: dict[str, str] = {}
+        self.workdir = Path("/")
+        self.shown: Failure | None = None
+        self.texts: Mapping[str, str] = {}
+
+    def run(
+        self,
+        *arguments: str,
+        given: Iterable[str] = (),
+        blame: Blame = "version",
+        silent: bool = False,
+        variables: Mapping[str, str] | None = None,
+        workdir: Path | None = None,
+    ) -> str:
+        """Run a command, and return its standard output.
+
+        Args:
+            arguments: of uv. They are in the process list, so they have no password.
+            given: lines of its standard input.
+            blame: for a failure that does not point to something else.
+            silent: its messages are not passed on.
+            variables: instead of the usual ones.
+            workdir: instead of the usual one.
+        """
+        lines: deque[str] = deque(maxlen=_LINES_KEPT)
+        # In memory, since either may have a password.
+        with _in_memory() as stdin, _in_memory() as stdout:
+            stdin.writelines(f"{line}\n" for line in given)
+            stdin.seek(0)
+            try:
+                child = subprocess.Popen(  # noqa: S603 - uv, without a shell
+                    [self._program, *arguments],
+                    cwd=workdir or self.workdir,
+                    env=variables or self.variables,
+                    stdin=stdin,
+                    stdout=stdout,
+                    stderr=subprocess.PIPE,
+                    encoding="utf-8",
+                    errors="replace",
+                    **self._as_user,
+                )
+            except PermissionError:
+                told = f"the replica's user can't run {self._program}"
+                raise Failure(told, "unsupported") from None
+            with child:
+                while child.stderr and (line := child.stderr.readline(_LINE_CHARACTERS_MAX)):
+                    if not _UNTRUE.search(line):
+                        lines.append(self._shown(line))
+                        if not silent:
+                            self._output(lines[-1])
+            if child.returncode < 0:
+                raise Failure(f"uv was killed by signal {-child.returncode}", "node")
+            if child.returncode:
+                failure = failure_of([*lines], blame)
+                self.shown = None if silent else failure
+                raise failure
+            stdout.seek(0)
+            return stdout.read()
+
+    def attempt(self, *arguments: str, **options: Any) -> str | None:
+        """As `run`, but silently; return None if it fails."""
+        with contextlib.suppress(Failure):
+            return self.run(*arguments, silent=True, **options)
+        return None
+
+    def run_cached(self, *arguments: str, **options: Any) -> str:
+        """As `run`, but without any index if uv's cache has all that is needed."""
+        found = self.attempt("--offline", *arguments, **options)
+        return self.run(*arguments, **options) if found is None else found
+
+    def _shown(self, line: str) -> str:
+        line = _USER_AND_PASSWORD.sub("****", _POSITION.sub(self._with_line, line))
+        for secret in self._hidden:
+            line = line.replace(secret, "****")
+        return line
+
+    def _with_line(self, found: re.Match[str]) -> str:
+        if (text := self.texts.get(os.path.normpath(found[1]))) is None:
+            return found[0]
+        number = text.encode()[: int(found[2])].count(b"\n") + 1
+        return f"{found[1]}, line {number}"
+
+
+def _in_memory() -> TextIO:
+    return os.fdopen(os.memfd_create("uv"), "w+", encoding="utf-8", errors="surrogateescape")

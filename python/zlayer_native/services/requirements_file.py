@@ -1,0 +1,47 @@
+"""The text of a requirements file, read as pip reads it. `zlayerd run` and workers share this."""
+
+from __future__ import annotations
+
+import codecs
+import re
+
+#: Bytes of a file at most. A large one with hashes has a tenth.
+FILE_BYTES_MAX = 16 << 20
+#: Limits of `requirements` as a list, which are the core's too.
+ENTRIES_MAX, ENTRY_BYTES_MAX = 100, 300
+
+_MARKS = {
+    codecs.BOM_UTF32_LE: "utf-32",
+    codecs.BOM_UTF32_BE: "utf-32",
+    codecs.BOM_UTF16_LE: "utf-16",
+    codecs.BOM_UTF16_BE: "utf-16",
+}
+_CODING = re.compile(rb"(?:.*\n)?#.*?coding[:=]\s*([-\w.]+)")
+_COMMENT = re.compile(r"(^|\s)#.*")
+
+
+def text_of(data: bytes, name: str) -> str:
+    """Decode a file, and end its lines with LF. A comment may be in any encoding.
+
+    Raises:
+        ValueError: with the name and the line.
+    """
+    encoding = next((one for mark, one in _MARKS.items() if data.startswith(mark)), "utf-8-sig")
+    if declared := _CODING.match(data[:512]):
+        encoding = declared[1].decode()
+    try:
+        text = data.decode(encoding, errors="replace")
+    except (LookupError, UnicodeError):
+        text = data.decode("utf-8-sig", errors="replace")
+    # Files that were joined have a mark in the middle, and DOS ends one with Ctrl-Z.
+    lines = [line.lstrip("\ufeff") for line in text.removesuffix("\x1a").splitlines()]
+    for number, line in enumerate(lines, 1):
+        if "\0" in line or "\ufffd" in _COMMENT.sub("", line):
+            raise ValueError(f"{name}, line {number}: this is not UTF-8; save the file as UTF-8")
+    return "".join(f"{line}\n" for line in lines)
+
+
+def lines_of(text: str) -> list[str]:
+    """Return the requirements and options of a decoded file, without comments."""
+    joined = "\n".join(_COMMENT.sub("", line) for line in text.split("\n")).replace("\\\n", "")
+    return [line.strip() for line in joined.split("\n") if line.strip()]
