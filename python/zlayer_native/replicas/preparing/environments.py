@@ -22,12 +22,14 @@ from zlayer_native.replicas.preparing.index_settings import IndexSettings, witho
 from zlayer_native.replicas.preparing.recipe import Recipe, hash_of
 from zlayer_native.replicas.progress import Progress
 from zlayer_native.services.variables import fill
+from zlayer_native.supervision import start
 
 if TYPE_CHECKING:
     from zlayer_native.replicas.preparing.install import Installed
 
 #: Seconds that an installation may take: enough for large packages over a slow link.
 _INSTALL_SECS = 3600
+_REMIND_FIRST_SECS = 30
 #: Variables of a service that its installation gets, beside those that its requirements name.
 _OF_INDEXES = re.compile(
     r"UV_(INDEX\w*|DEFAULT_INDEX|EXTRA_INDEX_URL)|PIP_(EXTRA_)?INDEX_URL|POETRY_HTTP_BASIC_\w+"
@@ -146,12 +148,15 @@ async def install(
             **{"variables": wanted.variables, "secrets": secrets},
         }
         environments = [{**cache.notes(one), "folder": folder} for one, folder in known.items()]
+        reminder = start(_remind(progress), "zlayer-install")
         try:
             async with asyncio.timeout(_INSTALL_SECS):
                 arguments = {"order": order, "known": environments}
                 done: Installed = await run_step("install", arguments, progress.output)
         except TimeoutError:
             raise Failure(f"uv did not finish within {_INSTALL_SECS} s", "node") from None
+        finally:
+            reminder.cancel()
         if code is None:
             cache.publish(key, target, done["bytes"])
             return
@@ -160,6 +165,15 @@ async def install(
             cache.publish(key, target, done["bytes"], done["environment"])
         notes = {"warnings": done["warnings"], "has_packages": done["has_packages"]}
         cache.publish(wanted.key, code, done["code_bytes"], {**notes, "environment": used or key})
+
+
+async def _remind(progress: Progress) -> None:
+    """Say now and then that it goes on: uv is silent during a build, and while a host is."""
+    waited, delay = 0, _REMIND_FIRST_SECS
+    while True:
+        await asyncio.sleep(delay)
+        waited = delay = waited + delay
+        await progress.output(f"still installing the requirements after {waited} s\n")
 
 
 def _find_uv() -> str:

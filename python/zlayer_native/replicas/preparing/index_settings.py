@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import configparser
 import contextlib
+import importlib.util
 import os
 import re
 import sys
@@ -16,7 +17,7 @@ from zlayer_native.replicas.preparing.recipe import table_of
 
 #: Variables of the worker that uv, git and compilers get.
 _PASSED = re.compile(
-    r"(?i:(HTTPS?|ALL|NO)_PROXY)|SSL_(CERT_FILE|CERT_DIR|CLIENT_CERT)|GIT_(SSH|SSL|CONFIG)\w*"
+    r"(?i:(HTTPS?|ALL|NO)_PROXY)|SSL_(CERT_FILE|CERT_DIR|CLIENT_CERT)|GIT_(SSH|SSL|CONFIG|HTTP)\w*"
     r"|SSH_AUTH_SOCK|PATH|LANG|LC_ALL|LD_LIBRARY_PATH|XDG_CONFIG_DIRS|UV_\w+"
     r"|CC|CXX|(C|CXX|CPP|LD)FLAGS|PKG_CONFIG_PATH|(CUDA|CARGO|RUSTUP)_HOME"
 )
@@ -76,11 +77,13 @@ class IndexSettings:
         self.pip |= pip_variables(environ)
 
     def trusted(self) -> bytes:
-        """Return the certificates that pip trusts: the system's, and those that it is given."""
+        """Return the certificates that pip trusts: the system's, and those given or certifi's."""
         system = self._environ.get("SSL_CERT_FILE")
         found = _read(system) if system else next(filter(None, map(_read, _SYSTEM_CAS)), b"")
         given = [self._environ.get(name) for name in ("REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE")]
         files = [Path(one).expanduser() for one in (self.pip.get("cert"), *given) if one]
+        if not (system or files) and (certifi := importlib.util.find_spec("certifi")):
+            files.append(Path(str(certifi.origin)).with_name("cacert.pem"))
         files += [inner for one in files if one.is_dir() for inner in one.iterdir()]
         return b"\n".join(dict.fromkeys(filter(None, (found, *map(_read, files)))))
 

@@ -69,6 +69,18 @@ def install(order: Order, known: list[Environment], output: Callable[[str], None
         return {"bytes": trees.size_of(target), "warnings": []}
     around = target if recipe.is_opaque() else Path(order.get("code") or order["scratch"])
     at = Installation(order, recipe, around, output)
+    try:
+        return _install(at, known)
+    except Failure as failure:  # `run` shows only this output, and a status only the start of it.
+        if failure.blame in ("node", "disk"):
+            output(f"warning: {failure}; trying again\n")
+        elif failure is not at.uv.shown:
+            output(f"error: {failure}\n")
+        raise
+
+
+def _install(at: Installation, known: list[Environment]) -> Installed:
+    order, recipe, output, target = at.order, at.recipe, at.output, Path(at.order["target"])
     at.uv.texts = texts = {name: at.for_uv(one) for name, one in recipe.texts.items()}
     at.write({at.source / name: text.encode() for name, text in texts.items()})
     listed = [*map(at.for_uv, recipe.listed)]
@@ -81,12 +93,7 @@ def install(order: Order, known: list[Environment], output: Callable[[str], None
     if "code" not in order:
         plain.install(at.make_venv(order["python"]), None)
         return {"bytes": trees.size_of(target), "warnings": at.warnings}
-    try:
-        environment, has_packages = _install_layers(at, plain, known)
-    except Failure as failure:
-        if failure is not at.uv.shown:  # A replica's status has only the start of it.
-            output(f"error: {failure}\n")
-        raise
+    environment, has_packages = _install_layers(at, plain, known)
     at.write({at.source / name: recipe.read(name) for name in texts})
     if not has_packages:
         with trees.as_user(order["ids"]):
@@ -94,7 +101,7 @@ def install(order: Order, known: list[Environment], output: Callable[[str], None
     return {
         "bytes": trees.size_of(target),
         "warnings": at.warnings,
-        "code_bytes": trees.size_of(around),
+        "code_bytes": trees.size_of(at.source.parent),
         "has_packages": has_packages,
         "environment": environment,
     }

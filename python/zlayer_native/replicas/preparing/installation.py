@@ -22,7 +22,7 @@ from zlayer_native.services.variables import fill
 _GIT_LOGIN = re.compile(r"git\+(https?://)([^/\s]+)@([^/\s]+)")
 _WITHOUT_URL = re.compile(r"^(?!-|.*://).*", re.MULTILINE)
 #: Without a limit, git waits for ever for a host that has stopped answering.
-_DEFAULTS = {"GIT_HTTP_LOW_SPEED_LIMIT": "1", "GIT_HTTP_LOW_SPEED_TIME": "120"}
+_DEFAULTS = {"GIT_HTTP_LOW_SPEED_LIMIT": "1", "GIT_HTTP_LOW_SPEED_TIME": "60"}
 _DEFAULTS |= {"UV_PYTHON_DOWNLOADS": "never"}
 #: Stops uv's search for a workspace and for settings in the folders around the worker's.
 _BOUNDARY = b'[project]\nname = "none"\nversion = "0"\n[tool.uv]\n'

@@ -120,6 +120,7 @@ def test_a_fault_of_the_network_or_the_worker_is_not_the_versions(worker, line, 
     worker.write({"r.txt": line, **project(name="lib", at="lib/"), "lib/fails": lacks})
     cause, text = worker.failure("r.txt")
     assert (cause, said in text[:250]) == ("node", True), text
+    assert said in worker.log.splitlines()[-1], "`run` shows the reason"
 
 
 def test_a_missing_git_is_a_fault_of_the_worker(worker, monkeypatch):
