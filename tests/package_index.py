@@ -7,11 +7,10 @@ import contextlib
 import functools
 import hashlib
 import http.server
-import threading
 from collections.abc import Iterator
 from pathlib import Path
 
-from tests.packages import wheel
+from tests.packages import serving, wheel
 
 PASSWORD = "example-word"
 #: Builds the project in `src`. Without [project], it takes the dependencies from `needs.cfg`.
@@ -99,13 +98,8 @@ def indexes(root: Path) -> Iterator[Indexes]:
     """Serve indexes; `main` has the backend `tiny`."""
     with Indexes(root) as server:
         server.add("main", "tiny", "1", more={"tiny.py": BACKEND})
-        thread = threading.Thread(target=server.serve_forever, args=(0.02,))
-        thread.start()
-        try:
+        with serving(server):
             yield server
-        finally:
-            server.shutdown()
-            thread.join()
 
 
 def project(*needs: str, name: str = "app", more: str = "", at: str = "") -> dict[str, str]:

@@ -140,5 +140,5 @@ def test_the_spec_has_every_field_of_the_core() -> None:
     ):
         body = (RUST / path).read_text().partition(f"pub struct {struct} {{")[2].partition("\n}")[0]
         known = set(re.findall(r"^    pub (\w+):", body, re.MULTILINE))
-        # The core fills in the name of an attached service, and the feature level.
-        assert known - {"attached", "feature_level"} == set(fields), struct
+        # The core fills these in itself.
+        assert known - {"attached", "feature_level", "exact_requirements"} == set(fields), struct

@@ -41,12 +41,12 @@ def test_requirements_are_found_in_the_artifact_or_by_their_local_path(
 @pytest.mark.parametrize(
     ("data", "meant"),
     [
-        (b"# caf\xe9\rsix\rattrs\r", ["six", "attrs"]),
+        (b"# r\xe9el\rsix\rattrs\r", ["six", "attrs"]),
         ("six\r\n".encode("utf-16"), ["six"]),
         (b"--index-url https://index.test\nsix", "r.txt"),  # The file is the artifact.
         (b"six==1 \\\n  --hash=sha256:0", "r.txt"),
         (b"-r base.txt", "add --artifact"),
-        (b"six\ncaf\xe9", "line 2"),
+        (b"six\nr\xe9el", "line 2"),
     ],
 )
 def test_a_local_file_is_read_as_it_was_saved(tmp_path: Path, data: bytes, meant: object) -> None:

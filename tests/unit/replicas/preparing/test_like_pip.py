@@ -146,7 +146,7 @@ def test_what_uv_cannot_do_is_said(worker):
 
 
 def test_a_file_is_read_as_it_was_saved_and_an_error_names_its_line(worker):
-    worker.write({"r.txt": b"# caf\xe9\raa==1\r-r more.txt\r", "more.txt": b"\xef\xbb\xbfbb\r\n"})
+    worker.write({"r.txt": b"# r\xe9el\raa==1\r-r more.txt\r", "more.txt": b"\xef\xbb\xbfbb\r\n"})
     worker.prepare("r.txt")
     assert {name for name, *_ in worker.packages()} == {"aa", "bb"}
     worker.write({"more.txt": b"bb\r\n\r\ncc = 1\r\n"})

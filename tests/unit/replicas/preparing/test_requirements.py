@@ -96,7 +96,7 @@ def test_a_version_from_before_the_upgrade_finds_its_environment(tmp_path):
     ("data", "why"),
     [
         (None, "no file r.txt in the artifact"),
-        (b"a\ncaf\xe9\n", "r.txt, line 2: this is not UTF-8"),
+        (b"a\nr\xe9el\n", "r.txt, line 2: this is not UTF-8"),
         ("# a\nb\n".encode("utf-16-le"), "r.txt, line 1: this is not UTF-8"),
     ],
 )
