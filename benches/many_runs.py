@@ -30,8 +30,9 @@ WORKER = "worker-1"
 JOB = {"exec": ["sh", "-c", "echo result >out; echo done"], "temporary": True, "keep_for": "1d"}
 RATIO_MAX = 1.5
 WARM_UP_RUNS, RUNS_MAX = 50, 90_000
-#: What a server may keep after the runs are gone: events, and the tail of its log.
-SERVER_GROWTH_MAX_MIB = 32
+#: What a server may keep after the runs are gone: the log entries of two snapshots, which are
+#: 32 MiB, and as much again for their index, events and partly used pages.
+SERVER_GROWTH_MAX_MIB = 64
 #: Seconds that a run may take, and that the worker may take to delete what it keeps.
 RUN_SECS, CLEAN_SECS = 120, 300
 
