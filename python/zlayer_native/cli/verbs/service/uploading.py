@@ -45,8 +45,8 @@ def show_files(label: str, packed: Packed) -> None:
     count = f"{len(files)} {'entry' if len(files) == 1 else 'entries'}"
     facts = f"{count}, {text.size(packed.size)}, sha256 {packed.sha256[:12]}"
     output.plain_line(f"{label}: would send {packed.source} ({facts})")
-    lines = (f"{text.size(one['size']):>8}  {text.plain(one['path'])}" for one in files)
-    output.plain_lines("", "\n".join(lines))
+    for one in files:
+        output.plain_line(f"{text.size(one['size']):>8}  {one['path']}")
 
 
 def upload(api: Api, label: str, packed: Packed) -> None:
