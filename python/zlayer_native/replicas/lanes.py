@@ -126,4 +126,19 @@ class Lanes:
 
 
 def _outcomes_of(states: Mapping[int, Mapping[str, Any]]) -> dict[int, list[Any]]:
-    return {fence: state["outcomes"] for fence, state in states.items() if "outcomes" in state}
+    return {fence: _corrected(state) for fence, state in states.items() if "outcomes" in state}
+
+
+def _corrected(state: Mapping[str, Any]) -> list[Any]:
+    """Return a lane's outcomes. An earlier guard counts a stopped task's exit code 0 as success."""
+    outcomes: list[Any] = state["outcomes"]
+    end = state["exit"] or {}
+    if end.get("reason") not in ("stopped", "fence") or end.get("exit_code") != 0:
+        return outcomes
+    last = next((one for one in reversed(outcomes) if one["end"] != "returned"), None)
+    if last is None or last["end"] != "succeeded":
+        return outcomes
+    done = last["count"] - 1
+    stopped = {"seq": last["seq"] + done, "first": last["first"] + done, "count": 1}
+    parts = [{**last, "count": done}, {**stopped, "end": "interrupted", "busy_ms": 0}]
+    return [one for one in (*outcomes, *parts) if one is not last and one["count"]]

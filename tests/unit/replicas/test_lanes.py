@@ -9,6 +9,7 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
 
+import psutil
 import pytest
 
 from tests.harness import eventually
@@ -18,11 +19,15 @@ from zlayer_native.jobs.spec import job_to_spec
 from zlayer_native.replicas.guard import GuardClient, end_guard
 from zlayer_native.replicas.guard_driver import GuardDriver
 from zlayer_native.replicas.guard_program import find_guard
+from zlayer_native.replicas.lanes import Lanes
 from zlayer_native.replicas.runner import ServiceRunner
 
 FENCE = 7
-#: Notes each run of a task, and holds task 2 until the file `go` is there.
-HELD = "echo $TASK_INDEX >> ran; while [ $TASK_INDEX = 2 -a ! -e go ]; do sleep 0.02; done"
+#: Notes each run of a task, and holds task 2 until the file `go` is there. A stop exits with 0.
+HELD = (
+    "trap 'exit 0' TERM; echo $TASK_INDEX >> ran;"
+    " while [ $TASK_INDEX = 2 -a ! -e go ]; do sleep 0.02; done"
+)
 
 
 class Worker(Session):
@@ -220,7 +225,7 @@ async def test_tasks_go_on_without_the_daemon_and_across_an_upgrade(worker: Work
     assert worker.ran() == [0, 1, 2, 3, 4]
 
 
-async def test_finished_tasks_do_not_run_again_after_the_guard_has_died(worker: Worker) -> None:
+async def test_no_task_starts_again_in_its_lane_after_the_guard_has_died(worker: Worker) -> None:
     worker.submit(HELD, 4)
     await worker.until_running(2)
     await worker.end()
@@ -228,12 +233,41 @@ async def test_finished_tasks_do_not_run_again_after_the_guard_has_died(worker: 
     os.kill(guard.hello["pid"], signal.SIGKILL)
     await guard.close()
     worker.begin()
-    await asyncio.to_thread(
-        eventually, lambda: worker.ran().count(2) == 2, within=PATIENCE, what="the second run"
-    )
-    (worker.work / "go").touch()
-    assert await worker.ended(*range(4)) == ["succeeded"] * 4
-    assert worker.ran() == [0, 1, 2, 2, 3]
+    assert await worker.ended(*range(4)) == ["succeeded", "succeeded", "interrupted", "succeeded"]
+    assert worker.ran() == [0, 1, 2, 3]
+
+
+async def test_a_task_that_exited_while_the_guard_was_paused_has_not_timed_out(
+    worker: Worker,
+) -> None:
+    worker.submit(f"echo $$ > pid; {HELD}", 0, timeout="3s")
+    worker.hand(0, 2, 1)
+    await worker.until_running(2)
+    client = await GuardClient.connect(worker.folder)
+    guard, task = map(psutil.Process, (client.hello["pid"], int((worker.work / "pid").read_text())))
+    await client.close()
+    guard.suspend()
+    try:
+        (worker.work / "go").touch()
+        await asyncio.to_thread(
+            eventually, lambda: task.status() == psutil.STATUS_ZOMBIE, within=PATIENCE, what="exit"
+        )
+        await asyncio.sleep(3)
+    finally:
+        guard.resume()
+    assert await worker.ended(0) == ["succeeded"]
+
+
+@pytest.mark.parametrize(("reason", "last"), [("stopped", "interrupted"), ("code", "succeeded")])
+def test_a_stopped_task_of_an_earlier_guard_is_interrupted(reason: str, last: str) -> None:
+    outcome = {"seq": 4, "first": 10, "count": 3, "end": "succeeded", "busy_ms": 9}
+    state = {"outcomes": [outcome], "exit": {"reason": reason, "exit_code": 0}}
+    ends = {
+        (one["seq"] + at, one["first"] + at): one["end"]
+        for one in Lanes().outcomes({FENCE: state})
+        for at in range(one["count"])
+    }
+    assert ends == {(4, 10): "succeeded", (5, 11): "succeeded", (6, 12): last}
 
 
 async def test_a_member_of_a_gang_does_not_start_again_alone(worker: Worker) -> None:

@@ -1,4 +1,4 @@
-//! What the guard does for lanes alone. A short task costs a process, two pipes and a line of the journal, and nothing else.
+//! What the guard does for lanes alone. A short task costs a process, two pipes and two lines of the journal, and nothing else.
 
 use super::Guard;
 use super::entry::Entry;
@@ -7,6 +7,7 @@ use crate::policy::exit::Reason;
 use crate::policy::lane::Handed;
 use crate::policy::phase::Phase;
 use crate::policy::task::{Outcome, TaskEnd};
+use crate::sys::process::reap_one;
 use crate::sys::tree::Tree;
 use crate::wire::message::Refusal;
 
@@ -28,6 +29,17 @@ impl Guard {
         self.refresh(name);
         self.changed(name);
         Ok(())
+    }
+
+    /// Take the end of a task that has exited unnoticed, before anything can stop it: it has finished by itself.
+    pub(super) fn notice_exit(&mut self, now: Now, name: &str) {
+        if let Some(Entry { replica, .. }) = self.replicas.get(name).map(Box::as_ref)
+            && let (Some(_), &Phase::Running { pid }) = (&replica.lane, &replica.phase)
+            && let Some(status) = reap_one(pid)
+        {
+            self.children.remove(&pid);
+            self.main_ended(now, name, status);
+        }
     }
 
     /// Note a change of a lane. Watchers are told at once if it has nothing left to do, and otherwise soon.
@@ -52,10 +64,10 @@ impl Guard {
 }
 
 impl Entry {
-    /// Save the member of a gang that is about to start as interrupted, which is true if this guard does not see its end.
+    /// Save the task that is about to start as interrupted, which is true if this guard does not see its end. The next guard
+    /// must not start it again: it would have the same fence, and the member of a gang would be alone.
     pub(super) fn save_start(&mut self) {
-        if self.replica.spec.tasks.as_ref().is_some_and(|tasks| tasks.gang)
-            && let (Some(lane), Some(journal)) = (&self.replica.lane, &mut self.journal)
+        if let (Some(lane), Some(journal)) = (&self.replica.lane, &mut self.journal)
             && let Some(task) = lane.running()
         {
             journal.append(&Outcome::of(task, TaskEnd::Interrupted, 0), lane);

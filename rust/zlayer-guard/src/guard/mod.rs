@@ -250,6 +250,7 @@ impl Guard {
             .map(|(_, name)| name.clone())
             .collect();
         for name in due {
+            self.notice_exit(now, &name);
             self.drive(now, &name, ReplicaEvent::Tick);
         }
         self.tell_lane_changes(now);

@@ -131,6 +131,7 @@ impl Guard {
             Request::Stop { replica, fence, timeout_ms } => {
                 let timeout = self.find(&replica, fence)?.replica.spec.stop.timeout_ms;
                 let timeout_ms = timeout_ms.unwrap_or(timeout);
+                self.notice_exit(now, &replica);
                 self.drive(now, &replica, ReplicaEvent::Stop { timeout_ms });
                 self.changed(&replica);
                 let status = self.find(&replica, fence)?.status();
@@ -172,6 +173,10 @@ impl Guard {
             Request::Upgrade { path } => self.check_upgrade(now, token, id, path)?,
             Request::Shutdown { timeout_ms } => {
                 self.answer(token, id, ());
+                // Not so on SIGTERM, which may have gone to the tasks as well, as when the machine shuts down.
+                for name in self.replicas.keys().cloned().collect::<Vec<_>>() {
+                    self.notice_exit(now, &name);
+                }
                 self.shut_down(now, timeout_ms);
             }
         }

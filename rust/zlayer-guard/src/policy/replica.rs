@@ -323,8 +323,12 @@ impl Replica {
                 self.phase = Phase::Ended;
                 if let Some(exit) = &mut self.exit {
                     exit.reason = cause;
+                    // The daemon must not take a lane's last task for one that was stopped.
+                    exit.code = exit.code.filter(|_| self.lane.is_none());
                 }
             }
+            // A task that has exited, or has timed out, keeps that result.
+            _ if self.lane.is_some() => self.kill(now, out),
             _ => {
                 self.cause = Some(cause);
                 self.kill(now, out);

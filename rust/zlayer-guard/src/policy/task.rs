@@ -26,7 +26,7 @@ pub(crate) struct TaskPolicy {
     /// given the waiting tasks to others by then, and recorded their success.
     #[serde(default)]
     pub(crate) return_after_ms: Option<u64>,
-    /// Its task is a member of a gang, so the next guard must not start it again.
+    /// Its task is a member of a gang. Only earlier guards need to know: they started other tasks again after a guard's death.
     #[serde(default)]
     pub(crate) gang: bool,
 }
@@ -81,7 +81,7 @@ pub(crate) enum TaskEnd {
     TimedOut,
     OutOfMemory,
     NotStarted(String),
-    /// Its lane was stopped.
+    /// It was sent its stop signal, or went with its guard.
     Interrupted,
     /// It was not started, and will not be.
     Returned,
@@ -97,10 +97,7 @@ impl TaskEnd {
             Reason::Oom(_) => Self::OutOfMemory,
             Reason::Timeout { .. } => Self::TimedOut,
             Reason::Spawn { detail } => Self::NotStarted(detail.chars().take(DETAIL_MAX).collect()),
-            // It may have been done before the signal came, and must not run again then.
-            Reason::Stopped { .. } | Reason::Fence { .. } if exit.code == Some(0) => {
-                Self::Succeeded
-            }
+            // Whatever its exit code: many programs save their state on the signal, and exit with 0.
             Reason::Stopped { .. } | Reason::Fence { .. } | Reason::Probe { .. } => {
                 Self::Interrupted
             }

@@ -1,13 +1,15 @@
 //! The decisions, driven by seeds.
 
 use super::backoff::{Backoff, RestartOn, RestartPolicy};
-use super::exit::{Reason, WaitStatus};
+use super::exit::{OutOfMemory, Reason, WaitStatus};
 use super::health::{Due, Health, HealthSpec, Probe, Verdict};
+use super::lane::Handed;
 use super::lease::Lease;
 use super::phase::{Action, Phase, ReplicaEvent};
 use super::replica::Replica;
 use super::rotation::{LogPolicy, over_cap};
 use super::spec::Spec;
+use super::task::{TaskEnd, TaskPolicy, TaskRange};
 use super::{Chance, Now};
 use proptest::prelude::*;
 
@@ -48,6 +50,42 @@ impl Bench {
         self.on(from, ReplicaEvent::Spawned { pid: 5 });
         self.on(to, ReplicaEvent::Exited { status: WaitStatus::Code(code), oom: None });
         self.on(to, ReplicaEvent::Empty);
+    }
+}
+
+#[test]
+fn a_task_succeeds_only_if_it_exits_with_0_before_its_stop_signal() {
+    let exit = |oom| ReplicaEvent::Exited { status: WaitStatus::Code(0), oom };
+    let done = |at| (at, exit(None));
+    let stop = |at| (at, ReplicaEvent::Stop { timeout_ms: 5_000 });
+    // The lease ends at 1,000,000, and the time for that stop a second later.
+    let [timed_out, fenced, killed] =
+        [999_000, 1_000_000, 1_001_000].map(|at| (at, ReplicaEvent::Tick));
+    let oom = exit(Some(OutOfMemory { kills: 1, limit: None, peak: None }));
+    for (timeout_ms, events, end) in [
+        (None, vec![done(5)], TaskEnd::Succeeded),
+        (None, vec![done(5), stop(6)], TaskEnd::Succeeded),
+        (None, vec![done(999_999), killed.clone()], TaskEnd::Succeeded),
+        (None, vec![stop(5), done(6)], TaskEnd::Interrupted),
+        (None, vec![fenced, done(1_000_001)], TaskEnd::Interrupted),
+        (None, vec![(5, oom)], TaskEnd::OutOfMemory),
+        (Some(999_000), vec![timed_out.clone(), done(999_001)], TaskEnd::TimedOut),
+        (Some(999_000), vec![timed_out, stop(999_001), killed, done(1_001_001)], TaskEnd::TimedOut),
+    ] {
+        let tasks = Some(TaskPolicy { run: 1, timeout_ms, return_after_ms: None, gang: false });
+        let mut bench =
+            Bench::new(Spec { tasks, fence_after_ms: Some(0), fence_grace_ms: 1_000, ..spec() });
+        let ranges = vec![TaskRange { seq: 0, first: 0, count: 1, attempt: 1 }];
+        let handed = Handed { ranges, next_seq: 1, recall_below: 0 };
+        bench.replica.lane.as_mut().expect("it is a lane").hand(&handed);
+        assert_eq!(bench.on(0, ReplicaEvent::Tick), [Action::Spawn]);
+        bench.on(0, ReplicaEvent::Spawned { pid: 5 });
+        for (now, event) in &events {
+            bench.on(*now, event.clone());
+        }
+        bench.on(1_002_000, ReplicaEvent::Empty);
+        let outcomes = bench.replica.lane.expect("it is a lane").outcomes();
+        assert_eq!(outcomes[0].end, end, "{events:?}");
     }
 }
 

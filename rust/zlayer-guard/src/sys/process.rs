@@ -230,13 +230,20 @@ impl OpenFiles {
 pub(crate) fn reap() -> Vec<(i32, WaitStatus)> {
     let mut ended = Vec::new();
     while let Ok(Some((pid, status))) = wait(WaitOptions::NOHANG) {
-        let status = status
-            .exit_status()
-            .map(WaitStatus::Code)
-            .or_else(|| status.terminating_signal().map(WaitStatus::Signal));
-        ended.extend(status.map(|status| (pid.as_raw_nonzero().get(), status)));
+        ended.extend(end_of(status).map(|status| (pid.as_raw_nonzero().get(), status)));
     }
     ended
+}
+
+/// The end of one child, if it has ended.
+pub(crate) fn reap_one(pid: i32) -> Option<WaitStatus> {
+    let pid = rustix::process::Pid::from_raw(pid)?;
+    end_of(rustix::process::waitpid(Some(pid), WaitOptions::NOHANG).ok()??.1)
+}
+
+fn end_of(status: rustix::process::WaitStatus) -> Option<WaitStatus> {
+    let code = status.exit_status().map(WaitStatus::Code);
+    code.or_else(|| status.terminating_signal().map(WaitStatus::Signal))
 }
 
 /// Sends a signal to a process that was not waited for yet, or to its group.
