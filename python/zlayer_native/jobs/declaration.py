@@ -64,7 +64,7 @@ class Job(Workload):
         priority: runs with a higher priority get free nodes first.
         gang: all tasks start together or not at all, and if one fails, all start again.
         schedule: a cron expression, or `{cron, zone, overlap, catch_up}`.
-        keep_runs: number of finished runs to keep.
+        keep_runs: number of finished runs to keep; as many failed runs outlive newer successes.
         keep_for: how long a finished run is kept, unless it is the newest.
         temporary: remove the job automatically once `keep_for` has passed since its last run.
     """

@@ -56,6 +56,15 @@ def failure_text(failure: Mapping[str, Any]) -> str:
     return f"{noun} {ranges_text(failure['tasks'], failure['count'])}: {failure['text']}"
 
 
+def avoided_texts(job: Mapping[str, Any]) -> list[str]:
+    """Say which nodes a job's run avoids, and why."""
+    verb = "was" if has_ended(job["run"]) else "is"
+    return [
+        f"node {one['node_name'] or one['node_id']} {verb} avoided: {one['text']}"
+        for one in job.get("avoided", ())
+    ]
+
+
 def exit_code(end: str | Mapping[str, Any]) -> int:
     """Return the code that a shell would give for a task that ended like this."""
     if isinstance(end, str):

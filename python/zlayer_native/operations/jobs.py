@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import TypedDict
+from typing import NotRequired, TypedDict
 
 from zlayer_native._bridge.calls import Administers
 from zlayer_native._bridge.generated.jobs import JobSummary, JobView
@@ -28,6 +28,8 @@ class JobChanged(TypedDict):
     is_new: bool
     #: Number of the run that the change created or affected; null if there is none.
     run: int | None
+    #: Numbers of the queued runs that a new version cancelled; `notes` says whose they were.
+    cancelled: NotRequired[list[int]]
     #: Why tasks of that run cannot be placed.
     reasons: list[ReasonCount]
     #: Human-readable notes.
@@ -79,6 +81,7 @@ class JobOperations:
             "version": done["version"],
             "is_new": done["is_new"],
             "run": done.get("run"),
+            "cancelled": done.get("cancelled", []),
             "reasons": done["reasons"],
             "notes": done["notes"],
             "partial": done.get("partial", []),

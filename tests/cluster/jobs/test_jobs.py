@@ -219,6 +219,9 @@ def test_jobs_from_python(tmp_path: Path) -> None:
             assert [(line.replica, line.text) for line in lines] == [("pair.1", "of 1")]
             assert jobs.wait(jobs.trigger("pair"), timeout=90, check=False).run.run == 2
             assert [one.name for one in jobs.list()] == ["pair"]
+            waiting = zl.Job(name="pair", exec=["true"], select="pool=none")
+            queued = jobs.apply(waiting).run
+            assert jobs.apply(job, dry_run=True).cancelled == (queued,)
             assert not opened.services.list()
             with pytest.raises(zl.JobNotFound):
                 jobs.cancel("other")

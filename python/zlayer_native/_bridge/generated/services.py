@@ -247,6 +247,8 @@ class ServiceChanged(TypedDict):
     reasons: list[ReasonCount]
     notes: list[str]
     """Human-readable notes."""
+    cancelled: NotRequired[list[int]]
+    """For a job, the runs that a new version cancelled because they had not started."""
     partial: NotRequired[list[int]]
     """
     In mode `static`, ids of the nodes that have not received the change yet; they receive it

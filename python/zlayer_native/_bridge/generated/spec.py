@@ -306,7 +306,10 @@ class JobSpec(TypedDict):
     schedule: NotRequired[Schedule | None]
     """When it runs by itself; none if it runs once when it is applied."""
     keep_runs: NotRequired[int]
-    """Finished runs that are kept."""
+    """
+    Finished runs that are kept. As many failed runs are kept, however many others have
+    followed them.
+    """
     keep_for_ms: NotRequired[int]
     """
     Time for which a finished run is kept, milliseconds. The newest one is kept whatever its

@@ -154,8 +154,9 @@ class Jobs:
     ) -> Json[JobChanged] | Created[JobChanged]:
         """Create or update a job. A new or changed job starts a run, unless it has a schedule.
 
-        Submitting the same declaration again starts nothing and returns the newest run. `name` and
-        `kind` are optional in the body.
+        Submitting the same declaration again starts nothing and returns the newest run. A changed
+        one cancels the runs that have not started, and lists them in `cancelled`. `name` and `kind`
+        are optional in the body.
         """
         name = _job_name(request)
         job = read_workload(Job, name, body)

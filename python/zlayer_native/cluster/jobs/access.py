@@ -16,7 +16,10 @@ from zlayer_native.cluster.service_output import OutputLine
 from zlayer_native.cluster.services import prepared
 from zlayer_native.jobs.declaration import Job
 from zlayer_native.jobs.output_reader import RunOutputReader
+from zlayer_native.log import get_logger
 from zlayer_native.operations.jobs import JobOperations, list_jobs, read_job
+
+_log = get_logger(__name__)
 
 
 @public
@@ -43,8 +46,10 @@ class ClusterJobs(ProcessBound):
     ) -> JobChange:
         """Create or update a job, and start a run unless it has a schedule.
 
-        Reapplying the same declaration starts no run; use `trigger` for that. A local `artifact` is
-        packed and uploaded first; warnings about its files are logged, and are in `notes`.
+        Reapplying the same declaration starts no run; use `trigger` for that. A changed one cancels
+        the runs that have not started: the result has them in `cancelled`, and a warning is logged.
+        A local `artifact` is packed and uploaded first; warnings about its files are logged, and
+        are in `notes`.
 
         Args:
             job: a `Job`, its equivalent as plain data, or the path of a file with one job.
@@ -60,6 +65,8 @@ class ClusterJobs(ProcessBound):
         declared, warnings = await prepared(self._core, Job, job, upload=not dry_run)
         change = JobOperations(self._core, owner(), declared.name, dry_run, if_revision)
         answer = await change.apply(declared)
+        if (cancelled := answer.get("cancelled")) and not dry_run:
+            _log.warning("a new version cancelled queued runs", job=declared.name, runs=cancelled)
         return JobChange.of({**answer, "notes": [*warnings, *answer["notes"]]})
 
     async def trigger(self, name: str) -> JobChange:

@@ -29,6 +29,7 @@ class JobChange:
         reasons: why the run's tasks can't be placed on nodes.
         notes: human-readable remarks, such as that a gang can never fit.
         partial: ids of the nodes that do not have the change yet; only in static mode.
+        cancelled: numbers of the queued runs that a new version cancelled.
     """
 
     name: str
@@ -39,11 +40,12 @@ class JobChange:
     reasons: tuple[PlacementReason, ...]
     notes: tuple[str, ...]
     partial: tuple[int, ...]
+    cancelled: tuple[int, ...] = ()
 
     @classmethod
     def of(cls, answer: Mapping[str, Any]) -> JobChange:
         """Create an instance from the answer to a change."""
-        lists = {key: tuple(answer[key]) for key in ("notes", "partial")}
+        lists = {key: tuple(answer[key]) for key in ("notes", "partial", "cancelled")}
         return cls(**of_view(cls, {**answer, **lists, "reasons": reasons_of(answer["reasons"])}))
 
 
@@ -68,7 +70,7 @@ class JobRun:
         pending: tasks that are waiting; in a run that has ended, those that never finished.
         retried: failed attempts that were tried again.
         left_ms: estimate of the milliseconds until it ends.
-        message: why the run is waiting or was abandoned.
+        message: why the run is waiting, or ended early.
         verdict: its health.
         notes: how its tasks run otherwise than declared, such as a limit that is not enforced.
     """
@@ -102,7 +104,7 @@ class JobRun:
 @public
 @dataclass(frozen=True)
 class TaskFailure:
-    """The tasks of a run that failed for one cause.
+    """The tasks of a run that failed for one cause; of a gang, the task that failed first.
 
     Attributes:
         text: the cause, such as `exit code 1`.
@@ -169,12 +171,14 @@ class JobView(JobSummary):
         runs: the runs that are kept, newest first.
         failures: the failed tasks of `run` by cause, the most frequent first.
         reasons: why the tasks of `run` can't be placed on nodes.
+        avoided: the nodes that get no more tasks of `run`, by id, each with the reason.
     """
 
     job: Job = field(hash=False)
     runs: tuple[JobRun, ...]
     failures: tuple[TaskFailure, ...]
     reasons: tuple[PlacementReason, ...]
+    avoided: Mapping[int, str] = field(default_factory=dict, hash=False)
 
     @classmethod
     def of(cls, view: Mapping[str, Any]) -> JobView:
@@ -185,6 +189,7 @@ class JobView(JobSummary):
             "runs": tuple(map(JobRun.of, view["runs"])),
             "failures": tuple(map(TaskFailure.of, view["failures"])),
             "reasons": reasons_of(view["reasons"]),
+            "avoided": {one["node_id"]: one["text"] for one in view.get("avoided", ())},
         }
         return cls(**of_view(cls, given))
 

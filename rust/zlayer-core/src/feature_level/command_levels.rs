@@ -5,6 +5,7 @@ use crate::api_token::ApiScope;
 use crate::batch::BATCH_LEVEL;
 use crate::command::Command;
 use crate::desired::DesiredState;
+use crate::job::JobStep;
 use crate::level_range::{ANNOUNCED_FROM, FeatureLevel};
 use crate::record::TokenRole;
 use crate::service::ServiceVerb;
@@ -101,9 +102,9 @@ impl Command {
                 ("note_inventory", ANNOUNCED_FROM)
             }
             Self::NoteInventory { .. } => ("note_inventory", 2),
-            Self::ChangeService { step, .. } if step.job.is_some() => ("change_service", 4),
-            Self::ChangeService { verb, .. } => {
-                ("change_service", highest(verb.iter().map(ServiceVerb::min_level)))
+            Self::ChangeService { verb, step, .. } => {
+                let of_job = step.job.iter().map(JobStep::min_level);
+                ("change_service", highest(verb.iter().map(ServiceVerb::min_level).chain(of_job)))
             }
             Self::Adopt { items } => ("adopt", highest(items.iter().map(DesiredState::min_level))),
             Self::NoteLeaders { .. } => ("note_leaders", 2),

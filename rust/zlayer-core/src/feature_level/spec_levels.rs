@@ -21,7 +21,7 @@
 //! gets it after its upgrade.
 
 use crate::desired::{DesiredItem, DesiredState};
-use crate::job::{JobSpec, JobVerb};
+use crate::job::{HISTORY_LEVEL, JobSpec, JobVerb};
 use crate::level_range::FeatureLevel;
 use crate::placement::{Affinity, Demand, DeviceDemand, PortDemand};
 use crate::rollout::{OnFailure, Order, UpdatePolicy};
@@ -219,7 +219,7 @@ impl ServiceVerb {
 }
 
 impl DesiredState {
-    /// Return the highest level of the specs that the item carries: all versions, and the superseded one.
+    /// Return the highest level of what the item carries: all versions, the superseded one, and the runs of a job.
     pub(super) fn min_level(&self) -> FeatureLevel {
         let Self { item, lineage: _, superseded } = self;
         let record = match item {
@@ -230,7 +230,11 @@ impl DesiredState {
         };
         let versions = record.into_iter().flat_map(|record| record.versions.values());
         let superseded = superseded.iter().filter_map(|superseded| superseded.spec.as_ref());
-        highest(versions.map(|version| &version.spec).chain(superseded).map(Spec::min_level))
+        let specs = versions.map(|version| &version.spec).chain(superseded);
+        let mut runs =
+            record.iter().flat_map(|record| &record.job).flat_map(|job| job.runs.values());
+        let of_runs = runs.any(|run| run.history.is_some()).then_some(HISTORY_LEVEL);
+        highest(specs.map(Spec::min_level).chain(of_runs))
     }
 }
 

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::index_set::IndexSet;
 use super::outcome::TaskEnd;
+use super::past::Pasts;
 use super::pending::Tasks;
 use crate::record::NodeId;
 
@@ -42,4 +43,17 @@ pub(super) fn add(groups: &mut Vec<FailureGroup>, tasks: Tasks, failure: &Failed
         groups.push(FailureGroup { first: failure.clone(), tasks: IndexSet::default() });
     }
     groups[at].tasks.insert(tasks.first, tasks.last());
+}
+
+/// Drop the groups that have lost all their tasks, and give those that have lost their first attempt another.
+pub(super) fn tidy(groups: &mut Vec<FailureGroup>, pasts: &Pasts) {
+    groups.retain_mut(|FailureGroup { first, tasks }| {
+        let Some(&(lowest, _)) = tasks.ranges().first() else { return false };
+        if !tasks.contains(first.task) {
+            first.task = lowest;
+            first.node =
+                pasts.get(lowest).and_then(|past| past.nodes().last()).unwrap_or(first.node);
+        }
+        true
+    });
 }

@@ -17,6 +17,16 @@ impl IndexSet {
         self.0.insert(from, joined);
     }
 
+    /// Remove the indexes `first..=last`.
+    pub fn remove(&mut self, first: u32, last: u32) {
+        let from = self.0.partition_point(|(_, end)| *end < first);
+        let to = self.0.partition_point(|(begin, _)| *begin <= last);
+        let touched = &self.0[from..to];
+        let before = touched.first().filter(|one| one.0 < first).map(|one| (one.0, first - 1));
+        let after = touched.last().filter(|one| one.1 > last).map(|one| (last + 1, one.1));
+        self.0.splice(from..to, before.into_iter().chain(after));
+    }
+
     /// Whether it has this index.
     pub fn contains(&self, index: u32) -> bool {
         let at = self.0.partition_point(|(_, last)| *last < index);
@@ -46,11 +56,16 @@ mod tests {
         #[test]
         fn it_holds_what_a_set_holds_in_the_fewest_ranges(
             added in prop::collection::vec((0..60u32, 0..5u32), 0..30),
+            removed in prop::collection::vec((0..60u32, 0..5u32), 0..5),
         ) {
             let (mut set, mut model) = (IndexSet::default(), BTreeSet::new());
             for (first, more) in added {
                 set.insert(first, first + more);
                 model.extend(first..=first + more);
+            }
+            for (first, more) in removed {
+                set.remove(first, first + more);
+                model.retain(|index| !(first..=first + more).contains(index));
             }
             prop_assert_eq!(set.count() as usize, model.len());
             prop_assert!((0..70).all(|index| set.contains(index) == model.contains(&index)));

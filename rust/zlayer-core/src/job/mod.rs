@@ -14,9 +14,11 @@
 //! Each task is in exactly one of these places. This module keeps the books; [`crate::reconcile`] decides.
 
 mod failures;
+mod history;
 mod index_set;
 mod lane;
 mod outcome;
+mod past;
 mod pending;
 mod record;
 mod retry;
@@ -26,13 +28,15 @@ mod step;
 mod verb;
 
 pub use failures::{FailedAttempt, FailureGroup};
+pub use history::{HISTORY_LEVEL, History, Trouble};
 pub use index_set::IndexSet;
 pub use lane::{GangMember, LANE_TASKS_MAX, Lane, TaskRange};
 pub use outcome::{TaskEnd, TaskOutcome};
+pub use past::{Past, Pasts};
 pub use pending::{Pending, Tasks};
 pub use record::{JobRecord, RunTotals, UNFINISHED_RUNS_MAX};
 pub use retry::RetryPolicy;
-pub use run::{GangAttempt, Halt, LaneTrace, RunRecord, RunState};
+pub use run::{GangAttempt, Halt, LanePlace, LaneTrace, RunRecord, RunState};
 pub use spec::{COUNT_MAX, JobSpec, MASTER_PORT, PARALLEL_MAX};
 pub use step::{Firing, JobStep, NewLane};
 pub use verb::JobVerb;

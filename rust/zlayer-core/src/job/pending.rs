@@ -30,6 +30,15 @@ impl Tasks {
     pub fn contains(self, index: u32) -> bool {
         (self.first..=self.last()).contains(&index)
     }
+
+    /// Remove up to `most` of the first ones, and return them. The count may fall to 0.
+    #[must_use]
+    pub fn take(&mut self, most: u32) -> Self {
+        let taken = Self { count: self.count.min(most), ..*self };
+        self.first += taken.count;
+        self.count -= taken.count;
+        taken
+    }
 }
 
 /// The tasks of a run that wait for a lane.
@@ -54,11 +63,16 @@ impl Pending {
         self.waiting.iter().map(|(tasks, _)| *tasks).chain(self.fresh)
     }
 
-    /// Return the number of those that may be handed out at this time.
-    pub fn ready(&self, at: UnixMs) -> u32 {
-        let again = self.waiting.iter().filter(|(_, not_before)| *not_before <= at);
+    /// Return those that may be handed out at this time, by index.
+    pub fn ready_tasks(&self, at: UnixMs) -> impl Iterator<Item = Tasks> {
+        let again = self.waiting.iter().filter(move |(_, not_before)| *not_before <= at);
         let fresh = self.fresh.filter(|_| self.waiting.len() < WAITING_MAX);
-        again.map(|(tasks, _)| *tasks).chain(fresh).map(|tasks| tasks.count).sum()
+        again.map(|(tasks, _)| *tasks).chain(fresh)
+    }
+
+    /// Return the number of those.
+    pub fn ready(&self, at: UnixMs) -> u32 {
+        self.ready_tasks(at).map(|tasks| tasks.count).sum()
     }
 
     /// Return the next time at which a back-off ends.
@@ -73,15 +87,31 @@ impl Pending {
             Some(again) => &mut self.waiting[again].0,
             None => self.fresh.as_mut()?,
         };
-        let taken = Tasks { count: from.count.min(most), ..*from };
-        from.first += taken.count;
-        from.count -= taken.count;
+        let taken = from.take(most);
         match again {
             _ if from.count > 0 => {}
             Some(again) => drop(self.waiting.remove(again)),
             None => self.fresh = None,
         }
         (taken.count > 0).then_some(taken)
+    }
+
+    /// Take these consecutive tasks; none unless they wait in one range, or are the next that were never handed out.
+    pub fn take_exactly(&mut self, first: u32, count: u32) -> Option<Tasks> {
+        let end = first.checked_add(count).filter(|_| count > 0)?;
+        if let Some(mut fresh) = self.fresh.take_if(|one| one.first == first && one.count >= count)
+        {
+            let taken = fresh.take(count);
+            self.fresh = Some(fresh).filter(|rest| rest.count > 0);
+            return Some(taken);
+        }
+        let at = self.waiting.partition_point(|(tasks, _)| tasks.last() < first);
+        let (mut rest, not_before) = *self.waiting.get(at).filter(|one| end - 1 <= one.0.last())?;
+        let before = rest.take(first.checked_sub(rest.first)?);
+        let taken = rest.take(count);
+        let left = [before, rest].into_iter().filter(|tasks| tasks.count > 0);
+        self.waiting.splice(at..=at, left.map(|tasks| (tasks, not_before)));
+        Some(taken)
     }
 
     /// Put tasks back, to be handed out again from this time on.

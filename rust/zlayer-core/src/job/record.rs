@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::history::History;
 use super::lane::Lane;
 use super::run::{Halt, RunRecord, RunState};
 use super::spec::JobSpec;
@@ -75,11 +76,16 @@ impl JobRecord {
 
     /// Say that the job with this name has no such run, and which it has.
     pub fn describe_missing(&self, name: &str, number: u64) -> String {
-        match self.runs.keys().next() {
-            Some(oldest) => {
-                format!("{name} has no run {number}; it has runs {oldest} to {}", self.last_run)
-            }
-            None => format!("{name} has not run yet"),
+        let kept: Vec<u64> = self.runs.keys().copied().collect();
+        let ranges = kept.chunk_by(|one, next| one + 1 == *next).map(|range| match range {
+            [first, .., last] => format!("{first} to {last}"),
+            _ => range[0].to_string(),
+        });
+        let ranges = ranges.collect::<Vec<_>>().join(", ");
+        match kept.len() {
+            0 => format!("{name} has not run yet"),
+            1 => format!("{name} has no run {number}; it has run {ranges}"),
+            _ => format!("{name} has no run {number}; it has runs {ranges}"),
         }
     }
 
@@ -103,11 +109,20 @@ impl JobRecord {
         }
     }
 
-    /// Take back the tasks of a lane that is gone.
-    pub fn take_back(&mut self, lane: &Lane) {
+    /// Take back the tasks of a lane that is gone, and had this fence.
+    pub fn take_back(&mut self, lane: &Lane, fence: u64) {
         for range in &lane.tasks {
             if let Some(run) = self.run_mut(lane.run) {
-                run.lose(range.tasks());
+                run.lose(range.tasks(), fence);
+            }
+        }
+    }
+
+    /// Give each unfinished run a history, unless it has one.
+    pub fn begin_histories(&mut self) {
+        for run in self.runs.values_mut().filter(|run| run.ended_ms.is_none()) {
+            if run.history.is_none() {
+                Arc::make_mut(run).history = Some(History::default());
             }
         }
     }

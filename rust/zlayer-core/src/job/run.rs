@@ -5,6 +5,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::failures::{self, FailedAttempt, FailureGroup};
+use super::history::History;
 use super::outcome::TaskEnd;
 use super::pending::{Pending, Tasks};
 use super::retry::RetryPolicy;
@@ -20,6 +21,9 @@ const FAILED_RANGES_MAX: usize = 10_000;
 
 /// Lanes that a run remembers, for their output. Chosen.
 const TRACES_MAX: usize = 1_000;
+
+/// Ranges of a history from which on it forgets tasks that fail for good: if their node may yet be blamed, and otherwise.
+const PASTS_MAX: (usize, usize) = (5_000, 100);
 
 /// One run of a job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -59,6 +63,20 @@ pub struct RunRecord {
     pub gang: Option<GangAttempt>,
     /// The latest lanes, by fence.
     pub traces: Vec<LaneTrace>,
+    /// Where its attempts have failed and succeeded; none below [`super::HISTORY_LEVEL`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub history: Option<History>,
+}
+
+/// The lane that an outcome comes from.
+#[derive(Debug, Clone, Copy)]
+pub struct LanePlace {
+    /// Id of its node.
+    pub node: NodeId,
+    /// Its fence.
+    pub fence: u64,
+    /// It was told to stop.
+    pub was_told: bool,
 }
 
 /// Why a run hands out no further task.
@@ -88,7 +106,7 @@ pub enum RunState {
     Succeeded,
     /// It ended with tasks that failed.
     Failed,
-    /// It was cancelled before all tasks had succeeded.
+    /// It was cancelled before it had ended.
     Cancelled,
 }
 
@@ -155,6 +173,7 @@ impl RunRecord {
             unstarted: 0,
             gang: None,
             traces: Vec::new(),
+            history: None,
         }
     }
 
@@ -162,6 +181,8 @@ impl RunRecord {
     pub fn state(&self) -> RunState {
         let is_cancelled = self.halt == Some(Halt::Cancelled);
         match (self.started_ms, self.ended_ms) {
+            // Without a history the run ended under the rules of level 4, and was counted by them.
+            (_, Some(_)) if is_cancelled && self.history.is_some() => RunState::Cancelled,
             (_, Some(_)) if self.succeeded == self.count => RunState::Succeeded,
             (_, Some(_)) if is_cancelled => RunState::Cancelled,
             (_, Some(_)) => RunState::Failed,
@@ -181,12 +202,12 @@ impl RunRecord {
         self.measured.1.saturating_mul(1_000).checked_div(self.measured.0)
     }
 
-    /// Record how tasks ended on a node. `was_told`: their lane was told to stop.
+    /// Record how tasks ended in a lane.
     pub fn record(
         &mut self,
         tasks: Tasks,
         end: &TaskEnd,
-        (node, was_told): (NodeId, bool),
+        LanePlace { node, fence, was_told }: LanePlace,
         policy: &RetryPolicy,
         at_ms: UnixMs,
     ) {
@@ -200,31 +221,115 @@ impl RunRecord {
             (Some(gang), None) if *end == TaskEnd::Succeeded => gang.finished += tasks.count,
             // A member that is being stopped fails because the others are gone.
             (Some(_), _) if was_told => {}
-            (Some(gang), Some(failure)) => gang.failure = gang.failure.take().or(Some(failure)),
-            (None, Some(failure)) => self.fail(tasks, &failure, policy, at_ms),
+            (Some(_), Some(failure)) => self.fail_member(tasks, failure),
+            (None, Some(failure)) => self.fail_tasks(tasks, &failure, fence, policy, at_ms),
             (None, None) if *end == TaskEnd::Succeeded => {
                 self.succeeded += tasks.count;
                 self.unstarted = 0;
+                self.history.iter_mut().for_each(|history| history.add_success(tasks, node));
             }
-            (_, None) => self.lose(tasks),
+            (None, None) if *end == TaskEnd::Returned => self.pending.put_back(tasks, UnixMs(0)),
+            (_, None) => self.lose(tasks, fence),
         }
     }
 
-    /// Take back tasks that will get no outcome, at no cost to them.
-    pub fn lose(&mut self, tasks: Tasks) {
-        match &mut self.gang {
-            Some(gang) => gang.is_lost = true,
-            None => self.pending.put_back(tasks, UnixMs(0)),
+    /// Take back tasks that will get no outcome, at no cost to them. They may have started under this fence.
+    pub fn lose(&mut self, tasks: Tasks, fence: u64) {
+        if let Some(gang) = &mut self.gang {
+            gang.is_lost = true;
+            return;
         }
+        self.pending.put_back(tasks, UnixMs(0));
+        self.history.iter_mut().for_each(|history| history.add_interruption(tasks, fence));
     }
 
-    fn fail(&mut self, tasks: Tasks, failure: &FailedAttempt, policy: &RetryPolicy, at: UnixMs) {
+    /// Note the failure of a gang's member. Later ones usually follow from the first, unless they could not start.
+    fn fail_member(&mut self, member: Tasks, failure: FailedAttempt) {
+        let Some(gang) = &mut self.gang else { return };
+        let is_own = gang.failure.is_none() || !failure.end.has_run();
+        if let Some(history) = self.history.as_mut().filter(|_| is_own) {
+            history.add_failure(member, failure.node, &failure.end);
+            let mut past = history.pasts.get(0).cloned().unwrap_or_default();
+            past.add_failure(failure.node, false);
+            history.pasts.set(Tasks { first: 0, count: self.count, ..member }, Some(past));
+        }
+        gang.failure.get_or_insert(failure);
+    }
+
+    fn fail_tasks(
+        &mut self,
+        tasks: Tasks,
+        failure: &FailedAttempt,
+        fence: u64,
+        policy: &RetryPolicy,
+        at: UnixMs,
+    ) {
+        let Some(mut history) = self.history.take() else {
+            self.fail(tasks, 0, failure, policy, at);
+            return;
+        };
+        let has_run = failure.end.has_run();
+        // With no retries, a task that has run must never run again.
+        let is_excusable = history.add_failure(tasks, failure.node, &failure.end)
+            && (policy.retries > 0 || !has_run);
+        let most = if is_excusable { PASTS_MAX.0 } else { PASTS_MAX.1 };
+        for (part, mut past) in history.pasts.copies(tasks) {
+            let failure = FailedAttempt { task: part.first, ..failure.clone() };
+            let next = self.fail(part, past.excused, &failure, policy, at);
+            past.add_failure(failure.node, is_excusable);
+            (past.fence, past.ready_ms) = next.map_or((0, UnixMs(0)), |ready| (fence, ready));
+            let is_kept = next.is_some() || history.pasts.0.len() < most;
+            history.pasts.set(part, is_kept.then_some(past));
+        }
+        self.history = Some(history);
+    }
+
+    /// Give back the retries that failures on a node have cost, also to tasks that have failed for good.
+    pub fn excuse(&mut self, node: NodeId, retries: u32, at_ms: UnixMs) {
+        let Some(History { pasts, troubles, .. }) = &mut self.history else { return };
+        let Some(trouble) = troubles.get_mut(&node) else { return };
+        trouble.is_excused = true;
+        if trouble.is_unstarted() {
+            self.unstarted = 0;
+            self.halt.take_if(|halt| matches!(halt, Halt::CannotStart(_)));
+        }
+        if let Some(gang) = &mut self.gang {
+            gang.is_lost |= gang.failure.as_ref().is_some_and(|failure| failure.node == node);
+        }
+        for (first, last, past) in &mut pasts.0 {
+            let on_node = past.failed_on.iter_mut().find(|(other, _)| *other == node);
+            let count = on_node.map_or(0, |(_, count)| std::mem::take(count));
+            if count > 0 && past.fence == 0 {
+                let attempt = self.earlier_attempts.saturating_add(past.excused + retries + 2);
+                let tasks = Tasks { first: *first, count: *last - *first + 1, attempt };
+                self.failures.iter_mut().for_each(|group| group.tasks.remove(*first, *last));
+                self.pending.put_back(tasks, UnixMs(0));
+                self.retried += u64::from(tasks.count);
+                past.fence = self.traces.last().map_or(1, |newest| newest.fence);
+                past.ready_ms = at_ms;
+            }
+            past.excused += count;
+        }
+        failures::tidy(&mut self.failures, pasts);
+    }
+
+    /// Count a failure of tasks that had `excused` failures before; return when they may start again, if they do.
+    fn fail(
+        &mut self,
+        tasks: Tasks,
+        excused: u32,
+        failure: &FailedAttempt,
+        policy: &RetryPolicy,
+        at: UnixMs,
+    ) -> Option<UnixMs> {
         let is_gang = self.gang.is_some();
         let attempts = if is_gang { 1 } else { tasks.count };
-        if let Some(ms) = policy.delay_after(tasks.attempt.saturating_sub(self.earlier_attempts)) {
+        let counted = tasks.attempt.saturating_sub(self.earlier_attempts).saturating_sub(excused);
+        let next = policy.delay_after(counted).map(|ms| UnixMs(at.0.saturating_add(ms)));
+        if let Some(next) = next {
             self.retried += u64::from(attempts);
             let again = Tasks { attempt: tasks.attempt.saturating_add(1), ..tasks };
-            self.pending.put_back(again, UnixMs(at.0.saturating_add(ms)));
+            self.pending.put_back(again, next);
         } else {
             failures::add(&mut self.failures, tasks, failure);
             let ranges = self.failures.iter().map(|group| group.tasks.ranges().len());
@@ -234,12 +339,13 @@ impl RunRecord {
         }
         let TaskEnd::NotStarted(why) = &failure.end else {
             self.unstarted = 0;
-            return;
+            return next;
         };
         self.unstarted = self.unstarted.saturating_add(attempts);
         if self.unstarted >= UNSTARTED_MAX {
             self.halt.get_or_insert_with(|| Halt::CannotStart(why.clone()));
         }
+        next
     }
 
     /// Draw the conclusions from the fact that no lane has tasks of the run: end the attempt of a gang, and the run itself if
@@ -249,13 +355,16 @@ impl RunRecord {
             let all = Tasks { first: 0, count: self.count, attempt };
             match failure.filter(|_| !is_lost) {
                 _ if finished == self.count => self.succeeded = self.count,
-                Some(failure) => self.fail(all, &failure, policy, at_ms),
+                Some(failure) => _ = self.fail(all, 0, &failure, policy, at_ms),
                 None => self.pending.put_back(all, UnixMs(0)),
             }
             self.gang = None;
         }
         if self.is_over() {
             self.ended_ms = Some(at_ms);
+        }
+        if let Some(history) = self.history.as_mut().filter(|_| self.succeeded == self.count) {
+            history.succeeded_on.clear();
         }
     }
 
@@ -266,8 +375,9 @@ impl RunRecord {
 
     /// Reopen a run that has ended, for the tasks that did not succeed. Each gets all its retries again.
     pub fn reopen(&mut self, retries: u32, at_ms: UnixMs) {
+        let excused = self.history.as_mut().map_or(0, |history| history.reopen(at_ms));
         if !self.failures.is_empty() || self.retried > 0 {
-            self.earlier_attempts = self.earlier_attempts.saturating_add(retries + 1);
+            self.earlier_attempts = self.earlier_attempts.saturating_add(retries + 1 + excused);
         }
         let attempt = self.earlier_attempts.saturating_add(1);
         self.pending.renew(attempt);

@@ -38,7 +38,7 @@ pub struct JobSpec {
     pub gang: bool,
     /// When it runs by itself; none if it runs once when it is applied.
     pub schedule: Option<Schedule>,
-    /// Finished runs that are kept.
+    /// Finished runs that are kept. As many failed runs are kept, however many others have followed them.
     pub keep_runs: u32,
     /// Time for which a finished run is kept, milliseconds. The newest one is kept whatever its age.
     pub keep_for_ms: u64,

@@ -2,8 +2,11 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::history::HISTORY_LEVEL;
 use super::lane::GangMember;
 use super::outcome::TaskOutcome;
+use crate::level_range::FeatureLevel;
+use crate::record::NodeId;
 use crate::time::UnixMs;
 
 /// The part of a step that concerns runs and tasks. Lanes are named by their slots, since new ones have no fence yet.
@@ -33,6 +36,23 @@ pub struct JobStep {
     /// The job is temporary, and its time is over.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub remove: bool,
+    /// Unfinished runs have a [`super::History`] from now on. This field and the next two need [`super::HISTORY_LEVEL`].
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub keeps_history: bool,
+    /// Runs with a node that they avoid: its failures so far cost no retry. This follows the outcomes.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub excuse: Vec<(u64, NodeId)>,
+    /// Slots that get particular tasks: the slot, the first index, and the number of tasks.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub assign: Vec<(u32, u32, u32)>,
+}
+
+impl JobStep {
+    /// Return the lowest active level at which the step may enter the log.
+    pub fn min_level(&self) -> FeatureLevel {
+        let is_old = !self.keeps_history && self.excuse.is_empty() && self.assign.is_empty();
+        if is_old { 4 } else { HISTORY_LEVEL }
+    }
 }
 
 /// A lane that a step starts.

@@ -43,6 +43,11 @@ pub struct Avoid {
     pub retry_in_ms: u64,
 }
 
+impl Avoid {
+    /// A node that gets no more tasks of a run.
+    pub const FOR_THE_RUN: Self = Self { failures: 0, retry_in_ms: u64::MAX };
+}
+
 impl Failures {
     /// Record a failure of a replica on a node.
     pub fn record(&mut self, node: NodeId, now: MonoMs) {

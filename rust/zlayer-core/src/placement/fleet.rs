@@ -161,8 +161,12 @@ impl Fleet {
 
     /// Whether anything new is placed on a node.
     pub fn is_available(&self, id: NodeId) -> bool {
-        let slot = self.index(id).map(|index| &self.slots[index as usize]);
-        slot.is_some_and(|slot| slot.availability == Availability::Available)
+        self.availability(id) == Some(Availability::Available)
+    }
+
+    /// Return the availability of a node; none if it is not known.
+    pub fn availability(&self, id: NodeId) -> Option<Availability> {
+        self.index(id).map(|index| self.slots[index as usize].availability)
     }
 
     /// Whether there are no nodes.

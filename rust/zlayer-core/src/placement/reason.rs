@@ -215,6 +215,9 @@ impl fmt::Display for PlacementReason {
                 write!(f, "worker too old: wants feature level {wants}, has {has}; upgrade it")
             }
             Self::Pinned { to } => write!(f, "pinned to node {to}"),
+            Self::RecentlyFailed { retry_in_ms: u64::MAX, .. } => {
+                f.write_str("avoided: the tasks of this run fail there")
+            }
             Self::RecentlyFailed { failures, retry_in_ms } => {
                 let seconds = retry_in_ms.div_ceil(1_000);
                 write!(f, "recently failed: {failures} times, tried again in {seconds} s")

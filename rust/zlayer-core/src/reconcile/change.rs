@@ -49,6 +49,8 @@ pub struct JobChange {
     pub has_effect: bool,
     /// The runs whose turn it is, each with the number of lanes that it has no room for.
     pub missing: Vec<(u64, u32)>,
+    /// The nodes that get no more tasks, by run.
+    pub avoided: BTreeMap<u64, Vec<NodeId>>,
     /// Time until the next back-off ends, the schedule is due or a run expires, milliseconds.
     pub look_in_ms: Option<u64>,
 }

@@ -67,6 +67,8 @@ pub struct View {
     pub unconfirmed: BTreeMap<NodeId, Unconfirmed>,
     /// Outcomes that were reported and may not be recorded yet, by the fence of their lane, in order of sequence numbers.
     pub outcomes: BTreeMap<u64, Vec<TaskOutcome>>,
+    /// Every server reads the histories of runs.
+    pub keeps_history: bool,
     /// Room that is kept for those that wait.
     pub reservations: Reservations,
     pub(crate) planted: PlantedBug,

@@ -30,6 +30,12 @@ pub enum PlanBug {
     LanesNeverYield,
     /// New lanes take room that is reserved.
     ReservationsIgnored,
+    /// A task that starts again goes to any lane.
+    PastIgnored,
+    /// A node on which a run only fails keeps getting its tasks.
+    BrokenNodeUsed,
+    /// The failures on such a node cost retries.
+    FailuresNotExcused,
 }
 
 /// The planted bug, if any.

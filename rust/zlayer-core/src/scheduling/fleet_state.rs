@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::assignment::Assignment;
 use crate::event_record::{EventKind, EventRecord};
-use crate::job::{Lane, TaskOutcome};
+use crate::job::{HISTORY_LEVEL, Lane, TaskOutcome};
 use crate::placement::{Fleet, Node, ServiceId};
 use crate::reconcile::{Loss, Observed, Unconfirmed, View};
 use crate::record::{Liveness, NodeId, NodeRecord};
@@ -18,6 +18,7 @@ use super::cause::cause_of;
 use super::crashes::Crashes;
 use super::endpoints::Reachability;
 use super::report::{NodeReport, ReplicaState, ReplicaStatus};
+use super::stopped_tasks::doubt_last_success;
 
 /// Events read from the control state at once. Chosen.
 const EVENTS_MAX: usize = 1_000;
@@ -112,6 +113,9 @@ impl FleetState {
 
     /// Follow the events since the last call, as far as they are kept; return the services that they concern.
     pub(super) fn follow(&mut self, state: &State, now: MonoMs) -> Touched {
+        // In mode `static` each node has a level of its own, and all of them read the records of jobs.
+        self.view.keeps_history = state.feature_level() >= HISTORY_LEVEL
+            && (state.lineages().is_empty() || !state.nodes().any(is_below_history_level));
         let mut touched = Touched::default();
         for node in self.reachability.end_graces(now) {
             touched.names.extend(services_on(state, node));
@@ -283,15 +287,17 @@ impl FleetState {
         let Some(assigned) = state.assignments(node) else { return (BTreeSet::new(), failed) };
         let statuses: BTreeMap<u64, &ReplicaStatus> =
             report.replicas.iter().map(|status| (status.fence, status)).collect();
-        let mut outcomes: BTreeMap<u64, Vec<&TaskOutcome>> = BTreeMap::new();
+        let mut outcomes: BTreeMap<u64, Vec<TaskOutcome>> = BTreeMap::new();
         for outcome in &report.outcomes {
-            outcomes.entry(outcome.fence).or_default().push(outcome);
+            outcomes.entry(outcome.fence).or_default().push(outcome.clone());
         }
         for item in assigned.items() {
-            if let (Some(lane), Some(new)) = (&item.lane, outcomes.get(&item.fence)) {
-                self.note_outcomes(item.fence, lane, new);
-            }
             let status = statuses.get(&item.fence).copied();
+            if let (Some(lane), Some(new)) = (&item.lane, outcomes.remove(&item.fence)) {
+                let is_doubtful = status.is_none_or(|status| status.state == ReplicaState::Ended)
+                    && state.node(node).is_some_and(is_below_history_level);
+                self.note_outcomes(item.fence, lane, new, is_doubtful);
+            }
             let is_current = report.revision >= assigned.revision();
             let has_ended = match status.map(|status| status.state) {
                 // What the worker should have and does not know has ended.
@@ -321,9 +327,18 @@ impl FleetState {
     }
 
     /// Add reported outcomes to those that are known. A report that comes late must not take any away: the task would run again.
-    fn note_outcomes(&mut self, fence: u64, lane: &Lane, new: &[&TaskOutcome]) {
+    fn note_outcomes(
+        &mut self,
+        fence: u64,
+        lane: &Lane,
+        mut new: Vec<TaskOutcome>,
+        is_doubtful: bool,
+    ) {
         let known = self.view.outcomes.entry(fence).or_default();
-        known.extend(new.iter().copied().cloned());
+        if is_doubtful {
+            doubt_last_success(known, &mut new);
+        }
+        known.extend(new);
         known.retain(|outcome| lane.awaits(outcome));
         known.sort_by_key(|outcome| (outcome.seq, Reverse(outcome.count)));
         known.dedup_by_key(|outcome| outcome.seq);
@@ -512,6 +527,10 @@ fn restart_deadline(seen: &mut Observed, now: MonoMs) {
         Stage::Stopping { since } => *since = now,
         Stage::Healthy { .. } | Stage::Unhealthy { .. } | Stage::Failed => {}
     }
+}
+
+fn is_below_history_level(node: &NodeRecord) -> bool {
+    node.inventory.as_ref().is_some_and(|inventory| inventory.feature_level < Some(HISTORY_LEVEL))
 }
 
 fn is_singleton(state: &State, item: &Assignment) -> bool {

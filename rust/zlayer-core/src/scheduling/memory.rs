@@ -1,6 +1,8 @@
 //! What the leader remembers of a service between two decisions.
 
-use crate::placement::Failures;
+use std::collections::BTreeMap;
+
+use crate::placement::{Avoid, Failures};
 use crate::record::NodeId;
 use crate::rollout::{Rollout, Wait};
 use crate::service::{NewReplica, ServiceRecord};
@@ -27,6 +29,8 @@ pub struct ServiceMemory {
     pub runs: Vec<(u64, u32)>,
     /// What workers said of lanes that run otherwise than declared: the number of the run, the node, and the text.
     pub remarks: Vec<(u64, NodeId, String)>,
+    /// The nodes that get no more tasks, by run.
+    pub avoided: BTreeMap<u64, Vec<NodeId>>,
     /// The job has lanes, or had at the last decision.
     pub(super) has_lanes: bool,
     /// What the fleet holds for the job, while a decision that starts or forgets lanes is on its way into the log.
@@ -45,6 +49,14 @@ pub(super) struct Unsettled {
 }
 
 impl ServiceMemory {
+    /// Return how nodes are avoided for the lanes of a run; with `run` 0, for the replicas of a service.
+    pub fn avoid(&self, run: u64, now: MonoMs) -> BTreeMap<NodeId, Avoid> {
+        let of_run = self.avoided.get(&run).into_iter().flatten();
+        let mut avoid = self.failures.avoided(now);
+        avoid.extend(of_run.map(|node| (*node, Avoid::FOR_THE_RUN)));
+        avoid
+    }
+
     /// Whether replicas or lanes wait for room.
     pub(super) fn lacks_room(&self) -> bool {
         self.pending > 0 || self.runs.iter().any(|(_, missing)| *missing > 0)

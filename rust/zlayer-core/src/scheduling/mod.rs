@@ -23,6 +23,7 @@ mod planner;
 mod queue;
 mod report;
 mod resting;
+mod stopped_tasks;
 
 pub use crashes::Crashes;
 pub use decision::{Decision, Draft, ServiceRequest, Undecided};

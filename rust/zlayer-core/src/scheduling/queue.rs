@@ -73,7 +73,7 @@ pub(super) fn reserve<'a>(
         if missing == 0 || hopeless == Some(&spec.place) {
             continue;
         }
-        let avoid = memory.failures.avoided(now);
+        let avoid = memory.avoid(position.run, now);
         let (demand, mut grants) = (spec.demand(), Vec::new());
         for (node, share) in before.shares.get(&(service.id, position.run)).into_iter().flatten() {
             let kept = (0..missing.saturating_sub(grants.len() as u32).min(*share))

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use crate::job::{
-    Firing, GangAttempt, JobRecord, JobSpec, JobStep, JobVerb, LANE_TASKS_MAX, Lane, LaneTrace,
-    NewLane, RunRecord, TaskOutcome, UNFINISHED_RUNS_MAX,
+    Firing, GangAttempt, JobRecord, JobSpec, JobStep, JobVerb, LANE_TASKS_MAX, Lane, LanePlace,
+    LaneTrace, NewLane, RunRecord, TaskOutcome, UNFINISHED_RUNS_MAX,
 };
 use crate::time::UnixMs;
 
@@ -117,7 +117,9 @@ impl ServiceRecord {
         else {
             return;
         };
-        let (place, policy) = ((replica.grant.node, replica.stopping), version.spec.retry_policy());
+        let (node, was_told) = (replica.grant.node, replica.stopping);
+        let place = LanePlace { node, fence: outcome.fence, was_told };
+        let policy = version.spec.retry_policy();
         for tasks in lane.take(outcome) {
             if outcome.end.has_run() {
                 let (count, all) = (u64::from(tasks.count), u64::from(outcome.count));
@@ -125,6 +127,22 @@ impl ServiceRecord {
                 run.measured = (run.measured.0 + count, run.measured.1.saturating_add(share));
             }
             run.record(tasks, &outcome.end, place, &policy, at_ms);
+        }
+    }
+
+    /// Give the unfinished runs a history, if a step says so.
+    pub fn begin_histories(&mut self, step: &JobStep) {
+        self.job.iter_mut().filter(|_| step.keeps_history).for_each(JobRecord::begin_histories);
+    }
+
+    /// Give back the retries that were lost on the nodes that a step excuses.
+    pub fn excuse(&mut self, step: &JobStep) {
+        for &(number, node) in &step.excuse {
+            if let Some(run) = self.job.as_mut().and_then(|job| job.run_mut(number))
+                && let Some(version) = self.versions.get(&run.version)
+            {
+                run.excuse(node, version.spec.retry_policy().retries, step.at_ms);
+            }
         }
     }
 
@@ -160,6 +178,8 @@ impl ServiceRecord {
 
     /// Take the part of a step that comes after its replicas were started.
     pub(super) fn hand_out(&mut self, step: &JobStep) -> Result<(), ServiceError> {
+        // For a run that the schedule has just added.
+        self.begin_histories(step);
         for NewLane { slot, run, gang } in &step.lanes {
             let lane = Lane { run: *run, gang: gang.clone(), ..Lane::default() };
             let replica = self.slots.get_mut(slot).and_then(|slot| slot.replicas.last_mut());
@@ -174,8 +194,10 @@ impl ServiceRecord {
                 lane.recall_below = lane.next_seq;
             }
         }
-        for (slot, count) in &step.hand {
-            if self.hand(*slot, *count, step.at_ms).is_none() {
+        let assigned = step.assign.iter().map(|&(slot, first, count)| (slot, Some(first), count));
+        for (slot, first, count) in assigned.chain(step.hand.iter().map(|one| (one.0, None, one.1)))
+        {
+            if self.hand(slot, first, count, step.at_ms).is_none() {
                 return invalid("step", format!("slot {slot} can't get {count} more tasks"));
             }
         }
@@ -191,7 +213,8 @@ impl ServiceRecord {
         Ok(())
     }
 
-    fn hand(&mut self, slot: u32, mut count: u32, at_ms: UnixMs) -> Option<()> {
+    /// Give the lane in a slot the tasks from `first` on, or else the lowest that are ready.
+    fn hand(&mut self, slot: u32, first: Option<u32>, mut count: u32, at_ms: UnixMs) -> Option<()> {
         let replica = self.slots.get_mut(&slot)?.replicas.last_mut()?;
         let lane = replica.lane.as_mut()?;
         let run = self.job.as_mut()?.run_mut(lane.run).filter(|run| run.ended_ms.is_none())?;
@@ -200,7 +223,10 @@ impl ServiceRecord {
         }
         run.started_ms.get_or_insert(at_ms);
         while count > 0 {
-            let tasks = run.pending.take(count, at_ms)?;
+            let tasks = match first {
+                Some(first) => run.pending.take_exactly(first, count)?,
+                None => run.pending.take(count, at_ms)?,
+            };
             count -= tasks.count;
             lane.push(tasks);
             let (fence, node) = (replica.fence, replica.grant.node);

@@ -27,6 +27,7 @@ impl ServiceRecord {
             self.rollout = rollout.to_record();
         }
         if let Some(job) = &step.job {
+            self.begin_histories(job);
             for (slot, outcome) in &job.outcomes {
                 self.record_outcome(*slot, outcome, job.at_ms);
             }
@@ -42,6 +43,7 @@ impl ServiceRecord {
             self.forget_versions();
         }
         if let Some(job) = &step.job {
+            self.excuse(job);
             self.conclude_runs(job.at_ms);
             job.firing.into_iter().for_each(|firing| self.fire(firing, job.at_ms));
         }
@@ -170,7 +172,7 @@ impl ServiceRecord {
         }
         self.remember(slot, &replica);
         if let (Some(job), Some(lane)) = (&mut self.job, &replica.lane) {
-            job.take_back(lane);
+            job.take_back(lane, fence);
         }
         Ok(replica)
     }

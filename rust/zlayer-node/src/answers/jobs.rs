@@ -68,7 +68,7 @@ pub(crate) struct RunSummary {
     pub(crate) retried: u64,
     /// Estimated time until the run ends.
     pub(crate) left_ms: Option<u64>,
-    /// What the run is waiting for, or why it was abandoned.
+    /// What the run is waiting for, or why it ended early.
     pub(crate) message: Option<String>,
     /// Its health. Absent while the leader runs a release before 0.2.0.
     #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
@@ -108,6 +108,17 @@ pub(crate) struct FailureExample {
     pub(crate) node_id: NodeId,
     /// Empty for a node that was removed.
     pub(crate) node_name: String,
+}
+
+/// A node that gets no more tasks of a run. Its failures have cost no retries.
+#[derive(Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub(crate) struct AvoidedNode {
+    pub(crate) node_id: NodeId,
+    /// Empty for a node that was removed.
+    pub(crate) node_name: String,
+    /// Why the node is avoided.
+    pub(crate) text: String,
 }
 
 /// A replica of a job, which runs tasks one after another and keeps their output.
@@ -158,8 +169,11 @@ pub(crate) struct JobDetails {
     pub(crate) summary: JobSummary,
     /// The retained runs, newest first.
     pub(crate) runs: Vec<RunSummary>,
-    /// Failed tasks of the run by cause, the most frequent first.
+    /// Failed tasks of the run by cause, the most frequent first. Of a gang, only the task that failed first.
     pub(crate) failures: Vec<FailureView>,
+    /// Nodes that the run avoids, or avoided until it ended; only the first 100.
+    #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
+    pub(crate) avoided: Vec<AvoidedNode>,
     /// Lanes of the run, sorted by fence: all running lanes, and those that ended most recently.
     pub(crate) lanes: Vec<LaneView>,
     /// The run's tasks as at most 500 letters, one per `ceil(count / 500)` tasks: `F` if any failed, else `R` if any is

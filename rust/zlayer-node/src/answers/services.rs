@@ -103,6 +103,9 @@ pub(crate) struct ServiceChanged {
     /// For a job, the run that the change created or affected.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) run: Option<u64>,
+    /// For a job, the runs that a new version cancelled because they had not started.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) cancelled: Vec<u64>,
 }
 
 /// A summary of a service.

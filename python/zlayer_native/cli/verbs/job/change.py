@@ -52,7 +52,8 @@ def apply(
 ) -> None:
     """Create or update the jobs in FILE, and start a run of each that has no schedule.
 
-    A job that has not changed is not run again; `trigger` does that. All files are validated first.
+    A job that has not changed is not run again; `trigger` does that. A changed job cancels its runs
+    that have not started, and says so. All files are validated first.
 
     With --wait, each job starts after the one before it has succeeded. The exit code is 0 when all
     have succeeded, 3 if a run failed or was cancelled, and 1 on timeout.

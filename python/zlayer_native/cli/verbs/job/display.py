@@ -120,6 +120,10 @@ def draw_run(job: Mapping[str, Any], wide: bool) -> None:
     if job["nodes"] or job["reasons"]:
         output.plain_line()
         (draw_node_reasons if job["nodes"] else draw_reasons)(job["nodes"] or job["reasons"])
+    if avoided := runs.avoided_texts(job):
+        output.plain_line()
+    for line in avoided:
+        output.plain_line(line)
     for told in (run or {}).get("notes", ()):
         output.note(f"{name}: {told}")
     if "verdict" in job and job["verdict"]["alarm"]:

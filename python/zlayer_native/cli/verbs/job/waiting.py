@@ -102,6 +102,8 @@ def report(job: Mapping[str, Any]) -> bool:
     output.note(f"{name}: {runs.progress(run)}{took}")
     for failure in job["failures"]:
         output.note(f"{name}: {runs.failure_text(failure)}")
+    for line in runs.avoided_texts(job):
+        output.note(f"{name}: {line}")
     if job["failures"]:
         which = "" if run["run"] == job["runs"][0]["run"] else f" --run {run['run']}"
         task = job["failures"][0]["example"]["task"]

@@ -1,74 +1,150 @@
 //! Lanes and tasks of a run whose tasks are independent of each other.
 
-use crate::job::{Halt, JobSpec, LANE_TASKS_MAX, PARALLEL_MAX};
+use std::collections::BTreeSet;
+
+use crate::job::{Halt, JobSpec, LANE_TASKS_MAX, PARALLEL_MAX, Pasts, Tasks};
+use crate::placement::Allocation;
 use crate::reconcile::planted_bug::PlanBug;
+use crate::record::NodeId;
 use crate::service::ReplicaRecord;
 
 use super::lanes::RunPlan;
+use super::ready::{Alternatives, Ready};
 
 /// Work that a lane gets ahead, microseconds. Chosen: several reports of its worker, and little to take back.
 const AHEAD_MICROS: u64 = 500_000;
 
+/// Time between two replacements of busy lanes for the sake of retries, milliseconds for each former lane of the run. It grows,
+/// because a run can find the output of only so many lanes.
+const REPLACE_EVERY_MS: u64 = 1_000;
+
+/// Most searches of one decision that find no room for a retry.
+const SEARCHES_MAX: usize = 16;
+
 /// A lane that may get more tasks.
 struct OpenLane<'a> {
     slot: u32,
+    node: NodeId,
     /// None for one that this change starts.
     replica: Option<&'a ReplicaRecord>,
     tasks: u32,
+    /// Tasks that it has ahead, and that an idle lane could take over.
+    movable: u32,
     can_recall: bool,
+}
+
+impl OpenLane<'_> {
+    /// Return its node and its fence. A lane that is about to start gets a higher fence than any so far.
+    fn place(&self) -> (NodeId, u64) {
+        (self.node, self.replica.map_or(u64::MAX, |replica| replica.fence))
+    }
 }
 
 impl<'a> RunPlan<'a> {
     /// Decide about the run; return the number of lanes that it lacks room for.
     pub(super) fn plan_array(&mut self, spec: &JobSpec) -> u32 {
-        let (mut open, closing) = self.sort_lanes();
+        let (none, alternatives) = (Pasts::default(), self.alternatives());
+        let is_used = !self.around.view.planted.is(PlanBug::PastIgnored);
+        let pasts = self.history().filter(|_| is_used).map_or(&none, |history| &history.pasts);
+        let (mut open, closing) = self.sort_lanes(&alternatives, pasts);
         if self.run.halt.is_some() {
             return 0;
         }
-        let mut ready = self.run.pending.ready(self.around.time);
-        let work = ready + open.iter().map(|lane| lane.tasks).sum::<u32>();
-        let wanted = self.parallel(spec).saturating_sub(closing).min(work);
-        let lacking = wanted.saturating_sub(open.len() as u32);
-        for grant in self.place(lacking) {
-            let slot = self.start(grant, None);
-            open.push(OpenLane { slot, replica: None, tasks: 0, can_recall: false });
+        let mut ready = Ready::new(&self.run.pending, pasts, &alternatives);
+        let limit = self.parallel(spec).saturating_sub(closing);
+        let handed: u32 = open.iter().map(|lane| lane.tasks.min(1) + lane.movable).sum();
+        let wanted = limit.min(handed + ready.retry_count() + ready.other_count());
+        for lane in open.iter_mut().filter(|lane| lane.tasks == 0) {
+            let retry = ready.take_retries(lane.place(), 1);
+            self.hand(lane, retry);
         }
-        let missing = wanted.saturating_sub(open.len() as u32);
-        for lane in open.iter_mut().filter(|lane| lane.tasks == 0).take(ready as usize) {
-            self.step.hand.push((lane.slot, 1));
-            lane.tasks = 1;
-            ready -= 1;
+        self.start_for_retries(&mut open, &mut ready, limit);
+        let mut replaced = u32::from(self.replace_a_lane(&mut open, &ready, &alternatives));
+        for lane in open.iter_mut().filter(|lane| lane.tasks == 0) {
+            self.hand(lane, ready.take_others(1));
         }
-        self.hand_ahead(&mut open, ready);
+        replaced += self.replace_idle_lanes(&mut open, &ready);
+        let idle = open.iter().filter(|lane| lane.tasks == 0).count() as u32;
+        let work = ready.other_count() + open.iter().map(|lane| lane.movable).sum::<u32>();
+        let free = limit.saturating_sub(open.len() as u32 + replaced);
+        for grant in self.place(work.saturating_sub(idle).min(free), &[], false) {
+            let mut lane = self.open(grant);
+            self.hand(&mut lane, ready.take_others(1));
+            open.push(lane);
+        }
+        self.hand_ahead(&mut open, &mut ready);
         self.balance(&open);
-        missing
+        wanted.saturating_sub(open.len() as u32)
+    }
+
+    fn alternatives(&self) -> Alternatives {
+        let nodes = self.service.lanes_of(self.number).map(|(_, replica, _)| replica.grant.node);
+        Alternatives {
+            time: self.around.time,
+            nodes: nodes.filter(|node| self.is_usable(*node)).collect(),
+            frees_room: !self.change.give_up.is_empty(),
+        }
+    }
+
+    fn is_usable(&self, node: NodeId) -> bool {
+        self.fleet.is_available(node)
+            && self.fleet.suits(node, self.demand)
+            && !self.avoided.contains(&node)
     }
 
     /// Wind down the lanes that must get no further task. Return the others, and the number of those that still have tasks.
-    fn sort_lanes(&mut self) -> (Vec<OpenLane<'a>>, u32) {
+    fn sort_lanes(
+        &mut self,
+        alternatives: &Alternatives,
+        pasts: &Pasts,
+    ) -> (Vec<OpenLane<'a>>, u32) {
         let (mut open, mut closing) = (Vec::new(), 0);
         let service = self.service;
         for (slot, replica, lane) in service.lanes_of(self.number) {
             let (node, tasks) = (replica.grant.node, lane.task_count());
             let must_stop = self.run.halt == Some(Halt::Cancelled) || self.is_forced(replica);
             let must_close = self.run.halt.is_some()
-                || !self.fleet.is_available(node)
-                || !self.fleet.suits(node, self.demand)
+                || !self.is_usable(node)
                 || self.around.view.reservations.yielding.contains(&replica.fence)
                     && !self.around.view.planted.is(PlanBug::LanesNeverYield);
+            let (movable, can_recall) = (alternatives.movable(lane, pasts), lane.can_recall());
+            let lane = OpenLane { slot, node, replica: Some(replica), tasks, movable, can_recall };
             if !replica.stopping && !must_stop && !must_close {
-                let (replica, can_recall) = (Some(replica), lane.can_recall());
-                open.push(OpenLane { slot, replica, tasks, can_recall });
+                open.push(lane);
                 continue;
             }
             closing += u32::from(tasks > 0);
-            if must_stop || tasks == 0 {
+            if must_stop {
                 self.stop(replica);
-            } else if !replica.stopping && lane.can_recall() {
-                self.step.recall.push(slot);
+            } else if !replica.stopping {
+                self.close(&lane);
             }
         }
         (open, closing)
+    }
+
+    /// Stop a lane if it is idle, and else have it give back what it has not started.
+    fn close(&mut self, lane: &OpenLane<'_>) {
+        match lane.replica {
+            Some(replica) if lane.tasks == 0 => self.stop(replica),
+            _ => self.step.recall.extend(lane.can_recall.then_some(lane.slot)),
+        }
+    }
+
+    fn open(&mut self, grant: Allocation) -> OpenLane<'a> {
+        let node = grant.node;
+        let slot = self.start(grant, None);
+        OpenLane { slot, node, replica: None, tasks: 0, movable: 0, can_recall: false }
+    }
+
+    fn hand(&mut self, lane: &mut OpenLane<'_>, tasks: Option<Tasks>) {
+        let Some(Tasks { first, count, .. }) = tasks else { return };
+        if self.step.keeps_history {
+            self.step.assign.push((lane.slot, first, count));
+        } else {
+            self.step.hand.push((lane.slot, count));
+        }
+        lane.tasks += count;
     }
 
     fn parallel(&self, spec: &JobSpec) -> u32 {
@@ -79,17 +155,107 @@ impl<'a> RunPlan<'a> {
         }
     }
 
+    /// Start a lane for each retry, up to `limit` open lanes, if possible on a node on which it has not failed.
+    fn start_for_retries(&mut self, open: &mut Vec<OpenLane<'a>>, ready: &mut Ready, limit: u32) {
+        let (mut at, mut without_room) = (0, BTreeSet::new());
+        while let Some(retry) = ready.retries.get(at)
+            && open.len() < limit as usize
+            && without_room.len() < SEARCHES_MAX
+        {
+            let (failed_on, waits) = (retry.failed_on.clone(), retry.waits_for_others);
+            if retry.tasks.count == 0 || waits && without_room.contains(&failed_on) {
+                at += 1;
+                continue;
+            }
+            // If the first one gets a lane on another node, the others wait for that.
+            let most = if retry.would_wait && !waits { 1 } else { limit - open.len() as u32 };
+            let grants = self.place(retry.tasks.count.min(most), &failed_on, waits);
+            match (grants.is_empty(), waits) {
+                (false, _) => {}
+                (true, true) => drop(without_room.insert(failed_on)),
+                (true, false) => break,
+            }
+            for grant in grants {
+                let mut lane = self.open(grant);
+                self.hand(&mut lane, Some(ready.retries[at].tasks.take(1)));
+                ready.note_lane(lane.node);
+                open.push(lane);
+            }
+        }
+        ready.retries.retain(|retry| retry.tasks.count > 0);
+    }
+
+    /// Close one lane if a retry fits none of them, so that a lane with a higher fence can follow. Return whether a place has to
+    /// stay free for that one.
+    fn replace_a_lane(
+        &mut self,
+        open: &mut Vec<OpenLane<'a>>,
+        ready: &Ready,
+        alternatives: &Alternatives,
+    ) -> bool {
+        let mut retries = ready.retries.iter();
+        let Some(retry) = retries.find(|retry| !open.iter().any(|lane| retry.fits(lane.place())))
+        else {
+            return false;
+        };
+        let lanes = || self.service.lanes_of(self.number).map(|(_, replica, _)| replica);
+        if alternatives.frees_room
+            || lanes().any(|replica| replica.stopping && self.is_usable(replica.grant.node))
+        {
+            return true;
+        }
+        let newest = lanes().map(|replica| replica.fence).max();
+        let seen = newest.and_then(|fence| self.around.view.replicas.get(&fence));
+        let age_ms = seen.map_or(0, |seen| self.around.now.since(seen.placed));
+        let former = self.run.traces.len().saturating_sub(lanes().count()) as u64;
+        let allowed = open.iter().enumerate().filter(|(_, lane)| retry.allows(lane.node));
+        // Each decision picks the same one, until its task has ended.
+        match allowed.min_by_key(|(_, lane)| (lane.tasks > 0, lane.place().1)) {
+            Some((at, _)) if age_ms >= former * REPLACE_EVERY_MS => {
+                self.close(&open.remove(at));
+                true
+            }
+            _ => false,
+        }
+    }
+
+    /// Stop the idle lanes that could run a retry but for their fence; return their number.
+    fn replace_idle_lanes(&mut self, open: &mut Vec<OpenLane<'a>>, ready: &Ready) -> u32 {
+        let (most, mut stopped) = (ready.retry_count(), 0);
+        open.retain(|lane| {
+            let is_replaced = lane.tasks == 0
+                && stopped < most
+                && ready.retries.iter().any(|retry| retry.allows(lane.node));
+            if is_replaced {
+                self.close(lane);
+                stopped += 1;
+            }
+            !is_replaced
+        });
+        stopped
+    }
+
     /// Fill up the lanes that have used half of their tasks. None gets more than an even share of what is left.
-    fn hand_ahead(&mut self, open: &mut [OpenLane<'_>], ready: u32) {
+    fn hand_ahead(&mut self, open: &mut [OpenLane<'_>], ready: &mut Ready) {
         let ahead = self.run.mean_micros().map_or(1, |mean| AHEAD_MICROS / mean.max(1));
         let full = 1 + ahead.clamp(1, u64::from(LANE_TASKS_MAX - 1)) as u32;
-        let share = ready.checked_div(open.len() as u32).unwrap_or(0);
+        let left = ready.retry_count() + ready.other_count();
+        let share = left.checked_div(open.len() as u32).unwrap_or(0);
         // An entry that is made anyway fills up all of them.
         let is_free = !self.step.outcomes.is_empty();
-        for lane in open.iter_mut().filter(|lane| is_free || lane.tasks <= full / 2) {
-            let more = full.saturating_sub(lane.tasks).min(share);
-            self.step.hand.extend((more > 0).then_some((lane.slot, more)));
-            lane.tasks += more;
+        // A node on which everything fails at once would otherwise take most tasks before it can be blamed.
+        let history = self.history();
+        let has_trouble = |node| history.is_some_and(|one| one.troubles.contains_key(&node));
+        let is_any_sound = open.iter().any(|lane| !has_trouble(lane.node));
+        let open = open.iter_mut().filter(|lane| !is_any_sound || !has_trouble(lane.node));
+        for lane in open.filter(|lane| is_free || lane.tasks <= full / 2) {
+            let goal = full.min(lane.tasks + share);
+            while lane.tasks < goal {
+                let most = goal - lane.tasks;
+                let retries = ready.take_retries(lane.place(), most);
+                let Some(tasks) = retries.or_else(|| ready.take_others(most)) else { break };
+                self.hand(lane, Some(tasks));
+            }
         }
     }
 
@@ -99,8 +265,8 @@ impl<'a> RunPlan<'a> {
         if idle.clone().next().is_none() {
             return;
         }
-        let ahead = open.iter().filter(|lane| lane.tasks > 1);
-        let spare: u32 = ahead.clone().map(|lane| lane.tasks - 1).sum();
+        let ahead = open.iter().filter(|lane| lane.movable > 0);
+        let spare: u32 = ahead.clone().map(|lane| lane.movable).sum();
         self.step.recall.extend(ahead.filter(|lane| lane.can_recall).map(|lane| lane.slot));
         for replica in idle.rev().skip(spare as usize).filter_map(|lane| lane.replica) {
             self.stop(replica);

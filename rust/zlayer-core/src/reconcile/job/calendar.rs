@@ -1,6 +1,6 @@
 //! What the passing of time does to a job: its schedule fires, and old runs are forgotten.
 
-use crate::job::{Firing, JobRecord, JobSpec, JobStep};
+use crate::job::{Firing, JobRecord, JobSpec, JobStep, RunState};
 use crate::schedule::Schedule;
 use crate::service::ServiceRecord;
 use crate::time::UnixMs;
@@ -43,14 +43,24 @@ pub(super) fn expire(
     step: &mut JobStep,
 ) -> Option<UnixMs> {
     let is_idle = job.unfinished().next().is_none() && service.slots.is_empty();
-    let ended = job.runs.iter().rev().filter_map(|(number, run)| Some((*number, run.ended_ms?)));
-    let last_end = ended.clone().map(|(_, at)| at).max();
+    let ended = job
+        .runs
+        .iter()
+        .rev()
+        .filter_map(|(number, run)| Some((*number, run.state(), run.ended_ms?)));
+    let last_end = ended.clone().map(|(_, _, at)| at).max();
     let deadline = |ended: UnixMs| UnixMs(ended.0.saturating_add(spec.keep_for_ms));
     let removal = last_end.filter(|_| spec.temporary && is_idle).map(deadline);
     step.remove = removal.is_some_and(|at| at <= step.at_ms);
-    let mut next = removal;
-    for (newer, (number, ended_ms)) in ended.enumerate().skip(1) {
-        if newer < spec.keep_runs as usize && step.at_ms < deadline(ended_ms) {
+    let (mut next, mut failed) = (removal, 0);
+    for (newer, (number, state, ended_ms)) in (0..).zip(ended) {
+        // Only newer failures push a failed run out.
+        let ahead = if state == RunState::Failed { failed } else { newer };
+        failed += u32::from(state == RunState::Failed);
+        if newer == 0 {
+            continue;
+        }
+        if ahead < spec.keep_runs && step.at_ms < deadline(ended_ms) {
             next = next.into_iter().chain([deadline(ended_ms)]).min();
         } else if service.lanes_of(number).next().is_none() {
             step.expire.push(number);

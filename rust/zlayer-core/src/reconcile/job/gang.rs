@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use crate::job::{GangMember, MASTER_PORT};
+use crate::job::{GangMember, MASTER_PORT, Past};
 use crate::placement::{Allocation, Availability, Fleet, Node};
 use crate::reconcile::planted_bug::PlanBug;
 use crate::record::NodeRecord;
@@ -38,7 +38,9 @@ impl RunPlan<'_> {
         if !lanes.is_empty() || run.pending.ready(self.around.time) < run.count {
             return run.count;
         }
-        let grants = self.place(run.count);
+        let past = self.history().and_then(|history| history.pasts.get(0));
+        let failed_on: Vec<_> = past.into_iter().flat_map(Past::nodes).collect();
+        let grants = self.place(run.count, &failed_on, false);
         let needed = if planted.is(PlanBug::GangStartedInPart) { 1 } else { run.count as usize };
         if grants.len() < needed {
             for grant in &grants {

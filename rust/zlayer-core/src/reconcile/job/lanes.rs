@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::job::{GangMember, JobStep, NewLane, RunRecord};
+use crate::job::{GangMember, History, JobStep, NewLane, RunRecord};
 use crate::placement::{Allocation, Avoid, Demand, Fleet};
 use crate::reconcile::change::Change;
 use crate::reconcile::observed::View;
@@ -36,15 +36,29 @@ pub(super) struct RunPlan<'a> {
     pub(super) number: u64,
     pub(super) run: &'a RunRecord,
     pub(super) demand: &'a Demand,
+    /// Nodes that get no more of the run.
+    pub(super) avoided: &'a [NodeId],
     pub(super) around: Surroundings<'a>,
     pub(super) fleet: &'a mut Fleet,
     pub(super) change: &'a mut Change,
     pub(super) step: &'a mut JobStep,
 }
 
-impl RunPlan<'_> {
+impl<'a> RunPlan<'a> {
+    /// Return the history of the run, if the step may act on it.
+    pub(super) fn history(&self) -> Option<&'a History> {
+        self.run.history.as_ref().filter(|_| self.step.keeps_history)
+    }
+
     /// Grant up to `wanted` places, without taking room that is reserved for those ahead in the queue.
-    pub(super) fn place(&mut self, wanted: u32) -> Vec<Allocation> {
+    ///
+    /// The nodes `failed_on` come last, or with `excludes` not at all.
+    pub(super) fn place(
+        &mut self,
+        wanted: u32,
+        failed_on: &[NodeId],
+        excludes: bool,
+    ) -> Vec<Allocation> {
         if wanted == 0 {
             return Vec::new();
         }
@@ -52,14 +66,20 @@ impl RunPlan<'_> {
         let reserved = view.reservations.ahead_of(QueuePosition::of(self.service, self.number));
         let is_bound = demand.takes_room() && !view.planted.is(PlanBug::ReservationsIgnored);
         let reserved: Vec<NodeId> = reserved.filter(|_| is_bound).map(|(node, _)| node).collect();
-        let mut avoid: BTreeMap<NodeId, Avoid> = view.avoid.clone();
+        let mut own: BTreeMap<NodeId, Avoid> = view.avoid.clone();
+        for node in failed_on {
+            let avoid = own.entry(*node).or_insert(Avoid { failures: 1, retry_in_ms: 0 });
+            avoid.retry_in_ms = avoid.retry_in_ms.max(excludes.into());
+        }
+        own.extend(self.avoided.iter().map(|node| (*node, Avoid::FOR_THE_RUN)));
+        let mut avoid = own.clone();
         avoid.extend(reserved.iter().map(|node| (*node, Avoid { failures: 0, retry_in_ms: 1 })));
         let mut grants = self.fleet.place(id, demand, wanted, &avoid);
         let shares = view.reservations.shares.get(&(id, self.number));
         for node in reserved {
             let share = shares.and_then(|shares| shares.get(&node)).copied().unwrap_or(0);
             for _ in 0..share.min(wanted - grants.len() as u32) {
-                grants.extend(self.fleet.place_on(id, demand, node, &view.avoid).ok());
+                grants.extend(self.fleet.place_on(id, demand, node, &own).ok());
             }
         }
         grants

@@ -3,13 +3,18 @@
 //! * A lane gets about half a second of work ahead, so it never waits for a round trip.
 //! * While a lane is idle and nothing is left to hand out, the others give back what they have not started.
 //! * A lane closes when its node drains, or when a run that is ahead in the queue needs its room. Its task is not stopped.
+//! * A task that starts again goes to a lane with a higher fence, and to another node if it has failed. If no lane will do, one is
+//!   replaced.
+//! * A node on which a run only fails gets no more of it, unless it is the last.
 //! * A gang is placed whole or not at all.
 
 mod array;
+mod avoided;
 mod calendar;
 mod gang;
 mod lanes;
 mod plan;
+mod ready;
 
 pub use gang::could_hold;
 pub use lanes::Surroundings;

@@ -1,16 +1,20 @@
 //! The next change of a job.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use crate::job::{JobStep, Lane, TaskEnd, TaskOutcome, TaskRange};
+use crate::job::{JobRecord, JobStep, Lane, TaskEnd, TaskOutcome, TaskRange};
 use crate::placement::Fleet;
 use crate::reconcile::change::{Change, JobChange};
+use crate::reconcile::observed::View;
 use crate::reconcile::planted_bug::PlanBug;
 use crate::reconcile::slots::Plan;
+use crate::record::NodeId;
 use crate::service::{Intent, ReplicaRecord, ServiceRecord};
 
+use super::avoided::avoided_nodes;
 use super::calendar;
 use super::lanes::{RunPlan, Surroundings};
+use super::ready::end_of_wait;
 
 /// Outcomes from which on further lanes wait for the next change. Chosen: an entry of the log stays below a megabyte.
 const OUTCOMES_MAX: usize = 2_000;
@@ -30,9 +34,11 @@ pub fn reconcile_job(
     let plan = Plan { service, spec, view, now };
     (change.give_up, change.lost) = plan.given_up();
     change.waits.extend(plan.waits_for_nodes());
-    let mut step = JobStep { at_ms: time, ..JobStep::default() };
-    let mut after = service.clone();
+    let empty = JobStep { at_ms: time, keeps_history: view.keeps_history, ..JobStep::default() };
+    let (mut step, mut after) = (empty.clone(), service.clone());
+    after.begin_histories(&step);
     collect_outcomes(service, &mut after, around, &mut change, &mut step);
+    let avoided = blame_nodes(service, &mut after, fleet, view, &mut step);
     let concludes = after.conclude_runs(time);
     let has_calendar = after.intent == Intent::Run && !around.is_time_open;
     if let (Some(job), Some(schedule), true) = (&after.job, &job_spec.schedule, has_calendar) {
@@ -48,7 +54,10 @@ pub fn reconcile_job(
         let Some(run) = job.runs.get(&number) else { continue };
         let Ok(spec) = after.spec(run.version) else { continue };
         let (demand, service, change, step) = (&*spec.demand(), &after, &mut change, &mut step);
-        let mut plan = RunPlan { service, number, run, demand, around, fleet, change, step };
+        let is_heeded = !view.planted.is(PlanBug::BrokenNodeUsed);
+        let avoided = avoided.get(&number).filter(|_| is_heeded).map_or(&[][..], Vec::as_slice);
+        let mut plan =
+            RunPlan { service, number, run, demand, avoided, around, fleet, change, step };
         let lacks = match spec.job.as_deref() {
             Some(own) if !own.gang => plan.plan_array(own),
             _ => plan.plan_gang(),
@@ -56,6 +65,8 @@ pub fn reconcile_job(
         missing.push((number, lacks));
         let is_watched = !view.planted.is(PlanBug::BackOffUnwatched);
         times.push(run.pending.next_ready(time).filter(|_| is_watched));
+        let pasts = run.history.iter().flat_map(|history| history.pasts.all());
+        times.push(pasts.map(end_of_wait).filter(|at| is_watched && *at > time).min());
     }
     let idle = after.lanes().filter(|(_, one, lane)| !one.stopping && !current.contains(&lane.run));
     change.stop.extend(idle.map(|(_, replica, _)| replica.fence));
@@ -63,10 +74,33 @@ pub fn reconcile_job(
     if let (Some(before), true, None) = (&service.job, has_calendar, step.firing) {
         times.push(calendar::expire(service, before, job_spec, &mut step));
     }
-    let has_effect = concludes || step != JobStep { at_ms: time, ..JobStep::default() };
+    let has_effect = concludes || step != empty;
     let look_in_ms = times.into_iter().flatten().min().map(|at| at.0.saturating_sub(time.0));
-    change.job = Some(JobChange { step, has_effect, missing, look_in_ms });
+    change.job = Some(JobChange { step, has_effect, missing, avoided, look_in_ms });
     change
+}
+
+/// Return the nodes that each run avoids, and excuse their failures.
+fn blame_nodes(
+    service: &ServiceRecord,
+    after: &mut ServiceRecord,
+    fleet: &mut Fleet,
+    view: &View,
+    step: &mut JobStep,
+) -> BTreeMap<u64, Vec<NodeId>> {
+    let mut avoided = BTreeMap::new();
+    for (number, run) in after.job.iter().flat_map(JobRecord::unfinished) {
+        let Some(history) = run.history.as_ref().filter(|_| step.keeps_history) else { continue };
+        let nodes = avoided_nodes(service, (number, run), fleet, view);
+        let is_new = |node: &&NodeId| {
+            history.troubles.get(node).is_some_and(|trouble| !trouble.is_excused)
+                && !view.planted.is(PlanBug::FailuresNotExcused)
+        };
+        step.excuse.extend(nodes.iter().filter(is_new).map(|node| (number, *node)));
+        avoided.insert(number, nodes);
+    }
+    after.excuse(step);
+    avoided
 }
 
 /// Record what workers have reported, and forget the lanes that are gone.
@@ -79,7 +113,12 @@ fn collect_outcomes(
 ) {
     let view = around.view;
     let given_up: BTreeSet<u64> = std::mem::take(&mut change.give_up).into_iter().collect();
-    for (slot, replica, _) in service.lanes() {
+    let mut lanes: Vec<_> = service.lanes().collect();
+    // The members of a gang start together. Of those that are reported together, the one that ran the shortest has failed first.
+    lanes.sort_by_key(|(_, replica, lane)| {
+        lane.gang.as_ref().and_then(|_| Some(view.outcomes.get(&replica.fence)?.first()?.busy_ms))
+    });
+    for (slot, replica, _) in lanes {
         if step.outcomes.len() >= OUTCOMES_MAX {
             break;
         }

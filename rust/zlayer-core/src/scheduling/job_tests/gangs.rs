@@ -46,6 +46,18 @@ fn one_failure_starts_all_again_until_no_retry_is_left() {
 }
 
 #[test]
+fn of_members_that_are_reported_together_the_one_that_failed_first_is_blamed() {
+    let mut rig = Rig::new(&[3], 0);
+    rig.program = Box::new(|start| match start.task {
+        2 => (101, TaskEnd::Exit(7)),
+        _ => (110, TaskEnd::Exit(1)),
+    });
+    rig.apply("train", job(1, gang(3)));
+    let first = rig.finish("train", 1_000).failures.remove(0).first;
+    assert_eq!((first.task, first.end), (2, TaskEnd::Exit(7)));
+}
+
+#[test]
 fn a_lost_node_costs_no_retry_though_the_other_members_fail_first() {
     let mut rig = Rig::new(&[1, 1, 1], 0);
     rig.program = Box::new(|start| match start.fence {

@@ -2,8 +2,10 @@
 #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
 mod arrays;
+mod broken_nodes;
 mod gangs;
 mod histories;
+mod interruptions;
 mod queue;
 mod requirements;
 mod rig;

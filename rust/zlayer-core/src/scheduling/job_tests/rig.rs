@@ -51,6 +51,11 @@ pub(super) fn gang(count: u32) -> JobSpec {
 impl Rig {
     /// Make a cluster with a node for each number of cores, on which tasks succeed after `task_ms`.
     pub(super) fn new(cores: &[u32], task_ms: u64) -> Self {
+        Self::at_level(5, cores, task_ms)
+    }
+
+    /// The same, with this active feature level.
+    pub(super) fn at_level(level: u32, cores: &[u32], task_ms: u64) -> Self {
         let mut rig = Self {
             state: State::new("zl-test".into()),
             planner: Planner::default(),
@@ -61,7 +66,7 @@ impl Rig {
             starts: Vec::new(),
             proposed: Vec::new(),
         };
-        rig.commit(Command::RaiseFeatureLevel { to: 4 });
+        rig.commit(Command::RaiseFeatureLevel { to: level });
         rig.commit(Command::CreateToken {
             jti: "0".repeat(32),
             name: String::new(),
@@ -73,7 +78,7 @@ impl Rig {
             grants: Vec::new(),
         });
         for cores in cores {
-            rig.add_node(*cores, Some(4));
+            rig.add_node(*cores, Some(5));
         }
         rig
     }
@@ -251,6 +256,16 @@ impl Rig {
         let mut tasks: Vec<u32> = self.starts_of(name).iter().map(|start| start.task).collect();
         tasks.sort_unstable();
         tasks
+    }
+
+    /// Check that each start of a task had a higher fence than the one before.
+    #[track_caller]
+    pub(super) fn assert_fences_rise(&self) {
+        let mut last = BTreeMap::new();
+        for start in &self.starts {
+            let before = last.insert((&start.job, start.run, start.task), start.fence);
+            assert!(before < Some(start.fence), "{start:?} follows fence {before:?}");
+        }
     }
 
     pub(super) fn events(&self, name: &str) -> Vec<EventKind> {

@@ -179,6 +179,22 @@ fn finished_jobs_are_not_looked_at_again_for_new_ones_or_for_time_that_passes() 
 }
 
 #[test]
+fn the_last_failed_runs_outlive_newer_successes_until_they_are_too_old() {
+    let mut rig = Rig::new(&[1], 0);
+    rig.program = Box::new(|start| {
+        (0, if [1, 2, 4].contains(&start.run) { TaskEnd::Exit(1) } else { TaskEnd::Succeeded })
+    });
+    rig.apply("work", job(1, JobSpec { keep_runs: 2, keep_for_ms: 5_000, ..array(1) }));
+    (0..9).for_each(|_| rig.tell("work", JobVerb::Trigger).unwrap());
+    rig.pass(3_000);
+    let missing = rig.job("work").describe_missing("work", 3);
+    assert_eq!(missing, "work has no run 3; it has runs 2, 4, 9 to 10");
+    assert_eq!(rig.job("work").runs[&2].traces.len(), 1, "its output can be found");
+    rig.pass(5_000);
+    assert_eq!(rig.job("work").runs.keys().collect::<Vec<_>>(), [&10]);
+}
+
+#[test]
 fn a_restored_cluster_runs_what_the_backup_has_not_recorded() {
     let mut rig = Rig::new(&[2], 100);
     rig.apply("work", job(1, array(10)));

@@ -39,6 +39,8 @@ pub(super) struct Worker {
     lanes: BTreeMap<u64, RunningLane>,
     /// No lane can be started, for this reason.
     pub(super) refusal: Option<ReplicaStatus>,
+    /// It reports a task that it stops as succeeded.
+    pub(super) takes_stop_for_success: bool,
 }
 
 impl Worker {
@@ -68,6 +70,11 @@ impl Worker {
                     program(starts.last().unwrap())
                 });
             }
+            if let Some((task, _)) = own.running.take_if(|_| item.stopping) {
+                let is_fooled = self.takes_stop_for_success;
+                let end = if is_fooled { TaskEnd::Succeeded } else { TaskEnd::Interrupted };
+                own.outcomes.push(TaskOutcome { end, ..task });
+            }
             own.has_ended |= item.stopping;
             report.outcomes.extend(own.outcomes.iter().cloned());
             let state = if own.has_ended { ReplicaState::Ended } else { ReplicaState::Healthy };
@@ -93,9 +100,6 @@ impl RunningLane {
         self.outcomes.retain(|outcome| lane.awaits(outcome));
         self.outcomes.extend(self.running.take_if(|(_, end)| *end <= now).map(|(done, _)| done));
         if item.stopping {
-            let stopped = self.running.take().map(|(task, _)| task);
-            self.outcomes
-                .extend(stopped.map(|task| TaskOutcome { end: TaskEnd::Interrupted, ..task }));
             return;
         }
         for range in &lane.tasks {

@@ -114,6 +114,7 @@ impl Planner {
         }
         if !request.as_ref().is_some_and(|request| request.dry_run) {
             memory.runs.clone_from(&job.missing);
+            memory.avoided.clone_from(&job.avoided);
             memory.waits.clone_from(&change.waits);
             let is_finished = memory.runs.is_empty() && !memory.has_lanes && !is_time_open;
             let rests = is_finished && service.job_spec().is_some_and(|job| job.schedule.is_none());

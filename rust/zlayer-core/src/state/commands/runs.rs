@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::event_record::EventKind;
-use crate::job::{JobRecord, RunRecord, RunState};
+use crate::job::{FailureGroup, JobRecord, RunRecord, RunState};
 use crate::state::control_state::State;
 
 impl State {
@@ -42,6 +42,10 @@ impl State {
         };
         let (succeeded, count) = (run.succeeded, run.count);
         let failed = match run.failures.iter().max_by_key(|group| group.tasks.count()) {
+            // All members of a gang count as failed, so the task that ended like this is named.
+            Some(FailureGroup { first, .. }) if run.history.is_some() => {
+                format!(", {} failed (task {}: {})", run.failed(), first.task, first.end)
+            }
             Some(group) => format!(", {} failed ({})", run.failed(), group.first.end),
             None => String::new(),
         };

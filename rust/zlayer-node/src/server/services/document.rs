@@ -42,6 +42,7 @@ pub(super) fn change(fleet: &FleetState, decision: &Decision) -> ServiceChanged 
         notes: spec.map(|spec| notes(fleet, decision, spec)).unwrap_or_default(),
         partial: Vec::new(),
         run: None,
+        cancelled: Vec::new(),
     }
 }
 

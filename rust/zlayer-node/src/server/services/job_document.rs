@@ -2,25 +2,26 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use zlayer_core::job::{Halt, JobRecord, JobVerb, RunRecord};
+use zlayer_core::job::{FailedAttempt, Halt, JobRecord, JobVerb, RunRecord};
 use zlayer_core::placement::PlacementReason;
 use zlayer_core::reconcile::{QueuePosition, could_hold};
 use zlayer_core::record::NodeId;
-use zlayer_core::scheduling::{Decision, Planner, ServiceMemory};
+use zlayer_core::scheduling::{Decision, Planner, ServiceMemory, ServiceRequest};
 use zlayer_core::service::{Intent, ServiceRecord, ServiceVerb};
 use zlayer_core::state::State;
 use zlayer_core::time::{MonoMs, UnixMs};
 use zlayer_core::verdict::{JobFacts, RunFacts, Verdict};
 
 use super::document::{counts, state_of};
+use super::run_ends;
 use crate::answers::jobs::{
-    FailureExample, FailureView, JobDetails, JobSummary, JobView, LaneView, RunSummary, TaskState,
-    TaskView,
+    AvoidedNode, FailureExample, FailureView, JobDetails, JobSummary, JobView, LaneView,
+    RunSummary, TaskState, TaskView,
 };
 use crate::answers::services::{NodeReason, ServiceChanged};
 use crate::requests::JobQuery;
 
-/// Ranges of a group of failures that are listed. Chosen: an answer stays small.
+/// Ranges of a group of failures, and avoided nodes, that are listed. Chosen: an answer stays small.
 const RANGES_MAX: usize = 100;
 
 /// Most letters of the overview of a run's tasks.
@@ -99,13 +100,15 @@ impl<'a> JobDocument<'a> {
         let name_of = |id: NodeId| names.get(&id).cloned().unwrap_or_default();
         let number = query.run.unwrap_or(self.job.last_run);
         let run = self.job.runs.get(&number).map(AsRef::as_ref);
+        let is_gang = run.is_some_and(|run| run_ends::is_gang(self.service, run));
         let groups = run.into_iter().flat_map(|run| &run.failures);
         let failures = groups.map(|group| {
-            let (first, ranges) = (&group.first, group.tasks.ranges().iter().take(RANGES_MAX));
+            let (first, tasks) = (&group.first, run_ends::own_failures(group, is_gang));
+            let ranges = tasks.ranges().iter().take(RANGES_MAX);
             FailureView {
                 end: first.end.clone(),
                 text: first.end.to_string(),
-                count: group.tasks.count(),
+                count: tasks.count(),
                 tasks: ranges.map(|&(first, last)| [first, last]).collect(),
                 example: FailureExample {
                     task: first.task,
@@ -118,7 +121,8 @@ impl<'a> JobDocument<'a> {
         let mut failures: Vec<FailureView> = failures.collect();
         failures.sort_by_key(|failure| std::cmp::Reverse(failure.count));
         let is_asked = query.why || self.missing(number) > 0;
-        let reasons = run.filter(|_| is_asked).map(|run| self.explain(run)).unwrap_or_default();
+        let reasons =
+            run.filter(|_| is_asked).map(|run| self.explain(number, run)).unwrap_or_default();
         let nodes = reasons.iter().filter(|_| query.why).map(|(id, reason)| NodeReason {
             node_id: *id,
             node_name: name_of(*id),
@@ -129,6 +133,7 @@ impl<'a> JobDocument<'a> {
             summary: self.summary(query.run)?,
             runs: self.job.runs.iter().rev().map(|(number, run)| self.run(*number, run)).collect(),
             failures,
+            avoided: run.map(|run| self.avoided(number, run, &name_of)).unwrap_or_default(),
             lanes: run.map(|run| self.lanes(number, run, query.task, &name_of)).unwrap_or_default(),
             strip: run.map(|run| self.strip(number, run)).unwrap_or_default(),
             task: run.zip(query.task).map(|(run, index)| self.task(number, run, index)),
@@ -145,11 +150,11 @@ impl<'a> JobDocument<'a> {
     pub(super) fn describe_change(
         &self,
         state: &State,
-        verb: &ServiceVerb,
+        request: &ServiceRequest,
         decision: &Decision,
         answer: &mut ServiceChanged,
     ) {
-        let Some(spec) = self.service.job_spec() else { return };
+        let (verb, Some(spec)) = (&request.verb, self.service.job_spec()) else { return };
         let number = match verb {
             ServiceVerb::Job(JobVerb::Cancel { run } | JobVerb::Retry { run }) => *run,
             _ => None,
@@ -158,12 +163,12 @@ impl<'a> JobDocument<'a> {
         let is_planned = spec.schedule.is_some() && matches!(verb, ServiceVerb::Apply { .. });
         let run = self.job.runs.get(&number).filter(|_| !is_planned);
         answer.run = run.map(|_| number);
-        answer.notes.clear();
+        (answer.cancelled, answer.notes) = run_ends::replaced_runs(state, self.service, request);
         answer.notes.extend(self.gang_warning(decision.change.starts().map(|new| new.grant.node)));
         let missing = decision.change.job.iter().flat_map(|job| &job.missing);
         answer.pending = missing.filter(|(of, _)| *of == number).map(|(_, n)| *n as usize).sum();
         if let Some(run) = run.filter(|_| answer.pending > 0) {
-            answer.reasons = counts(&self.explain(run));
+            answer.reasons = counts(&self.explain(number, run));
         }
         let wanted = if spec.gang { spec.count } else { 1 };
         if let (ServiceVerb::Apply { .. }, Ok(spec), 0) =
@@ -236,7 +241,7 @@ impl<'a> JobDocument<'a> {
             return Some(halt.to_string());
         }
         if run.ended_ms.is_some() {
-            return None;
+            return run_ends::describe(self.service, run);
         }
         let current = self.job.current(self.service.job_spec()?);
         if !current.contains(&number) {
@@ -270,7 +275,7 @@ impl<'a> JobDocument<'a> {
         } else {
             "waiting for room".to_owned()
         };
-        let mut reasons = self.explain(run);
+        let mut reasons = self.explain(number, run);
         if reasons.is_empty() {
             return format!("{what}: there are no nodes");
         }
@@ -283,10 +288,30 @@ impl<'a> JobDocument<'a> {
         }
     }
 
-    fn explain(&self, run: &RunRecord) -> Vec<(NodeId, PlacementReason)> {
+    fn explain(&self, number: u64, run: &RunRecord) -> Vec<(NodeId, PlacementReason)> {
         let Ok(spec) = self.service.spec(run.version) else { return Vec::new() };
-        let avoid = self.memory.map(|memory| memory.failures.avoided(self.now)).unwrap_or_default();
+        let avoid = self.memory.map(|memory| memory.avoid(number, self.now)).unwrap_or_default();
         self.planner.fleet().fleet.explain(self.service.id, &spec.demand(), None, &avoid)
+    }
+
+    fn avoided(
+        &self,
+        number: u64,
+        run: &RunRecord,
+        name_of: &dyn Fn(NodeId) -> String,
+    ) -> Vec<AvoidedNode> {
+        let now = self.memory.and_then(|memory| memory.avoided.get(&number));
+        let troubles = run.history.iter().flat_map(|history| &history.troubles);
+        let avoided = troubles.filter(|(node, trouble)| match run.ended_ms {
+            Some(_) => trouble.is_excused,
+            None => now.is_some_and(|nodes| nodes.contains(node)),
+        });
+        let avoided = avoided.take(RANGES_MAX).map(|(&node_id, trouble)| AvoidedNode {
+            node_id,
+            node_name: name_of(node_id),
+            text: trouble.to_string(),
+        });
+        avoided.collect()
     }
 
     fn lanes(
@@ -357,7 +382,12 @@ impl<'a> JobDocument<'a> {
     fn task(&self, number: u64, run: &RunRecord, index: u32) -> TaskView {
         let view = |state, attempt| TaskView { index, state, attempt, text: None };
         if let Some(group) = run.failures.iter().find(|group| group.tasks.contains(index)) {
-            let text = Some(group.first.end.to_string());
+            let FailedAttempt { task, end, .. } = &group.first;
+            let text = Some(if run_ends::is_gang(self.service, run) && *task != index {
+                format!("rank {task} failed: {end}")
+            } else {
+                end.to_string()
+            });
             return TaskView { text, ..view(TaskState::Failed, Some(group.first.attempt)) };
         }
         if let Some(gang) = &run.gang {

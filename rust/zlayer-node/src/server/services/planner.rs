@@ -146,7 +146,7 @@ impl SharedPlanner {
             let mut document = document::change(planner.fleet(), &decision);
             if let Some(job) = JobDocument::of(planner, &decision.service, now) {
                 state.with_state(|state| {
-                    job.describe_change(state, &request.verb, &decision, &mut document);
+                    job.describe_change(state, request, &decision, &mut document);
                 });
             }
             Ok((decision, document))

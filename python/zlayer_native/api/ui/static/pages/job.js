@@ -54,6 +54,14 @@ function Failures({ job }) {
   return html`<${Card} title="Failures"><${Table} label="Failures" columns=${columns} rows=${job.failures} rowKey=${({ text }) => text} /><//>`;
 }
 
+function Avoided({ nodes }) {
+  const columns = [
+    { name: "Node", isName: true, cell: ({ node_id, node_name }) => nodeLink(node_id, node_name) },
+    { name: "Why", kind: "text", cell: ({ text }) => capital(text) },
+  ];
+  return html`<${Card} title="Avoided nodes"><${Table} label="Avoided nodes" columns=${columns} rows=${nodes} rowKey=${({ node_id }) => node_id} /><//>`;
+}
+
 function TasksTab({ job }) {
   if (!job.run) return html`<${Card}><p class="empty">This job has not run yet.</p><//>`;
   const lanes = job.lanes.filter((lane) => lane.state);
@@ -68,6 +76,7 @@ function TasksTab({ job }) {
     <${Strip} job=${job} />
     ${job.reasons.length > 0 && html`<${Card} title="Why no more tasks start"><${ReasonTable} reasons=${job.reasons} /><//>`}
     ${job.failures.length > 0 && html`<${Failures} job=${job} />`}
+    ${job.avoided?.length > 0 && html`<${Avoided} nodes=${job.avoided} />`}
     ${lanes.length > 0 && html`<${Card} title="Running now" aside=${lanes.length === PAGE_ROWS && html`<span class="muted">The first ${PAGE_ROWS}</span>`}>
       <${Table} label="Running now" columns=${columns} rows=${lanes} rowKey=${({ slot, fence }) => `${slot} ${fence}`} />
     <//>`}

@@ -1,0 +1,123 @@
+//! Where the attempts of a run have failed and succeeded, and which nodes are to blame.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use super::outcome::TaskEnd;
+use super::past::Pasts;
+use super::pending::Tasks;
+use crate::level_range::FeatureLevel;
+use crate::record::NodeId;
+use crate::time::UnixMs;
+
+/// Feature level from which runs have a history, and workers report every task that they stop as interrupted.
+pub const HISTORY_LEVEL: FeatureLevel = 5;
+
+/// Different tasks that have to fail on a node before it is blamed.
+const BLAMING_TASKS: usize = 3;
+
+/// Nodes that a run tries for a program that has started nowhere so far. A misspelt name must not go through a whole fleet.
+const SEARCHED_NODES_MAX: usize = 20;
+
+/// What a run remembers of its attempts.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct History {
+    /// Earlier attempts of the tasks that have not succeeded.
+    pub pasts: Pasts,
+    /// Nodes on which a task has succeeded.
+    pub succeeded_on: BTreeSet<NodeId>,
+    /// Nodes on which tasks have failed and none has succeeded, or on which the last one could not start.
+    pub troubles: BTreeMap<NodeId, Trouble>,
+}
+
+/// The failures of a run on one node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Trouble {
+    /// The first different tasks that failed there, up to [`BLAMING_TASKS`].
+    tasks: Vec<u32>,
+    /// How the last one ended.
+    end: TaskEnd,
+    /// The node was avoided after its last failure, so its failures have cost no retry.
+    pub is_excused: bool,
+}
+
+impl Trouble {
+    pub(super) fn is_unstarted(&self) -> bool {
+        matches!(self.end, TaskEnd::NotStarted(_))
+    }
+}
+
+impl fmt::Display for Trouble {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.end {
+            TaskEnd::NotStarted(why) => write!(f, "tasks could not start there: {why}"),
+            end => write!(
+                f,
+                "at least {BLAMING_TASKS} tasks failed there and none succeeded (last failure: {end})"
+            ),
+        }
+    }
+}
+
+impl History {
+    pub(super) fn add_success(&mut self, tasks: Tasks, node: NodeId) {
+        self.pasts.set(tasks, None);
+        self.succeeded_on.insert(node);
+        self.troubles.remove(&node);
+    }
+
+    /// Note that tasks have failed on a node; return whether the node may be to blame.
+    pub(super) fn add_failure(&mut self, tasks: Tasks, node: NodeId, end: &TaskEnd) -> bool {
+        let known = self.troubles.remove(&node).map(|known| known.tasks).unwrap_or_default();
+        let mut trouble = Trouble { tasks: known, end: end.clone(), is_excused: false };
+        if self.succeeded_on.contains(&node) && !trouble.is_unstarted() {
+            return false;
+        }
+        for task in (tasks.first..=tasks.last()).take(BLAMING_TASKS) {
+            if trouble.tasks.len() < BLAMING_TASKS && !trouble.tasks.contains(&task) {
+                trouble.tasks.push(task);
+            }
+        }
+        self.troubles.insert(node, trouble);
+        true
+    }
+
+    /// Note that tasks may have started under a fence, without a result.
+    pub(super) fn add_interruption(&mut self, tasks: Tasks, fence: u64) {
+        for (part, mut past) in self.pasts.copies(tasks) {
+            past.fence = fence;
+            self.pasts.set(part, Some(past));
+        }
+    }
+
+    /// Return the nodes that are to blame for their failures. `runs_elsewhere`: a node without trouble has tasks now.
+    pub fn broken_nodes(&self, runs_elsewhere: bool) -> BTreeSet<NodeId> {
+        let has_succeeded = !self.succeeded_on.is_empty();
+        let unstarted = self.troubles.values().filter(|trouble| trouble.is_unstarted());
+        let may_search = unstarted.count() <= SEARCHED_NODES_MAX;
+        let is_broken = |trouble: &Trouble| match (trouble.is_unstarted(), trouble.tasks.len()) {
+            (false, count) => count >= BLAMING_TASKS && has_succeeded,
+            (true, BLAMING_TASKS..) => may_search || has_succeeded || runs_elsewhere,
+            // It may have been a passing fault: the node gets another chance once these tasks have succeeded.
+            (true, _) => {
+                may_search && trouble.tasks.iter().any(|task| self.pasts.get(*task).is_some())
+            }
+        };
+        self.troubles.iter().filter(|(_, one)| is_broken(one)).map(|(node, _)| *node).collect()
+    }
+
+    /// Start counting failures anew, and return the most that a task had excused. Programs may have been installed since.
+    pub(super) fn reopen(&mut self, at_ms: UnixMs) -> u32 {
+        self.troubles.retain(|_, trouble| !trouble.is_unstarted());
+        let excused = self.pasts.all().map(|past| past.excused).max().unwrap_or(0);
+        for (_, _, past) in &mut self.pasts.0 {
+            (past.excused, past.ready_ms) = (0, at_ms);
+            past.failed_on.iter_mut().for_each(|(_, count)| *count = 0);
+        }
+        excused
+    }
+}

@@ -1,0 +1,133 @@
+//! The earlier attempts of tasks that have not succeeded yet, kept as ranges.
+
+use std::ops::Range;
+
+use serde::{Deserialize, Serialize};
+
+use super::pending::Tasks;
+use crate::record::NodeId;
+use crate::time::UnixMs;
+
+/// Most nodes that a task remembers having failed on. It forgets the earliest first.
+const FAILED_ON_MAX: usize = 8;
+
+/// The earlier attempts of a task.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Past {
+    /// Fence of the last attempt; the next one needs a lane with a higher fence. 0 once the task has failed for good.
+    pub fence: u64,
+    /// When the back-off after its last failure ends.
+    pub ready_ms: UnixMs,
+    /// Nodes on which it has failed, the latest last, each with the number of failures that can still be excused.
+    pub(super) failed_on: Vec<(NodeId, u32)>,
+    /// Failures that cost no retry.
+    pub(super) excused: u32,
+}
+
+impl Past {
+    /// Return the nodes on which the task has failed, the latest last.
+    pub fn nodes(&self) -> impl Iterator<Item = NodeId> {
+        self.failed_on.iter().map(|(node, _)| *node)
+    }
+
+    pub(super) fn add_failure(&mut self, node: NodeId, is_excusable: bool) {
+        let known = self.nodes().position(|other| other == node);
+        let earlier = known.map_or(0, |at| self.failed_on.remove(at).1);
+        self.failed_on.push((node, earlier + u32::from(is_excusable)));
+        self.failed_on.drain(..self.failed_on.len().saturating_sub(FAILED_ON_MAX));
+    }
+}
+
+/// The first and the last index of each range of tasks with the same past, in order.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct Pasts(pub(super) Vec<(u32, u32, Past)>);
+
+impl Pasts {
+    /// Return the past of each range.
+    pub fn all(&self) -> impl Iterator<Item = &Past> {
+        self.0.iter().map(|(_, _, past)| past)
+    }
+
+    /// Return the past of a task, if it has one.
+    pub fn get(&self, index: u32) -> Option<&Past> {
+        self.0[self.overlap(index, index)].first().map(|(_, _, past)| past)
+    }
+
+    /// Divide tasks into ranges that have the same past, or none.
+    pub fn split(&self, tasks: Tasks) -> Vec<(Tasks, Option<&Past>)> {
+        let (mut parts, mut next) = (Vec::new(), tasks.first);
+        let mut push_until = |end: u32, past| {
+            if next < end {
+                parts.push((Tasks { first: next, count: end - next, ..tasks }, past));
+                next = end;
+            }
+        };
+        for (first, last, past) in &self.0[self.overlap(tasks.first, tasks.last())] {
+            push_until(*first, None);
+            push_until(tasks.last().min(*last) + 1, Some(past));
+        }
+        push_until(tasks.last() + 1, None);
+        parts
+    }
+
+    /// Return the same ranges, each with a copy of its past or an empty one.
+    pub(super) fn copies(&self, tasks: Tasks) -> Vec<(Tasks, Past)> {
+        let parts = self.split(tasks).into_iter();
+        parts.map(|(part, past)| (part, past.cloned().unwrap_or_default())).collect()
+    }
+
+    /// Replace the past of tasks, or forget it.
+    pub(super) fn set(&mut self, tasks: Tasks, past: Option<Past>) {
+        let (first, last) = (tasks.first, tasks.last());
+        let span = self.overlap(first, last);
+        let old = &self.0[span.clone()];
+        let before = old.first().filter(|one| one.0 < first);
+        let before = before.map(|one| (one.0, first - 1, one.2.clone()));
+        let after = old.last().filter(|one| one.1 > last);
+        let after = after.map(|one| (last + 1, one.1, one.2.clone()));
+        let new = past.map(|past| (first, last, past));
+        self.0.splice(span.clone(), [before, new, after].into_iter().flatten());
+        for at in (span.start.saturating_sub(1)..span.start + 2).rev() {
+            if let Some([one, next, ..]) = self.0.get_mut(at..)
+                && (one.1 + 1, &one.2) == (next.0, &next.2)
+            {
+                one.1 = next.1;
+                self.0.remove(at + 1);
+            }
+        }
+    }
+
+    fn overlap(&self, first: u32, last: u32) -> Range<usize> {
+        self.0.partition_point(|one| one.1 < first)..self.0.partition_point(|one| one.0 <= last)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::{Past, Pasts, Tasks};
+
+    proptest! {
+        #[test]
+        fn it_holds_what_a_list_holds_in_the_fewest_ranges(
+            changes in prop::collection::vec((0..30u32, 1..9u32, prop::option::of(0..3u64)), 0..30),
+        ) {
+            let (mut pasts, mut model) = (Pasts::default(), vec![None; 40]);
+            for (first, count, fence) in changes {
+                let past = fence.map(|fence| Past { fence, ..Past::default() });
+                pasts.set(Tasks { first, count, attempt: 1 }, past);
+                model[first as usize..][..count as usize].fill(fence);
+            }
+            let parts = pasts.split(Tasks { first: 3, count: 30, attempt: 1 });
+            let each = parts.iter().flat_map(|(part, past)| {
+                (0..part.count).map(move |_| past.map(|past| past.fence))
+            });
+            prop_assert_eq!(each.collect::<Vec<_>>(), &model[3..33]);
+            let ranges = model.chunk_by(PartialEq::eq).filter(|same| same[0].is_some());
+            prop_assert_eq!(pasts.all().count(), ranges.count());
+        }
+    }
+}

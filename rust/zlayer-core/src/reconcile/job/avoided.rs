@@ -1,0 +1,54 @@
+//! Which nodes get no more tasks of a run.
+
+use crate::job::{Halt, RunRecord};
+use crate::placement::{Availability, Avoid, Fleet};
+use crate::reconcile::observed::View;
+use crate::record::{Liveness, NodeId};
+use crate::service::ServiceRecord;
+
+/// Return the nodes that are to blame for the failures of a run; none if the run can't go on without them.
+///
+/// `service` is the job as the fleet holds room for it.
+pub(super) fn avoided_nodes(
+    service: &ServiceRecord,
+    (number, run): (u64, &RunRecord),
+    fleet: &mut Fleet,
+    view: &View,
+) -> Vec<NodeId> {
+    let may_go_on = matches!(run.halt, None | Some(Halt::CannotStart(_)));
+    let history = run.history.as_ref().filter(|history| !history.troubles.is_empty());
+    let (Some(history), Ok(spec), true) = (history, service.spec(run.version), may_go_on) else {
+        return Vec::new();
+    };
+    let lanes = || service.lanes_of(number).map(|(_, replica, lane)| (replica.grant.node, lane));
+    let runs_elsewhere =
+        lanes().any(|(node, lane)| !lane.tasks.is_empty() && !history.troubles.contains_key(&node));
+    let (broken, demand) = (history.broken_nodes(runs_elsewhere), spec.demand());
+    if broken.is_empty() {
+        return Vec::new();
+    }
+    // A worker that restarts is Suspect for a moment, in which a broken node could fail all remaining tasks.
+    let is_usable = |node: &NodeId| {
+        !broken.contains(node)
+            && fleet.suits(*node, &demand)
+            && matches!(
+                fleet.availability(*node),
+                Some(Availability::Available | Availability::NotReady(Liveness::Suspect))
+            )
+    };
+    let needed = if spec.job.as_ref().is_some_and(|job| job.gang) { run.count } else { 1 };
+    let known = lanes().map(|(node, _)| node).chain(history.succeeded_on.iter().copied());
+    let lacking = needed - known.filter(is_usable).take(needed as usize).count() as u32;
+    if lacking > 0 {
+        let mut avoid = view.avoid.clone();
+        avoid.extend(broken.iter().map(|node| (*node, Avoid::FOR_THE_RUN)));
+        let grants = fleet.place(service.id, &demand, lacking, &avoid);
+        for grant in &grants {
+            fleet.release(service.id, &demand, grant);
+        }
+        if grants.len() < lacking as usize {
+            return Vec::new();
+        }
+    }
+    broken.into_iter().collect()
+}

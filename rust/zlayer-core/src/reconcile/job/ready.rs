@@ -1,0 +1,125 @@
+//! The tasks of a run that may be handed out now, and which lanes each may go to.
+
+use std::collections::{BTreeSet, VecDeque};
+
+use crate::job::{Lane, Past, Pasts, Pending, Tasks};
+use crate::record::NodeId;
+use crate::time::UnixMs;
+
+/// Time after its back-off for which a failed task waits for the run's lanes on other nodes, milliseconds. It is short, because
+/// those lanes may be busy for hours.
+const WAIT_FOR_OTHERS_MS: u64 = 15_000;
+
+/// Tasks that were started before.
+pub(super) struct Retry {
+    pub(super) tasks: Tasks,
+    /// Fence of their last attempt.
+    fence: u64,
+    pub(super) failed_on: Vec<NodeId>,
+    /// They would still wait for a lane on another node.
+    pub(super) would_wait: bool,
+    /// The run has such a lane, so they don't go to those nodes yet.
+    pub(super) waits_for_others: bool,
+}
+
+impl Retry {
+    pub(super) fn allows(&self, node: NodeId) -> bool {
+        !self.waits_for_others || !self.failed_on.contains(&node)
+    }
+
+    /// Whether they may go to the lane with this node and fence.
+    pub(super) fn fits(&self, (node, fence): (NodeId, u64)) -> bool {
+        fence > self.fence && self.allows(node)
+    }
+}
+
+/// What a decision knows of the alternatives that a failed task has.
+pub(super) struct Alternatives {
+    pub(super) time: UnixMs,
+    /// Usable nodes on which the run has lanes.
+    pub(super) nodes: BTreeSet<NodeId>,
+    /// The decision forgets lanes, whose room is free only at the next one.
+    pub(super) frees_room: bool,
+}
+
+impl Alternatives {
+    fn are_awaited_by(&self, past: &Past) -> bool {
+        let is_untried = |node: &NodeId| past.nodes().all(|tried| tried != *node);
+        self.time < end_of_wait(past) && (self.frees_room || self.nodes.iter().any(is_untried))
+    }
+
+    /// Return how many of the tasks that a lane has ahead could go to any new lane.
+    pub(super) fn movable(&self, lane: &Lane, pasts: &Pasts) -> u32 {
+        let running = lane.tasks.first().map(|range| range.first);
+        let parts = lane.tasks.iter().flat_map(|range| pasts.split(range.tasks()));
+        let free = parts.filter(|(_, past)| !past.is_some_and(|past| self.are_awaited_by(past)));
+        free.map(|(tasks, _)| tasks.count - u32::from(Some(tasks.first) == running)).sum()
+    }
+}
+
+/// Return when a task stops waiting for other nodes.
+pub(super) fn end_of_wait(past: &Past) -> UnixMs {
+    UnixMs(past.ready_ms.0.saturating_add(WAIT_FOR_OTHERS_MS))
+}
+
+/// The tasks of a run that may be handed out now, each kind in order of indexes.
+#[derive(Default)]
+pub(super) struct Ready {
+    pub(super) retries: VecDeque<Retry>,
+    /// Tasks that any lane may get.
+    others: VecDeque<Tasks>,
+}
+
+impl Ready {
+    pub(super) fn new(pending: &Pending, pasts: &Pasts, alternatives: &Alternatives) -> Self {
+        let mut ready = Self::default();
+        let parts = pending.ready_tasks(alternatives.time).flat_map(|tasks| pasts.split(tasks));
+        for (tasks, past) in parts {
+            match past {
+                Some(past) => ready.retries.push_back(Retry {
+                    tasks,
+                    fence: past.fence,
+                    failed_on: past.nodes().collect(),
+                    would_wait: alternatives.time < end_of_wait(past),
+                    waits_for_others: alternatives.are_awaited_by(past),
+                }),
+                None => ready.others.push_back(tasks),
+            }
+        }
+        ready
+    }
+
+    /// Note that the run has a new lane on this node.
+    pub(super) fn note_lane(&mut self, node: NodeId) {
+        for retry in self.retries.iter_mut().filter(|retry| !retry.waits_for_others) {
+            retry.waits_for_others = retry.would_wait && !retry.failed_on.contains(&node);
+        }
+    }
+
+    pub(super) fn retry_count(&self) -> u32 {
+        self.retries.iter().map(|retry| retry.tasks.count).sum()
+    }
+
+    pub(super) fn other_count(&self) -> u32 {
+        self.others.iter().map(|tasks| tasks.count).sum()
+    }
+
+    /// Take up to `most` consecutive retries for the lane with this node and fence.
+    pub(super) fn take_retries(&mut self, lane: (NodeId, u64), most: u32) -> Option<Tasks> {
+        let at = self.retries.iter().position(|retry| retry.fits(lane))?;
+        let taken = self.retries[at].tasks.take(most);
+        if self.retries[at].tasks.count == 0 {
+            self.retries.remove(at);
+        }
+        Some(taken)
+    }
+
+    /// Take up to `most` consecutive tasks of the others.
+    pub(super) fn take_others(&mut self, most: u32) -> Option<Tasks> {
+        let taken = self.others.front_mut()?.take(most);
+        if self.others[0].count == 0 {
+            self.others.pop_front();
+        }
+        Some(taken)
+    }
+}

@@ -1,0 +1,75 @@
+//! What people are told about runs that end early: a gang whose member failed, and runs that a new version replaces.
+
+use std::borrow::Cow;
+
+use zlayer_core::job::{FailureGroup, Halt, IndexSet, RunRecord, RunState};
+use zlayer_core::scheduling::ServiceRequest;
+use zlayer_core::service::{ServiceRecord, ServiceVerb};
+use zlayer_core::state::State;
+
+pub(super) fn is_gang(service: &ServiceRecord, run: &RunRecord) -> bool {
+    let spec = service.spec(run.version).ok().and_then(|spec| spec.job.as_ref());
+    spec.is_some_and(|job| job.gang)
+}
+
+/// Return the tasks of a group that ended as it says. The other members of a gang were stopped.
+pub(super) fn own_failures(group: &FailureGroup, is_gang: bool) -> Cow<'_, IndexSet> {
+    if !is_gang {
+        return Cow::Borrowed(&group.tasks);
+    }
+    let mut member = IndexSet::default();
+    member.insert(group.first.task, group.first.task);
+    Cow::Owned(member)
+}
+
+/// Say why a run has ended, where its state and its counts do not.
+pub(super) fn describe(service: &ServiceRecord, run: &RunRecord) -> Option<String> {
+    match run.state() {
+        RunState::Failed if run.count > 1 && is_gang(service, run) => {
+            Some(format!("rank {} failed, which ended the gang", run.failures.first()?.first.task))
+        }
+        RunState::Cancelled if run.started_ms.is_none() => {
+            let mut later = service.versions.range(run.version + 1..);
+            let (number, version) = later.find(|(_, one)| Some(one.at_ms) == run.ended_ms)?;
+            Some(format!("replaced by version {number}{}", applied_by(&version.by)))
+        }
+        _ => None,
+    }
+}
+
+fn applied_by(name: &str) -> String {
+    if name.is_empty() { String::new() } else { format!(", applied by {name}") }
+}
+
+/// Return the queued runs that a declaration cancels, and a note about each. `service` is the job with the request carried out.
+pub(super) fn replaced_runs(
+    state: &State,
+    service: &ServiceRecord,
+    request: &ServiceRequest,
+) -> (Vec<u64>, Vec<String>) {
+    let before = state.service(&service.name).and_then(|before| before.job.as_ref());
+    let (ServiceVerb::Apply { .. }, Some(before), Some(after)) =
+        (&request.verb, before, &service.job)
+    else {
+        return (Vec::new(), Vec::new());
+    };
+    let replaced = before.unfinished().filter(|(number, run)| {
+        let is_cancelled = |run: &RunRecord| run.halt == Some(Halt::Cancelled);
+        !is_cancelled(run) && after.runs.get(number).is_some_and(|run| is_cancelled(run))
+    });
+    let (name, did) = (&service.name, if request.dry_run { "would cancel" } else { "cancelled" });
+    let note = |(number, run): (u64, &RunRecord)| {
+        let by = match (run.scheduled_ms, run.by.as_str()) {
+            (Some(_), _) => " by the schedule".to_owned(),
+            (None, "") => String::new(),
+            (None, by) => format!(" by {by}"),
+        };
+        let version = run.version;
+        let text = format!(
+            "{did} run {number} (version {version}), which was queued{by} and had not started; \
+             `zlayerd job retry {name} --run {number}` queues it again"
+        );
+        (number, text)
+    };
+    replaced.map(note).unzip()
+}
