@@ -32,7 +32,7 @@ fn a_seed_gives_the_same_world_again() {
 }
 
 /// Each bug with the invariant that has to detect it.
-const PLANTED: [(JobBug, &str); 11] = [
+const PLANTED: [(JobBug, &str); 16] = [
     (JobBug::LostLaneGoesOn, "recorded_success"),
     (JobBug::ReturnTakenForSuccess, "recorded_success"),
     (JobBug::RecallUnanswered, "ends"),
@@ -44,6 +44,11 @@ const PLANTED: [(JobBug, &str); 11] = [
     (JobBug::ReservationsIgnored, "starvation"),
     (JobBug::InstantRepeated, "instants"),
     (JobBug::InstantDropped, "instants"),
+    (JobBug::StopTakenForSuccess, "recorded_success"),
+    (JobBug::TaskRestarted, "rising_fences"),
+    (JobBug::PastIgnored, "rising_fences"),
+    (JobBug::BrokenNodeUsed, "broken_node"),
+    (JobBug::FailuresNotExcused, "broken_node"),
 ];
 
 #[test]

@@ -138,12 +138,12 @@ impl Guard {
                 self.served.insert(*fence, now);
             }
             match self.lanes.get_mut(fence) {
-                Some(lane) if process.is_alive() => {
-                    let may_start = process.is_healthy(now) && !process.is_stopping();
-                    lane.step((now, lease_until), may_start, &mut self.task_facts);
+                Some(lane) if !process.is_alive() => lane.stop(),
+                // A task that has got its signal does no more work.
+                Some(lane) if !process.is_stopping() => {
+                    lane.step((now, lease_until), process.is_healthy(now), &mut self.task_facts);
                 }
-                Some(lane) => lane.interrupt(),
-                None => {}
+                _ => {}
             }
         }
     }

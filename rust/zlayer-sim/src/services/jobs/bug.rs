@@ -28,11 +28,21 @@ pub enum JobBug {
     InstantRepeated,
     /// The log moves a schedule on without the run, one time out of ten.
     InstantDropped,
+    /// A guard takes a task that exits with 0 on its stop signal for one that has succeeded.
+    StopTakenForSuccess,
+    /// A new guard starts the task of an array again, under the same fence.
+    TaskRestarted,
+    /// The leader gives a task that starts again to any lane.
+    PastIgnored,
+    /// The leader keeps giving tasks to a node on which they only fail.
+    BrokenNodeUsed,
+    /// The leader lets the failures on such a node cost retries.
+    FailuresNotExcused,
 }
 
 impl JobBug {
     /// Every bug.
-    pub const ALL: [Self; 11] = [
+    pub const ALL: [Self; 16] = [
         Self::LostLaneGoesOn,
         Self::ReturnTakenForSuccess,
         Self::RecallUnanswered,
@@ -44,6 +54,11 @@ impl JobBug {
         Self::ReservationsIgnored,
         Self::InstantRepeated,
         Self::InstantDropped,
+        Self::StopTakenForSuccess,
+        Self::TaskRestarted,
+        Self::PastIgnored,
+        Self::BrokenNodeUsed,
+        Self::FailuresNotExcused,
     ];
 
     /// Return the bug as the core knows it, if it is one of the leader's decisions.
@@ -55,6 +70,9 @@ impl JobBug {
             Self::GangOutlivesMember => Some(PlanBug::GangOutlivesMember),
             Self::LanesNeverYield => Some(PlanBug::LanesNeverYield),
             Self::ReservationsIgnored => Some(PlanBug::ReservationsIgnored),
+            Self::PastIgnored => Some(PlanBug::PastIgnored),
+            Self::BrokenNodeUsed => Some(PlanBug::BrokenNodeUsed),
+            Self::FailuresNotExcused => Some(PlanBug::FailuresNotExcused),
             _ => None,
         }
     }

@@ -1,14 +1,14 @@
-//! Model of a lane in its guard, after `zlayer-guard/src/policy/lane.rs`.
-
-use std::collections::{BTreeMap, VecDeque};
+//! A lane in its guard. Which task starts, and what its end means, is decided by the [`shipped`] rules; the processes are a model.
 
 use zlayer_core::assignment::Assignment;
 use zlayer_core::job::{self, TaskEnd, TaskOutcome};
 use zlayer_core::placement::ServiceId;
+use zlayer_core::record::NodeId;
 use zlayer_core::service::Spec;
 
 use super::bug::JobBug;
 use super::program::Program;
+use super::shipped::{self, exit::Exit, exit::Reason, lane::Handed, task::TaskRange};
 use crate::Ms;
 
 /// A task of a run of a job.
@@ -24,26 +24,25 @@ pub(in crate::services) struct TaskId {
 pub(in crate::services) enum TaskFact {
     /// It was started in the lane with this fence.
     Started { task: TaskId, fence: u64, is_member: bool },
-    /// It exited with 0.
+    /// Its work ran to its end, and it exited with 0.
     Succeeded(TaskId),
 }
 
-/// A task by its sequence number and its index.
-type Handed = (u64, u32);
-
-/// The task that a lane runs.
+/// The process of the task that a lane runs.
 #[derive(Debug)]
 struct Running {
-    task: Handed,
+    index: u32,
     since: Ms,
+    /// When it ends, and why, if it gets no signal.
     ends_at: Ms,
-    end: TaskEnd,
+    reason: Reason,
 }
 
 /// The tasks of a lane. Its outcomes are on disk, and outlive the guard.
 #[derive(Debug)]
 pub(in crate::services) struct Lane {
     fence: u64,
+    node: NodeId,
     job: ServiceId,
     run: u64,
     is_member: bool,
@@ -52,12 +51,8 @@ pub(in crate::services) struct Lane {
     /// Time after the end of the worker's lease from which on the cluster may have given its tasks to others.
     given_up_after: Option<Ms>,
     bug: Option<JobBug>,
-    waiting: VecDeque<Handed>,
+    tasks: shipped::lane::Lane,
     running: Option<Running>,
-    /// No task below this sequence number is started.
-    cursor: u64,
-    /// Outcomes that are not known to be recorded, by sequence number.
-    outcomes: BTreeMap<u64, TaskOutcome>,
 }
 
 impl Lane {
@@ -70,6 +65,7 @@ impl Lane {
         let lane = item.lane.as_ref()?;
         Some(Self {
             fence: item.fence,
+            node: item.grant.node,
             job: item.service,
             run: lane.run,
             is_member: lane.gang.is_some(),
@@ -77,10 +73,8 @@ impl Lane {
             timeout_ms: spec.job.as_ref()?.timeout_ms.unwrap_or(Ms::MAX),
             given_up_after: spec.given_up_after_ms(),
             bug,
-            waiting: VecDeque::new(),
+            tasks: shipped::lane::Lane::default(),
             running: None,
-            cursor: 0,
-            outcomes: BTreeMap::new(),
         })
     }
 
@@ -90,24 +84,21 @@ impl Lane {
 
     /// Take what is assigned now. That acknowledges the outcomes of the tasks that it does not list.
     pub(in crate::services) fn hand(&mut self, lane: &job::Lane) {
-        self.outcomes.retain(|_, outcome| lane.awaits(outcome));
-        self.waiting.clear();
-        let ranges = lane.tasks.iter();
-        for task in ranges.flat_map(|one| (one.seq..).zip(one.first..one.first + one.count)) {
-            let (seq, _) = task;
-            let is_running = self.running.as_ref().is_some_and(|running| running.task == task);
-            if seq >= self.cursor.max(lane.recall_below) {
-                self.waiting.push_back(task);
-            } else if !is_running
-                && !self.outcomes.contains_key(&seq)
-                && self.bug != Some(JobBug::RecallUnanswered)
-            {
-                self.note(task, TaskEnd::Returned, 0);
-            }
-        }
+        let range = |&job::TaskRange { seq, first, count, attempt }| TaskRange {
+            seq,
+            first,
+            count,
+            attempt,
+        };
+        let ranges = lane.tasks.iter().map(range).collect();
+        self.tasks.hand(&Handed {
+            ranges,
+            next_seq: lane.next_seq,
+            recall_below: lane.recall_below,
+        });
     }
 
-    /// Let time pass. `may_start`: the lane is prepared, and was not told to stop.
+    /// Let time pass while the lane has no stop signal. `may_start`: it is prepared.
     pub(in crate::services) fn step(
         &mut self,
         (now, lease_until): (Ms, Ms),
@@ -116,79 +107,92 @@ impl Lane {
     ) {
         let is_lost = self.given_up_after.is_some_and(|after| now >= lease_until + after);
         if is_lost && self.bug != Some(JobBug::LostLaneGoesOn) {
-            while let Some(task) = self.waiting.pop_front() {
-                self.note(task, TaskEnd::Returned, 0);
-            }
+            self.tasks.return_waiting();
         }
         // Several short tasks fit into one step.
         let mut free_at = now;
         loop {
             if let Some(done) = self.running.take_if(|running| running.ends_at <= now) {
-                if done.end == TaskEnd::Succeeded {
-                    facts.push(TaskFact::Succeeded(self.id(done.task)));
+                if done.reason == (Reason::Code { code: 0 }) {
+                    facts.push(TaskFact::Succeeded(self.id(done.index)));
                 }
-                self.note(done.task, done.end, done.ends_at - done.since);
+                self.finish(done.reason, done.ends_at - done.since);
                 free_at = done.ends_at;
             }
-            if self.is_busy() || !may_start {
+            if self.is_busy() || !may_start || !self.tasks.begin() {
                 return;
             }
-            let Some(task) = self.waiting.pop_front() else { return };
+            let Some(task) = self.tasks.running() else { return };
             let (fence, is_member) = (self.fence, self.is_member);
-            facts.push(TaskFact::Started { task: self.id(task), fence, is_member });
-            let (ms, end) = self.program.run(fence, task.0);
-            let end = if ms > self.timeout_ms { TaskEnd::TimedOut } else { end };
-            let ends_at = free_at + ms.min(self.timeout_ms);
-            self.running = Some(Running { task, since: free_at, ends_at, end });
-            self.cursor = task.0 + 1;
+            facts.push(TaskFact::Started { task: self.id(task.index), fence, is_member });
+            let (ms, reason) = self.program.run(self.node, fence, task.seq);
+            let after_ms = self.timeout_ms;
+            let reason = if ms > after_ms { Reason::Timeout { after_ms } } else { reason };
+            let ends_at = free_at + ms.min(after_ms);
+            self.running = Some(Running { index: task.index, since: free_at, ends_at, reason });
         }
     }
 
-    /// End the running task, as a stop does.
-    pub(in crate::services) fn interrupt(&mut self) {
-        if let Some(running) = self.running.take() {
-            self.note(running.task, TaskEnd::Interrupted, 0);
+    /// End the running task, which got its stop signal before its work was done.
+    pub(in crate::services) fn stop(&mut self) {
+        if self.running.take().is_some() {
+            let is_fooled = self.bug == Some(JobBug::StopTakenForSuccess);
+            let stopped = Reason::Stopped { killed: false };
+            self.finish(if is_fooled { Reason::Code { code: 0 } } else { stopped }, 0);
         }
     }
 
-    /// Forget what went with the guard. The next one starts the running task again, unless it is the member of a gang.
+    /// Tell the guard's rules how a process ended. Every program exits with 0 on its stop signal, as after a checkpoint.
+    fn finish(&mut self, reason: Reason, ran_ms: Ms) {
+        let code = match reason {
+            Reason::Code { code } => Some(code),
+            Reason::Spawn { .. } => None,
+            _ => Some(0),
+        };
+        let exit = Exit { reason, code, signal: None, at_unix_ms: 0, ran_ms };
+        if let Some(end) = shipped::task::TaskEnd::of(&exit) {
+            self.tasks.finish(end, ran_ms);
+        }
+    }
+
+    /// Lose the guard. Its journal has the running task as interrupted.
     pub(in crate::services) fn lose_guard(&mut self) {
-        self.waiting.clear();
-        if self.is_member && self.bug != Some(JobBug::MemberRestarted) {
-            return self.interrupt();
-        }
-        if let Some(Running { task: (seq, _), .. }) = self.running.take()
-            && self.cursor == seq + 1
-        {
-            self.cursor = seq;
+        self.running = None;
+        let bug = if self.is_member { JobBug::MemberRestarted } else { JobBug::TaskRestarted };
+        if self.bug == Some(bug) {
+            let journal = self.tasks.unrecorded().cloned().collect();
+            self.tasks = shipped::lane::Lane::default();
+            self.tasks.recover(journal);
+        } else {
+            self.tasks.finish(shipped::task::TaskEnd::Interrupted, 0);
         }
     }
 
-    /// Return the outcomes for a report, with neighbours joined.
+    /// Return the outcomes for a report.
     pub(in crate::services) fn outcomes(&self) -> Vec<TaskOutcome> {
-        let mut joined: Vec<TaskOutcome> = Vec::new();
-        for next in self.outcomes.values() {
-            match joined.last_mut() {
-                Some(last)
-                    if (last.seq + u64::from(last.count), last.first + last.count, &last.end)
-                        == (next.seq, next.first, &next.end) =>
-                {
-                    last.count += 1;
-                    last.busy_ms += next.busy_ms;
-                }
-                _ => joined.push(next.clone()),
-            }
-        }
-        joined
+        let reported = self.tasks.outcomes().into_iter().map(|outcome| {
+            let shipped::task::Outcome { seq, first, count, end, busy_ms } = outcome;
+            TaskOutcome { fence: self.fence, seq, first, count, end: as_reported(end), busy_ms }
+        });
+        let is_silent = self.bug == Some(JobBug::RecallUnanswered);
+        reported.filter(|outcome| !is_silent || outcome.end != TaskEnd::Returned).collect()
     }
 
-    fn id(&self, (_, index): Handed) -> TaskId {
+    fn id(&self, index: u32) -> TaskId {
         TaskId { job: self.job, run: self.run, index }
     }
+}
 
-    fn note(&mut self, (seq, first): Handed, end: TaskEnd, busy_ms: Ms) {
-        let outcome = TaskOutcome { fence: self.fence, seq, first, count: 1, end, busy_ms };
-        self.outcomes.insert(seq, outcome);
-        self.cursor = self.cursor.max(seq + 1);
+fn as_reported(end: shipped::task::TaskEnd) -> TaskEnd {
+    use shipped::task::TaskEnd as Own;
+    match end {
+        Own::Succeeded => TaskEnd::Succeeded,
+        Own::Exit(code) => TaskEnd::Exit(code),
+        Own::Signal(signal) => TaskEnd::Signal(signal as u8),
+        Own::TimedOut => TaskEnd::TimedOut,
+        Own::OutOfMemory => TaskEnd::OutOfMemory,
+        Own::NotStarted(why) => TaskEnd::NotStarted(why),
+        Own::Interrupted => TaskEnd::Interrupted,
+        Own::Returned => TaskEnd::Returned,
     }
 }

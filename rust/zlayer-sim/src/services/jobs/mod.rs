@@ -6,11 +6,13 @@
 mod bug;
 mod lane;
 mod program;
+mod shipped;
 pub(super) mod specs;
 mod summary;
 mod workload;
 
 pub use bug::JobBug;
 pub(super) use lane::{Lane, TaskFact, TaskId};
+pub(super) use program::Program;
 pub use summary::JobSummary;
 pub(super) use workload::Workload;

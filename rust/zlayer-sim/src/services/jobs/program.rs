@@ -1,47 +1,66 @@
 //! What the tasks of a job do: how long they run, and how they end.
 
-use zlayer_core::job::TaskEnd;
+use zlayer_core::record::NodeId;
 use zlayer_core::service::Spec;
 
+use super::shipped::exit::Reason;
 use crate::Ms;
 use crate::rng::{SimRng, Stream};
 
 /// Run time of a straggler: longer than it takes to give its node up and to run the next task elsewhere.
 const STRAGGLER_MS: Ms = 40_000;
 
+/// The variables that hold the fields of a [`Program`].
+const NAMES: [&str; 4] = ["LONGEST_MS", "FAILS", "STRAGGLES", "BREAKS"];
+
 /// The behaviour of a job's tasks. It travels in the variables of the declaration.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Program {
+pub(in crate::services) struct Program {
     /// Longest run time of an ordinary task.
     pub(super) longest_ms: Ms,
     /// One attempt in so many fails; 0 for none.
     pub(super) fails: u64,
     /// One attempt in so many is a straggler; 0 for none.
     pub(super) straggles: u64,
+    /// Every attempt fails at once on one node in so many; 0 for none. A third of those nodes lack the program.
+    pub(super) breaks: u64,
 }
 
 impl Program {
     /// Read it from a declaration.
-    pub(super) fn of(spec: &Spec) -> Self {
+    pub(in crate::services) fn of(spec: &Spec) -> Self {
         let read = |name| spec.env.get(name).and_then(|value| value.parse().ok()).unwrap_or(0);
-        Self { longest_ms: read("LONGEST_MS"), fails: read("FAILS"), straggles: read("STRAGGLES") }
+        let [longest_ms, fails, straggles, breaks] = NAMES.map(read);
+        Self { longest_ms, fails, straggles, breaks }
     }
 
     /// Write it into a declaration.
     pub(super) fn write(self, spec: &mut Spec) {
-        let Self { longest_ms, fails, straggles } = self;
-        let values = [("LONGEST_MS", longest_ms), ("FAILS", fails), ("STRAGGLES", straggles)];
+        let Self { longest_ms, fails, straggles, breaks } = self;
+        let values = NAMES.into_iter().zip([longest_ms, fails, straggles, breaks]);
         spec.env.extend(values.map(|(name, value)| (name.to_owned(), value.to_string())));
     }
 
+    /// Whether no task can succeed on this node.
+    pub(in crate::services) fn is_broken_on(self, node: NodeId) -> bool {
+        node.checked_rem(self.breaks) == Some(0)
+    }
+
     /// Draw the run time and the end of the task with this sequence number in the lane with this fence.
-    pub(super) fn run(self, fence: u64, seq: u64) -> (Ms, TaskEnd) {
+    pub(super) fn run(self, node: NodeId, fence: u64, seq: u64) -> (Ms, Reason) {
+        if self.is_broken_on(node) {
+            let missing = Reason::Spawn { detail: "no such program".to_owned() };
+            return (
+                1,
+                if node / self.breaks % 3 == 0 { missing } else { Reason::Code { code: 2 } },
+            );
+        }
         let mut rng = SimRng::new(fence.rotate_left(20) ^ seq, Stream::Workers);
         let ms = if rng.once_in(self.straggles) {
             STRAGGLER_MS
         } else {
             rng.between(1, self.longest_ms)
         };
-        (ms, if rng.once_in(self.fails) { TaskEnd::Exit(1) } else { TaskEnd::Succeeded })
+        (ms, Reason::Code { code: rng.once_in(self.fails).into() })
     }
 }

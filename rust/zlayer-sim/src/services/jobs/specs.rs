@@ -24,7 +24,7 @@ pub(in crate::services) const PERIOD_MS: Ms = 20_000;
 pub(in crate::services) const CLOCK_OFF_MS: Ms = 3_000;
 
 /// Names of the jobs of the storm. Each is always of the same sort.
-const NAMES: [&str; 7] = ["sweep", "etl", "crawl", "train", "once", REPORT, OVERSIZED];
+const NAMES: [&str; 8] = ["sweep", "etl", "tiles", "crawl", "train", "once", REPORT, OVERSIZED];
 
 /// Unfinished runs of a job from which on the operator asks for no more: all of them have to end in time.
 const BACKLOG_MAX: usize = 2;
@@ -49,11 +49,16 @@ fn spec(name: &str, rng: &mut SimRng) -> Spec {
     let priority = rng.below(3) as i32;
     let job =
         JobSpec { priority, retries: rng.below(3) as u32, keep_runs: 3, ..JobSpec::default() };
-    let program = |longest_ms, fails| Program { longest_ms, fails, straggles: 0 };
+    let program = |longest_ms, fails| Program { longest_ms, fails, ..Program::default() };
     let (cpu, program, job) = match name {
         // Lanes get many tasks ahead.
         "sweep" => (500, program(60, 100), JobSpec { count: 400, parallel: 4, ..job }),
         "etl" => (1_000, program(8_000, 6), JobSpec { count: 16, timeout_ms: Some(7_000), ..job }),
+        // It fails on some nodes, and only there.
+        "tiles" => {
+            let program = Program { breaks: 3, ..program(9_000, 0) };
+            (1_000, program, JobSpec { count: 40, ..job })
+        }
         // Tasks wait behind stragglers. They take no room, so nobody else does.
         "crawl" => {
             let program = Program { straggles: 8, ..program(500, 0) };
@@ -108,7 +113,8 @@ pub(in crate::services) fn wish(rng: &mut SimRng, state: &State) -> Wish {
 /// and then a gang that is ahead of it in the queue needs most of the room.
 pub(in crate::services) fn finale(after_ms: Ms) -> Vec<Wish> {
     let declare = |name, cpu, job| {
-        let program = Program { longest_ms: 8_000, fails: u64::from(name == REPORT), straggles: 0 };
+        let fails = u64::from(name == REPORT);
+        let program = Program { longest_ms: 8_000, fails, ..Program::default() };
         operator::declare(name, declaration(name, cpu, program, job), None)
     };
     let job = |count, gang, priority| JobSpec { count, gang, priority, ..JobSpec::default() };

@@ -1,7 +1,7 @@
 //! What a world with jobs does beyond one of services.
 
 use zlayer_core::command::{Command, Outcome, Refusal};
-use zlayer_core::job::{JobStep, TaskEnd};
+use zlayer_core::job::{HISTORY_LEVEL, JobStep, TaskEnd};
 use zlayer_core::scheduling::Planner;
 use zlayer_core::state::State;
 use zlayer_core::time::{MonoMs, UnixMs};
@@ -22,8 +22,8 @@ pub(in crate::services) struct Workload {
 }
 
 impl Workload {
-    /// Feature level that jobs need.
-    pub(in crate::services) const LEVEL: u32 = 4;
+    /// Feature level of the cluster and of its machines.
+    pub(in crate::services) const LEVEL: u32 = HISTORY_LEVEL;
 
     pub(in crate::services) fn new(seed: u64, bug: Option<JobBug>) -> Self {
         Self { bug, summary: JobSummary::default(), rng: SimRng::new(seed, Stream::Workers) }
@@ -86,9 +86,11 @@ impl Workload {
 
     /// Describe what a step does to a job, for the report of a failure.
     pub(in crate::services) fn describe(step: &JobStep) -> String {
-        let JobStep { outcomes, hand, recall, firing, .. } = step;
+        let JobStep { outcomes, hand, assign, excuse, recall, firing, .. } = step;
         let outcomes = outcomes.iter().map(|(_, one)| (one.fence, one.first, one.count, &one.end));
         let outcomes: Vec<_> = outcomes.collect();
-        format!("outcomes {outcomes:?}, hand {hand:?}, recall {recall:?}, firing {firing:?}")
+        format!(
+            "outcomes {outcomes:?}, excuse {excuse:?}, hand {hand:?} {assign:?}, recall {recall:?}, firing {firing:?}"
+        )
     }
 }

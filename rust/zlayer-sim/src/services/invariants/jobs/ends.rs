@@ -97,7 +97,7 @@ fn lacks_room(moment: &Moment<'_>, service: &ServiceRecord, number: u64, run: &R
         return false;
     };
     let Some(memory) = planner.memory(&service.name) else { return false };
-    let (fleet, avoid) = (planner.fleet(), memory.failures.avoided(MonoMs(moment.now)));
+    let (fleet, avoid) = (planner.fleet(), memory.avoid(number, MonoMs(moment.now)));
     let ahead = fleet.view.reservations.ahead_of(QueuePosition::of(service, number));
     let reserved: Vec<_> = ahead.filter(|_| spec.place.takes_room()).map(|(id, _)| id).collect();
     let reasons = fleet.fleet.explain(service.id, &spec.demand(), None, &avoid);

@@ -1,4 +1,4 @@
-//! A task whose success is recorded has succeeded somewhere, and never starts again.
+//! A task whose success is recorded has run to its end somewhere and exited with 0, and never starts again.
 //!
 //! A restore forgets what was recorded since the backup, and lanes from before it belong to a history that is gone.
 

@@ -64,7 +64,11 @@ fn first_claim(moment: &Moment<'_>) -> Option<Claim> {
             return None;
         }
         let needed = if spec.gang { run.count } else { 1 };
-        if room.iter().map(|room| room / cpu).sum::<u32>() >= needed {
+        let avoided =
+            moment.planner?.memory(&service.name).and_then(|one| one.avoided.get(&number));
+        let usable =
+            open.iter().zip(&room).filter(|(id, _)| avoided.is_none_or(|all| !all.contains(id)));
+        if usable.map(|(_, room)| room / cpu).sum::<u32>() >= needed {
             return (run.pending.ready(time) > 0).then_some((service.id, number, open));
         }
     }

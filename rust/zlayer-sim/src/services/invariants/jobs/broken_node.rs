@@ -1,0 +1,119 @@
+//! A node on which a program can't work gets no more of a run, and costs it no task, once the log shows three different tasks
+//! that failed there and one that succeeded on a node that is still open. With no retries, a task that has failed never runs again.
+//!
+//! Which nodes are broken is known from the program, and the outcomes are counted here, not read from the run's history.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use zlayer_core::job::{JobStep, TaskEnd};
+use zlayer_core::placement::ServiceId;
+use zlayer_core::record::{Liveness, NodeId};
+use zlayer_core::service::{ServiceRecord, ServiceStep};
+
+use crate::Ms;
+use crate::services::invariants::invariant::{CheckResult, Invariant, Moment};
+use crate::services::jobs::Program;
+
+/// Time for which a node must have been open before an entry counts on it: the decision is older than the entry.
+const OPEN_MS: Ms = 10_000;
+
+/// What the log has taken about a run since it was last opened.
+#[derive(Default)]
+struct Recorded {
+    failed: BTreeMap<NodeId, BTreeSet<u32>>,
+    succeeded_on: BTreeSet<NodeId>,
+    /// Tasks that have run and failed.
+    spent: BTreeSet<u32>,
+}
+
+#[derive(Default)]
+pub(super) struct BrokenNode {
+    /// By [`Moment::first_fence`], job, number of the run, and the time at which it was opened.
+    runs: BTreeMap<(u64, ServiceId, u64, u64), Recorded>,
+    /// Since when each node has taken new lanes without a break.
+    open_since: BTreeMap<NodeId, Ms>,
+}
+
+impl Invariant for BrokenNode {
+    fn name(&self) -> &'static str {
+        "broken_node"
+    }
+
+    fn look(&mut self, moment: &Moment<'_>) -> CheckResult {
+        let nodes = moment.state.nodes();
+        let open = nodes
+            .filter(|node| node.liveness == Liveness::Ready && !node.draining && !node.cordoned);
+        let since = |id| self.open_since.get(&id).copied().unwrap_or(moment.now);
+        self.open_since = open.map(|node| (node.id, since(node.id))).collect();
+        Ok(())
+    }
+
+    fn decided(
+        &mut self,
+        moment: &Moment<'_>,
+        service: &ServiceRecord,
+        step: &ServiceStep,
+    ) -> CheckResult {
+        // A step that gives up a node is refused if the node is back.
+        let Some(own) = step.job.as_ref().filter(|_| step.lost.is_empty()) else { return Ok(()) };
+        let mut after = service.clone();
+        if after.take_step(step, &mut moment.state.last_fence()).is_err() {
+            return Ok(());
+        }
+        let before = service.job.iter().flat_map(|job| job.unfinished());
+        for (number, run) in before {
+            let Ok(spec) = service.spec(run.version) else { continue };
+            let Some(declared) = spec.job.as_ref().filter(|job| !job.gang) else { continue };
+            let key = (moment.first_fence(), service.id, number, run.created_ms.0);
+            let recorded = self.runs.entry(key).or_default();
+            recorded.count(service, number, own);
+            let is_open =
+                |node| self.open_since.get(node).is_some_and(|at| at + OPEN_MS < moment.now);
+            let has_other = recorded.succeeded_on.iter().any(is_open);
+            let is_blamed = |node: NodeId| {
+                let failed = recorded.failed.get(&node).map_or(0, BTreeSet::len);
+                has_other && failed >= 3 && Program::of(spec).is_broken_on(node)
+            };
+            let fail = |what: String| Err(format!("run {number} of {}: {what}", service.name));
+            for (slot, replica, _) in after.lanes_of(number) {
+                let node = replica.grant.node;
+                for &(_, first, count) in own.assign.iter().filter(|one| one.0 == slot) {
+                    if is_blamed(node) {
+                        return fail(format!("task {first} goes to the broken node {node}"));
+                    }
+                    let again = recorded.spent.range(first..first + count).next();
+                    if let Some(task) = again.filter(|_| declared.retries == 0) {
+                        return fail(format!("task {task} is repeated without a retry"));
+                    }
+                }
+            }
+            let run = after.job.as_ref().and_then(|job| job.runs.get(&number));
+            let run = run.filter(|run| run.halt.is_none() && declared.retries > 0);
+            let mut lost = run.iter().flat_map(|run| &run.failures).map(|group| &group.first);
+            if let Some(last) = lost.find(|last| is_blamed(last.node)) {
+                return fail(format!("{last:?} was the last attempt, and on a broken node"));
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Recorded {
+    fn count(&mut self, service: &ServiceRecord, number: u64, step: &JobStep) {
+        for (slot, replica, lane) in service.lanes_of(number) {
+            let (node, mut lane) = (replica.grant.node, lane.clone());
+            for (_, outcome) in step.outcomes.iter().filter(|(of, _)| *of == slot) {
+                let tasks = lane.take(outcome).into_iter().flat_map(|one| one.first..=one.last());
+                let tasks: Vec<u32> = tasks.collect();
+                match &outcome.end {
+                    TaskEnd::Succeeded => self.succeeded_on.extend([node]),
+                    end if end.is_failure() => {
+                        self.failed.entry(node).or_default().extend(&tasks);
+                        self.spent.extend(tasks.iter().filter(|_| end.has_run()));
+                    }
+                    _ => {}
+                }
+            }
+        }
+    }
+}

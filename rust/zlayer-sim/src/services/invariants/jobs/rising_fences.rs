@@ -1,0 +1,34 @@
+//! Each time that a task starts on a machine, it has a higher fence than the time before.
+
+use std::collections::BTreeMap;
+
+use zlayer_core::record::NodeId;
+
+use crate::services::invariants::invariant::{CheckResult, Invariant, Moment};
+use crate::services::jobs::{TaskFact, TaskId};
+
+#[derive(Default)]
+pub(super) struct RisingFences {
+    /// The fence of each task's last start.
+    last: BTreeMap<TaskId, u64>,
+}
+
+impl Invariant for RisingFences {
+    fn name(&self) -> &'static str {
+        "rising_fences"
+    }
+
+    fn task(&mut self, moment: &Moment<'_>, node: NodeId, fact: TaskFact) -> CheckResult {
+        let TaskFact::Started { task, fence, .. } = fact else { return Ok(()) };
+        // A machine that has not heard of a restore goes on with lanes that the cluster does not know.
+        if fence < moment.first_fence() {
+            return Ok(());
+        }
+        match self.last.insert(task, fence) {
+            Some(before) if before >= fence => {
+                Err(format!("{task:?} starts on node {node} with fence {fence}, after {before}"))
+            }
+            _ => Ok(()),
+        }
+    }
+}
