@@ -80,11 +80,21 @@ class RunSummary(TypedDict):
     left_ms: int | None
     """Estimated time until the run ends."""
     message: str | None
-    """What the run is waiting for, or why it was abandoned."""
+    """What the run is waiting for, or why it ended early."""
     verdict: NotRequired[Verdict]
     """Its health. Absent while the leader runs a release before 0.2.0."""
     notes: NotRequired[list[str]]
     """How its tasks run otherwise than declared, such as a limit that is not enforced."""
+
+
+class AvoidedNode(TypedDict):
+    """A node that gets no more tasks of a run. Its failures have cost no retries."""
+
+    node_id: int
+    node_name: str
+    """Empty for a node that was removed."""
+    text: str
+    """Why the node is avoided."""
 
 
 class LaneView(TypedDict):
@@ -210,7 +220,12 @@ class JobDetails(TypedDict):
     runs: list[RunSummary]
     """The retained runs, newest first."""
     failures: list[FailureView]
-    """Failed tasks of the run by cause, the most frequent first."""
+    """
+    Failed tasks of the run by cause, the most frequent first. Of a gang, only the task that
+    failed first.
+    """
+    avoided: NotRequired[list[AvoidedNode]]
+    """Nodes that the run avoids, or avoided until it ended; only the first 100."""
     lanes: list[LaneView]
     """Lanes of the run, sorted by fence: all running lanes, and those that ended most recently."""
     strip: str
@@ -258,7 +273,12 @@ class JobView(TypedDict):
     runs: list[RunSummary]
     """The retained runs, newest first."""
     failures: list[FailureView]
-    """Failed tasks of the run by cause, the most frequent first."""
+    """
+    Failed tasks of the run by cause, the most frequent first. Of a gang, only the task that
+    failed first.
+    """
+    avoided: NotRequired[list[AvoidedNode]]
+    """Nodes that the run avoids, or avoided until it ended; only the first 100."""
     lanes: list[LaneView]
     """Lanes of the run, sorted by fence: all running lanes, and those that ended most recently."""
     strip: str
