@@ -18,7 +18,7 @@
 //!   sleep longer than the grace every node has the reconnect window to reconnect.
 //! * Too many expiries at once are held back and reported, once.
 //! * Loaded nodes get the longest TTL that was handed out, plus grace, and a window to reconnect before they are
-//!   Suspect.
+//!   Suspect. One that reconnects, or whose session is announced with its last grant, has an ordinary lease again.
 //! * An enrolled node's first lease begins at its enrolment: one that never connects becomes Unreachable.
 //! * A node's changes are proposed once a second at most, five at once after a rest, and the others are counted.
 //! * A node's newest session is current; older ones change nothing, unless the newest is gone and an older one of the
@@ -54,6 +54,7 @@ pub use event::{CloseReason, Effect, Event, ExpiryHeld, SessionId};
 pub use limits::{BrakeLimits, LivenessLimits};
 #[cfg(feature = "planted-bugs")]
 pub use planted_bug::LivenessBug;
+pub use session::Granted;
 pub use view::{Counts, LivenessStats, NodeView};
 
 use crate::lease::LeaseHandle;

@@ -4,7 +4,7 @@ use super::brake::BrakeDecision;
 use super::event::{Effect, ExpiryHeld};
 use super::limits::BrakeLimits;
 use super::planted_bug::LivenessBug;
-use super::tracked_node::{NodeLease, NodePhase};
+use super::tracked_node::{NodeLease, NodePhase, TrackedNode};
 use super::{LivenessEngine, LoadedLeases};
 use crate::record::NodeId;
 use crate::time::MonoMs;
@@ -28,19 +28,21 @@ impl LivenessEngine {
         // the grace before the next one.
         if gap_ms > self.config.grace_ms() {
             let window_ms = self.limits.reconnect_window_ms;
-            self.live.promote(now, window_ms, 0);
-            self.lost.promote(now, window_ms, 0);
+            self.live.promote(now, |_| window_ms, 0);
+            self.lost.promote(now, |_| window_ms, 0);
         }
     }
 
-    /// At the first tick after records were loaded, extend all leases to the longest TTL that was handed out to any
+    /// At the first tick after records were loaded, extend their leases to the longest TTL that was handed out to any
     /// node. A record holds the TTL of its node's last opening. The longest TTL was handed out to all workers when the
     /// fleet had the size that caused it, so the longest of all records bounds what each worker may have received.
     pub(super) fn promote(&mut self, now: MonoMs) {
         let Some(ttl_ms_max) = self.loading.take() else { return };
         let spread_ms = self.limits.reconnect_spread_ms(self.leases(), self.beats.ttl_ms());
         let window_ms = self.failover_window_ms(ttl_ms_max);
-        self.live.promote(now, window_ms, spread_ms);
+        // A worker that has reconnected or was announced before this tick keeps its ordinary lease.
+        let is_loaded = |node| self.nodes.get(&node).is_some_and(TrackedNode::has_loaded_lease);
+        self.live.promote(now, |node| if is_loaded(node) { window_ms } else { 0 }, spread_ms);
         self.loaded = Some(LoadedLeases {
             leases: self.awaited.len() as u64,
             from: now.plus(window_ms),

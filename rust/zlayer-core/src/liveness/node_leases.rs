@@ -71,9 +71,15 @@ impl NodeLeases {
         self.table.shift_by(ms);
     }
 
-    /// Extend every lease to at least `window_ms` from `now`, plus a share of `spread_ms` each.
-    pub(super) fn promote(&mut self, now: MonoMs, window_ms: u64, spread_ms: u64) {
-        self.table.promote(now, |_| window_ms, spread_ms);
+    /// Extend every lease to at least its node's window from `now`, plus a share of `spread_ms` each.
+    pub(super) fn promote(
+        &mut self,
+        now: MonoMs,
+        window_ms: impl Fn(NodeId) -> u64,
+        spread_ms: u64,
+    ) {
+        let owners = &self.owners;
+        self.table.promote(now, |handle| window_ms(owners[handle.slot() as usize]), spread_ms);
     }
 
     /// Return the node that holds a lease.

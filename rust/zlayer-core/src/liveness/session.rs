@@ -13,6 +13,15 @@ use crate::lease::{LeaseError, LeaseHandle};
 use crate::record::{Liveness, NodeId};
 use crate::time::MonoMs;
 
+/// What a worker was told by an earlier leader, as far as the server that holds its session knows.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Granted {
+    /// The slot of its next beat.
+    pub next_beat: Option<MonoMs>,
+    /// Longest time for which it may still rely on a lease, milliseconds: at least the TTL + grace of its last answer.
+    pub lease_ms: Option<u64>,
+}
+
 impl LivenessEngine {
     /// Open `session` of `node`, whose first report was received at `now`: grant a lease, pace its beats, make it Ready.
     ///
@@ -80,12 +89,11 @@ impl LivenessEngine {
     }
 
     /// Register a session that was opened under an earlier leader and continues at another server. Its worker has had no
-    /// answer of this engine and relies on the earlier ones, so the lease goes on as it was loaded, from now on: an earlier leader may have
-    /// answered until a moment ago. The worker's next
-    /// report calls [`Self::open`] with the same session, and counts as any beat.
+    /// answer of this engine and relies on the earlier ones, so its lease lasts from now for the longer of what it was granted
+    /// and the present TTL + grace. If the grant is not known, the failover window holds. The worker's next report calls
+    /// [`Self::open`] with the same session, and counts as any beat.
     ///
-    /// `next_beat` is the slot that the worker holds from the earlier leader, if that is known: no other worker gets
-    /// it, and the worker keeps its phase.
+    /// If its slot is known, no other worker gets that, and the worker keeps its phase.
     ///
     /// # Errors
     ///
@@ -96,19 +104,28 @@ impl LivenessEngine {
         node: NodeId,
         session: SessionId,
         incarnation: u64,
-        next_beat: Option<MonoMs>,
+        Granted { next_beat, lease_ms }: Granted,
         out: &mut Vec<Effect>,
     ) -> Result<(), LivenessError> {
         self.observe(now);
-        let node_state = self.nodes.get(&node).ok_or(LivenessError::UnknownNode { node })?;
+        let node_state = self.nodes.get_mut(&node).ok_or(LivenessError::UnknownNode { node })?;
+        if let Some(lease_ms) = lease_ms {
+            node_state.owed_until = node_state.owed_until.max(now.plus(lease_ms));
+        }
         if !node_state.is_awaited() {
             return self.open(now, node, session, incarnation, out).map(drop);
         }
-        if let NodeLease::Live(handle) = node_state.lease {
-            let left_ms = self.live.deadline(handle).map_or(0, |deadline| deadline.since(now));
-            let window_ms = self.failover_window_ms(self.beats.ttl_ms()).max(left_ms);
-            // Stale only if the lease has ended just now; the report then opens a new one.
-            let _ = self.live.slots().renew(handle, now, window_ms);
+        if let NodeLease::Live(loaded) = node_state.lease {
+            if let Some(lease_ms) = lease_ms {
+                // A renewal can't shorten a lease.
+                let window_ms = lease_ms.max(self.beats.window_ms(self.beats.ttl_ms()));
+                node_state.lease = NodeLease::Live(self.live.grant(node, now, window_ms)?);
+                self.live.revoke(loaded);
+            } else {
+                let window_ms = self.failover_window_ms(self.beats.ttl_ms());
+                // Stale only if the lease has ended just now; the report then opens a new one.
+                let _ = self.live.slots().renew(loaded, now, window_ms);
+            }
         }
         let next_beat = next_beat.map(|slot| self.beats.adopt(now, slot));
         let Some(node_state) = self.nodes.get_mut(&node) else {
@@ -130,17 +147,20 @@ impl LivenessEngine {
 
     /// Move the deadlines of these sessions' leases by `by_ms`: their reports can't arrive for no fault of their workers.
     /// A lease that was replaced or has ended stays as it is.
-    pub fn extend<'a>(
+    pub fn extend(
         &self,
         now: MonoMs,
-        leases: impl IntoIterator<Item = &'a SessionLease>,
+        sessions: impl IntoIterator<Item = (NodeId, SessionId)>,
         by_ms: u64,
     ) {
-        for lease in leases {
-            if let Some(deadline) = self.live.deadline(lease.handle()) {
+        for (node, session) in sessions {
+            let node_state = self.nodes.get(&node).filter(|known| known.session == session);
+            if let Some(NodeLease::Live(handle)) = node_state.map(|known| known.lease)
+                && let Some(deadline) = self.live.deadline(handle)
+            {
                 let window_ms = deadline.since(now).saturating_add(by_ms);
                 // Stale if it has ended meanwhile.
-                let _ = self.live.slots().renew(lease.handle(), now, window_ms);
+                let _ = self.live.slots().renew(handle, now, window_ms);
             }
         }
     }
@@ -153,18 +173,18 @@ impl LivenessEngine {
     }
 
     /// Return the rest of the lease that an earlier session of the node was granted: should the answer to this one be
-    /// lost, the worker still relies on that. What was granted before a failover is not known; there a session counts
-    /// as a beat.
+    /// lost, the worker still relies on that. What was granted before a failover is known only from an announcement;
+    /// otherwise a session counts as a beat there.
     fn granted_ms(&self, now: MonoMs, node_state: &TrackedNode) -> u64 {
         let deadline = match node_state.lease {
             NodeLease::None => None,
-            NodeLease::Live(_) if node_state.is_awaited() || node_state.is_announced => None,
+            NodeLease::Live(_) if node_state.has_loaded_lease() => None,
             // No session was granted the first lease.
             NodeLease::Lost(_) if node_state.phase == NodePhase::Enrolled => None,
             NodeLease::Live(handle) => self.live.deadline(handle),
             NodeLease::Lost(handle) => self.lost.deadline(handle),
         };
-        deadline.map_or(0, |deadline| deadline.since(now))
+        deadline.unwrap_or_default().max(node_state.owed_until).since(now)
     }
 
     /// Grant the lease of a new session: a new one, so that the old session's handle is stale.
@@ -259,6 +279,7 @@ impl LivenessEngine {
         if let Some(node_state) = self.nodes.get_mut(&node) {
             node_state.damping.note();
             node_state.goodbye_waits = true;
+            node_state.owed_until = MonoMs::default();
         }
         self.drop_lease(node, None);
         self.set_phase(node, NodePhase::Left);

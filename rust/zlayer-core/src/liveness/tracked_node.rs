@@ -8,6 +8,7 @@ use super::damping::Damping;
 use super::event::SessionId;
 use crate::lease::LeaseHandle;
 use crate::record::{Liveness, Reason};
+use crate::time::MonoMs;
 
 /// Phase of a node as this server observes it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -69,6 +70,8 @@ pub(super) struct TrackedNode {
     pub(super) end: ConnectionEnd,
     /// The session was opened under an earlier leader, and its worker has had no answer of this engine.
     pub(super) is_announced: bool,
+    /// Until when its worker may rely on an earlier leader's answer, as far as that was announced.
+    pub(super) owed_until: MonoMs,
     pub(super) phase: NodePhase,
     pub(super) lease: NodeLease,
     pub(super) pending: PendingChange,
@@ -94,6 +97,7 @@ impl TrackedNode {
             session_ended: true,
             end: ConnectionEnd::default(),
             is_announced: false,
+            owed_until: MonoMs::default(),
             phase,
             lease: NodeLease::None,
             pending: PendingChange::None,
@@ -140,6 +144,11 @@ impl TrackedNode {
     /// Return whether the node was loaded with a lease and has not reconnected since.
     pub(super) fn is_awaited(&self) -> bool {
         matches!(self.phase, NodePhase::Awaited | NodePhase::Missed)
+    }
+
+    /// Return whether its lease is the one that it was loaded with: this engine knows nothing of what its worker was granted.
+    pub(super) fn has_loaded_lease(&self) -> bool {
+        self.is_awaited() || self.is_announced && self.owed_until == MonoMs::default()
     }
 
     pub(super) fn is_connected(&self) -> bool {

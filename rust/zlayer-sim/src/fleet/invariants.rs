@@ -2,6 +2,8 @@
 //!
 //! * `false_expiry`: no running worker is recorded Unreachable.
 //! * `late_expiry`: a machine that is off is recorded Unreachable in time, counted from then or from the last election.
+//!   If the leader has heard of its session, that is its ordinary lease, and not the failover window.
+//! * `early_expiry`: no lease ends at the leader before it has ended for the worker.
 //! * `undisturbed`: on a running worker, only an update ends a replica.
 //! * `session`: the engine refuses no session.
 //! * `convergence`: in the end every running worker is Ready, and these run all replicas, in the version declared last.
@@ -27,11 +29,18 @@ impl FleetWorld {
         if item.to != Liveness::Unreachable {
             return Ok(());
         }
-        let Some(off_at) = self.workers[index(node)].off_at else {
+        let worker = &self.workers[index(node)];
+        let Some(off_at) = worker.off_at else {
             return Err(("false_expiry", format!("node {node} runs, and is Unreachable")));
         };
         let took = self.now - off_at.max(elected);
-        if took > self.settings.detection_ms() {
+        if self.now < worker.lease_end {
+            return Err(("early_expiry", format!("node {node} is Unreachable after {took} ms")));
+        }
+        let is_known = worker.heard_at >= elected;
+        if took
+            > if is_known { self.settings.lease_ms() + 1_000 } else { self.settings.detection_ms() }
+        {
             return Err(("late_expiry", format!("node {node} is Unreachable after {took} ms")));
         }
         self.summary.detection_ms_max = self.summary.detection_ms_max.max(self.now - off_at);

@@ -74,6 +74,12 @@ impl FleetSettings {
         LivenessLimits::default().reconnect_spread_ms(workers, ttl_ms)
     }
 
+    /// Return the longest ordinary lease.
+    pub(super) fn lease_ms(&self) -> Ms {
+        let config = AdaptiveTtlConfig::default();
+        config.ttl_ms(self.workers.into()) + config.grace_ms()
+    }
+
     /// Return the longest time for which a leader may take a silent machine for alive: the window after a failover, its spread,
     /// and a second for the record.
     pub(super) fn detection_ms(&self) -> Ms {

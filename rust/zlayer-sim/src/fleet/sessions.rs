@@ -1,6 +1,6 @@
 //! The sessions of workers: dials, beats, and what the loss of a server or a machine does to them.
 
-use zlayer_core::liveness::{ConnectionEnd, Event};
+use zlayer_core::liveness::{ConnectionEnd, Event, Granted};
 use zlayer_core::record::NodeId;
 use zlayer_core::time::MonoMs;
 
@@ -95,6 +95,8 @@ impl FleetWorld {
             worker.lease = Some(lease);
             ack
         };
+        (worker.lease_ms, worker.heard_at) = (ack.ttl_ms + ack.grace_ms, self.now);
+        worker.lease_end = self.now + worker.lease_ms;
         worker.spread_ms = ack.reconnect_spread_ms;
         self.summary.beats += 1;
         self.wake_at(node, self.now + ack.next_beat_in_ms);
@@ -109,10 +111,18 @@ impl FleetWorld {
             for &node in &server.sessions {
                 let worker = &mut self.workers[index(node)];
                 (worker.session, worker.lease) = (leader.next_session(), None);
-                let (now, slot) = (MonoMs(self.now), Some(MonoMs(worker.wake_at)));
+                let (now, next_beat) = (MonoMs(self.now), Some(MonoMs(worker.wake_at)));
+                let granted = Granted { next_beat, lease_ms: Some(worker.lease_ms) };
+                worker.heard_at = self.now;
                 let effects = &mut leader.effects;
-                let announced =
-                    leader.engine.announce(now, node, worker.session, INCARNATION, slot, effects);
+                let announced = leader.engine.announce(
+                    now,
+                    node,
+                    worker.session,
+                    INCARNATION,
+                    granted,
+                    effects,
+                );
                 announced.map_err(|why| ("session", format!("node {node}: {why}")))?;
             }
         }

@@ -26,6 +26,11 @@ pub(super) struct Worker {
     pub(super) wake_at: Ms,
     /// Upper end of the wait before its first dial, as the last ack said.
     pub(super) spread_ms: Ms,
+    /// TTL + grace of the last ack, and when that lease ends.
+    pub(super) lease_ms: Ms,
+    pub(super) lease_end: Ms,
+    /// When the leader last heard of its session: by a report, or from its server after an election.
+    pub(super) heard_at: Ms,
     /// Dials that failed in a row.
     pub(super) failed_dials: u32,
     /// When it lost its server, until it has another.

@@ -115,8 +115,8 @@ impl LateExpiry {
         let ttl_ms = rules.config.ttl_ms(self.loaded);
         let window_ms = rules.config.failover_window_ms(self.longest_ttl_ms)
             + rules.limits.reconnect_spread_ms(self.loaded, ttl_ms);
-        // Not the first leases of nodes that have enrolled since, which are watched already.
-        let is_loaded = |lease: &Lease| lease.held && !(lease.awaited && lease.is_watched);
+        // Not the leases of nodes that have enrolled or reconnected since, which are watched already.
+        let is_loaded = |lease: &Lease| lease.held && !lease.is_watched;
         let loaded: Vec<_> =
             self.nodes.each().filter(|(_, lease)| is_loaded(lease)).map(|(node, _)| node).collect();
         for node in loaded {

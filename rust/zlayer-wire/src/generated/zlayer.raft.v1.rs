@@ -96,6 +96,10 @@ pub struct OpenSession {
     /// `goes_on`, and absent if unknown.
     #[prost(uint64, optional, tag = "6")]
     pub next_beat_in_ms: ::core::option::Option<u64>,
+    /// Longest time for which the worker may still rely on an earlier leader's lease, in milliseconds: at least the TTL plus
+    /// grace of its last answer. Set only with `goes_on`. If absent, the leader waits for the whole failover window.
+    #[prost(uint64, optional, tag = "7")]
+    pub lease_ms: ::core::option::Option<u64>,
 }
 /// As zlayer.cluster.v1.Resources. Set by the follower.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

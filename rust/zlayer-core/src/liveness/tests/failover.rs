@@ -1,6 +1,6 @@
 //! Start or failover of a server, with records and without connections.
 
-use super::super::BrakeLimits;
+use super::super::{BrakeLimits, Granted};
 use super::*;
 
 /// A server that has loaded `nodes` Ready nodes that were handed `ttl_ms`, and ticked once.
@@ -200,7 +200,7 @@ fn a_session_that_goes_on_by_another_server_keeps_the_loaded_lease_until_its_nex
     let mut server = loaded(1, 10_000);
     let mut out = Vec::new();
     let session = SessionId(5);
-    server.engine.announce(server.now, 1_000, session, 1, None, &mut out).unwrap();
+    server.engine.announce(server.now, 1_000, session, 1, Granted::default(), &mut out).unwrap();
     server.perform(out);
     assert_eq!(deadline(&server, 1_000), 300_000, "its worker was told nothing");
     server.pass(120_000);
@@ -218,7 +218,10 @@ fn an_announced_session_has_the_whole_time_from_its_announcement() {
     server.pass(5_000);
     let mut out = Vec::new();
     // The earlier leader may have answered its worker until a moment ago.
-    server.engine.announce(server.now, 1_000, SessionId(5), 1, None, &mut out).unwrap();
+    server
+        .engine
+        .announce(server.now, 1_000, SessionId(5), 1, Granted::default(), &mut out)
+        .unwrap();
     server.perform(out);
     assert_eq!(deadline(&server, 1_000), 300_000);
 }
@@ -227,7 +230,10 @@ fn an_announced_session_has_the_whole_time_from_its_announcement() {
 fn an_announced_session_whose_connection_breaks_is_suspect_at_once() {
     let mut server = loaded(1, 10_000);
     let mut out = Vec::new();
-    server.engine.announce(server.now, 1_000, SessionId(5), 1, None, &mut out).unwrap();
+    server
+        .engine
+        .announce(server.now, 1_000, SessionId(5), 1, Granted::default(), &mut out)
+        .unwrap();
     server.perform(out);
     server.handle(Event::Disconnected {
         node: 1_000,
@@ -247,7 +253,8 @@ fn sessions_that_go_on_keep_their_slots_and_the_others_get_what_is_left() {
     for node in (1_000..1_500).filter(|node| node % 2 == 0) {
         let mut out = Vec::new();
         let (session, slot) = (SessionId(node), Some(slot(node)));
-        server.engine.announce(start, node, session, 1, slot, &mut out).unwrap();
+        let granted = Granted { next_beat: slot, lease_ms: None };
+        server.engine.announce(start, node, session, 1, granted, &mut out).unwrap();
         server.perform(out);
         assert_eq!(server.engine.view(node).unwrap().next_beat, slot);
         assert_eq!(server.engine.view(node).unwrap().last_beat, None);
@@ -265,4 +272,57 @@ fn sessions_that_go_on_keep_their_slots_and_the_others_get_what_is_left() {
     // One that comes back over a new connection gives its slot back, and is spread like any.
     let (_, ack) = server.open(1_042);
     assert_ne!(ack.next_beat_in_ms, 10_000);
+}
+
+/// Announce a session whose worker was last granted a lease of this length.
+fn announce(server: &mut Server, node: NodeId, session: u64, lease_ms: u64) {
+    let (granted, mut out) = (Granted { next_beat: None, lease_ms: Some(lease_ms) }, Vec::new());
+    server.engine.announce(server.now, node, SessionId(session), 1, granted, &mut out).unwrap();
+    server.perform(out);
+}
+
+#[test]
+fn an_announced_session_gets_the_longer_of_its_last_lease_and_the_present_one() {
+    for (lease_ms, expected) in [(20_000, 20_000), (6_000, 20_000), (410_000, 410_000)] {
+        let mut server = loaded(2, 10_000);
+        server.pass(5_000);
+        announce(&mut server, 1_000, 5, lease_ms);
+        assert_eq!(deadline(&server, 1_000), expected);
+        assert!(deadline(&server, 1_001) >= 295_000, "nothing is known of this one");
+        server.pass(expected - 100);
+        assert_eq!(server.when(1_000, State::Unreachable), None);
+        server.pass(1_000);
+        assert!(server.when(1_000, State::Unreachable).is_some());
+    }
+}
+
+#[test]
+fn a_worker_that_is_back_before_the_first_tick_keeps_its_ordinary_lease() {
+    let mut server = Server::new();
+    (1_000..1_003).for_each(|node| server.load(node, State::Ready, 10_000));
+    server.open(1_000);
+    announce(&mut server, 1_001, 50, 20_000);
+    server.handle(Event::Tick);
+    assert_eq!([deadline(&server, 1_000), deadline(&server, 1_001)], [20_000; 2]);
+    assert!(deadline(&server, 1_002) >= 300_000);
+}
+
+#[test]
+fn an_announced_lease_is_not_shortened_by_a_report_or_by_another_announcement() {
+    let mut server = loaded(2, 10_000);
+    announce(&mut server, 1_000, 5, 90_000);
+    server.open_session(1_000, SessionId(5), 1).unwrap();
+    assert_eq!(deadline(&server, 1_000), 90_000, "the answer may be lost");
+    // Two servers hold a session of one worker, and the one that it has left is the first to say so.
+    announce(&mut server, 1_001, 6, 20_000);
+    announce(&mut server, 1_001, 7, 90_000);
+    assert_eq!(deadline(&server, 1_001), 90_000);
+}
+
+#[test]
+fn an_announced_lease_is_extended_while_its_server_stalls() {
+    let mut server = loaded(1, 10_000);
+    announce(&mut server, 1_000, 5, 20_000);
+    server.engine.extend(server.now, [(1_000, SessionId(5)), (1_000, SessionId(4))], 7_000);
+    assert_eq!(deadline(&server, 1_000), 27_000);
 }

@@ -25,12 +25,13 @@ fn a_lease_that_is_extended_ends_so_much_later_and_not_another_one() {
     let (mut server, leases) = Server::with_workers(2);
     let began = server.now.0;
     server.pass(15_000);
-    server.engine.extend(server.now, &leases[..1], 10_000);
+    let sessions: Vec<_> = leases.iter().map(|lease| (lease.node(), lease.session())).collect();
+    server.engine.extend(server.now, [sessions[0]], 10_000);
     server.pass(60_000);
     let at = |server: &Server, node| server.when(node, State::Unreachable).unwrap().0 - began;
     assert!((20_000..=21_000).contains(&at(&server, 1_001)), "{}", at(&server, 1_001));
     assert!((30_000..=31_000).contains(&at(&server, 1_000)), "{}", at(&server, 1_000));
-    server.engine.extend(server.now, &leases, 10_000);
+    server.engine.extend(server.now, sessions, 10_000);
     assert_eq!(server.engine.counts().leases, 0, "what has ended stays ended");
 }
 

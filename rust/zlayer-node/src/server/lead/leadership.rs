@@ -68,9 +68,9 @@ pub(crate) fn server_nodes(sessions: &Sessions) -> Vec<NodeId> {
 
 /// Take over a session on this server's own connections that another leader answered until now.
 pub(crate) fn adopt_session(sessions: &Sessions, info: SessionInfo) {
-    let SessionInfo { session, node, incarnation, flags, next_beat } = info;
+    let SessionInfo { session, node, incarnation, flags, granted } = info;
     let taken = if flags.acked && flags.awaited == 0 {
-        sessions.leases.announce_session(node, session, incarnation, next_beat)
+        sessions.leases.announce_session(node, session, incarnation, granted)
     } else {
         // The session's stream gets a lease of its own with its next report.
         sessions.leases.open_session(node, session, incarnation).map(|(_, ack)| {

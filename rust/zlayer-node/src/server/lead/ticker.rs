@@ -248,7 +248,7 @@ impl Ticker {
             && self.sessions.leases.engine.is_granting()
             && self.sessions.leases.engine.take_deferred()
         {
-            let sessions = self.sessions.local.all();
+            let sessions = self.sessions.local.all(self.sessions.common.clock.now());
             for info in sessions.into_iter().filter(|info| info.flags.awaited > 0) {
                 adopt_session(&self.sessions, info);
             }
@@ -307,7 +307,7 @@ impl Ticker {
         self.evaluate_clocks();
         self.correct_stamp();
         self.awaited_servers.begin(server_nodes(&self.sessions));
-        let sessions = self.sessions.local.all();
+        let sessions = self.sessions.local.all(self.sessions.common.clock.now());
         tracing::info!(term = id.term, sessions = sessions.len(), "this server is now the leader");
         for info in sessions {
             adopt_session(&self.sessions, info);

@@ -12,11 +12,10 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::watch;
 use zlayer_core::lease::LeaseError;
 use zlayer_core::liveness::{
-    Ack, BeatPath, Counts, Effect, Event, LivenessEngine, LivenessError, LivenessLimits,
+    Ack, BeatPath, Counts, Effect, Event, Granted, LivenessEngine, LivenessError, LivenessLimits,
     LivenessStats, NodeView, SessionId, SessionLease,
 };
 use zlayer_core::record::NodeId;
-use zlayer_core::time::MonoMs;
 use zlayer_core::ttl::AdaptiveTtlConfig;
 
 use super::open_error::EngineError;
@@ -224,7 +223,7 @@ impl SharedLiveness {
         })
     }
 
-    /// Take over a session that an earlier leader opened, and whose next beat is due then.
+    /// Take over a session that an earlier leader opened.
     ///
     /// # Errors
     /// Why the session must end.
@@ -233,19 +232,20 @@ impl SharedLiveness {
         node: NodeId,
         session: SessionId,
         incarnation: u64,
-        next_beat: Option<MonoMs>,
+        granted: Granted,
     ) -> Result<(), EngineError> {
         self.with_liveness(|liveness, _, out| {
-            liveness.announce(self.clock.now(), node, session, incarnation, next_beat, out)
+            liveness.announce(self.clock.now(), node, session, incarnation, granted, out)
         })
     }
 
-    /// Move the deadlines of these leases, those of another generation excepted.
-    pub(crate) fn extend<'a>(&self, leases: impl IntoIterator<Item = &'a EngineLease>, by_ms: u64) {
-        let liveness = self.liveness();
-        let generation = self.current.load().generation;
-        let leases = leases.into_iter().filter(|lease| lease.generation == generation);
-        liveness.extend(self.clock.now(), leases.map(|lease| &lease.lease), by_ms);
+    /// Move the deadlines of these sessions' leases.
+    pub(crate) fn extend(
+        &self,
+        sessions: impl IntoIterator<Item = (NodeId, SessionId)>,
+        by_ms: u64,
+    ) {
+        self.liveness().extend(self.clock.now(), sessions, by_ms);
     }
 
     fn with_liveness<T>(

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use zlayer_core::liveness::{Ack, ConnectionEnd, Event, LivenessError, SessionId};
+use zlayer_core::liveness::{Ack, ConnectionEnd, Event, Granted, LivenessError, SessionId};
 use zlayer_core::record::NodeId;
 use zlayer_core::time::MonoMs;
 use zlayer_raft::StateView;
@@ -80,7 +80,7 @@ impl Leases {
         self.with_member(node_id, || self.engine.open(node_id, session, incarnation))
     }
 
-    /// Take over a session that an earlier leader opened, and whose next beat is due then.
+    /// Take over a session that an earlier leader opened.
     ///
     /// # Errors
     /// Why the session must end.
@@ -89,9 +89,9 @@ impl Leases {
         node_id: NodeId,
         session: SessionId,
         incarnation: u64,
-        next_beat: Option<MonoMs>,
+        granted: Granted,
     ) -> Result<(), SessionOpenError> {
-        let announce = || self.engine.announce(node_id, session, incarnation, next_beat);
+        let announce = || self.engine.announce(node_id, session, incarnation, granted);
         self.with_member(node_id, announce)
     }
 

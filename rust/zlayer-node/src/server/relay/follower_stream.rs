@@ -8,7 +8,7 @@ use futures_util::stream;
 use tokio::sync::mpsc::unbounded_channel;
 use tokio::time::{MissedTickBehavior, interval, sleep};
 use tonic::{Status, Streaming};
-use zlayer_core::liveness::{Ack, ConnectionEnd, Event, SessionId};
+use zlayer_core::liveness::{Ack, ConnectionEnd, Event, Granted, SessionId};
 use zlayer_core::record::NodeId;
 use zlayer_core::time::MonoMs;
 use zlayer_wire::raft::{OpenSession, RelaySessionsRequest, RelaySessionsResponse, SessionAck};
@@ -149,8 +149,8 @@ impl FollowerStream {
             return;
         }
         stall.extended = now;
-        let leases = self.served.values().filter_map(|served| served.lease.as_ref());
-        self.sessions.leases.engine.extend(leases, by_ms);
+        let served = self.served.values().map(|served| (served.node, served.session));
+        self.sessions.leases.engine.extend(served, by_ms);
     }
 
     /// Handle a batch of updates.
@@ -208,7 +208,8 @@ impl FollowerStream {
         if goes_on {
             let now = self.sessions.common.clock.now();
             let next_beat = opened.next_beat_in_ms.map(|ms| now.plus(ms));
-            match self.sessions.leases.announce_session(node, session, incarnation, next_beat) {
+            let granted = Granted { next_beat, lease_ms: opened.lease_ms };
+            match self.sessions.leases.announce_session(node, session, incarnation, granted) {
                 Ok(()) => {}
                 Err(SessionOpenError::NotLeading) => return Err(()),
                 Err(SessionOpenError::Refused(why)) => {

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::task::Wake;
 
 use tokio::sync::Semaphore;
-use zlayer_core::liveness::{ConnectionEnd, SessionId};
+use zlayer_core::liveness::{Ack, ConnectionEnd, Granted, SessionId};
 use zlayer_core::record::NodeId;
 use zlayer_core::state::State;
 use zlayer_core::time::{MonoMs, UnixMs};
@@ -53,6 +53,10 @@ pub(crate) struct Connection {
     session: AtomicU64,
     /// When its worker's next beat is due, by this server's clock; 0 before the first answer.
     next_beat: AtomicU64,
+    /// TTL + grace of the last answer to its worker, milliseconds.
+    window_ms: AtomicU64,
+    /// When the longest lease that its worker was granted ends, by this server's clock.
+    lease_end: AtomicU64,
     /// Id of the server that the worker is to be asked to move to; 0 for none.
     move_to: AtomicU64,
     /// Whether the node's leaving is durable.
@@ -128,6 +132,8 @@ impl Connection {
             refused: AtomicU8::new(0),
             session: AtomicU64::new(0),
             next_beat: AtomicU64::new(0),
+            window_ms: AtomicU64::new(0),
+            lease_end: AtomicU64::new(0),
             move_to: AtomicU64::new(0),
             left: AtomicBool::new(false),
             assignments_changed: AtomicBool::new(false),
@@ -211,14 +217,21 @@ impl Connection {
         Some(SessionId(self.session.load(Ordering::Acquire))).filter(|session| session.0 != 0)
     }
 
-    /// Note when the worker's next beat is due, by the answer that it gets now.
-    pub(crate) fn note_next_beat(&self, at: MonoMs) {
-        self.next_beat.store(at.0, Ordering::Relaxed);
+    /// Note the answer that the worker gets now.
+    pub(crate) fn note_ack(&self, now: MonoMs, ack: &Ack) {
+        let window_ms = ack.ttl_ms.saturating_add(ack.grace_ms);
+        self.next_beat.store(now.plus(ack.next_beat_in_ms).0, Ordering::Relaxed);
+        self.window_ms.store(window_ms, Ordering::Relaxed);
+        self.lease_end.fetch_max(now.plus(window_ms).0, Ordering::Relaxed);
     }
 
-    /// When the worker's next beat is due; `None` before the first answer.
-    pub(crate) fn next_beat(&self) -> Option<MonoMs> {
-        Some(MonoMs(self.next_beat.load(Ordering::Relaxed))).filter(|at| at.0 != 0)
+    /// What the worker was granted, for a new leader; nothing before the first answer.
+    pub(crate) fn granted(&self, now: MonoMs) -> Granted {
+        let next_beat = Some(MonoMs(self.next_beat.load(Ordering::Relaxed))).filter(|at| at.0 != 0);
+        // Should the last answer be lost, the worker relies on an earlier one, which may have had a longer TTL.
+        let left_ms = MonoMs(self.lease_end.load(Ordering::Relaxed)).since(now);
+        let window_ms = self.window_ms.load(Ordering::Relaxed);
+        Granted { next_beat, lease_ms: (window_ms > 0).then(|| window_ms.max(left_ms)) }
     }
 
     /// Have the worker asked, with the next answer, to move to this server.

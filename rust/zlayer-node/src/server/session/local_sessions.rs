@@ -7,7 +7,7 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::Notify;
-use zlayer_core::liveness::{Ack, ConnectionEnd, SessionId};
+use zlayer_core::liveness::{Ack, ConnectionEnd, Granted, SessionId};
 use zlayer_core::record::NodeId;
 use zlayer_core::time::MonoMs;
 use zlayer_wire::raft::{GoneSession, OpenSession, RelaySessionsRequest, SessionResources};
@@ -49,8 +49,8 @@ pub(crate) struct SessionInfo {
     pub(crate) node: NodeId,
     pub(crate) incarnation: u64,
     pub(crate) flags: SessionFlags,
-    /// When its next beat is due, by the answer that it had last.
-    pub(crate) next_beat: Option<MonoMs>,
+    /// What earlier answers granted it.
+    pub(crate) granted: Granted,
 }
 
 /// The table of sessions.
@@ -96,6 +96,7 @@ fn opened(session: SessionId, entry: &LocalSession) -> OpenSession {
         goes_on: entry.flags.acked,
         address: entry.connection.address.to_string(),
         next_beat_in_ms: None,
+        lease_ms: None,
     }
 }
 
@@ -217,14 +218,14 @@ impl LocalSessions {
     }
 
     /// All sessions, for this server's own engine.
-    pub(crate) fn all(&self) -> Vec<SessionInfo> {
+    pub(crate) fn all(&self, now: MonoMs) -> Vec<SessionInfo> {
         let inner = self.inner();
         let infos = inner.sessions.iter().map(|(session, entry)| SessionInfo {
             session: *session,
             node: entry.connection.node_id,
             incarnation: entry.incarnation,
             flags: entry.flags,
-            next_beat: entry.connection.next_beat(),
+            granted: entry.connection.granted(now),
         });
         let mut all: Vec<_> = infos.collect();
         // Ids grow in the order of opening, and of two sessions of one node the newer one must come last.
@@ -249,9 +250,11 @@ impl LocalSessions {
                     continue;
                 }
                 entry.announced = true;
-                let next_beat = entry.connection.next_beat().filter(|_| entry.flags.acked);
+                let granted = entry.flags.acked.then(|| entry.connection.granted(now));
+                let Granted { next_beat, lease_ms } = granted.unwrap_or_default();
                 updates.opened.push(OpenSession {
                     next_beat_in_ms: next_beat.map(|at| at.since(now)),
+                    lease_ms,
                     ..opened(*session, entry)
                 });
                 // Of a session that no leader has answered, the opening stands for one report.
@@ -367,10 +370,25 @@ mod tests {
         assert_eq!(told(), None, "nobody has answered it");
         sessions.note_acked(SESSION);
         assert_eq!(told(), None, "the answer is on its way");
-        connection.note_next_beat(NOW.plus(700));
-        assert_eq!((told(), sessions.all()[0].next_beat), (Some(700), Some(NOW.plus(700))));
-        connection.note_next_beat(MonoMs(900));
+        connection.note_ack(NOW, &Ack { next_beat_in_ms: 700, ..ACK });
+        let next_beat = sessions.all(NOW)[0].granted.next_beat;
+        assert_eq!((told(), next_beat), (Some(700), Some(NOW.plus(700))));
+        connection.note_ack(MonoMs(900), &ACK);
         assert_eq!(told(), Some(0), "it is overdue");
+    }
+
+    #[test]
+    fn a_new_leader_is_told_the_longest_lease_that_a_worker_may_rely_on() {
+        let sessions = one_session();
+        let connection = sessions.connection(SESSION).unwrap();
+        let told = |now| sessions.begin_relay(now)[0].opened[0].lease_ms;
+        sessions.note_acked(SESSION);
+        assert_eq!(told(NOW), None);
+        connection.note_ack(NOW, &Ack { ttl_ms: 600, ..ACK });
+        assert_eq!(told(NOW.plus(100)), Some(601));
+        connection.note_ack(NOW.plus(100), &ACK);
+        assert_eq!(told(NOW.plus(100)), Some(501), "the shorter answer may be lost");
+        assert_eq!(told(NOW.plus(900)), Some(8));
     }
 
     #[test]
@@ -421,6 +439,6 @@ mod tests {
         sessions.close(SESSION, ConnectionEnd::TimedOut, true);
         let gone = GoneSession { session: 3, returns: true, end: ConnectionEnd::TimedOut.number() };
         assert_eq!(sessions.take_updates().unwrap().gone, [gone]);
-        assert!(sessions.begin_relay(NOW).is_empty() && sessions.all().is_empty());
+        assert!(sessions.begin_relay(NOW).is_empty() && sessions.all(NOW).is_empty());
     }
 }

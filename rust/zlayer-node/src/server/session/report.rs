@@ -310,8 +310,7 @@ impl<I> ReportStream<I> {
         // A worker that has just come is not sent away.
         let move_to = if self.last.replace(ack).is_some() { self.move_to() } else { String::new() };
         // For the next leader, whoever answers now.
-        let next_beat = self.sessions.common.clock.now().plus(ack.next_beat_in_ms);
-        self.caller.connection.note_next_beat(next_beat);
+        self.caller.connection.note_ack(self.sessions.common.clock.now(), &ack);
         ReportStatusResponse {
             seq,
             ttl_ms: ack.ttl_ms,

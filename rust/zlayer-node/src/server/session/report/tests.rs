@@ -52,7 +52,7 @@ async fn a_goodbye_reaches_a_leader_that_began_while_it_was_read() {
     assert!(stream.next().now_or_never().is_none(), "there is no leader");
 
     // The sessions were listed just before the goodbye was noted.
-    let mut info = shared.sessions.local.all().remove(0);
+    let mut info = shared.sessions.local.all(shared.sessions.common.clock.now()).remove(0);
     info.flags.leaving = false;
     let (liveness, epoch) = (Liveness::Ready, 1);
     let loaded = Event::Loaded { node: NODE, liveness, epoch, incarnation: 7, ttl_ms: 1_000 };
