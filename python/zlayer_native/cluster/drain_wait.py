@@ -19,7 +19,7 @@ async def wait_drained(core: Server, node_id: int, timeout: float | None) -> Non
         DrainTimeout: some were left after `timeout` seconds.
         NodeNotFound: the node was removed.
     """
-    left, awaited = 0, "no server has answered"
+    left, name, awaited = 0, "", "no server has answered"
     try:
         async with asyncio.timeout(timeout):
             while True:
@@ -28,20 +28,23 @@ async def wait_drained(core: Server, node_id: int, timeout: float | None) -> Non
                 except PASSING as error:
                     awaited = str(error)
                 else:
-                    left = _replicas(core, node_id)
+                    name, left = _replicas(core, node_id)
                     if not left:
                         return
                     awaited = f"{left} replicas are left; see `services.list()` and `jobs.list()`"
                 await asyncio.sleep(_PERIOD_SECS)
     except TimeoutError:
         raise DrainTimeout(
-            f"node {node_id} was not drained within {timeout:g} s; the drain continues: {awaited}",
+            f"node {name or node_id} was not drained within {timeout:g} s; the drain continues:"
+            f" {awaited}",
             replicas=left,
         ) from None
 
 
-def _replicas(core: Server, node_id: int) -> int:
+def _replicas(core: Server, node_id: int) -> tuple[str, int]:
+    """Return a node's name and its number of replicas."""
     content = core.node(node_id)
     if content is None:
         raise NodeNotFound(f"node {node_id} was removed", code="node_not_found")
-    return int(json.loads(content)["replicas"])
+    node = json.loads(content)
+    return node["name"], node["replicas"]

@@ -20,14 +20,16 @@ class PlacementReason:
     Attributes:
         reason: one of a fixed set of codes, such as `memory`.
         text: the reason with figures, for the node `node_id`.
-        node_id: one of the nodes.
+        node_id: the one of the nodes that comes closest.
         nodes: number of nodes.
+        node_name: name of the node `node_id`.
     """
 
     reason: str
     text: str
     node_id: int
     nodes: int
+    node_name: str = ""
 
 
 @public
@@ -180,4 +182,5 @@ def _summary_of(view: Mapping[str, Any]) -> dict[str, Any]:
 
 def reasons_of(counts: list[Any]) -> tuple[PlacementReason, ...]:
     """Make reasons from the core's counts of them."""
-    return tuple(PlacementReason(**of_view(PlacementReason, one)) for one in counts)
+    named = ({"node_name": "", **one} for one in counts)  # An older leader gives no name.
+    return tuple(PlacementReason(**of_view(PlacementReason, one)) for one in named)

@@ -108,7 +108,7 @@ def exit_text(end: Mapping[str, Any]) -> str:
             return "stopped: the worker's lease has ended"
         case "stopped":
             return "stopped"
-        case "spawn":
+        case "spawn":  # The leader recognises a missing program by these first words.
             return f"could not start: {end['detail']}"
         case "machine":
             return f"{NODE_FAULT}{end['detail']}"

@@ -73,11 +73,15 @@ def awaited(service: Mapping[str, Any]) -> str:
         told = f"{told}; {cause(troubled[0])}"
     elif preparing := preparations(service):
         told = f"{told}; {preparing[0]}"
-    # Of all nodes' reasons, the one that most have.
-    if service["reasons"]:
-        reason = service["reasons"][0]
-        return f"{told}; {reason['text']} (node {reason['node_id']})"
+    # The message of an older server lacks the reason.
+    if service["reasons"] and "node_name" not in service["reasons"][0]:
+        return f"{told}; {reason_text(service['reasons'][0])}"
     return str(told)
+
+
+def reason_text(reason: Mapping[str, Any]) -> str:
+    """Give a placement reason with its node, such as `cpu: wants 4, has 2 (node w1)`."""
+    return f"{reason['text']} (node {reason.get('node_name') or reason['node_id']})"
 
 
 def in_trouble(service: Mapping[str, Any]) -> list[Mapping[str, Any]]:

@@ -18,6 +18,7 @@ pub mod lease;
 mod level_range;
 pub mod liveness;
 pub mod node_address;
+pub mod node_names;
 pub mod pacing;
 pub mod peer_view;
 pub mod placement;

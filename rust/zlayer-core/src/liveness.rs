@@ -175,6 +175,7 @@ impl LivenessEngine {
                 self.disconnect(now, node, session, end, out);
             }
             Event::Leaving { node, session } => self.leave(now, node, session, out),
+            Event::ClosedLately { node, lease_ms } => self.note_grant(now, node, lease_ms),
             Event::Unheard { node } => {
                 self.miss(now, node, out);
             }

@@ -14,6 +14,7 @@ usage: zlayer-sim [--seed N | --seeds A..B] [--workers N] [--hours N | --minutes
        zlayer-sim --jobs [--seed N | --seeds A..B] [--facts N]
        zlayer-sim --static [--seed N | --seeds A..B]
        zlayer-sim --tight [--seed N | --seeds A..B]
+       zlayer-sim --uneven [--seed N | --seeds A..B]
        zlayer-sim --fleet [--seed N | --seeds A..B] [--workers N] [--servers N]
 
 Runs one simulated world for each seed and prints a line for it. Exit code 0: every invariant held; 1: one was
@@ -31,6 +32,7 @@ broken, and the report says which, when, and how to reproduce it; 2: the argumen
   --jobs           the same with arrays, gangs and schedules beside the services
   --static         services on three to five nodes of mode static, which have no vote
   --tight          updates, restarts and drains of one service on a fleet with no room to spare
+  --uneven         crash loops, and the reasons of work that waits, on machines that differ
   --fleet          up to 100000 workers with services on several servers, through failovers
   --servers N      of --fleet: 3 to 7 (default 7)";
 
@@ -67,6 +69,8 @@ pub(crate) enum Kind {
     Static,
     /// Updates and drains on a fleet with no room to spare.
     Tight,
+    /// Crash loops and reasons on machines that differ.
+    Uneven,
     /// Many workers with services on several servers.
     Fleet,
 }
@@ -107,6 +111,7 @@ impl Args {
                 "--jobs" => Some(Kind::Jobs),
                 "--static" => Some(Kind::Static),
                 "--tight" => Some(Kind::Tight),
+                "--uneven" => Some(Kind::Uneven),
                 "--fleet" => Some(Kind::Fleet),
                 _ => None,
             };

@@ -87,7 +87,7 @@ pub use report::{Failure, Summary, Violation};
 pub use scenario::{Fault, SCENARIOS, Scenario};
 pub use services::{
     JobBug, JobSummary, ServiceBug, ServiceFailure, ServiceSummary, ServiceWorld, StaticBug,
-    StaticSummary, StaticWorld, TightSummary, TightWorld, VerdictBug,
+    StaticSummary, StaticWorld, TightSummary, TightWorld, UnevenSummary, UnevenWorld, VerdictBug,
 };
 pub use settings::Settings;
 pub use time::Ms;

@@ -8,7 +8,7 @@ use std::io::Write;
 use std::process::ExitCode;
 
 use args::{Args, Kind, USAGE};
-use zlayer_sim::{FleetWorld, ServiceWorld, StaticWorld, TightWorld, World};
+use zlayer_sim::{FleetWorld, ServiceWorld, StaticWorld, TightWorld, UnevenWorld, World};
 
 fn main() -> ExitCode {
     let args = match Args::read(std::env::args().skip(1)) {
@@ -30,6 +30,7 @@ fn main() -> ExitCode {
             Kind::Jobs => run_jobs(&args, seed),
             Kind::Static => run_static(seed),
             Kind::Tight => run_tight(seed),
+            Kind::Uneven => run_uneven(seed),
             Kind::Fleet => run_fleet(&args, seed),
         };
         failed |= result.is_err();
@@ -69,6 +70,12 @@ fn run_static(seed: u64) -> Result<String, String> {
 fn run_tight(seed: u64) -> Result<String, String> {
     let summary = TightWorld::new(seed).run().map_err(|failure| failure.to_string())?;
     Ok(format!("seed {seed}, tight: {summary}"))
+}
+
+/// Run a world of machines that differ; return a line about it, or the report of a failure.
+fn run_uneven(seed: u64) -> Result<String, String> {
+    let summary = UnevenWorld::new(seed).run().map_err(|failure| failure.to_string())?;
+    Ok(format!("seed {seed}, uneven: {summary}"))
 }
 
 /// Run a large fleet on several servers; return a line about it, or the report of a failure.

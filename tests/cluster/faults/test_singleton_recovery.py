@@ -95,7 +95,7 @@ def test_a_singleton_that_moved_after_the_backup_ends_before_it_starts_again(
         saved.rename(data / "control")
         running.cli("raft", "recover", "--from-copy", "--data-dir", str(data))
     site.start_server()
-    site.wait_message("node 1001 to stop what ran before the restore")
+    site.wait_message("node b to stop what ran before the restore")
     assert site.runs() == ["1000", "1001"]
     site.b.signal(signal.SIGCONT)
     assert site.wait_runs(3) == ["1000", "1001", "1000"]
@@ -125,7 +125,7 @@ def test_a_new_cluster_starts_a_singleton_once_the_old_nodes_are_removed(site: S
     assert "give each its own data_dir" in second.text()
     site.a.kill()
     running.start_worker("a", token)
-    site.wait_message("node 1001 and 1 more to stop what ran before the restore")
+    site.wait_message("node b and 1 more to stop what ran before the restore")
     eventually(lambda: "Ready" in running.states().values(), within=PATIENCE, what="a's return")
     assert site.runs() == ["1000"]
     running.cli("node", "remove", "--state", "Unreachable", "--yes")

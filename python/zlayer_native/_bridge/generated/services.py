@@ -62,14 +62,15 @@ PlainVerb: TypeAlias = Literal["restart", "stop", "start", "pause", "resume", "r
 class ReasonCount(TypedDict):
     """
     Why a replica is not placed on a group of nodes. The counts in a list add up to the number
-    of nodes.
+    of nodes, and the group with the node that comes closest is first.
     """
 
     reason: str
     nodes: int
     text: str
-    """The reason with concrete figures for one of these nodes, `node_id`."""
+    """The reason with concrete figures for the closest of these nodes, `node_id`."""
     node_id: int
+    node_name: NotRequired[str]
 
 
 Intent: TypeAlias = Literal["run", "stop", "remove"]

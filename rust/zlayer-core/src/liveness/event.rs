@@ -67,6 +67,13 @@ pub enum Event {
         /// Id of the node.
         node: NodeId,
     },
+    /// A worker closed its connection around the election, before its server could announce the session.
+    ClosedLately {
+        /// The node.
+        node: NodeId,
+        /// As [`super::Granted::lease_ms`].
+        lease_ms: u64,
+    },
     /// The node's record is gone for good.
     Removed {
         /// The node's id.

@@ -108,24 +108,17 @@ impl LivenessEngine {
         out: &mut Vec<Effect>,
     ) -> Result<(), LivenessError> {
         self.observe(now);
-        let node_state = self.nodes.get_mut(&node).ok_or(LivenessError::UnknownNode { node })?;
         if let Some(lease_ms) = lease_ms {
-            node_state.owed_until = node_state.owed_until.max(now.plus(lease_ms));
+            self.note_grant(now, node, lease_ms);
         }
+        let node_state = self.nodes.get(&node).ok_or(LivenessError::UnknownNode { node })?;
         if !node_state.is_awaited() {
             return self.open(now, node, session, incarnation, out).map(drop);
         }
-        if let NodeLease::Live(loaded) = node_state.lease {
-            if let Some(lease_ms) = lease_ms {
-                // A renewal can't shorten a lease.
-                let window_ms = lease_ms.max(self.beats.window_ms(self.beats.ttl_ms()));
-                node_state.lease = NodeLease::Live(self.live.grant(node, now, window_ms)?);
-                self.live.revoke(loaded);
-            } else {
-                let window_ms = self.failover_window_ms(self.beats.ttl_ms());
-                // Stale only if the lease has ended just now; the report then opens a new one.
-                let _ = self.live.slots().renew(loaded, now, window_ms);
-            }
+        if let (NodeLease::Live(loaded), None) = (node_state.lease, lease_ms) {
+            let window_ms = self.failover_window_ms(self.beats.ttl_ms());
+            // Stale only if the lease has ended just now; the report then opens a new one.
+            let _ = self.live.slots().renew(loaded, now, window_ms);
         }
         let next_beat = next_beat.map(|slot| self.beats.adopt(now, slot));
         let Some(node_state) = self.nodes.get_mut(&node) else {
@@ -143,6 +136,23 @@ impl LivenessEngine {
         self.set_phase(node, NodePhase::Connected);
         self.propose_if_changed(now, node, out);
         Ok(())
+    }
+
+    /// Note for how long a worker may rely on an earlier leader's answer. If it is still awaited, it gets the longer of that
+    /// and the present TTL + grace in place of the failover window.
+    pub(super) fn note_grant(&mut self, now: MonoMs, node: NodeId, lease_ms: u64) {
+        let Some(node_state) = self.nodes.get_mut(&node) else { return };
+        node_state.owed_until = node_state.owed_until.max(now.plus(lease_ms));
+        let window_ms = self.beats.window_ms(self.beats.ttl_ms());
+        let window_ms = window_ms.max(node_state.owed_until.since(now));
+        // A renewal can't shorten a lease. The table has room for one that replaces another.
+        if node_state.is_awaited()
+            && let NodeLease::Live(loaded) = node_state.lease
+            && let Ok(handle) = self.live.grant(node, now, window_ms)
+        {
+            node_state.lease = NodeLease::Live(handle);
+            self.live.revoke(loaded);
+        }
     }
 
     /// Move the deadlines of these sessions' leases by `by_ms`: their reports can't arrive for no fault of their workers.

@@ -148,7 +148,7 @@ impl TrackedNode {
 
     /// Return whether its lease is the one that it was loaded with: this engine knows nothing of what its worker was granted.
     pub(super) fn has_loaded_lease(&self) -> bool {
-        self.is_awaited() || self.is_announced && self.owed_until == MonoMs::default()
+        (self.is_awaited() || self.is_announced) && self.owed_until == MonoMs::default()
     }
 
     pub(super) fn is_connected(&self) -> bool {

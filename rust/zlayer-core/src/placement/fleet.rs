@@ -159,6 +159,28 @@ impl Fleet {
         self.services.get(&service).and_then(|nodes| nodes.get(index)).copied().unwrap_or(0)
     }
 
+    /// Return the service of each replica on a node.
+    pub fn services_on(&self, node: NodeId) -> &[ServiceId] {
+        self.index(node).map_or(&[], |index| &self.slots[index as usize].services)
+    }
+
+    /// Return the fleet as it would be if nothing ran, and all nodes that can run replicas were available.
+    #[must_use]
+    pub fn emptied(&self) -> Self {
+        let mut fleet = self.clone();
+        fleet.services.clear();
+        for index in self.indexes() {
+            let slot = &mut fleet.slots[index as usize];
+            slot.services.clear();
+            slot.room.clear();
+            if slot.availability != Availability::RunsNothing {
+                slot.availability = Availability::Available;
+            }
+            fleet.refresh(index);
+        }
+        fleet
+    }
+
     /// Whether anything new is placed on a node.
     pub fn is_available(&self, id: NodeId) -> bool {
         self.availability(id) == Some(Availability::Available)

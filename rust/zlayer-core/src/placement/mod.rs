@@ -5,7 +5,7 @@
 //!
 //! 1. nodes on which the service has not failed lately,
 //! 2. `spread`: the zone with the fewest replicas of the service, then the node with the fewest,
-//! 3. `spread`: the node of the replica that is replaced,
+//! 3. the node of the replica that is replaced,
 //! 4. `spread`: the least loaded node; `pack`: the most loaded one,
 //! 5. the lowest id.
 //!
@@ -27,6 +27,7 @@ mod explain;
 mod filter;
 mod fleet;
 mod load_tree;
+mod miss;
 mod node;
 mod reason;
 mod room;
@@ -37,6 +38,7 @@ pub use allocation::{Allocation, DeviceGrant};
 pub use avoid::{Avoid, FAILURE_WINDOW_MS, FAILURES_BEFORE_EXCLUSION, Failures};
 pub use demand::{Affinity, Demand, DemandError, DeviceDemand, PortDemand, WHOLE_DEVICE};
 pub use fleet::{Fleet, ServiceId};
+pub use miss::Miss;
 pub use node::{Availability, Node};
 pub use succession::{Departure, Outgoing, Succession};
 

@@ -194,8 +194,10 @@ impl PlacementReason {
     }
 }
 
+/// The alternate form, `{:#}`, is for a node that is too small: it says `has` in place of `free`.
 impl fmt::Display for PlacementReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let has = if f.alternate() { "has" } else { "free" };
         match self {
             Self::NotReady { state } => write!(f, "not ready: {state:?}"),
             Self::Draining => f.write_str("draining"),
@@ -223,16 +225,16 @@ impl fmt::Display for PlacementReason {
                 write!(f, "recently failed: {failures} times, tried again in {seconds} s")
             }
             Self::Cpu { wants, free } => {
-                write!(f, "cpu: wants {}, free {}", Thousandths(*wants), Thousandths(*free))
+                write!(f, "cpu: wants {}, {has} {}", Thousandths(*wants), Thousandths(*free))
             }
             Self::Memory { wants, free } => {
-                write!(f, "memory: wants {}, free {}", Bytes(*wants), Bytes(*free))
+                write!(f, "memory: wants {}, {has} {}", Bytes(*wants), Bytes(*free))
             }
             Self::Device { kind, wants, free } => {
-                write!(f, "{kind}: wants {}, free {}", Thousandths(*wants), Thousandths(*free))
+                write!(f, "{kind}: wants {}, {has} {}", Thousandths(*wants), Thousandths(*free))
             }
             Self::Port { port } => write!(f, "port {port} is in use"),
-            Self::PortRange { wants, free } => write!(f, "ports: wants {wants}, free {free}"),
+            Self::PortRange { wants, free } => write!(f, "ports: wants {wants}, {has} {free}"),
             Self::MaxPerNode { max } => write!(f, "max per node: has {max}"),
             Self::MaxPerZone { zone, max } => write!(f, "max per zone: '{zone}' has {max}"),
             Self::NotChosen => f.write_str("has room"),

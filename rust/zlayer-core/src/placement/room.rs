@@ -96,12 +96,67 @@ impl Room {
             .or_else(|| self.lacks_port(demand))
     }
 
-    fn lacks_device(&self, wanted: &DeviceDemand) -> Option<PlacementReason> {
+    /// What a replica would lack here even if nothing were granted; `free` is then the node's capacity.
+    pub(super) fn lacks_for_good(&self, demand: &Demand) -> Option<PlacementReason> {
+        let device = demand.devices.iter().find_map(|wanted| {
+            let (wants, free) = (wanted.thousandths, self.device_capacity(&wanted.kind));
+            (free < wants).then(|| PlacementReason::Device {
+                kind: wanted.kind.clone(),
+                wants,
+                free,
+            })
+        });
+        let (cpu, memory, ports) =
+            (demand.cpu_millicores, demand.memory_bytes, demand.range_ports());
+        let range = self.range.len();
+        device
+            .or((self.cpu < cpu).then_some(PlacementReason::Cpu { wants: cpu, free: self.cpu }))
+            .or((self.memory < memory)
+                .then_some(PlacementReason::Memory { wants: memory, free: self.memory }))
+            .or((range < ports).then_some(PlacementReason::PortRange { wants: ports, free: range }))
+    }
+
+    /// Return the thousandths of a demand that are missing, summed over cpu, memory and devices: now, and if nothing were
+    /// granted.
+    pub(super) fn shortfall(&self, demand: &Demand) -> (u64, u64) {
+        let missing = |wants: u64, has: u64| {
+            (u128::from(wants.saturating_sub(has)) * 1_000).checked_div(wants.into()).unwrap_or(0)
+                as u64
+        };
+        let devices = demand.devices.iter().map(|wanted| {
+            let (free, all) = (self.free_devices(wanted), self.device_capacity(&wanted.kind));
+            (wanted.thousandths.into(), free.into(), all.into())
+        });
+        let cpu = (demand.cpu_millicores.into(), self.free_cpu().into(), self.cpu.into());
+        let amounts = [cpu, (demand.memory_bytes, self.free_memory(), self.memory)];
+        amounts.into_iter().chain(devices).fold((0, 0), |(now, empty), (wants, free, all)| {
+            (now + missing(wants, free), empty + missing(wants, all))
+        })
+    }
+
+    fn device_capacity(&self, kind: &str) -> u32 {
+        self.devices_of(kind).filter(|held| held.present).count() as u32 * WHOLE_DEVICE
+    }
+
+    /// For whole devices, the thousandths of those that are free as a whole; for a share, the largest free share.
+    fn free_devices(&self, wanted: &DeviceDemand) -> u32 {
         let free = self.devices_of(&wanted.kind).map(DeviceRoom::free);
-        let free = match wanted.whole() {
+        match wanted.whole() {
             0 => free.max().unwrap_or(0),
             _ => free.filter(|free| *free == WHOLE_DEVICE).sum(),
-        };
+        }
+    }
+
+    /// Take all grants back.
+    pub(super) fn clear(&mut self) {
+        (self.cpu_used, self.memory_used, self.replicas) = (0, 0, 0);
+        self.ports_used.clear();
+        self.devices.retain(|held| held.present);
+        self.devices.iter_mut().for_each(|held| held.used = 0);
+    }
+
+    fn lacks_device(&self, wanted: &DeviceDemand) -> Option<PlacementReason> {
+        let free = self.free_devices(wanted);
         (free < wanted.thousandths).then(|| PlacementReason::Device {
             kind: wanted.kind.clone(),
             wants: wanted.thousandths,

@@ -266,7 +266,7 @@ impl Search<'_> {
         };
         let on_node = if self.packs() { 0 } else { count - self.scratch.going[index as usize] };
         let rank = self.rank(penalty, on_node, &slot.room.bound(slot.id));
-        let is_elsewhere = self.packs() || self.scratch.homes[index as usize] == 0;
+        let is_elsewhere = self.scratch.homes[index as usize] == 0;
         Some((Rank { is_elsewhere, ..rank }, Candidate::Node(index)))
     }
 

@@ -109,9 +109,10 @@ impl Fleet {
         service: ServiceId,
         demand: &Demand,
         most: u32,
+        avoid: &BTreeMap<NodeId, Avoid>,
         gone: &[Outgoing<'_>],
     ) -> usize {
-        let trial = Trial { service, demand, avoid: &BTreeMap::new(), outgoing: gone, homes: &[] };
+        let trial = Trial { service, demand, avoid, outgoing: gone, homes: &[] };
         self.try_after(&trial, most, Departure::Soon).len()
     }
 

@@ -30,8 +30,10 @@ pub struct Change {
     pub lost: BTreeMap<NodeId, u64>,
     /// Slots that want a replica for which no node has room, or the slot itself has none yet.
     pub pending: Vec<u32>,
-    /// Nodes on which a replica is stopped that did not become healthy in time.
+    /// Nodes on which a replica is stopped that did not become healthy in time, or that keeps exiting.
     pub timed_out: Vec<NodeId>,
+    /// Fence of a replica whose failure counts against the version.
+    pub culprit: Option<u64>,
     /// The rollout as it stands then.
     pub rollout: Rollout,
     /// What is waited for.
@@ -68,6 +70,7 @@ impl Change {
             lost: BTreeMap::new(),
             pending: Vec::new(),
             timed_out: Vec::new(),
+            culprit: None,
             rollout: service.rollout.clone(),
             waits: Vec::new(),
             job: None,

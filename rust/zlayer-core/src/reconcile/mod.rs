@@ -9,12 +9,14 @@
 //!   stops the rest. One of a singleton is given up only when its worker has stopped it by itself for certain.
 //! * What serves on a draining node is replaced in the order and at the pace of an update; what does not serve stops at once.
 //! * A successor goes where a fresh placement would put it. If it needs what its predecessor holds there, that one goes first.
+//! * A replica whose program fails only on its node goes to another one.
 //! * Nothing else that runs is moved.
 
 mod after_restore;
 mod change;
 mod departures;
 mod job;
+mod mobility;
 mod observed;
 mod places;
 mod plan;
@@ -25,11 +27,14 @@ mod slots;
 
 pub(crate) use change::release;
 pub use change::{Change, JobChange, STARTS_MAX};
-pub use job::{Surroundings, could_hold, reconcile_job};
+pub use job::{Surroundings, reconcile_job};
 pub use observed::{Loss, Observed, Unconfirmed, View};
+pub(crate) use places::node_of;
 pub use plan::{reconcile, reconcile_unheard};
 #[cfg(feature = "planted-bugs")]
 pub use planted_bug::PlanBug;
+#[cfg(not(feature = "planted-bugs"))]
+pub(crate) use planted_bug::PlanBug;
 pub use rebalance::rebalance;
 pub use reservations::{QueuePosition, Reservations};
 

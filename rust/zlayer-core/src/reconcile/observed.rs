@@ -5,11 +5,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::job::TaskOutcome;
 use crate::placement::{Avoid, ServiceId};
 use crate::record::NodeId;
-use crate::rollout::{Cause, Preparation, Stage};
+use crate::rollout::{Cause, Exits, Preparation, Stage};
+use crate::service::Spec;
 use crate::time::MonoMs;
 
 use super::planted_bug::PlantedBug;
 use super::reservations::Reservations;
+
+/// Least time for which a replica has to be healthy before its earlier exits are forgotten, milliseconds.
+const GOOD_RUN_MS: u64 = 10_000;
 
 /// What the leader has seen of a replica.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -27,6 +31,8 @@ pub struct Loss {
     pub since: MonoMs,
     /// [`crate::record::NodeRecord::epoch`] while it is lost.
     pub epoch: u64,
+    /// Time for which it had been lost before this leader took over, milliseconds.
+    pub earlier_ms: u64,
 }
 
 /// A node that may still run replicas from before a restore.
@@ -47,6 +53,8 @@ pub struct View {
     pub ended: BTreeSet<u64>,
     /// Replicas that do not run through no fault of their version, by fence.
     pub causes: BTreeMap<u64, Cause>,
+    /// Exits of replicas that were not followed by a good run, by fence. That may have come since: see [`View::exits_of`].
+    pub exits: BTreeMap<u64, Exits>,
     /// Fences of replicas that are being fetched or installed without a fault: their time to become healthy has not begun.
     pub preparing: BTreeSet<u64>,
     /// The version that a worker prepares beside a replica, and how far it is, by the replica's fence.
@@ -72,4 +80,16 @@ pub struct View {
     /// Room that is kept for those that wait.
     pub reservations: Reservations,
     pub(crate) planted: PlantedBug,
+}
+
+impl View {
+    /// Return the exits of a replica since it was last healthy for `update.healthy_for`, and for ten seconds at least.
+    pub fn exits_of(&self, fence: u64, spec: &Spec, now: MonoMs) -> Option<Exits> {
+        let exits = *self.exits.get(&fence)?;
+        let good_ms = spec.update.healthy_for_ms.max(GOOD_RUN_MS);
+        match self.replicas.get(&fence).map(|seen| seen.stage) {
+            Some(Stage::Healthy { since }) if now.since(since) >= good_ms => None,
+            _ => Some(exits),
+        }
+    }
 }

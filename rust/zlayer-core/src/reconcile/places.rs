@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::placement::{Affinity, Allocation, Demand, Departure, Fleet, Outgoing, Succession};
+use crate::placement::{
+    Affinity, Allocation, Avoid, Demand, Departure, Fleet, Outgoing, Succession,
+};
 use crate::record::NodeId;
 use crate::rollout::{Preparation, SlotView, Stage, Wait, WaitFor};
 use crate::service::{Kind, NewReplica, ReplicaRecord, ServiceRecord, Spec};
@@ -32,7 +34,7 @@ struct Seeker<'a> {
 impl<'a> Places<'a> {
     /// Find places for new replicas of one version.
     pub(super) fn find(&mut self, version: u64, slots: &[u32]) {
-        let Plan { service, view, .. } = *self.plan;
+        let service = self.plan.service;
         let Ok(spec) = service.spec(version) else { return };
         let gone: BTreeSet<u64> = self.change.give_up.iter().copied().collect();
         // What was told to stop fills its slot until its end.
@@ -44,13 +46,19 @@ impl<'a> Places<'a> {
         }
         let Departures { outgoing, predecessors } = Departures::of(self.plan, self.change, &slots);
         let (demand, mut seekers) = (spec.demand(), Vec::new());
+        let avoid = self.avoided(version);
         for slot in slots {
-            let (predecessor, home) = (predecessors.get(&slot).copied(), self.home_of(slot));
+            let (predecessor, home) =
+                (predecessors.get(&slot).copied(), self.home_of(slot, version));
             let seeker = Seeker { slot, predecessor, home };
             match node_of(service, slot, spec, self.fleet) {
                 Some(node) => {
                     let own = outgoing.get(&slot).map_or(&[][..], Vec::as_slice);
-                    self.find_on(node, version, &demand, &seeker, own);
+                    self.find_on(node, version, &demand, &avoid, &seeker, own);
+                }
+                None if self.awaits_home(&seeker, &demand, &avoid, &gone) => {
+                    self.change.pending.push(slot);
+                    self.change.rollout.defer(slot, self.plan.now);
                 }
                 None => seekers.push(seeker),
             }
@@ -64,9 +72,42 @@ impl<'a> Places<'a> {
         let homes: Vec<NodeId> = seekers.iter().filter_map(|seeker| seeker.home).collect();
         let (id, wanted) = (service.id, seekers.len() as u32);
         let mut succession =
-            self.fleet.place_successors(id, &demand, wanted, &view.avoid, &outgoing, &homes);
+            self.fleet.place_successors(id, &demand, wanted, &avoid, &outgoing, &homes);
         let left = self.hand_out(version, seekers, std::mem::take(&mut succession.grants));
         self.make_room(&demand, &left, &succession);
+    }
+
+    /// Return the nodes that a version avoids, with those that this change finds. The target's failures say nothing about
+    /// another version.
+    fn avoided(&self, version: u64) -> BTreeMap<NodeId, Avoid> {
+        if version != self.plan.service.rollout.target() {
+            return BTreeMap::new();
+        }
+        let mut avoid = self.plan.view.avoid.clone();
+        for node in &self.change.timed_out {
+            avoid.entry(*node).or_insert(Avoid { failures: 1, retry_in_ms: 0 });
+        }
+        avoid
+    }
+
+    /// Whether a slot waits for the next decision, in which its node has room again: its replica there has ended, and this
+    /// change frees what it held. Starting on another node instead would gain nothing.
+    fn awaits_home(
+        &self,
+        seeker: &Seeker<'_>,
+        demand: &Demand,
+        avoid: &BTreeMap<NodeId, Avoid>,
+        gone: &BTreeSet<u64>,
+    ) -> bool {
+        let Plan { service, view, .. } = *self.plan;
+        let (Some(home), Some(record)) = (seeker.home, service.slots.get(&seeker.slot)) else {
+            return false;
+        };
+        record.replicas.iter().all(|one| gone.contains(&one.fence) && one.grant.node == home)
+            && self.fleet.is_available(home)
+            && !avoid.contains_key(&home)
+            && self.fleet.is_full(service.id, demand, home)
+            && !view.planted.is(PlanBug::HomeNotAwaited)
     }
 
     /// Find a place on the one node that a slot belongs to; `own` is what the slot holds.
@@ -75,10 +116,11 @@ impl<'a> Places<'a> {
         node: NodeId,
         version: u64,
         demand: &Demand,
+        avoid: &BTreeMap<NodeId, Avoid>,
         seeker: &Seeker<'_>,
         own: &[Outgoing<'_>],
     ) {
-        let (id, avoid, slot) = (self.plan.service.id, &self.plan.view.avoid, seeker.slot);
+        let (id, slot) = (self.plan.service.id, seeker.slot);
         if let Ok(grant) = self.fleet.place_on(id, demand, node, avoid) {
             return self.change.start.push(NewReplica { slot, version, grant });
         }
@@ -174,18 +216,28 @@ impl<'a> Places<'a> {
     }
 
     /// The node of the replica that a slot has, or had until its turn came; none if it has to leave.
-    fn home_of(&self, slot: u32) -> Option<NodeId> {
+    fn home_of(&self, slot: u32, version: u64) -> Option<NodeId> {
         let service = self.plan.service;
         let is_wanted = match service.slots.get(&slot) {
             Some(record) => !record.replicas.iter().any(|replica| self.plan.leaves(replica)),
-            None => service.rollout.is_begun(slot),
+            // A new leader does not know whose turn had come.
+            None => {
+                service.rollout.is_begun(slot)
+                    || service.rollout.is_updating() && service.rollout.from.is_some()
+            }
         };
-        is_wanted.then(|| service.last_node(slot)).flatten()
+        let home = || self.change.rollout.home(slot, version).or_else(|| service.last_node(slot));
+        is_wanted.then(home).flatten()
     }
 }
 
 /// The node that a slot belongs to, if it is bound to one. An empty slot is free once its node is removed or suits no more.
-fn node_of(service: &ServiceRecord, slot: u32, spec: &Spec, fleet: &Fleet) -> Option<NodeId> {
+pub(crate) fn node_of(
+    service: &ServiceRecord,
+    slot: u32,
+    spec: &Spec,
+    fleet: &Fleet,
+) -> Option<NodeId> {
     match (spec.kind, spec.place.affinity) {
         (Kind::PerNode, _) => Some(NodeId::from(slot)),
         (Kind::Service, Affinity::Pin) => service
@@ -229,8 +281,9 @@ pub(super) fn set_aside_vacant(
         // Where nothing is replaced, no slots compete for room: it is enough to know whether there is any.
         let most = ending + empty.len().min(if is_change { STARTS_MAX } else { 1 });
         let specs = rollout.from.iter().filter_map(|from| service.spec(*from).ok());
-        let room =
-            |spec: &Spec| fleet.room_after(service.id, &spec.demand(), most as u32, &outgoing);
+        let room = |spec: &Spec| {
+            fleet.room_after(service.id, &spec.demand(), most as u32, &BTreeMap::new(), &outgoing)
+        };
         let room = specs.chain([plan.spec]).map(room).max().unwrap_or(0);
         if room < most {
             let is_emptied = |slot: &u32| is_change && rollout.has_emptied(*slot);

@@ -10,6 +10,7 @@ use crate::time::MonoMs;
 use super::after_restore::wait_after_restore;
 use super::change::Change;
 use super::departures::stop_within_ms;
+use super::mobility::note_mobility;
 use super::observed::View;
 use super::places::{Places, set_aside_vacant};
 use super::planted_bug::PlanBug;
@@ -68,12 +69,14 @@ fn decide(
         slots.retain(|slot| slot.replicas.is_empty() && has_one_version(service));
     }
     let vacant = set_aside_vacant(&plan, &mut slots, fleet, &mut change);
+    note_mobility(&plan, &mut slots, fleet);
     let stopping = service.replicas().filter(|(_, replica)| replica.stopping);
     let stop_within_ms = stopping.map(|(_, replica)| stop_within_ms(&plan, replica)).max();
     let stop_within_ms = stop_within_ms.unwrap_or(plan.spec.update.stop_within_ms);
     let policy = UpdatePolicy { order: order(&plan), stop_within_ms, ..plan.spec.update.clone() };
-    let Step { actions, waits, timed_out, spare } = change.rollout.step(now, &policy, &slots);
-    change.timed_out = timed_out;
+    let Step { actions, waits, timed_out, culprit, spare } =
+        change.rollout.step(now, &policy, &slots);
+    (change.timed_out, change.culprit) = (timed_out, culprit);
     change.waits = waits;
     change.waits.extend(plan.waits_for_nodes().chain(vacant));
     let mut wanted: BTreeMap<u64, Vec<u32>> = BTreeMap::new();

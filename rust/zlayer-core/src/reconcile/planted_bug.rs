@@ -18,6 +18,18 @@ pub enum PlanBug {
     UnhealthyMoveAwaited,
     /// Every failed start is the version's fault.
     VersionBlamed,
+    /// A replica that keeps exiting gets all of `update.healthy_within`.
+    ExitsIgnored,
+    /// The first exit of a replica counts as a crash loop.
+    FirstExitCounted,
+    /// A replica that fails never tries another node.
+    NodeNeverBlamed,
+    /// A successor takes any equally good node while its predecessor's room is being freed.
+    HomeNotAwaited,
+    /// A reason names the node with the lowest id.
+    FirstNodeNamed,
+    /// A reason names all that runs on a node as holders.
+    BystandersNamed,
     /// A restored singleton starts without waiting for the nodes' reports.
     BackupTrusted,
     /// A job is not looked at when a back-off ends.
@@ -47,13 +59,13 @@ pub(crate) struct PlantedBug {
 
 impl PlantedBug {
     #[cfg(feature = "planted-bugs")]
-    pub(super) fn is(self, bug: PlanBug) -> bool {
+    pub(crate) fn is(self, bug: PlanBug) -> bool {
         self.bug == Some(bug)
     }
 
     #[cfg(not(feature = "planted-bugs"))]
     #[expect(clippy::unused_self, reason = "same call as with the feature")]
-    pub(super) const fn is(self, _bug: PlanBug) -> bool {
+    pub(crate) const fn is(self, _bug: PlanBug) -> bool {
         false
     }
 }

@@ -4,13 +4,18 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::placement::{Affinity, Fleet, PlacementReason};
 use crate::record::NodeId;
-use crate::rollout::{Cause, Phase, Preparation, ReplicaView, SlotView, Stage, Wait, WaitFor};
+use crate::rollout::{
+    Cause, Exits, Mobility, Phase, Preparation, ReplicaView, SlotView, Stage, Wait, WaitFor,
+};
 use crate::service::{Intent, Kind, ReplicaRecord, ServiceRecord, Spec};
 use crate::time::MonoMs;
 
 use super::change::Change;
 use super::observed::{Loss, View};
 use super::planted_bug::PlanBug;
+
+/// Time that a new leader still waits for a node that was lost before, milliseconds: it may have had no server to return to.
+const RETURN_MS: u64 = 5_000;
 
 /// What one decision about a service is made from.
 pub(super) struct Plan<'a> {
@@ -47,7 +52,10 @@ impl Plan<'_> {
     /// When a replica on a lost node is given up; none if it waits for the node.
     fn given_up_at(&self, replica: &ReplicaRecord, loss: Loss) -> Option<MonoMs> {
         let spec = self.service.spec(replica.version).ok()?;
-        Some(loss.since.plus(spec.given_up_after_ms()?))
+        let after_ms = spec.given_up_after_ms()?;
+        // The time before an election is known from wall clocks, and a singleton's safety must not depend on those.
+        let earlier_ms = if spec.singleton { 0 } else { loss.earlier_ms };
+        Some(loss.since.plus(after_ms.saturating_sub(earlier_ms).max(after_ms.min(RETURN_MS))))
     }
 
     /// The waits for lost nodes whose replicas are not given up yet.
@@ -151,7 +159,17 @@ impl Plan<'_> {
             leaves: self.leaves(replica),
             cause: cause.unwrap_or(Cause::Version),
             successor: self.successor_of(replica, fleet),
+            exits: self.exits_of(replica),
+            mobility: Mobility::NoRoom,
         }
+    }
+
+    fn exits_of(&self, replica: &ReplicaRecord) -> Option<Exits> {
+        let exits = self.view.exits_of(replica.fence, self.spec, self.now)?;
+        if self.view.planted.is(PlanBug::FirstExitCounted) {
+            return Some(Exits { count: u32::MAX, first: MonoMs(0), ..exits });
+        }
+        Some(exits).filter(|_| !self.view.planted.is(PlanBug::ExitsIgnored))
     }
 
     /// How far a replica's worker has prepared the target. There is nothing to wait for if the replica does not serve, or if

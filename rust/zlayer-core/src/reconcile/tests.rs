@@ -6,6 +6,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 
 use super::{Change, Loss, Observed, View, rebalance, reconcile};
+use crate::node_names::NodeNames;
 use crate::placement::{Affinity, Availability, Demand, Fleet, Node, PortRange};
 use crate::record::{Labels, Liveness, NodeId};
 use crate::rollout::{Phase, Stage, UpdatePolicy};
@@ -44,7 +45,7 @@ impl World {
 
     fn lose(&mut self, node: NodeId) {
         self.set(node, Availability::NotReady(Liveness::Unreachable));
-        self.view.lost.insert(node, Loss { since: self.now, epoch: 1 });
+        self.view.lost.insert(node, Loss { since: self.now, epoch: 1, earlier_ms: 0 });
     }
 
     fn bring_back(&mut self, node: NodeId) {
@@ -201,7 +202,7 @@ fn lost_replicas_move_after_their_time_and_no_others() {
     let change = world.step();
     assert!(change.start.is_empty(), "not before its time");
     assert_eq!(
-        change.waits[0].describe("web", world.now),
+        change.waits[0].describe("web", &NodeNames::default(), world.now),
         "the return of node 1001, which is lost with web.1, 1 s of 5 s"
     );
     assert_eq!(world.settle(), 2);
@@ -258,7 +259,11 @@ fn what_runs_on_a_draining_node_is_replaced_first() {
     let change = world.step();
     assert!(change.stop.is_empty());
     assert_eq!(change.pending.len(), 1);
-    assert!(change.waits[0].describe("web", world.now).starts_with("a node for web."));
+    assert!(
+        change.waits[0]
+            .describe("web", &NodeNames::default(), world.now)
+            .starts_with("a node for web.")
+    );
 }
 
 #[test]

@@ -37,8 +37,10 @@ pub struct Step {
     pub actions: Vec<Action>,
     /// What is waited for.
     pub waits: Vec<Wait>,
-    /// Nodes on which a replica is given up that did not become healthy in time.
+    /// Nodes on which a replica is given up that did not become healthy in time, or that fails only there.
     pub timed_out: Vec<NodeId>,
+    /// Fence of a replica whose failure counts against the version.
+    pub culprit: Option<u64>,
     /// Healthy replicas that may be stopped before their successors start, where these have no room otherwise.
     pub spare: u32,
 }

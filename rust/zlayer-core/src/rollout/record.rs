@@ -24,7 +24,7 @@ pub struct Rollout {
     pub goes_back: bool,
     /// A person paused it.
     pub paused: bool,
-    /// Failures in this phase.
+    /// Failures in this phase. In a hold they are 0, except where [`Rollout::keeps_trying`].
     pub failures: u32,
     /// Leader's memory: a new leader's waits begin anew.
     #[serde(skip)]
@@ -54,6 +54,20 @@ pub(super) struct Memory {
     pub(super) phase_since: Option<MonoMs>,
     /// Since when too few slots are healthy to stop one more.
     pub(super) floor_since: Option<MonoMs>,
+    /// The only node on which the target has failed in this phase, while another one is tried.
+    pub(super) suspect: Option<Suspect>,
+    /// For slots whose program has failed on a node in this phase: the last such node, and how often that happened.
+    pub(super) moves: BTreeMap<u32, (NodeId, u32)>,
+    /// The node that each of those slots left first. The former version returns there.
+    pub(super) homes: BTreeMap<u32, NodeId>,
+}
+
+/// A node that may be to blame for the failure of a version.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Suspect {
+    pub(super) node: NodeId,
+    /// Highest fence at that time: later replicas show whether it is.
+    pub(super) highest_fence: u64,
 }
 
 /// Where a rollout stands.
@@ -192,6 +206,22 @@ impl Rollout {
         self.memory.first_lost = None;
         self.memory.phase_since = None;
         self.memory.floor_since = None;
+        self.memory.suspect = None;
+        self.memory.moves.clear();
+        if matches!(phase, Phase::Done | Phase::RolledBack) {
+            self.memory.homes.clear();
+        }
+    }
+
+    /// Whether a first version has failed, and its replicas are still restarted. It goes on without an operator if they
+    /// become healthy, say once their database is up.
+    pub fn keeps_trying(&self) -> bool {
+        self.phase == Phase::Held(HoldReason::NoFormerVersion) && self.failures > 0
+    }
+
+    /// Return the node that a slot had before it tried this update on other ones; none for a replica of the new version.
+    pub(crate) fn home(&self, slot: u32, version: u64) -> Option<NodeId> {
+        self.memory.homes.get(&slot).copied().filter(|_| version != self.to)
     }
 
     /// Whether a slot's turn has come, and it has no replica of the target yet.
@@ -222,12 +252,17 @@ impl Rollout {
 
     /// Whether an update or its rollback is under way.
     pub(crate) fn is_updating(&self) -> bool {
-        matches!(self.phase, Phase::Rolling | Phase::RollingBack)
+        matches!(self.phase, Phase::Rolling | Phase::RollingBack) || self.keeps_trying()
     }
 
     /// Whether slots are being brought to the target.
     pub(crate) fn is_active(&self) -> bool {
-        !matches!(self.phase, Phase::Held(_))
+        !self.is_held() || self.keeps_trying()
+    }
+
+    /// Whether its phase is a hold.
+    pub(crate) fn is_held(&self) -> bool {
+        matches!(self.phase, Phase::Held(_))
     }
 
     /// Since when a replica has had to become healthy.

@@ -5,6 +5,11 @@ use serde::{Deserialize, Serialize};
 use crate::record::NodeId;
 use crate::time::MonoMs;
 
+use super::exits::Exits;
+
+/// Time after an exit in which a replica still counts as down, milliseconds: one report may show both the exit and the restart.
+const JUST_EXITED_MS: u64 = 1_000;
+
 /// A slot with its replicas, as the leader knows them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SlotView {
@@ -35,6 +40,21 @@ pub struct ReplicaView {
     pub cause: Cause,
     /// How far its worker has prepared the version that replaces it.
     pub successor: Preparation,
+    /// Its exits since its last good run.
+    pub exits: Option<Exits>,
+    /// Whether it could go to another node. Only filled in for one that fails.
+    pub mobility: Mobility,
+}
+
+/// Whether a replica could go to another node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Mobility {
+    /// A node on which its version has not failed has room for it.
+    Free,
+    /// No such node has room.
+    NoRoom,
+    /// Its slot belongs to its node.
+    Bound,
 }
 
 /// How far a worker has fetched and installed a version.
@@ -90,6 +110,12 @@ impl ReplicaView {
     /// Whether it serves, as far as anybody can tell.
     pub fn is_healthy(&self) -> bool {
         self.node_ready && matches!(self.stage, Stage::Healthy { .. })
+    }
+
+    /// Return its exits, unless it is running again.
+    pub(super) fn recent_exits(&self, now: MonoMs) -> Option<Exits> {
+        let is_down = matches!(self.stage, Stage::Unhealthy { .. });
+        self.exits.filter(|exits| is_down || now.since(exits.last) <= JUST_EXITED_MS)
     }
 
     /// Since when it has been told to stop.

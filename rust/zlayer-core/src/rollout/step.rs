@@ -1,10 +1,12 @@
 //! One step of a rollout.
 
+use std::cell::LazyCell;
 use std::collections::BTreeSet;
 
 use crate::time::MonoMs;
 
 use super::action::{Action, Step};
+use super::blame::{Blame, Evidence};
 use super::policy::{OnFailure, Order, UpdatePolicy};
 use super::record::{HoldReason, Phase, Rollout};
 use super::round::Round;
@@ -13,35 +15,57 @@ use super::slot::{Cause, Preparation, ReplicaView, SlotView, Stage};
 /// Time for which a worker may wait for a passing fault before another node is tried, milliseconds. Chosen.
 const PATIENCE_MS: u64 = 30_000;
 
+/// The failures that one step finds.
+#[derive(Default)]
+struct Failed {
+    /// Fences of the replicas that are stopped for them.
+    fences: BTreeSet<u64>,
+    /// A replica of a first version fails, and is left to its restarts.
+    is_first_failing: bool,
+    /// A replica fails on a node that its slot can't leave, though the version works elsewhere.
+    is_stuck: bool,
+}
+
 impl Rollout {
     /// Decide what follows from the slots as they are. The next step is taken on the slots as the actions of this one left them.
     pub fn step(&mut self, now: MonoMs, policy: &UpdatePolicy, slots: &[SlotView]) -> Step {
         let mut step = Step::default();
+        // Such a hold only reports the failure: the slots are treated as before it.
+        let keeps_trying = self.keeps_trying();
+        if keeps_trying {
+            (self.phase, self.failures) = (Phase::Rolling, 0);
+        }
         self.memory.phase_since.get_or_insert(now);
-        let failed = self.count_failures(now, policy, slots, &mut step);
+        let failed = self.count_failures(now, policy, slots, keeps_trying, &mut step);
         if self.failures > policy.max_failures && !self.paused {
-            self.give_up(policy);
+            self.give_up(if failed.is_stuck { OnFailure::Hold } else { policy.on_failure });
             self.memory.phase_since.get_or_insert(now);
         }
-        let (step, is_complete) = Round::new(self, now, policy, slots, &failed, step).run();
+        let (step, is_complete) = Round::new(self, now, policy, slots, &failed.fences, step).run();
         self.finish_phase(is_complete);
+        if self.phase == Phase::Rolling && (keeps_trying || failed.is_first_failing) {
+            (self.phase, self.failures) = (Phase::Held(HoldReason::NoFormerVersion), 1);
+        }
         step
     }
 
-    /// Count each failure of a replica of the target once, and stop the replica; return the fences.
+    /// Count each failure of a replica of the target once, and stop the replica.
     fn count_failures(
         &mut self,
         now: MonoMs,
         policy: &UpdatePolicy,
         slots: &[SlotView],
+        keeps_trying: bool,
         step: &mut Step,
-    ) -> BTreeSet<u64> {
-        let mut failed = BTreeSet::new();
+    ) -> Failed {
+        let mut failed = Failed::default();
         if !self.is_active() {
             return failed;
         }
         let target = self.target();
-        for SlotView { slot, replicas } in slots {
+        let is_first = self.from.is_none() && self.phase == Phase::Rolling;
+        let evidence = LazyCell::new(|| Evidence::of(slots, target));
+        for view @ SlotView { slot, replicas } in slots {
             // What is replaced where nothing is updated has failed by itself: its node avoids it for a while.
             let is_update =
                 self.is_updating() || replicas.iter().any(|other| other.version != target);
@@ -50,28 +74,61 @@ impl Rollout {
                 || replicas.iter().any(|other| other.leaves);
             for replica in replicas.iter().filter(|one| one.version == target && !one.leaves) {
                 let is_young = now.since(replica.placed) <= policy.healthy_within_ms;
+                let has_ended = replica.stage == Stage::Failed;
+                let has_exits = replica.exits.is_some() && replica.cause == Cause::Version;
+                let should_move = |rollout: &Self| {
+                    has_exits && rollout.should_move(*slot, replica, &evidence, now)
+                };
+                let is_lost = !replica.node_ready && !has_ended;
                 let cause = match replica.stage {
                     Stage::Failed => replica.cause,
                     Stage::Stopping { .. } => continue,
-                    _ if !replica.node_ready && is_young && is_update && self.from.is_some() => {
+                    _ if is_lost && is_young && is_update && self.from.is_some() => {
                         self.cause_of_loss(replica)
                     }
+                    _ if is_lost => continue,
                     Stage::Starting | Stage::Unhealthy { .. }
-                        if replica.node_ready && self.is_late(now, policy, replica, is_awaited) =>
+                        if self.is_late(now, policy, replica, is_awaited) =>
                     {
-                        step.timed_out.push(replica.node);
                         replica.cause
                     }
+                    _ if is_update && has_exits && self.has_crashed(replica, &evidence, now) => {
+                        Cause::Version
+                    }
+                    _ if !is_update && should_move(self) => Cause::Version,
                     _ => continue,
                 };
-                failed.insert(replica.fence);
-                step.actions.push(Action::Stop { slot: *slot, fence: replica.fence });
+                let is_of_program = cause == Cause::Version && !is_lost;
+                let mut blame = match cause {
+                    Cause::Node | Cause::Passing => Blame::Node,
+                    _ if is_of_program && is_update => self.blame(view, replica, &evidence, now),
+                    _ if is_of_program && !has_ended && should_move(self) => Blame::Node,
+                    Cause::Version => Blame::Version,
+                };
                 // What had failed before somebody resumed is replaced, and counts no more.
-                let is_of_phase = self.memory.phase_since.is_none_or(|at| replica.placed >= at);
-                if cause == Cause::Version {
-                    self.failures += u32::from(is_update && is_of_phase);
-                } else {
+                let is_of_phase =
+                    keeps_trying || self.memory.phase_since.is_none_or(|at| replica.placed >= at);
+                if blame != Blame::Node && is_update && is_of_phase {
+                    step.culprit = step.culprit.or(Some(replica.fence));
+                    if is_first && !has_ended {
+                        failed.is_first_failing = true;
+                        if !should_move(self) {
+                            continue;
+                        }
+                        blame = Blame::Node;
+                    } else {
+                        self.failures += 1;
+                        failed.is_stuck |= blame == Blame::Stuck;
+                    }
+                }
+                failed.fences.insert(replica.fence);
+                step.actions.push(Action::Stop { slot: *slot, fence: replica.fence });
+                step.timed_out.extend((!has_ended && !is_lost).then_some(replica.node));
+                if blame == Blame::Node {
                     self.memory.unlucky.insert(*slot);
+                    if is_of_program {
+                        self.note_move(*slot, replica.node);
+                    }
                 }
             }
         }
@@ -129,7 +186,7 @@ impl Rollout {
         }
     }
 
-    fn give_up(&mut self, policy: &UpdatePolicy) {
+    fn give_up(&mut self, on_failure: OnFailure) {
         match self.phase {
             Phase::Held(_) => {}
             Phase::RollingBack | Phase::RolledBack => {
@@ -139,7 +196,7 @@ impl Rollout {
             Phase::Rolling if self.from.is_none() => {
                 self.enter(Phase::Held(HoldReason::NoFormerVersion));
             }
-            Phase::Rolling => match policy.on_failure {
+            Phase::Rolling => match on_failure {
                 OnFailure::Rollback => self.go_back(),
                 OnFailure::Hold => self.enter(Phase::Held(HoldReason::Policy)),
             },

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use crate::node_names::NodeNames;
 use crate::record::NodeId;
 use crate::time::MonoMs;
 
@@ -82,9 +83,9 @@ pub enum WaitFor {
 }
 
 impl Wait {
-    /// Describe the wait for people: `health of web.7 on node 1003, 41 s of 300 s`.
-    pub fn describe(&self, service: &str, now: MonoMs) -> String {
-        let what = Named { service, what: &self.what };
+    /// Describe the wait for people: `health of web.7 on node w3, 41 s of 300 s`.
+    pub fn describe(&self, service: &str, names: &NodeNames, now: MonoMs) -> String {
+        let what = Named { service, names, what: &self.what };
         let waited = now.since(self.since) / 1_000;
         match self.deadline {
             Some(deadline) => {
@@ -97,33 +98,37 @@ impl Wait {
 
 struct Named<'a> {
     service: &'a str,
+    names: &'a NodeNames,
     what: &'a WaitFor,
 }
 
 impl fmt::Display for Named<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let service = self.service;
+        let (service, name) = (self.service, |node: &NodeId| self.names.of(*node));
         match self.what {
             WaitFor::Place { slot } => write!(f, "a node for {service}.{slot}"),
             WaitFor::Preparation { slot, node } => {
-                write!(f, "node {node} to prepare the new version of {service}.{slot}")
+                write!(f, "node {} to prepare the new version of {service}.{slot}", name(node))
             }
             WaitFor::Health { slot, node } => {
-                write!(f, "health of {service}.{slot} on node {node}")
+                write!(f, "health of {service}.{slot} on node {}", name(node))
             }
             WaitFor::Settled { slot, node } => {
-                write!(f, "{service}.{slot} on node {node} to stay healthy")
+                write!(f, "{service}.{slot} on node {} to stay healthy", name(node))
             }
-            WaitFor::Stop { slot, node } => write!(f, "{service}.{slot} on node {node} to stop"),
+            WaitFor::Stop { slot, node } => {
+                write!(f, "{service}.{slot} on node {} to stop", name(node))
+            }
             WaitFor::Floor { healthy, floor } => write!(
                 f,
                 "health of other replicas of {service}: {healthy} are healthy, {floor} must stay \
                  healthy"
             ),
             WaitFor::Node { slot, node } => {
-                write!(f, "the return of node {node}, which is lost with {service}.{slot}")
+                write!(f, "the return of node {}, which is lost with {service}.{slot}", name(node))
             }
             WaitFor::Restore { node, others } => {
+                let node = name(node);
                 let more = if *others > 0 { format!(" and {others} more") } else { String::new() };
                 write!(
                     f,

@@ -1,6 +1,6 @@
 //! What is to blame for a replica that does not run, by what its worker says.
 
-use super::report::{ReplicaCause, ReplicaStatus};
+use super::report::{ReplicaCause, ReplicaState, ReplicaStatus};
 use crate::placement::Demand;
 use crate::rollout::Cause;
 
@@ -21,6 +21,20 @@ pub(super) fn may_be_versions(status: &ReplicaStatus, former: Option<&Demand>) -
         ReplicaCause::PortTaken(port) => !former.is_some_and(|former| names_port(former, port)),
         ReplicaCause::Version | ReplicaCause::Node => false,
     }
+}
+
+/// Whether a replica's program is missing or not executable: its worker could not start it, or a shell could not.
+pub(super) fn lacks_program(status: &ReplicaStatus) -> bool {
+    let detail = status.detail.as_str();
+    detail.starts_with("could not start: ") || matches!(detail, "exit code 126" | "exit code 127")
+}
+
+/// Count how often a replica's program has exited, by its worker's report.
+pub(super) fn exit_count(status: &ReplicaStatus) -> u32 {
+    let is_down = matches!(status.state, ReplicaState::Unhealthy | ReplicaState::Ended)
+        && !status.detail.is_empty()
+        && reported(status) == ReplicaCause::Version;
+    status.restarts.saturating_add(is_down.into())
 }
 
 fn names_port(demand: &Demand, port: u16) -> bool {
@@ -52,7 +66,6 @@ fn of_released_text(detail: &str) -> ReplicaCause {
 mod tests {
     use super::*;
     use crate::placement::PortDemand;
-    use crate::scheduling::ReplicaState;
 
     fn status(detail: &str, cause: Option<ReplicaCause>) -> ReplicaStatus {
         let (state, detail) = (ReplicaState::Ended, detail.to_owned());

@@ -2,19 +2,21 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use crate::assignment::Assignment;
 use crate::event_record::{EventKind, EventRecord};
 use crate::job::{HISTORY_LEVEL, Lane, TaskOutcome};
+use crate::node_names::NodeNames;
 use crate::placement::{Fleet, Node, ServiceId};
 use crate::reconcile::{Loss, Observed, Unconfirmed, View};
 use crate::record::{Liveness, NodeId, NodeRecord};
-use crate::rollout::{Cause, Stage};
+use crate::rollout::{Cause, Exits, Stage};
 use crate::service::{ReplicaRecord, ServiceRecord, Spec};
 use crate::state::State;
-use crate::time::MonoMs;
+use crate::time::{MonoMs, UnixMs};
 
-use super::cause::cause_of;
+use super::cause::{cause_of, exit_count, lacks_program};
 use super::crashes::Crashes;
 use super::endpoints::Reachability;
 use super::report::{NodeReport, ReplicaState, ReplicaStatus};
@@ -43,6 +45,10 @@ pub struct FleetState {
     pub crashes: Crashes,
     /// Where nodes are, and whether requests may be sent there.
     pub reachability: Reachability,
+    /// What messages call the nodes.
+    pub names: NodeNames,
+    /// The services and jobs as they were last committed, to say who holds what.
+    pub(super) records: BTreeMap<ServiceId, Arc<ServiceRecord>>,
     /// Revision of the assignments that each worker has carried out, as it said last.
     carried_out: BTreeMap<NodeId, u64>,
     /// Nodes whose workers want to stop.
@@ -89,6 +95,7 @@ impl FleetState {
         for node in state.nodes() {
             self.refresh(state, node.id, now);
         }
+        self.records = state.services_after("").map(|one| (one.id, Arc::clone(one))).collect();
         let mut fences = BTreeSet::new();
         for service in state.services_after("") {
             for (_, replica) in service.replicas() {
@@ -104,6 +111,7 @@ impl FleetState {
         self.view.replicas.retain(|fence, _| fences.contains(fence));
         self.view.ended.retain(|fence| fences.contains(fence));
         self.view.causes.retain(|fence, _| fences.contains(fence));
+        self.view.exits.retain(|fence, _| fences.contains(fence));
         self.view.preparing.retain(|fence| fences.contains(fence));
         self.view.successors.retain(|fence, _| fences.contains(fence));
         self.view.outcomes.retain(|fence, _| fences.contains(fence));
@@ -163,6 +171,7 @@ impl FleetState {
     /// Take a node over from the control state; return whether new replicas may be placed there.
     fn refresh(&mut self, state: &State, id: NodeId, now: MonoMs) -> bool {
         self.reachability.follow(id, state.node(id), now);
+        self.names.set(id, state.node(id).map(|record| record.name.as_str()));
         let Some(record) = state.node(id) else {
             self.fleet.remove_node(id);
             self.view.lost.remove(&id);
@@ -201,7 +210,7 @@ impl FleetState {
             if !self.view.lost.contains_key(&id) {
                 self.doubt(state, id, now);
             }
-            let loss = Loss { since: now, epoch: record.epoch };
+            let loss = Loss { since: now, epoch: record.epoch, earlier_ms: 0 };
             self.view.lost.entry(id).or_insert(loss).epoch = record.epoch;
         } else {
             self.view.not_ready.remove(&id);
@@ -320,6 +329,7 @@ impl FleetState {
                 });
             }
             if let Some(status) = status {
+                self.note_exits(state, item, status, now);
                 self.observe(status, item.stopping, now);
             }
         }
@@ -364,6 +374,44 @@ impl FleetState {
             self.view.causes.remove(&item.fence);
         } else {
             self.view.causes.insert(item.fence, cause);
+        }
+    }
+
+    /// Note the exits that a report shows beyond the one before it.
+    fn note_exits(
+        &mut self,
+        state: &State,
+        item: &Assignment,
+        status: &ReplicaStatus,
+        now: MonoMs,
+    ) {
+        let new = match self.statuses.get(&item.fence) {
+            Some(before) => exit_count(status).saturating_sub(exit_count(before)),
+            None if status.state == ReplicaState::Healthy => 0,
+            // A new leader does not know when they happened, so it waits for one more.
+            None => exit_count(status).min(2),
+        };
+        if new == 0 || item.lane.is_some() {
+            return;
+        }
+        let earlier =
+            spec_of(state, item).and_then(|spec| self.view.exits_of(item.fence, spec, now));
+        let (count, first) = earlier.map_or((0, now), |exits| (exits.count, exits.first));
+        let (count, lacks_program) = (count.saturating_add(new), lacks_program(status));
+        self.view.exits.insert(item.fence, Exits { count, first, last: now, lacks_program });
+        // It has not been healthy throughout, even if it is again by now.
+        if let Some(Observed { stage: Stage::Healthy { since }, .. }) =
+            self.view.replicas.get_mut(&item.fence)
+        {
+            *since = now;
+        }
+    }
+
+    /// Note for how long nodes had been lost when this leader took over, by the cluster's `time`.
+    pub(super) fn date_losses(&mut self, state: &State, now: MonoMs, time: UnixMs) {
+        for (id, loss) in &mut self.view.lost {
+            let lost_ms = state.node(*id).map_or(0, |node| time.0.saturating_sub(node.since_ms.0));
+            loss.earlier_ms = lost_ms.saturating_sub(now.since(loss.since));
         }
     }
 
@@ -506,6 +554,7 @@ impl FleetState {
             self.view.replicas.remove(fence);
             self.view.ended.remove(fence);
             self.view.causes.remove(fence);
+            self.view.exits.remove(fence);
             self.view.preparing.remove(fence);
             self.view.successors.remove(fence);
             self.view.outcomes.remove(fence);

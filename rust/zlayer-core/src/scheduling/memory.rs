@@ -25,6 +25,8 @@ pub struct ServiceMemory {
     pub(super) has_new_failure: bool,
     /// Slots for which no node has room.
     pub pending: usize,
+    /// The numbers of those slots.
+    pub pending_slots: Vec<u32>,
     /// The runs of a job whose turn it is, each with the number of lanes that it has no room for.
     pub runs: Vec<(u64, u32)>,
     /// What workers said of lanes that run otherwise than declared: the number of the run, the node, and the text.

@@ -19,6 +19,7 @@ mod exact_requirements;
 mod fleet_state;
 mod memory;
 mod next_look;
+mod obstacles;
 mod planner;
 mod queue;
 mod report;
@@ -30,6 +31,7 @@ pub use decision::{Decision, Draft, ServiceRequest, Undecided};
 pub use endpoints::Reachability;
 pub use fleet_state::FleetState;
 pub use memory::ServiceMemory;
+pub use obstacles::{Obstacle, Shortage, Wanted};
 pub use planner::Planner;
 pub use report::{DETAIL_MAX, NodeReport, ReplicaCause, ReplicaState, ReplicaStatus, Successor};
 

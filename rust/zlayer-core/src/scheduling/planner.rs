@@ -17,7 +17,7 @@ use crate::command::{Command, Refusal};
 use crate::placement::Failures;
 use crate::reconcile::{Change, QueuePosition, rebalance, reconcile, reconcile_unheard, release};
 use crate::record::NodeId;
-use crate::rollout::{Cause, Phase, Preparation};
+use crate::rollout::{Cause, Phase, Preparation, WaitFor};
 use crate::service::{Intent, Kind, ReplicaRecord, ServiceRecord, ServiceVerb};
 use crate::state::{State, service_refusal};
 use crate::time::{MonoMs, UnixMs};
@@ -46,6 +46,8 @@ pub struct Planner {
     time: (MonoMs, UnixMs),
     /// The servers have yet to agree on that time.
     is_time_open: bool,
+    /// The nodes that were lost before this leadership have been dated.
+    are_losses_dated: bool,
 }
 
 impl Default for Planner {
@@ -61,6 +63,7 @@ impl Default for Planner {
             reserve_at: None,
             time: (MonoMs(0), UnixMs(0)),
             is_time_open: false,
+            are_losses_dated: false,
         }
     }
 }
@@ -73,6 +76,11 @@ impl Planner {
         if touched.is_behind {
             self.must_load = true;
             is_loaded |= self.load(state, now);
+        }
+        if !self.are_losses_dated && !self.is_time_open {
+            self.are_losses_dated = true;
+            self.fleet.date_losses(state, now, self.time(now));
+            is_loaded |= !self.fleet.view.lost.is_empty();
         }
         if is_loaded || touched.all {
             self.touch(state.services_after("").map(|service| service.name.clone()));
@@ -311,14 +319,16 @@ impl Planner {
         let gave_up = change.rollout.phase != service.rollout.phase
             && matches!(change.rollout.phase, Phase::RollingBack | Phase::Held(_))
             || change.rollout.goes_back && !service.rollout.goes_back;
-        if gave_up || change.rollout.failures > service.rollout.failures {
+        if gave_up || change.culprit.is_some() || change.rollout.failures > service.rollout.failures
+        {
             let target = service.rollout.target();
             let is_failed = |(_, replica): &(u32, &ReplicaRecord)| replica.version == target;
             let is_unprepared = |(_, replica): &(u32, &ReplicaRecord)| {
                 self.fleet.view.successors.get(&replica.fence)
                     == Some(&(target, Preparation::Failed))
             };
-            let what = service.replicas_among(&change.stop).find(is_failed);
+            let what = service.replicas_among(&change.culprit).next();
+            let what = what.or_else(|| service.replicas_among(&change.stop).find(is_failed));
             let what = what.or_else(|| service.replicas().find(is_unprepared));
             let what = what
                 .and_then(|(slot, one)| self.describe(&service, slot, one.fence, one.grant.node));
@@ -330,7 +340,17 @@ impl Planner {
         change.leave = leave.into_iter().filter(|fence| !change.stop.contains(fence)).collect();
         if !request.as_ref().is_some_and(|request| request.dry_run) {
             memory.pending = change.pending.len();
+            memory.pending_slots.clone_from(&change.pending);
             memory.waits.clone_from(&change.waits);
+            // Only an update fails at these deadlines; otherwise the wait goes on.
+            let can_fail = change.rollout.is_updating() && change.rollout.from.is_some();
+            for wait in memory.waits.iter_mut().filter(|_| !can_fail) {
+                match wait.what {
+                    WaitFor::Place { .. } => wait.deadline = None,
+                    WaitFor::Health { .. } => wait.deadline = wait.deadline.filter(|at| *at >= now),
+                    _ => {}
+                }
+            }
             memory.look_at = next_look(&self.fleet, &service, &change, now);
         }
         self.conclude(service, change, if_revision, request)
@@ -373,6 +393,7 @@ impl Planner {
     ) -> Option<String> {
         let detail = self.fleet.statuses.get(&fence).map(|status| status.detail.as_str());
         let detail = detail.filter(|detail| !detail.is_empty())?;
+        let node = self.fleet.names.of(node);
         Some(format!("{}.{slot} on node {node}: {detail}", service.name))
     }
 
@@ -391,7 +412,15 @@ impl Planner {
         for node in &change.timed_out {
             memory.failures.put_last(*node, now);
         }
+        if change.rollout.target() != service.rollout.target() {
+            // They were those of the version that is given up.
+            memory.failures = Failures::default();
+        }
         self.touch([service.name.clone()]);
+        match state.service(&service.name) {
+            Some(record) => self.fleet.records.insert(record.id, Arc::clone(record)),
+            None => self.fleet.records.remove(&service.id),
+        };
         // Two new services may have been decided on with one id.
         match state.service(&service.name).filter(|_| *is_new) {
             Some(known) if known.id == service.id => {}

@@ -172,7 +172,7 @@ impl ServiceRecord {
     pub fn successor_of(&self, replica: &ReplicaRecord) -> Option<u64> {
         let target = self.rollout.target();
         let is_replaced = replica.version != target && !replica.stopping;
-        if !is_replaced || self.intent != Intent::Run || !self.rollout.is_active() {
+        if !is_replaced || self.intent != Intent::Run || self.rollout.is_held() {
             return None;
         }
         let (next, own) = (self.versions.get(&target)?, self.versions.get(&replica.version)?);

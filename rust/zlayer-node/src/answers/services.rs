@@ -66,16 +66,19 @@ impl ShownState {
     }
 }
 
-/// Why a replica is not placed on a group of nodes. The counts in a list add up to the number of nodes.
+/// Why a replica is not placed on a group of nodes. The counts in a list add up to the number of nodes, and the group
+/// with the node that comes closest is first.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct ReasonCount {
     #[cfg_attr(feature = "schema", schemars(with = "String"))]
     pub(crate) reason: ReasonKind,
     pub(crate) nodes: u64,
-    /// The reason with concrete figures for one of these nodes, `node_id`.
+    /// The reason with concrete figures for the closest of these nodes, `node_id`.
     pub(crate) text: String,
     pub(crate) node_id: NodeId,
+    #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
+    pub(crate) node_name: String,
 }
 
 /// The result of a change, or of a dry run.

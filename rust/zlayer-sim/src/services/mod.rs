@@ -12,10 +12,10 @@
 //! faults end, everything is declared anew, and the world has to become what was declared, and stay so.
 //!
 //! The model of a worker follows `zlayer_native/replicas/runner.py`. Not modelled: the guard's restarts and probes, which
-//! have tests with real processes, and liveness, which has the other world of this crate.
+//! `uneven` has, and liveness, which has the other world of this crate.
 //!
 //! `jobs` adds arrays, gangs and schedules to this world. `static_cluster` has the same services on nodes without a vote.
-//! `tight` has updates and drains on fleets with no room to spare.
+//! `tight` has updates and drains on fleets with no room to spare. `uneven` has crash loops, and machines that differ.
 
 mod bug;
 mod daemon;
@@ -31,6 +31,7 @@ mod restores;
 mod specs;
 mod static_cluster;
 mod tight;
+mod uneven;
 mod world;
 
 pub use bug::ServiceBug;
@@ -39,4 +40,5 @@ pub use invariants::verdicts::VerdictBug;
 pub use jobs::{JobBug, JobSummary};
 pub use static_cluster::{StaticBug, StaticSummary, StaticWorld};
 pub use tight::{TightSummary, TightWorld};
+pub use uneven::{UnevenSummary, UnevenWorld};
 pub use world::ServiceWorld;

@@ -73,6 +73,19 @@ pub struct RelaySessionsRequest {
     /// Resource usage that workers reported, sent when it changes.
     #[prost(message, repeated, tag = "5")]
     pub resources: ::prost::alloc::vec::Vec<SessionResources>,
+    /// Sessions that their workers closed in the last seconds. Sent once, at the start of the stream.
+    #[prost(message, repeated, tag = "6")]
+    pub closed: ::prost::alloc::vec::Vec<ClosedSession>,
+}
+/// A session that its worker closed before the leader could be told of it. Set by the follower.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClosedSession {
+    /// Id in the worker's certificate, which the follower has checked.
+    #[prost(uint64, tag = "1")]
+    pub node_id: u64,
+    /// As OpenSession.lease_ms.
+    #[prost(uint64, tag = "2")]
+    pub lease_ms: u64,
 }
 /// A session that a follower serves. Set by the follower.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -40,12 +40,12 @@ class AttachedRun:
     The output of a single task is passed on unchanged as it comes, that of several in whole lines.
     """
 
-    def __init__(self, api: Api, name: str, *, count: int, label: bool) -> None:
+    def __init__(self, api: Api, name: str, *, count: int, label: bool, told: str = "") -> None:
         self._api, self._name, self._label = api, name, label
         self._is_single = count == 1
         # With a start time, output that was rotated away before the first read counts as lost.
         self._reader = RunOutputReader(follow=True, run=1, since_ms=1)
-        self._began, self._told = time.monotonic(), ""
+        self._began, self._told = time.monotonic(), told
         self._printer = LinePrinter(is_raw=True)
         #: When to stop waiting for output that can't be read.
         self._deadline: float | None = None

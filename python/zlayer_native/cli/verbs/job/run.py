@@ -180,8 +180,8 @@ def run(
             return
         signals = Signals()
         with signals.handled():
-            _submit(api, chosen, job, is_generated=name is None)
-            code = AttachedRun(api, chosen, count=count, label=label).follow(signals)
+            told = _submit(api, chosen, job, is_generated=name is None)
+            code = AttachedRun(api, chosen, count=count, label=label, told=told).follow(signals)
     raise typer.Exit(code)
 
 
@@ -263,14 +263,14 @@ def _uploaded(api: Api, name: str, path: Path, *, dry_run: bool) -> dict[str, An
 
 def _submit(
     api: Api, name: str, job: dict[str, Any], *, is_generated: bool, dry_run: bool = False
-) -> None:
-    """Create the job; an error about a key names its option."""
+) -> str:
+    """Create the job, and return the last note on it. An error about a key names its option."""
     try:
         if is_generated:  # The same declaration again starts no second run.
-            draw_notes(api.put_repeatable(path_of(name), job))
+            answer = api.put_repeatable(path_of(name), job)
         else:
             query = {"if_revision": "0"} | ({"dry_run": "true"} if dry_run else {})
-            draw_notes(api.put(path_of(name), job, query))
+            answer = api.put(path_of(name), job, query)
     except UnicodeEncodeError:
         raise typer.BadParameter("the command and its variables must be valid UTF-8") from None
     except ApiError as error:
@@ -285,3 +285,5 @@ def _submit(
             raise
         option = _OPTIONS.get(key) or _OPTIONS.get(top, f"--{top}")
         raise typer.BadParameter(problem, param_hint=option) from None
+    draw_notes(answer)
+    return str(answer["notes"][-1]) if answer["notes"] else ""

@@ -10,6 +10,7 @@ from zlayer_native.cli.output import Cell, Format
 from zlayer_native.cli.output.health import health_cell, reason_cell, verdict_cell
 from zlayer_native.cli.output.listing import Listing
 from zlayer_native.process import text
+from zlayer_native.services.rollout import reason_text
 
 _STYLES = {
     "running": "green",
@@ -144,7 +145,7 @@ def draw_node_reasons(nodes: Sequence[Mapping[str, Any]]) -> None:
 
 
 def draw_reasons(items: Sequence[Mapping[str, Any]]) -> None:
-    """Print why nodes have no replica: a line for each reason, with an example."""
+    """Print why nodes have no replica: a line for each reason, with the closest node."""
     if items:
         output.table(
             ("NODES", "REASON", "FOR EXAMPLE"),
@@ -152,7 +153,7 @@ def draw_reasons(items: Sequence[Mapping[str, Any]]) -> None:
                 [
                     Cell(item["nodes"]),
                     Cell(item["reason"]),
-                    Cell(f"{item['text']} (node {item['node_id']})"),
+                    Cell(reason_text(item)),
                 ]
                 for item in items
             ],

@@ -156,7 +156,8 @@ def _progress(service: dict[str, Any]) -> str:
     phase = "waiting" if service["phase"] == "done" else service["phase"]
     told = f"{service['name']}: {phase}, {service['ready']} of {service['wanted']} ready"
     if service["pending"] and service["reasons"]:
-        return f"{told}, {service['pending']} without a node ({service['reasons'][0]['reason']})"
+        reason = rollout.reason_text(service["reasons"][0])
+        return f"{told}, {service['pending']} without a node: {reason}"
     if preparing := rollout.preparations(service):
         more = f" (and {len(preparing) - 1} more)" if preparing[1:] else ""
         return f"{told}, {preparing[0]}{more}"

@@ -326,3 +326,19 @@ fn an_announced_lease_is_extended_while_its_server_stalls() {
     server.engine.extend(server.now, [(1_000, SessionId(5)), (1_000, SessionId(4))], 7_000);
     assert_eq!(deadline(&server, 1_000), 27_000);
 }
+
+#[test]
+fn a_worker_that_died_during_the_election_has_an_ordinary_lease_too() {
+    let mut server = Server::new();
+    (1_000..1_002).for_each(|node| server.load(node, State::Ready, 10_000));
+    for node in [1_000, 1_001] {
+        server.handle(Event::ClosedLately { node, lease_ms: 20_000 });
+    }
+    server.handle(Event::Tick);
+    server.pass(19_000);
+    let lease = server.open(1_001).0;
+    assert_eq!(server.log, [], "one of them had only moved to another server");
+    server.pass_beating(2_000, &[lease]);
+    assert!(server.when(1_000, State::Unreachable).is_some());
+    assert_eq!(server.log.len(), 1);
+}

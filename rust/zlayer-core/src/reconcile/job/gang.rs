@@ -1,13 +1,11 @@
 //! Lanes of a gang: all of them or none.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use crate::job::{GangMember, MASTER_PORT, Past};
-use crate::placement::{Allocation, Availability, Fleet, Node};
+use crate::placement::Allocation;
 use crate::reconcile::planted_bug::PlanBug;
-use crate::record::NodeRecord;
-use crate::service::Spec;
 
 use super::lanes::RunPlan;
 
@@ -81,17 +79,4 @@ impl RunPlan<'_> {
             }
         }
     }
-}
-
-/// Return how many of `wanted` tasks these nodes could run at once if all of them were ready and empty.
-pub fn could_hold<'a>(
-    nodes: impl Iterator<Item = &'a NodeRecord>,
-    spec: &Spec,
-    wanted: u32,
-) -> u32 {
-    let mut fleet = Fleet::default();
-    for record in nodes.filter(|record| record.inventory.is_some()) {
-        fleet.set_node(&Node { availability: Availability::Available, ..Node::of(record, false) });
-    }
-    fleet.place(0, &spec.demand(), wanted, &BTreeMap::new()).len() as u32
 }

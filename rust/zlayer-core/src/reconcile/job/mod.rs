@@ -16,6 +16,5 @@ mod lanes;
 mod plan;
 mod ready;
 
-pub use gang::could_hold;
 pub use lanes::Surroundings;
 pub use plan::reconcile_job;

@@ -46,6 +46,18 @@ fn an_update_leaves_each_slot_on_its_node_where_the_spread_is_even() {
 }
 
 #[test]
+fn a_packed_slot_that_stops_first_stays_on_its_node() {
+    let ports = vec![PortDemand { name: "http".into(), port: 80 }];
+    let mut world =
+        World::new(2, 1, placed(Demand { affinity: Affinity::Pack, ports, ..Demand::default() }));
+    world.set(1_000, Availability::Cordoned);
+    world.settle();
+    world.bring_back(1_000);
+    update(&mut world);
+    assert_eq!(world.nodes(), [1_001]);
+}
+
+#[test]
 fn an_update_evens_out_nodes_and_zones() {
     let mut world = World::new(1, 4, placed(Demand { over: "zone".into(), ..Demand::default() }));
     world.settle();

@@ -1,9 +1,10 @@
 //! Rules one by one.
 
 use super::super::{
-    Action, Cause, HoldReason, OnFailure, Order, Phase, Preparation, ReplicaView, Rollout,
-    SlotView, Stage, Step, UpdatePolicy, Wait, WaitFor,
+    Action, Cause, HoldReason, Mobility, OnFailure, Order, Phase, Preparation, ReplicaView,
+    Rollout, SlotView, Stage, Step, UpdatePolicy, Wait, WaitFor,
 };
+use crate::node_names::NodeNames;
 use crate::time::MonoMs;
 
 const NOW: MonoMs = MonoMs(1_000_000);
@@ -25,6 +26,8 @@ fn replica(fence: u64, version: u64, stage: Stage) -> ReplicaView {
         leaves: false,
         cause,
         successor: Preparation::Ready,
+        exits: None,
+        mobility: Mobility::NoRoom,
     }
 }
 
@@ -54,7 +57,7 @@ fn start_first_stops_the_old_replica_once_the_new_one_has_been_healthy_for_long_
     let Step { actions, waits, .. } = step(NOW.plus(9_999), healthy.clone());
     assert_eq!(actions, []);
     assert_eq!(
-        waits[0].describe("web", NOW.plus(9_999)),
+        waits[0].describe("web", &NodeNames::default(), NOW.plus(9_999)),
         "web.0 on node 1003 to stay healthy, 9 s of 10 s"
     );
     assert_eq!(step(NOW.plus(10_000), healthy).actions, [stop(0, 1)]);
@@ -69,7 +72,7 @@ fn stop_first_keeps_a_replica_until_its_worker_has_prepared_the_new_version() {
     let Step { actions, waits, .. } = rollout.step(later, &policy, &with(Preparation::UnderWay));
     assert_eq!((actions, rollout.failures), (vec![], 0));
     assert_eq!(
-        waits[0].describe("web", later),
+        waits[0].describe("web", &NodeNames::default(), later),
         "node 1001 to prepare the new version of web.0, 600 s"
     );
     assert_eq!(rollout.step(later, &policy, &with(Preparation::Ready)).actions, [stop(0, 1)]);
@@ -151,7 +154,7 @@ fn a_replica_that_never_gets_healthy_fails_at_its_deadline() {
     let view = slots(vec![vec![old(1), replica(3, 2, Stage::Starting)]]);
     let step = rollout.step(NOW, &policy, &view);
     assert_eq!(
-        step.waits[0].describe("web", NOW.plus(41_000)),
+        step.waits[0].describe("web", &NodeNames::default(), NOW.plus(41_000)),
         "health of web.0 on node 1003, 41 s of 300 s"
     );
     assert_eq!(rollout.step(NOW.plus(300_000), &policy, &view).actions, []);
@@ -192,7 +195,10 @@ fn a_pause_begins_no_further_slot_and_finishes_those_begun() {
     let view = slots(vec![vec![old(1), settled], vec![old(2)]]);
     let step = rollout.step(NOW, &policy, &view);
     assert_eq!(step.actions, [stop(0, 1)]);
-    assert_eq!(step.waits.last().unwrap().describe("web", NOW), "an operator to resume web, 0 s");
+    assert_eq!(
+        step.waits.last().unwrap().describe("web", &NodeNames::default(), NOW),
+        "an operator to resume web, 0 s"
+    );
     rollout.resume();
     let settled = replica(3, 2, Stage::Healthy { since: MonoMs(1) });
     let step = rollout.step(NOW, &policy, &slots(vec![vec![settled], vec![old(2)]]));
@@ -204,7 +210,10 @@ fn no_place_within_the_deadline_is_a_failure() {
     let (mut rollout, policy) = (Rollout::new(Some(1), 2), policy(Order::StartFirst));
     let view = slots(vec![vec![old(1)]]);
     let step = rollout.step(NOW, &policy, &view);
-    assert_eq!(step.waits[0].describe("web", NOW), "a node for web.0, 0 s of 300 s");
+    assert_eq!(
+        step.waits[0].describe("web", &NodeNames::default(), NOW),
+        "a node for web.0, 0 s of 300 s"
+    );
     assert_eq!(rollout.step(NOW.plus(300_000), &policy, &view).actions, [start(0, 2)]);
     rollout.step(NOW.plus(300_001), &policy, &view);
     assert_eq!(rollout.phase, Phase::RolledBack);

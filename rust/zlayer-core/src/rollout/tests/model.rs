@@ -6,6 +6,7 @@ use super::super::{
     Action, Cause, OnFailure, Order, Phase, ReplicaView, Rollout, SlotView, Stage, Step,
     UpdatePolicy, WaitFor,
 };
+use crate::node_names::NodeNames;
 use crate::record::NodeId;
 use crate::time::MonoMs;
 
@@ -140,6 +141,8 @@ impl World {
             leaves: false,
             cause: Cause::Version,
             successor: crate::rollout::Preparation::Ready,
+            exits: None,
+            mobility: crate::rollout::Mobility::NoRoom,
         };
         self.slots[slot as usize].push(Replica { view, fate, stops_within_ms });
     }
@@ -244,7 +247,7 @@ impl World {
                 _ => assert!(wait.deadline.unwrap() >= wait.since),
             }
             assert!(wait.since <= self.now);
-            assert!(!wait.describe("web", self.now).is_empty());
+            assert!(!wait.describe("web", &NodeNames::default(), self.now).is_empty());
         }
         let is_final = matches!(self.rollout.phase, Phase::Done | Phase::RolledBack);
         let is_idle = step.actions.is_empty() && step.waits.is_empty();

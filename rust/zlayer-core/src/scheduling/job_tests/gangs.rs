@@ -1,11 +1,11 @@
 //! Gangs start, fail and succeed as a whole.
 
+use super::reasons::shortage;
 use super::rig::{Rig, gang, job};
 use crate::assignment::{Desired, Update};
 use crate::command::Command;
 use crate::job::{JobSpec, RunState, TaskEnd};
 use crate::placement::DeviceDemand;
-use crate::reconcile::could_hold;
 use crate::record::{Device, Inventory, NodeId};
 
 #[test]
@@ -14,7 +14,7 @@ fn none_starts_until_all_can_and_each_gets_its_place() {
     rig.apply("train", job(1, gang(3)));
     rig.pass(200);
     assert!(rig.starts.is_empty());
-    assert_eq!(could_hold(rig.state.nodes(), &job(1, gang(3)), 3), 2);
+    assert_eq!(shortage(&rig, "train"), "the nodes could hold only 2, even if they were empty");
     rig.add_node(1, Some(4));
     assert_eq!(rig.finish("train", 1_000).state(), RunState::Succeeded);
     let places = rig.starts.iter().map(|start| {

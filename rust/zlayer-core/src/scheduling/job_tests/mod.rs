@@ -7,6 +7,7 @@ mod gangs;
 mod histories;
 mod interruptions;
 mod queue;
+mod reasons;
 mod requirements;
 mod rig;
 mod runs;

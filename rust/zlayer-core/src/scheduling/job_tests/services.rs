@@ -158,6 +158,26 @@ fn a_lost_replica_is_given_up_on_time_with_few_looks() {
 }
 
 #[test]
+fn an_election_does_not_restart_the_wait_for_a_lost_node_except_for_a_singleton() {
+    for (singleton, lost_ms, left_ms) in
+        [(false, 100_000, 20_000), (false, 119_000, 5_000), (true, 100_000, 120_000)]
+    {
+        let mut rig = Rig::new(&[1, 1], 0);
+        rig.tick();
+        let mut spec = Spec { singleton, ..Spec::new(Run::Exec(vec!["serve".into()])) };
+        spec.disconnect.stop_on_worker_after_ms = Some(1_000);
+        rig.apply("web", spec);
+        rig.pass(11_000);
+        let node = rig.state.assigned_nodes().next().unwrap();
+        rig.lose(node);
+        rig.now += lost_ms;
+        rig.fail_over(false);
+        let (took, _) = until_decision(&mut rig, 200_000);
+        assert!((left_ms..=left_ms + 200).contains(&took), "{took} of {left_ms}");
+    }
+}
+
+#[test]
 fn an_update_that_waits_for_a_silent_worker_is_seldom_looked_at() {
     let (mut rig, node) = serving();
     rig.workers.remove(&node);

@@ -312,6 +312,8 @@ impl Ticker {
         for info in sessions {
             adopt_session(&self.sessions, info);
         }
+        let closed = self.sessions.local.closed_lately(self.sessions.common.clock.now());
+        self.sessions.leases.note_closed(&closed);
     }
 
     fn apply_effect(&mut self, (generation, effect): EngineEffect) {

@@ -8,6 +8,7 @@ use zlayer_core::liveness::{Ack, ConnectionEnd, Event, Granted, LivenessError, S
 use zlayer_core::record::NodeId;
 use zlayer_core::time::MonoMs;
 use zlayer_raft::StateView;
+use zlayer_wire::raft::ClosedSession;
 
 use super::engine::{EngineLease, SharedLiveness};
 use super::lock_leases::LockLeases;
@@ -93,6 +94,13 @@ impl Leases {
     ) -> Result<(), SessionOpenError> {
         let announce = || self.engine.announce(node_id, session, incarnation, granted);
         self.with_member(node_id, announce)
+    }
+
+    /// Tell the engine of sessions that their workers closed around the election.
+    pub(crate) fn note_closed(&self, closed: &[ClosedSession]) {
+        for &ClosedSession { node_id: node, lease_ms } in closed {
+            self.engine.handle(Event::ClosedLately { node, lease_ms });
+        }
     }
 
     fn with_member<T>(

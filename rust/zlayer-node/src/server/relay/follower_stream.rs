@@ -162,6 +162,7 @@ impl FollowerStream {
         for opened in updates.opened {
             self.open(&opened, &mut response)?;
         }
+        self.sessions.leases.note_closed(&updates.closed);
         for remote_id in updates.beats {
             self.beat(remote_id, &mut response)?;
         }

@@ -2,19 +2,20 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use zlayer_core::placement::{Affinity, Avoid, PlacementReason, ReasonKind};
+use zlayer_core::placement::{Avoid, Miss};
 use zlayer_core::reconcile::Change;
 use zlayer_core::record::NodeId;
-use zlayer_core::rollout::{Order, Phase, Stage};
-use zlayer_core::scheduling::{Decision, FleetState, ReplicaState, ServiceMemory};
+use zlayer_core::rollout::{HoldReason, OnFailure, Order, Phase, Stage, WaitFor};
+use zlayer_core::scheduling::{Decision, FleetState, ReplicaState, ServiceMemory, Wanted};
 use zlayer_core::service::{Intent, Kind, ReplicaRecord, ServiceRecord, Spec};
 use zlayer_core::time::MonoMs;
 use zlayer_core::verdict::Verdict;
 
+use super::reasons;
 use super::table::{Item, ReplicaSummary, ServiceItems, ServiceSummary};
 use crate::answers::services::{
-    FormerView, NodeReason, ReasonCount, ReplicaView, ServiceChanged, ServiceDetails,
-    ServiceOverview, ServiceView, ShownPhase, ShownState, VersionView,
+    FormerView, ReplicaView, ServiceChanged, ServiceDetails, ServiceOverview, ServiceView,
+    ShownPhase, ShownState, VersionView,
 };
 
 /// What a change does, or would do; without the service's new revision.
@@ -22,12 +23,12 @@ pub(super) fn change(fleet: &FleetState, decision: &Decision) -> ServiceChanged 
     let Decision { service, change, is_new, .. } = decision;
     let version = service.rollout.target();
     let spec = service.spec(version).ok();
-    let reasons = match spec {
-        Some(spec) if !change.pending.is_empty() => {
-            counts(&explain(fleet, service, spec, &fleet.view.avoid))
-        }
-        _ => Vec::new(),
-    };
+    let room = wanted_room(service, &change.pending, &fleet.view.avoid);
+    let lacking = room.filter(|_| !change.pending.is_empty());
+    let reasons = lacking.map(|room| reasons::counts(fleet, &room)).unwrap_or_default();
+    let mut notes = spec.map(|spec| notes(fleet, decision, spec)).unwrap_or_default();
+    let shortage = lacking.and_then(|room| fleet.shortage(&room));
+    notes.extend(shortage.map(|shortage| format!("waiting for room: {shortage}")));
     ServiceChanged {
         name: service.name.clone(),
         revision: service.revision,
@@ -39,7 +40,7 @@ pub(super) fn change(fleet: &FleetState, decision: &Decision) -> ServiceChanged 
         r#move: change.leave.len(),
         pending: change.pending.len(),
         reasons,
-        notes: spec.map(|spec| notes(fleet, decision, spec)).unwrap_or_default(),
+        notes,
         partial: Vec::new(),
         run: None,
         cancelled: Vec::new(),
@@ -87,9 +88,9 @@ fn lack_of_room(fleet: &FleetState, decision: &Decision, spec: &Spec) -> Option<
     if old.is_empty() || service.intent != Intent::Run {
         return None;
     }
-    let mut full: BTreeMap<NodeId, PlacementReason> =
-        explain(fleet, service, spec, &fleet.view.avoid).into_iter().collect();
-    full.retain(|_, reason| reason.is_lack_of_room());
+    let room = Wanted { service, spec, slots: &[], run: None, avoid: &fleet.view.avoid };
+    let full = fleet.misses(&room).into_iter().filter(|miss| miss.reason.is_lack_of_room());
+    let mut full: BTreeMap<NodeId, Miss> = full.map(|miss| (miss.node, miss)).collect();
     let stopped: BTreeSet<u64> = change.stop.iter().copied().collect();
     let tight = old.iter().filter(|(_, replica)| full.contains_key(&replica.grant.node));
     let (slot, replica) = tight.min_by_key(|(_, replica)| !stopped.contains(&replica.fence))?;
@@ -99,10 +100,11 @@ fn lack_of_room(fleet: &FleetState, decision: &Decision, spec: &Spec) -> Option<
         return None;
     }
     let scope = if is_certain { "" } else { " where no other node is as good" };
-    let (name, node) = (&service.name, replica.grant.node);
+    let (name, node) = (&service.name, fleet.names.of(replica.grant.node));
+    let obstacle = fleet.obstacles(&room, vec![full.remove(&replica.grant.node)?]).pop()?;
     Some(format!(
         "order: stop_first{scope}, because there is no room for a new replica beside {name}.{slot} on node {node}: {}",
-        full.get(&node)?
+        obstacle.text
     ))
 }
 
@@ -202,12 +204,22 @@ pub(super) fn message(
     memory: &ServiceMemory,
     now: MonoMs,
 ) -> Option<String> {
-    let awaited = memory.waits.first().map(|wait| wait.describe(&service.name, now));
+    let avoid = memory.failures.avoided(now);
+    let room = wanted_room(service, &memory.pending_slots, &avoid).filter(|_| memory.pending > 0);
+    let shortage = room.and_then(|room| fleet.shortage(&room));
+    // Leave out a wait that the shortage or the failure describes better.
+    let awaited = memory.waits.first().filter(|wait| match wait.what {
+        WaitFor::Place { .. } => wait.deadline.is_some() || shortage.is_none(),
+        WaitFor::Health { .. } => !service.rollout.keeps_trying() || memory.last_failure.is_none(),
+        _ => true,
+    });
+    let awaited = awaited.map(|wait| wait.describe(&service.name, &fleet.names, now));
+    let shortage = shortage.map(|shortage| format!("waiting for room: {shortage}"));
     let failure = match service.rollout.phase {
         // Slots may wait because their nodes have failed them.
         Phase::Rolling | Phase::Done => memory.last_failure.clone().filter(|_| {
             let is_excluded = |avoid: &Avoid| avoid.retry_in_ms > 0;
-            memory.pending > 0 && memory.failures.avoided(now).values().any(is_excluded)
+            memory.pending > 0 && avoid.values().any(is_excluded)
         }),
         Phase::RollingBack | Phase::RolledBack | Phase::Held(_) => memory.last_failure.clone(),
     };
@@ -217,11 +229,27 @@ pub(super) fn message(
         fleet.view.lost.contains_key(&replica.grant.node) && spec.is_ok_and(stays_when_lost)
     });
     let stays = stays.map(|(slot, replica)| {
-        let (name, node) = (&service.name, replica.grant.node);
+        let (name, node) = (&service.name, fleet.names.of(replica.grant.node));
         format!("{name}.{slot} may still run on node {node}, which is lost: {STAYS}")
     });
-    let parts: Vec<String> = [awaited, failure, stays].into_iter().flatten().collect();
+    let parts: Vec<String> =
+        [awaited, shortage, failure, hold_note(service), stays].into_iter().flatten().collect();
     (!parts.is_empty()).then(|| parts.join("; "))
+}
+
+/// Explain a hold that the service's `update` settings do not.
+pub(super) fn hold_note(service: &ServiceRecord) -> Option<String> {
+    let policy = service.spec(service.rollout.target()).ok()?.update.on_failure;
+    let note = match service.rollout.phase {
+        _ if service.rollout.keeps_trying() => {
+            "it is still being restarted, and the hold ends once it is healthy"
+        }
+        Phase::Held(HoldReason::Policy) if policy == OnFailure::Rollback => {
+            "the version works on other nodes, but this replica can't move"
+        }
+        _ => return None,
+    };
+    Some(note.to_owned())
 }
 
 /// Why a singleton does not move.
@@ -253,8 +281,7 @@ pub(super) fn service(
 ) -> Option<ServiceView> {
     let spec = service.spec(service.rollout.target()).ok()?;
     let avoid = memory.failures.avoided(now);
-    let reasons =
-        if why || memory.pending > 0 { explain(fleet, service, spec, &avoid) } else { Vec::new() };
+    let room = wanted_room(service, &memory.pending_slots, &avoid)?;
     let name_of = |id: NodeId| names.get(&id).map_or("", String::as_str);
     let versions = service.versions.iter().map(|(version, record)| VersionView {
         version: *version,
@@ -274,13 +301,7 @@ pub(super) fn service(
         node_id: former.node,
         node_name: name_of(former.node).to_owned(),
     });
-    let waits = memory.waits.iter().map(|wait| wait.describe(&service.name, now));
-    let nodes = reasons.iter().filter(|_| why).map(|(id, reason)| NodeReason {
-        node_id: *id,
-        node_name: name_of(*id).to_owned(),
-        reason: reason.kind(),
-        text: reason.to_string(),
-    });
+    let waits = memory.waits.iter().map(|wait| wait.describe(&service.name, &fleet.names, now));
     let details = ServiceDetails {
         summary: summary(fleet, service, memory, judged, now),
         versions: versions.collect(),
@@ -288,8 +309,8 @@ pub(super) fn service(
         former: former.collect(),
         waits: waits.collect(),
         changes_waiting: 0,
-        reasons: counts(&reasons),
-        nodes: nodes.collect(),
+        reasons: if why || memory.pending > 0 { reasons::counts(fleet, &room) } else { Vec::new() },
+        nodes: if why { reasons::by_node(fleet, &room) } else { Vec::new() },
     };
     Some(ServiceView { details, spec: spec.clone(), superseded: None })
 }
@@ -365,34 +386,12 @@ pub(super) fn state_of(fleet: &FleetState, replica: &ReplicaRecord) -> ShownStat
     }
 }
 
-pub(super) fn explain(
-    fleet: &FleetState,
-    service: &ServiceRecord,
-    spec: &Spec,
-    avoid: &BTreeMap<NodeId, Avoid>,
-) -> Vec<(NodeId, PlacementReason)> {
-    // A pinned slot that is empty waits for one node.
-    let is_pinned = is_counted(service) && spec.place.affinity == Affinity::Pin;
-    let waiting = service.former.iter().find(|former| {
-        let is_empty = former.slot < service.wanted && !service.slots.contains_key(&former.slot);
-        is_pinned && is_empty && fleet.fleet.suits(former.node, &spec.place)
-    });
-    fleet.fleet.explain(service.id, &spec.demand(), waiting.map(|former| former.node), avoid)
-}
-
-/// The reasons with the number of nodes that have each, most frequent first, and one node as an example.
-pub(super) fn counts(reasons: &[(NodeId, PlacementReason)]) -> Vec<ReasonCount> {
-    let mut kinds: BTreeMap<ReasonKind, (u64, NodeId, &PlacementReason)> = BTreeMap::new();
-    for (id, reason) in reasons {
-        kinds.entry(reason.kind()).or_insert((0, *id, reason)).0 += 1;
-    }
-    let mut kinds: Vec<_> = kinds.into_iter().collect();
-    kinds.sort_by_key(|(_, (nodes, ..))| std::cmp::Reverse(*nodes));
-    let counted = kinds.into_iter().map(|(kind, (nodes, id, reason))| ReasonCount {
-        reason: kind,
-        nodes,
-        text: reason.to_string(),
-        node_id: id,
-    });
-    counted.collect()
+/// The room that these slots of a service want.
+pub(super) fn wanted_room<'a>(
+    service: &'a ServiceRecord,
+    slots: &'a [u32],
+    avoid: &'a BTreeMap<NodeId, Avoid>,
+) -> Option<Wanted<'a>> {
+    let spec = service.spec(service.rollout.target()).ok()?;
+    Some(Wanted { service, spec, slots, run: None, avoid })
 }

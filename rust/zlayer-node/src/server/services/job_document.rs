@@ -3,22 +3,23 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use zlayer_core::job::{FailedAttempt, Halt, JobRecord, JobVerb, RunRecord};
-use zlayer_core::placement::PlacementReason;
-use zlayer_core::reconcile::{QueuePosition, could_hold};
 use zlayer_core::record::NodeId;
-use zlayer_core::scheduling::{Decision, Planner, ServiceMemory, ServiceRequest};
+use zlayer_core::scheduling::{
+    Decision, FleetState, Planner, ServiceMemory, ServiceRequest, Wanted,
+};
 use zlayer_core::service::{Intent, ServiceRecord, ServiceVerb};
 use zlayer_core::state::State;
 use zlayer_core::time::{MonoMs, UnixMs};
 use zlayer_core::verdict::{JobFacts, RunFacts, Verdict};
 
-use super::document::{counts, state_of};
+use super::document::state_of;
+use super::reasons;
 use super::run_ends;
 use crate::answers::jobs::{
     AvoidedNode, FailureExample, FailureView, JobDetails, JobSummary, JobView, LaneView,
     RunSummary, TaskState, TaskView,
 };
-use crate::answers::services::{NodeReason, ServiceChanged};
+use crate::answers::services::ServiceChanged;
 use crate::requests::JobQuery;
 
 /// Ranges of a group of failures, and avoided nodes, that are listed. Chosen: an answer stays small.
@@ -121,14 +122,8 @@ impl<'a> JobDocument<'a> {
         let mut failures: Vec<FailureView> = failures.collect();
         failures.sort_by_key(|failure| std::cmp::Reverse(failure.count));
         let is_asked = query.why || self.missing(number) > 0;
-        let reasons =
-            run.filter(|_| is_asked).map(|run| self.explain(number, run)).unwrap_or_default();
-        let nodes = reasons.iter().filter(|_| query.why).map(|(id, reason)| NodeReason {
-            node_id: *id,
-            node_name: name_of(*id),
-            reason: reason.kind(),
-            text: reason.to_string(),
-        });
+        let reasons = is_asked.then(|| self.explain(number, reasons::counts));
+        let nodes = query.why.then(|| self.explain(number, reasons::by_node));
         let details = JobDetails {
             summary: self.summary(query.run)?,
             runs: self.job.runs.iter().rev().map(|(number, run)| self.run(*number, run)).collect(),
@@ -137,8 +132,8 @@ impl<'a> JobDocument<'a> {
             lanes: run.map(|run| self.lanes(number, run, query.task, &name_of)).unwrap_or_default(),
             strip: run.map(|run| self.strip(number, run)).unwrap_or_default(),
             task: run.zip(query.task).map(|(run, index)| self.task(number, run, index)),
-            reasons: counts(&reasons),
-            nodes: nodes.collect(),
+            reasons: reasons.unwrap_or_default(),
+            nodes: nodes.unwrap_or_default(),
         };
         Some(JobView {
             details,
@@ -168,19 +163,9 @@ impl<'a> JobDocument<'a> {
         let missing = decision.change.job.iter().flat_map(|job| &job.missing);
         answer.pending = missing.filter(|(of, _)| *of == number).map(|(_, n)| *n as usize).sum();
         if let Some(run) = run.filter(|_| answer.pending > 0) {
-            answer.reasons = counts(&self.explain(number, run));
-        }
-        let wanted = if spec.gang { spec.count } else { 1 };
-        if let (ServiceVerb::Apply { .. }, Ok(spec), 0) =
-            (verb, self.service.spec(answer.version), answer.start)
-        {
-            answer.notes.extend(match could_hold(state.nodes(), spec, wanted) {
-                room if room == wanted => None,
-                0 => Some("no node could run a task, even if it were empty; it waits for one that can".to_owned()),
-                room => Some(format!(
-                    "the gang needs {wanted} places, and the nodes would have {room} even if they were empty; it waits for more nodes"
-                )),
-            });
+            answer.reasons = self.explain(number, reasons::counts);
+            let is_idle = answer.start == 0 && self.service.lanes_of(number).next().is_none();
+            answer.notes.extend(is_idle.then(|| self.lack_of_room(number, run)));
         }
     }
 
@@ -196,6 +181,7 @@ impl<'a> JobDocument<'a> {
             self.gang_warning(nodes.chain(traced))
         });
         let verdict = RunFacts::of(self.planner, self.service, number, run).verdict();
+        let names = &self.planner.fleet().names;
         let remarks = self.memory.into_iter().flat_map(|memory| &memory.remarks);
         let notes = remarks.filter(|(of, ..)| *of == number);
         RunSummary {
@@ -215,7 +201,9 @@ impl<'a> JobDocument<'a> {
             retried: run.retried,
             left_ms: run.mean_micros().filter(|_| is_estimated).map(rounds),
             verdict: verdict.with_detail(detail(run, message.clone())),
-            notes: notes.map(|(_, node, text)| format!("on node {node}: {text}")).collect(),
+            notes: notes
+                .map(|(_, node, text)| format!("on node {}: {text}", names.of(*node)))
+                .collect(),
             message,
         }
     }
@@ -224,9 +212,10 @@ impl<'a> JobDocument<'a> {
     fn gang_warning(&self, nodes: impl Iterator<Item = NodeId>) -> Option<String> {
         self.service.job_spec().filter(|spec| spec.gang)?;
         let nodes: BTreeSet<NodeId> = nodes.collect();
-        let reachability = &self.planner.fleet().reachability;
-        let warning =
-            |node: &NodeId| Some(format!("node {node}: {}", reachability.warning(*node)?));
+        let FleetState { reachability, names, .. } = self.planner.fleet();
+        let warning = |node: &NodeId| {
+            Some(format!("node {}: {}", names.of(*node), reachability.warning(*node)?))
+        };
         nodes.iter().filter(|_| nodes.len() > 1).find_map(warning)
     }
 
@@ -248,7 +237,10 @@ impl<'a> JobDocument<'a> {
             return Some(format!("waiting for the end of run {}", current.first()?));
         }
         if let Some(wait) = self.memory.and_then(|memory| memory.waits.first()) {
-            return Some(format!("waiting for {}", wait.describe(&self.service.name, self.now)));
+            return Some(format!(
+                "waiting for {}",
+                wait.describe(&self.service.name, &self.planner.fleet().names, self.now)
+            ));
         }
         let time = self.planner.time(self.now);
         let back_off =
@@ -261,37 +253,28 @@ impl<'a> JobDocument<'a> {
     }
 
     fn lack_of_room(&self, number: u64, run: &RunRecord) -> String {
-        let fleet = self.planner.fleet();
         let spec = self.service.spec(run.version).ok();
-        let mut ahead = fleet.view.reservations.ahead_of(QueuePosition::of(self.service, number));
-        let is_wanted = |node| {
-            spec.is_some_and(|spec| spec.place.takes_room() && fleet.fleet.suits(node, &spec.place))
-        };
-        if let Some((_, name)) = ahead.find(|(node, _)| is_wanted(*node)) {
-            return format!("waiting for room: {name} is ahead in the queue");
-        }
         let what = if spec.and_then(|spec| spec.job.as_ref()).is_some_and(|job| job.gang) {
             format!("waiting for room for all {} tasks of the gang", run.count)
         } else {
             "waiting for room".to_owned()
         };
-        let mut reasons = self.explain(number, run);
-        if reasons.is_empty() {
-            return format!("{what}: there are no nodes");
-        }
-        reasons.retain(|(_, reason)| *reason != PlacementReason::NotChosen);
         let failure = self.memory.and_then(|memory| memory.last_failure.as_ref());
         let failure = failure.map(|failure| format!("; {failure}")).unwrap_or_default();
-        match counts(&reasons).first() {
-            Some(most) => format!("{what}: node {}: {}{failure}", most.node_id, most.text),
+        match self.explain(number, FleetState::shortage) {
+            Some(shortage) => format!("{what}: {shortage}{failure}"),
             None => what,
         }
     }
 
-    fn explain(&self, number: u64, run: &RunRecord) -> Vec<(NodeId, PlacementReason)> {
-        let Ok(spec) = self.service.spec(run.version) else { return Vec::new() };
-        let avoid = self.memory.map(|memory| memory.avoid(number, self.now)).unwrap_or_default();
-        self.planner.fleet().fleet.explain(self.service.id, &spec.demand(), None, &avoid)
+    /// Ask about the room that a run wants.
+    fn explain<T: Default>(&self, number: u64, ask: fn(&FleetState, &Wanted<'_>) -> T) -> T {
+        let (service, run) = (self.service, self.job.runs.get(&number));
+        let Some(spec) = run.and_then(|run| service.spec(run.version).ok()) else {
+            return T::default();
+        };
+        let avoid = &self.memory.map(|memory| memory.avoid(number, self.now)).unwrap_or_default();
+        ask(self.planner.fleet(), &Wanted { service, spec, slots: &[], run: Some(number), avoid })
     }
 
     fn avoided(

@@ -13,6 +13,7 @@ mod job_document;
 pub(super) mod job_queries;
 pub(super) mod planner;
 mod quota;
+mod reasons;
 mod run_ends;
 pub(super) mod scheduler;
 pub(super) mod state;

@@ -240,7 +240,7 @@ impl SharedPlanner {
         let nodes = nodes.chain(service.former.iter().map(|former| former.node));
         let mut names: BTreeMap<NodeId, String> = nodes.map(|id| (id, String::new())).collect();
         state.with_state(|state| {
-            let is_asked = |id: &NodeId| query.why || names.contains_key(id);
+            let is_asked = |id: &NodeId| names.contains_key(id);
             names = state
                 .nodes()
                 .filter(|node| is_asked(&node.id))
@@ -304,9 +304,7 @@ impl SharedPlanner {
         let failed = run.iter().flat_map(|run| &run.failures).map(|group| group.first.node);
         let nodes = service.replicas().map(|(_, one)| one.grant.node).chain(traced).chain(failed);
         let names = state.with_state(|state| {
-            let asked = nodes
-                .filter_map(|id| state.node(id))
-                .chain(state.nodes().take_while(|_| query.why));
+            let asked = nodes.filter_map(|id| state.node(id));
             asked.map(|node| (node.id, node.name.clone())).collect()
         });
         self.with(state, leader, now, |planner| {

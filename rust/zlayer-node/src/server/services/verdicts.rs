@@ -3,7 +3,6 @@
 use std::cell::Cell;
 use std::sync::Arc;
 
-use zlayer_core::placement::PlacementReason;
 use zlayer_core::record::NodeId;
 use zlayer_core::scheduling::{Planner, ServiceMemory};
 use zlayer_core::service::ServiceRecord;
@@ -13,7 +12,7 @@ use zlayer_core::verdict::{
 };
 use zlayer_raft::StateView;
 
-use super::document::{Judged, counts, explain, message};
+use super::document::{Judged, hold_note, message, wanted_room};
 use super::job_document::JobDocument;
 
 /// Nodes whose reasons one answer may look at, summed over its services. Chosen: some milliseconds.
@@ -37,7 +36,8 @@ impl<'a> Judge<'a> {
         let facts = ServiceFacts::of(self.planner, service, self.now);
         let verdict = facts.verdict();
         let detail = (verdict.health < HealthState::Ok).then(|| self.detail(service, &facts));
-        (verdict.with_detail(detail.flatten()), facts.done_in_ms)
+        let retried = hold_note(service).filter(|_| facts.failing.is_some());
+        (verdict.with_detail(detail.flatten()).with_detail(retried), facts.done_in_ms)
     }
 
     /// Add all services and jobs to a survey, and finish it. Only those that it lists get their details.
@@ -86,7 +86,8 @@ impl<'a> Judge<'a> {
         if let Some(replica) = facts.unheard {
             return Some(format!("no contact with the worker of {}", named(replica)));
         }
-        let waiting = if memory.waits.is_empty() { "" } else { "waiting for " };
+        let has_wait = !memory.waits.is_empty() && !service.rollout.keeps_trying();
+        let waiting = if has_wait { "waiting for " } else { "" };
         message(fleet, service, memory, self.now).map(|message| format!("{waiting}{message}"))
     }
 
@@ -96,14 +97,9 @@ impl<'a> Judge<'a> {
         if self.explained.replace(self.explained.get() + fleet.fleet.len()) > EXPLAINED_MAX {
             return None;
         }
-        let spec = service.spec(service.rollout.target()).ok()?;
-        let mut reasons = explain(fleet, service, spec, &memory.failures.avoided(self.now));
-        if reasons.is_empty() {
-            return Some("there are no nodes".to_owned());
-        }
-        reasons.retain(|(_, reason)| *reason != PlacementReason::NotChosen);
-        let first = counts(&reasons).into_iter().next()?;
-        Some(format!("{} ({})", first.text, self.name_of(first.node_id)))
+        let avoid = memory.failures.avoided(self.now);
+        let shortage = fleet.shortage(&wanted_room(service, &memory.pending_slots, &avoid)?)?;
+        Some(shortage.to_string())
     }
 
     fn name_of(&self, id: NodeId) -> String {

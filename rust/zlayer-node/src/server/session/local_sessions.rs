@@ -10,13 +10,19 @@ use tokio::sync::Notify;
 use zlayer_core::liveness::{Ack, ConnectionEnd, Granted, SessionId};
 use zlayer_core::record::NodeId;
 use zlayer_core::time::MonoMs;
-use zlayer_wire::raft::{GoneSession, OpenSession, RelaySessionsRequest, SessionResources};
+use zlayer_wire::raft::{
+    ClosedSession, GoneSession, OpenSession, RelaySessionsRequest, SessionResources,
+};
 use zlayer_wire::v1::Resources;
 
 use super::connection::Connection;
 
 /// Sessions in one message. Chosen: some 30 KiB.
 const BATCH_MAX: usize = 1_000;
+
+/// Time for which a new leader is told of a session that its worker closed, milliseconds. Chosen: longer than an election,
+/// and too short for a live worker to have backed off far.
+const CLOSED_KEPT_MS: u64 = 4_000;
 
 /// A session on one of this server's connections.
 struct LocalSession {
@@ -68,9 +74,22 @@ struct Inner {
     /// A leader receives updates. Otherwise none are gathered: the next leader gets every session.
     is_relaying: bool,
     updates: RelaySessionsRequest,
+    /// Sessions that their workers closed lately, oldest first.
+    closed: VecDeque<(MonoMs, ClosedSession)>,
 }
 
 impl Inner {
+    fn forget_closed(&mut self, now: MonoMs) {
+        while self.closed.front().is_some_and(|(at, _)| now.since(*at) > CLOSED_KEPT_MS) {
+            self.closed.pop_front();
+        }
+    }
+
+    fn closed_lately(&mut self, now: MonoMs) -> Vec<ClosedSession> {
+        self.forget_closed(now);
+        self.closed.iter().map(|(_, closed)| *closed).collect()
+    }
+
     /// Note a report for the leader; the first one announces its session.
     fn add_beat(&mut self, session: SessionId) {
         if !self.is_relaying {
@@ -190,6 +209,19 @@ impl LocalSessions {
         }
     }
 
+    /// Note that a worker has closed its connection: it may have died during an election.
+    pub(crate) fn note_closed(&self, connection: &Connection, now: MonoMs) {
+        let Some(lease_ms) = connection.granted(now).lease_ms else { return };
+        let mut inner = self.inner();
+        inner.forget_closed(now);
+        inner.closed.push_back((now, ClosedSession { node_id: connection.node_id, lease_ms }));
+    }
+
+    /// The sessions that their workers closed in the last seconds, for this server's own engine.
+    pub(crate) fn closed_lately(&self, now: MonoMs) -> Vec<ClosedSession> {
+        self.inner().closed_lately(now)
+    }
+
     /// Give the leader's answer to the session's stream; dropped if no report waits for it.
     pub(crate) fn deliver_ack(&self, session: SessionId, ack: Ack) {
         let mut inner = self.inner();
@@ -266,6 +298,9 @@ impl LocalSessions {
                 updates.resources.extend(entry.resources.map(|known| reported(*session, &known)));
             }
             batches.push(updates);
+        }
+        for part in inner.closed_lately(now).chunks(BATCH_MAX) {
+            batches.push(RelaySessionsRequest { closed: part.to_vec(), ..Default::default() });
         }
         batches
     }
@@ -389,6 +424,18 @@ mod tests {
         connection.note_ack(NOW.plus(100), &ACK);
         assert_eq!(told(NOW.plus(100)), Some(501), "the shorter answer may be lost");
         assert_eq!(told(NOW.plus(900)), Some(8));
+    }
+
+    #[test]
+    fn a_new_leader_is_told_of_a_session_that_was_closed_a_moment_ago() {
+        let sessions = one_session();
+        let connection = sessions.connection(SESSION).unwrap();
+        connection.note_ack(NOW, &ACK);
+        sessions.note_closed(&connection, NOW);
+        sessions.close(SESSION, ConnectionEnd::Closed, false);
+        let told = sessions.begin_relay(NOW.plus(CLOSED_KEPT_MS));
+        assert_eq!(told[0].closed, [ClosedSession { node_id: 1000, lease_ms: 8 }]);
+        assert!(sessions.begin_relay(NOW.plus(CLOSED_KEPT_MS + 1)).is_empty());
     }
 
     #[test]

@@ -373,6 +373,11 @@ impl<I> ReportStream<I> {
         if matches!(phase, SessionPhase::Open { .. } | SessionPhase::Leaving) {
             self.caller.connection.release_hold();
             self.sessions.worker_reports.forget(node, self.session);
+            // Noted first, so that a new leader hears of the session in one way or the other.
+            if matches!(end, ConnectionEnd::Closed | ConnectionEnd::Reset) && !hand_over {
+                let now = self.sessions.common.clock.now();
+                self.sessions.local.note_closed(&self.caller.connection, now);
+            }
             self.sessions.local.close(self.session, end, hand_over);
         }
         match phase {

@@ -25,7 +25,7 @@ export function ReasonTable({ reasons, hasLinks = false }) {
   const columns = [
     { name: "Reason", isName: true, kind: "tight", cell: name },
     { name: "Nodes", kind: "tight", cell: ({ nodes }) => html`<${Meter} parts=${[["warn", nodes]]} total=${total}>${number(nodes)}<//>` },
-    { name: "For example", kind: "text", cell: ({ text, node_id }) => html`${text} <span class="muted">(node ${node_id})</span>` },
+    { name: "For example", kind: "text", cell: ({ text, node_id, node_name }) => html`${text} <span class="muted">(node ${node_name || node_id})</span>` },
   ];
   return html`<${Table} label="Reasons" columns=${columns} rows=${reasons} rowKey=${({ reason }) => reason}>
     No node runs replicas. Start a worker.

@@ -1,0 +1,106 @@
+//! How close each node comes to taking one more replica.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use crate::record::NodeId;
+
+use super::avoid::Avoid;
+use super::demand::Demand;
+use super::fleet::{Fleet, ServiceId};
+use super::node::Availability;
+use super::reason::{PlacementReason, ReasonKind};
+
+/// Why a node does not take one more replica, and how close it comes.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Miss {
+    /// The node.
+    pub node: NodeId,
+    /// Its reason.
+    pub reason: PlacementReason,
+    /// The node would lack the same if it were empty; the reason's `free` is then its capacity.
+    pub is_too_small: bool,
+    gap: Gap,
+    /// Thousandths of the demand that are missing.
+    shortfall: u64,
+}
+
+/// What has to happen before a node takes the replica, the easiest first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Gap {
+    /// Other work has to end.
+    Busy,
+    /// The node has to become available.
+    Closed,
+    /// The service's own replicas fill it.
+    Filled,
+    /// It has too little of something.
+    Small,
+    /// It is large enough, but has other labels or another platform.
+    Unsuited,
+    /// It has none of something, such as a GPU, or is both too small and unsuited.
+    Unfit,
+    /// It could not run the replica, and is not available either; or the slot belongs to another node.
+    Irrelevant,
+    /// Nothing: it has room.
+    None,
+}
+
+impl Miss {
+    /// Return what orders misses, the nearest first. Nodes with room come last.
+    pub fn distance(&self) -> impl Ord + use<> {
+        (self.gap, self.shortfall, Reverse::<ReasonKind>(self.reason.kind()), self.node)
+    }
+
+    /// Whether the node is available, and could not run the replica even if it were empty.
+    pub fn is_lasting(&self) -> bool {
+        matches!(self.gap, Gap::Small | Gap::Unsuited | Gap::Unfit)
+    }
+
+    /// Whether the node could run the replica if it were available and empty.
+    pub fn could_fit(&self) -> bool {
+        matches!(self.gap, Gap::Busy | Gap::Closed | Gap::Filled | Gap::None)
+    }
+}
+
+impl Fleet {
+    /// As [`Fleet::explain`], with how close each node comes. What a node can never have goes before what is only in use.
+    pub fn misses(
+        &self,
+        service: ServiceId,
+        demand: &Demand,
+        pinned: Option<NodeId>,
+        avoid: &BTreeMap<NodeId, Avoid>,
+    ) -> Vec<Miss> {
+        let reasons = self.explain(service, demand, pinned, avoid);
+        let miss = |(index, (node, reason)): (u32, (NodeId, PlacementReason))| {
+            let slot = &self.slots[index as usize];
+            let (lack, (now, empty)) =
+                (slot.room.lacks_for_good(demand), slot.room.shortfall(demand));
+            let is_open = slot.availability == Availability::Available;
+            let gap = match (self.suits(node, demand), &lack) {
+                _ if reason == PlacementReason::NotChosen => Gap::None,
+                _ if reason == PlacementReason::RunsNothing => Gap::Irrelevant,
+                _ if pinned.is_some_and(|to| to != node) => Gap::Irrelevant,
+                (true, None) if !is_open => Gap::Closed,
+                (true, None) if self.replicas_on(service, node) > 0 => Gap::Filled,
+                (true, None) if reason.kind() == ReasonKind::MaxPerZone => Gap::Filled,
+                (true, None) => Gap::Busy,
+                _ if !is_open => Gap::Irrelevant,
+                (true, Some(_)) if empty < 1_000 => Gap::Small,
+                (false, None) => Gap::Unsuited,
+                _ => Gap::Unfit,
+            };
+            let shortfall = if lack.is_some() { empty } else { now };
+            let lack = lack.filter(|_| reason.is_passing());
+            Miss {
+                node,
+                is_too_small: lack.is_some(),
+                reason: lack.unwrap_or(reason),
+                gap,
+                shortfall,
+            }
+        };
+        self.indexes().zip(reasons).map(miss).collect()
+    }
+}

@@ -1,0 +1,44 @@
+//! Whether the replicas that fail could go to other nodes.
+
+use crate::placement::{Affinity, Avoid, Departure, Fleet, Outgoing};
+use crate::rollout::{Mobility, ReplicaView, SlotView, Stage};
+use crate::service::Kind;
+
+use super::planted_bug::PlanBug;
+use super::slots::Plan;
+
+/// Fill in the mobility of the target's replicas that fail. Only nodes on which the version has not failed count.
+pub(super) fn note_mobility(plan: &Plan<'_>, slots: &mut [SlotView], fleet: &mut Fleet) {
+    let Plan { service, spec, view, now } = *plan;
+    let fails = |replica: &&mut ReplicaView| {
+        replica.version == service.rollout.target()
+            && match replica.stage {
+                Stage::Stopping { .. } => false,
+                Stage::Failed => true,
+                _ if replica.exits.is_some() => true,
+                Stage::Healthy { .. } => false,
+                _ => now.since(replica.placed) > spec.update.healthy_within_ms,
+            }
+    };
+    let mut failing: Vec<&mut ReplicaView> =
+        slots.iter_mut().flat_map(|slot| &mut slot.replicas).filter(fails).collect();
+    if failing.is_empty() || view.planted.is(PlanBug::NodeNeverBlamed) {
+        return;
+    }
+    if spec.kind == Kind::PerNode || spec.place.affinity == Affinity::Pin {
+        return failing.into_iter().for_each(|replica| replica.mobility = Mobility::Bound);
+    }
+    failing.retain(|replica| !replica.is_healthy() || replica.exits.is_some_and(|e| e.is_loop()));
+    let nodes = view.avoid.keys().copied().chain(failing.iter().map(|replica| replica.node));
+    let closed = nodes.map(|node| (node, Avoid { failures: 0, retry_in_ms: 1 })).collect();
+    // They count towards the limit of their zones only until they have left.
+    let gone = service.replicas_among(failing.iter().map(|replica| &replica.fence));
+    let gone = gone.filter(|_| spec.place.max_per_zone != 0).map(|(_, replica)| Outgoing {
+        demand: &spec.place,
+        grant: &replica.grant,
+        departure: Departure::Soon,
+    });
+    let gone: Vec<Outgoing<'_>> = gone.collect();
+    let room = fleet.room_after(service.id, &spec.demand(), failing.len() as u32, &closed, &gone);
+    failing.into_iter().take(room).for_each(|replica| replica.mobility = Mobility::Free);
+}

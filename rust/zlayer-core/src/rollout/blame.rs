@@ -1,0 +1,169 @@
+//! Whether a program fails because of its version or because of its node.
+//!
+//! A worker can't tell: it sees an exit code either way. The leader compares nodes.
+//!
+//! * The node is to blame if the version was healthy on another node meanwhile, and not on this one.
+//! * Without such evidence, a crash loop in an update gets one start on a second node. A single replica gets it only if its
+//!   program is missing: it could otherwise succeed there just because its folder is empty.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::record::NodeId;
+use crate::time::MonoMs;
+
+use super::record::{Rollout, Suspect};
+use super::slot::{Mobility, ReplicaView, SlotView, Stage};
+
+/// Time for which a replica has to be healthy, without an exit, to show that its version works, milliseconds.
+const SOUND_MS: u64 = 3_000;
+
+/// Nodes that one slot may leave in an update before the version is blamed.
+const MOVES_MAX: u32 = 3;
+
+/// Time on a node before a replica that keeps exiting leaves it outside an update, milliseconds. It doubles with each move of
+/// the slot, so that a fault which follows the slot does not drive it round the fleet.
+const STAY_MS: u64 = 4_000;
+
+/// Most doublings of [`STAY_MS`]: about an hour.
+const DOUBLINGS_MAX: u32 = 10;
+
+/// What a failure is blamed on.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Blame {
+    /// The version.
+    Version,
+    /// The node; the version is tried on another one.
+    Node,
+    /// The node, and the slot can't go to another one.
+    Stuck,
+}
+
+/// How the target version does on each node.
+pub(super) struct Evidence {
+    /// Nodes with a replica that is healthy without an exit, and since when.
+    healthy: BTreeMap<NodeId, MonoMs>,
+    /// Nodes with a replica that is down after an exit.
+    failing: BTreeSet<NodeId>,
+    slots: usize,
+    /// Whether a slot has no replica of the version yet.
+    has_old_slot: bool,
+    highest_fence: u64,
+}
+
+impl Evidence {
+    pub(super) fn of(slots: &[SlotView], version: u64) -> Self {
+        let (mut healthy, mut failing) = (BTreeMap::new(), BTreeSet::new());
+        let replicas = || slots.iter().flat_map(|view| &view.replicas);
+        for replica in replicas().filter(|one| one.version == version && one.node_ready) {
+            match (replica.stage, replica.exits) {
+                (Stage::Healthy { since }, None) => {
+                    let earliest = healthy.entry(replica.node).or_insert(since);
+                    *earliest = since.min(*earliest);
+                }
+                (Stage::Unhealthy { .. } | Stage::Failed, Some(_)) => {
+                    failing.insert(replica.node);
+                }
+                _ => {}
+            }
+        }
+        let is_old = |view: &SlotView| view.replicas.iter().all(|one| one.version != version);
+        Self {
+            healthy,
+            failing,
+            slots: slots.len(),
+            has_old_slot: slots.iter().any(is_old),
+            highest_fence: replicas().map(|replica| replica.fence).max().unwrap_or(0),
+        }
+    }
+
+    /// Return the nodes on which the version worked when a replica failed last. One that has recovered since shows nothing:
+    /// this replica may only be waiting for its next start.
+    fn sound(&self, replica: &ReplicaView, now: MonoMs) -> impl Iterator<Item = NodeId> {
+        let at = replica.exits.map_or(now, |exits| exits.last);
+        let sound = self.healthy.iter().filter(move |(_, since)| at.since(**since) >= SOUND_MS);
+        sound.map(|(node, _)| *node)
+    }
+
+    /// Whether the version works on other nodes, and not on that of this replica.
+    fn works_only_elsewhere(&self, replica: &ReplicaView, now: MonoMs) -> bool {
+        self.sound(replica, now).next().is_some()
+            && self.sound(replica, now).all(|node| node != replica.node)
+    }
+}
+
+impl Rollout {
+    /// Whether a replica's exits are a failure: it keeps exiting, or it has exited on the second node that the version got.
+    pub(super) fn has_crashed(
+        &self,
+        replica: &ReplicaView,
+        evidence: &Evidence,
+        now: MonoMs,
+    ) -> bool {
+        let is_trial = self.memory.suspect.is_some_and(|one| replica.fence > one.highest_fence)
+            && evidence.sound(replica, now).next().is_none();
+        replica.recent_exits(now).is_some_and(|exits| exits.is_loop() || is_trial)
+    }
+
+    /// Judge the failure of a replica's program in an update.
+    pub(super) fn blame(
+        &mut self,
+        view: &SlotView,
+        replica: &ReplicaView,
+        evidence: &Evidence,
+        now: MonoMs,
+    ) -> Blame {
+        let (last_left, moves) = self.memory.moves.get(&view.slot).copied().unzip();
+        let can_try = match replica.mobility {
+            Mobility::Free => moves.unwrap_or(0) < MOVES_MAX,
+            // Its old replica serves on, while the other slots have their turn.
+            Mobility::Bound => moves.is_none() && view.is_healthy() && evidence.has_old_slot,
+            Mobility::NoRoom => false,
+        };
+        let lacks_program = replica.exits.is_some_and(|exits| exits.lacks_program);
+        let is_persistent = lacks_program || replica.exits.is_some_and(|exits| exits.is_loop());
+        if evidence.works_only_elsewhere(replica, now) {
+            return match last_left {
+                _ if can_try => Blame::Node,
+                Some(node) if node != replica.node => Blame::Version,
+                _ if is_persistent => Blame::Stuck,
+                _ => Blame::Version,
+            };
+        }
+        let suspect = Suspect { node: replica.node, highest_fence: evidence.highest_fence };
+        let suspect = self.memory.suspect.unwrap_or(suspect);
+        let is_only_node = suspect.node == replica.node
+            && replica.fence <= suspect.highest_fence
+            && evidence.failing.iter().all(|node| *node == replica.node)
+            && evidence.sound(replica, now).next().is_none();
+        if can_try && is_persistent && is_only_node && (lacks_program || evidence.slots > 1) {
+            self.memory.suspect = Some(suspect);
+            return Blame::Node;
+        }
+        Blame::Version
+    }
+
+    /// Whether a replica that keeps exiting should try another node, where no version is at stake.
+    pub(super) fn should_move(
+        &self,
+        slot: u32,
+        replica: &ReplicaView,
+        evidence: &Evidence,
+        now: MonoMs,
+    ) -> bool {
+        let moves = self.memory.moves.get(&slot).map_or(0, |(_, moves)| *moves);
+        let exits = replica.recent_exits(now).filter(|exits| exits.is_loop());
+        replica.mobility == Mobility::Free
+            && now.since(replica.placed) >= STAY_MS << moves.min(DOUBLINGS_MAX)
+            && exits
+                .is_some_and(|one| one.lacks_program || evidence.works_only_elsewhere(replica, now))
+    }
+
+    /// Note that a slot's replica is given up because its program fails on this node.
+    pub(super) fn note_move(&mut self, slot: u32, node: NodeId) {
+        let (last, moves) = self.memory.moves.entry(slot).or_insert((node, 0));
+        (*last, *moves) = (node, moves.saturating_add(1));
+        if self.is_updating() {
+            self.memory.homes.entry(slot).or_insert(node);
+        }
+    }
+}

@@ -1,0 +1,93 @@
+//! What services and runs say while they wait for room.
+
+use std::collections::BTreeMap;
+
+use super::rig::{Rig, array, gang, job};
+use crate::command::Command;
+use crate::job::JobSpec;
+use crate::placement::{Affinity, PortDemand};
+use crate::scheduling::Wanted;
+use crate::service::{Run, ServiceVerb, Spec};
+
+pub(super) fn shortage(rig: &Rig, name: &str) -> String {
+    let service = rig.state.service(name).unwrap();
+    let wanted = Wanted {
+        service,
+        spec: service.spec(service.newest()).unwrap(),
+        slots: &rig.planner.memory(name).unwrap().pending_slots,
+        run: service.job.as_ref().map(|job| job.last_run),
+        avoid: &BTreeMap::new(),
+    };
+    rig.planner.fleet().shortage(&wanted).map(|shortage| shortage.to_string()).unwrap_or_default()
+}
+
+/// Make nodes `a`, `b` and so on, with these cores, whose tasks do not end.
+fn named(cores: &[u32]) -> Rig {
+    let mut rig = Rig::new(cores, u64::from(u32::MAX));
+    for (node_id, name) in (1_000..).zip('a'..).take(cores.len()) {
+        rig.commit(Command::SetName { node_id, name: name.to_string() });
+    }
+    rig.tick();
+    rig
+}
+
+fn service(cores: u32) -> Spec {
+    let mut spec = Spec::new(Run::Exec(vec!["serve".into()]));
+    spec.place.cpu_millicores = cores * 1_000;
+    spec
+}
+
+fn submit(rig: &mut Rig, name: &str, spec: Spec) -> String {
+    rig.apply(name, spec);
+    rig.pass(100);
+    shortage(rig, name)
+}
+
+#[test]
+fn the_busy_node_is_named_with_its_holders_and_not_the_one_that_is_too_small() {
+    let mut rig = named(&[1, 12]);
+    for (name, cores) in [("w", 2), ("x", 4), ("y", 3), ("z", 2), ("idle", 0)] {
+        rig.apply(name, if name == "x" { job(cores, array(1)) } else { service(cores) });
+    }
+    let held = "node b: cpu: wants 2, free 1, held by job x, service y, service w and 1 more";
+    let urgent = || job(2, JobSpec { priority: 1, ..array(1) });
+    assert_eq!(submit(&mut rig, "next", urgent()), held);
+    let behind = submit(&mut rig, "later", urgent());
+    assert_eq!(behind, format!("{held}; next is ahead in the queue"));
+    let never = "no node can run it; the closest is node b: cpu: wants 16, has 12";
+    assert_eq!(submit(&mut rig, "huge", service(16)), never);
+}
+
+#[test]
+fn a_node_that_could_take_it_is_named_before_those_that_it_fills_itself() {
+    let mut rig = named(&[1, 1]);
+    let mut spec = service(0);
+    spec.place.ports = vec![PortDemand { name: "http".into(), port: 80 }];
+    rig.drain(1_001, true, false);
+    let apply = ServiceVerb::Apply { replicas: Some(2), spec: Box::new(spec.clone()) };
+    rig.ask("web", apply).unwrap();
+    rig.pass(100);
+    assert_eq!(shortage(&rig, "web"), "node b: draining");
+    assert_eq!(submit(&mut rig, "other", spec), "node a: port 80 is in use, held by service web");
+}
+
+#[test]
+fn a_pinned_slot_names_its_own_node() {
+    let mut rig = named(&[1, 1]);
+    let mut spec = service(1);
+    spec.place.affinity = Affinity::Pin;
+    rig.apply("db", spec);
+    rig.pass(100);
+    rig.drain(1_000, true, false);
+    rig.pass(200);
+    assert_eq!(shortage(&rig, "db"), "node a: draining");
+}
+
+#[test]
+fn a_gang_says_how_many_fit_and_who_is_in_the_way_of_the_rest() {
+    let mut rig = named(&[2, 2]);
+    rig.apply("hog", job(1, JobSpec::default()));
+    let told = "3 would fit; for the next, node a: cpu: wants 1, free 0, held by job hog";
+    assert_eq!(submit(&mut rig, "train", job(1, gang(4))), told);
+    assert_eq!(submit(&mut named(&[]), "train", job(1, gang(4))), "there are no nodes");
+}

@@ -1,0 +1,84 @@
+//! Machines that differ, in size and in what runs on them, and programs that exit and are restarted with the default back-off.
+//!
+//! Each seed has two parts, both judged by what really happened on the machines:
+//!
+//! * `crashes`: one service meets one fault of its version, its database or a node.
+//! * `reasons`: services and jobs fill a fleet, and those that wait say why.
+
+mod cluster;
+mod crashes;
+mod reasons;
+mod worker;
+
+use std::fmt;
+
+#[cfg(feature = "planted-bugs")]
+use zlayer_core::reconcile::PlanBug;
+
+use super::failure::ServiceFailure;
+use crate::Ms;
+use crate::rng::{SimRng, Stream};
+use cluster::{Checked, Cluster};
+
+/// Figures of a world in which every invariant held.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct UnevenSummary {
+    /// Time from a crashing update until the old version served again everywhere; 0 if there was none.
+    pub rollback_ms: Ms,
+    /// Reasons that were compared with the truth.
+    pub reasons: u64,
+}
+
+/// A fleet of machines that differ.
+pub struct UnevenWorld {
+    seed: u64,
+    #[cfg(feature = "planted-bugs")]
+    bug: Option<PlanBug>,
+}
+
+impl UnevenWorld {
+    /// Make the world of a seed.
+    pub fn new(seed: u64) -> Self {
+        Self {
+            seed,
+            #[cfg(feature = "planted-bugs")]
+            bug: None,
+        }
+    }
+
+    /// Plant a bug.
+    #[cfg(feature = "planted-bugs")]
+    #[must_use]
+    pub fn with_bug(self, bug: PlanBug) -> Self {
+        Self { bug: Some(bug), ..self }
+    }
+
+    /// Run the world to its end.
+    ///
+    /// # Errors
+    /// The first invariant that is broken, with what led to it.
+    pub fn run(self) -> Result<UnevenSummary, Box<ServiceFailure>> {
+        Ok(UnevenSummary {
+            rollback_ms: self.part(crashes::run)?,
+            reasons: self.part(reasons::run)?,
+        })
+    }
+
+    fn part(&self, run: fn(&mut Cluster) -> Checked<u64>) -> Result<u64, Box<ServiceFailure>> {
+        let mut cluster = Cluster::new(SimRng::new(self.seed, Stream::Scenario));
+        #[cfg(feature = "planted-bugs")]
+        {
+            cluster.bug = self.bug;
+        }
+        run(&mut cluster).map_err(|(invariant, what)| {
+            let (seed, at, before) = (self.seed, cluster.now, cluster.facts);
+            Box::new(ServiceFailure { world: "--uneven", seed, invariant, at, what, before })
+        })
+    }
+}
+
+impl fmt::Display for UnevenSummary {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "rollback in {} ms, {} reasons checked", self.rollback_ms, self.reasons)
+    }
+}

@@ -1,0 +1,136 @@
+//! Services and jobs fill a fleet of machines that differ. What each says it waits for is compared with the machines.
+//!
+//! * `obstacle`: work that fits nowhere names a node, which really lacks what is said.
+//! * `nearest`: if a node could run it when empty, such a node is named.
+//! * `holders`: exactly those are named that hold the missing resource there.
+//! * `same_words`: while nothing changes, the reason is the one given at submission, also under another leader.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use zlayer_core::placement::{Demand, Device, DeviceDemand, PlacementReason, PortDemand};
+use zlayer_core::record::{Inventory, NodeId};
+use zlayer_core::scheduling::{Obstacle, Wanted};
+use zlayer_core::service::{Run, ServiceRecord, Spec};
+use zlayer_core::state::State;
+
+use super::cluster::{Checked, Cluster};
+use crate::rng::SimRng;
+use crate::services::host;
+
+/// Thousandths of cores, bytes, thousandths of GPUs, and port 80.
+type Amounts = [u64; 4];
+
+/// Fill the fleet of a seed; return the number of reasons that were checked.
+pub(super) fn run(cluster: &mut Cluster) -> Checked<u64> {
+    for _ in 0..cluster.rng.between(2, 5) {
+        let rng = &mut cluster.rng;
+        let gpu = |number| Device { kind: "gpu".to_owned(), id: format!("{number}") };
+        let inventory = Inventory {
+            cpu_millicores: 2_000 * rng.between(1, 4) as u32,
+            memory_bytes: rng.between(2, 8) << 30,
+            devices: (0..rng.below(3)).map(gpu).collect(),
+            ..host::inventory()
+        };
+        cluster.add_node(inventory);
+    }
+    let mut checked = 0;
+    for number in 0..12 {
+        let (name, spec) = (format!("work-{number}"), draw(&mut cluster.rng));
+        let replicas = (!spec.is_job()).then(|| cluster.rng.between(1, 3) as u32);
+        let decision = cluster.declare(&name, spec, replicas)?;
+        let submitted = nearest(cluster, &decision.service);
+        cluster.commit(&decision)?;
+        if cluster.rng.once_in(2) {
+            cluster.elect();
+        }
+        (0..5).try_for_each(|_| cluster.step())?;
+        let state = cluster.journal.state();
+        for service in state.services_after("") {
+            if service.slots.len() < service.wanted.max(1) as usize {
+                let obstacle = nearest(cluster, service);
+                check(state, service, obstacle.as_ref())?;
+                checked += 1;
+                if service.name == name && obstacle != submitted {
+                    return Err(("same_words", format!("{submitted:?} has become {obstacle:?}")));
+                }
+            }
+        }
+    }
+    Ok(checked)
+}
+
+fn draw(rng: &mut SimRng) -> Spec {
+    let mut spec = Spec::new(Run::Exec(vec!["work".to_owned()]));
+    spec.job = rng.once_in(2).then(Box::default);
+    let place = &mut spec.place;
+    place.cpu_millicores = if rng.once_in(2) { 1_000 * rng.between(1, 5) as u32 } else { 0 };
+    place.memory_bytes = if rng.once_in(2) { rng.between(1, 5) << 30 } else { 0 };
+    let gpus =
+        DeviceDemand { kind: "gpu".to_owned(), thousandths: 1_000 * rng.between(1, 2) as u32 };
+    place.devices.extend(rng.once_in(3).then_some(gpus));
+    place.ports.extend(rng.once_in(4).then(|| PortDemand { name: "http".to_owned(), port: 80 }));
+    spec
+}
+
+/// What the planner says.
+fn nearest(cluster: &Cluster, service: &ServiceRecord) -> Option<Obstacle> {
+    let (spec, run) = (service.spec(1).ok()?, service.job.as_ref().map(|job| job.last_run));
+    let wanted = Wanted { service, spec, slots: &[], run, avoid: &BTreeMap::new() };
+    cluster.planner.fleet().shortage(&wanted)?.nearest
+}
+
+fn amounts(demand: &Demand) -> Amounts {
+    let gpus = demand.devices.iter().map(|device| u64::from(device.thousandths)).sum();
+    [demand.cpu_millicores.into(), demand.memory_bytes, gpus, demand.ports.len() as u64]
+}
+
+fn capacity(state: &State, node: NodeId) -> Amounts {
+    let has = state.node(node).and_then(|record| record.inventory.as_ref());
+    has.map_or([0; 4], |has| {
+        [has.cpu_millicores.into(), has.memory_bytes, 1_000 * has.devices.len() as u64, 1]
+    })
+}
+
+/// How much of one resource each replica on a node holds, with the name of its service.
+fn held(state: &State, node: NodeId, resource: usize) -> Vec<(&str, u64)> {
+    let items = state.assignments(node).into_iter().flat_map(|assigned| assigned.items());
+    let services = items.filter_map(|item| state.service_by_id(item.service));
+    let held =
+        services.filter_map(|one| Some((&*one.name, amounts(&one.spec(1).ok()?.place)[resource])));
+    held.filter(|(_, amount)| *amount > 0).collect()
+}
+
+fn check(state: &State, service: &ServiceRecord, obstacle: Option<&Obstacle>) -> Checked {
+    let wants = service.spec(1).map(|spec| amounts(&spec.place)).unwrap_or_default();
+    let free = |node, at: usize| {
+        capacity(state, node)[at] - held(state, node, at).iter().map(|(_, n)| n).sum::<u64>()
+    };
+    let could_fit = |node| (0..wants.len()).all(|at| wants[at] <= capacity(state, node)[at]);
+    let broken = |invariant| Err((invariant, format!("{} says {obstacle:?}", service.name)));
+    let Some(Obstacle { miss, holders, .. }) = obstacle else {
+        // The room is reserved for somebody ahead in the queue.
+        let has_room =
+            state.nodes().any(|node| (0..wants.len()).all(|at| wants[at] <= free(node.id, at)));
+        return if has_room { Ok(()) } else { broken("obstacle") };
+    };
+    let (at, said) = match miss.reason {
+        PlacementReason::Cpu { free, .. } => (0, free.into()),
+        PlacementReason::Memory { free, .. } => (1, free),
+        PlacementReason::Device { free, .. } => (2, free.into()),
+        PlacementReason::Port { port: 80 } => (3, 0),
+        _ => return broken("obstacle"),
+    };
+    let has = if miss.is_too_small { capacity(state, miss.node)[at] } else { free(miss.node, at) };
+    if has >= wants[at] || said != has || miss.is_too_small == could_fit(miss.node) {
+        return broken("obstacle");
+    }
+    if !could_fit(miss.node) && state.nodes().any(|node| could_fit(node.id)) {
+        return broken("nearest");
+    }
+    let real = held(state, miss.node, at).into_iter().filter(|_| !miss.is_too_small);
+    let real: BTreeSet<&str> = real.map(|(name, _)| name).collect();
+    if real != holders.iter().map(String::as_str).collect() {
+        return broken("holders");
+    }
+    Ok(())
+}

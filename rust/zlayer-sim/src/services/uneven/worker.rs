@@ -1,0 +1,134 @@
+//! A worker whose guard restarts programs with the default back-off, and reports them as a real one does.
+
+use std::collections::BTreeMap;
+
+use zlayer_core::assignment::Assignment;
+use zlayer_core::record::NodeId;
+use zlayer_core::scheduling::{NodeReport, ReplicaCause, ReplicaState, ReplicaStatus};
+use zlayer_core::service::Restart;
+use zlayer_core::state::State;
+
+use crate::Ms;
+use crate::rng::SimRng;
+
+/// Time until the probe of a working program succeeds.
+const PROBE_MS: Ms = 500;
+
+/// How a program fails, and where.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Fault {
+    /// The version that has it; 0 for none.
+    pub(super) version: u64,
+    /// Only on this node.
+    pub(super) node: Option<NodeId>,
+    /// Only in this slot.
+    pub(super) slot: Option<u32>,
+    /// Only before this time.
+    pub(super) until: Option<Ms>,
+    /// Only in so many first runs of each replica.
+    pub(super) runs: Option<u32>,
+    /// Time from a start to the exit; none if the program is missing.
+    pub(super) run_ms: Option<Ms>,
+    /// Whether the service has a probe. Without one, a program is healthy until it exits.
+    pub(super) has_probe: bool,
+}
+
+#[derive(Debug)]
+struct Process {
+    restarts: u32,
+    /// When the present run began, or the next one begins.
+    started: Ms,
+    /// It has exited, and waits for `started`.
+    is_down: bool,
+    state: ReplicaState,
+}
+
+/// A worker with its replicas, by fence.
+#[derive(Debug, Default)]
+pub(super) struct Worker {
+    processes: BTreeMap<u64, Process>,
+    /// Fences of the replicas whose program really works.
+    pub(super) working: Vec<u64>,
+}
+
+impl Worker {
+    /// Carry out what is assigned, and report.
+    pub(super) fn step(
+        &mut self,
+        now: Ms,
+        node: NodeId,
+        state: &State,
+        fault: &Fault,
+        rng: &mut SimRng,
+    ) -> NodeReport {
+        self.working.clear();
+        let Some(assigned) = state.assignments(node) else { return NodeReport::default() };
+        let mut report = NodeReport { revision: assigned.revision(), ..NodeReport::default() };
+        for item in assigned.items() {
+            let new = Process {
+                restarts: 0,
+                started: now,
+                is_down: false,
+                state: ReplicaState::Starting,
+            };
+            let process = self.processes.entry(item.fence).or_insert(new);
+            if process.is_down && now >= process.started {
+                (process.restarts, process.is_down) = (process.restarts + 1, false);
+            }
+            let fails = fault.strikes(now, node, item, process.restarts);
+            process.step(now, item.stopping, fails.then_some(fault), fault.has_probe, rng);
+            self.working
+                .extend((process.state == ReplicaState::Healthy && !fails).then_some(item.fence));
+            let detail = match (process.state, fault.run_ms) {
+                (ReplicaState::Unhealthy, Some(_)) => "exit code 1",
+                (ReplicaState::Unhealthy, None) => "could not start: No such file or directory",
+                _ => "",
+            };
+            report.replicas.push(ReplicaStatus {
+                fence: item.fence,
+                state: process.state,
+                restarts: process.restarts,
+                detail: detail.to_owned(),
+                cause: (!detail.is_empty()).then_some(ReplicaCause::Version),
+                successor: None,
+            });
+        }
+        report
+    }
+}
+
+impl Fault {
+    fn strikes(&self, now: Ms, node: NodeId, item: &Assignment, restarts: u32) -> bool {
+        item.version == self.version
+            && self.node.is_none_or(|only| only == node)
+            && self.slot.is_none_or(|only| only == item.slot)
+            && self.until.is_none_or(|until| now < until)
+            && self.runs.is_none_or(|runs| restarts < runs)
+    }
+}
+
+impl Process {
+    fn step(
+        &mut self,
+        now: Ms,
+        stops: bool,
+        fault: Option<&Fault>,
+        has_probe: bool,
+        rng: &mut SimRng,
+    ) {
+        let exits = fault.is_some_and(|fault| now >= self.started + fault.run_ms.unwrap_or(0));
+        if exits && !self.is_down {
+            let Restart { delay_ms, max_delay_ms, .. } = Restart::default();
+            let delay_ms = (delay_ms << self.restarts.min(10)).min(max_delay_ms);
+            (self.started, self.is_down) = (now + delay_ms * rng.between(80, 120) / 100, true);
+        }
+        self.state = match () {
+            () if stops => ReplicaState::Ended,
+            () if self.is_down => ReplicaState::Unhealthy,
+            () if has_probe && (fault.is_some() || now < self.started + PROBE_MS) => {
+                ReplicaState::Starting
+            }
+            () => ReplicaState::Healthy,
+        };
+    }
+}

@@ -1,0 +1,29 @@
+//! Crash loops and reasons on machines that differ: every invariant holds, and every planted bug is detected.
+
+use zlayer_core::reconcile::PlanBug;
+use zlayer_sim::UnevenWorld;
+
+#[test]
+fn every_invariant_holds_on_uneven_fleets() {
+    let run = |seed| UnevenWorld::new(seed).run().unwrap_or_else(|failure| panic!("{failure}"));
+    let all: Vec<_> = (1..=600).map(run).collect();
+    assert!(all.iter().filter(|world| world.rollback_ms > 0).count() > 100);
+    assert!(all.iter().map(|world| world.reasons).sum::<u64>() > 5_000);
+}
+
+#[test]
+fn every_planted_bug_is_detected_on_uneven_fleets() {
+    for (bug, invariant) in [
+        (PlanBug::ExitsIgnored, "rollback"),
+        (PlanBug::FirstExitCounted, "blame"),
+        (PlanBug::NodeNeverBlamed, "blame"),
+        (PlanBug::NodeNeverBlamed, "leaves"),
+        (PlanBug::HomeNotAwaited, "home"),
+        (PlanBug::FirstNodeNamed, "nearest"),
+        (PlanBug::BystandersNamed, "holders"),
+    ] {
+        let worlds = (1..=200).map(|seed| UnevenWorld::new(seed).with_bug(bug).run());
+        let mut failures = worlds.filter_map(Result::err);
+        assert!(failures.any(|failure| failure.invariant == invariant), "{bug:?} was not seen");
+    }
+}
