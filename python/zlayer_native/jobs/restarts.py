@@ -9,6 +9,8 @@ from zlayer_native.services.lines import ENDED, MISSING, Piece
 
 #: The guard's line at the start of a lane, which a new guard repeats.
 _READY = "ready for tasks"
+#: The guard's line about a program that could not be started, and so has written nothing.
+_NOT_STARTED = ENDED + '{"reason":"spawn"'
 #: Tasks of a lane whose success may be unrecorded, so that they can run again on another node.
 _UNRECORDED_MAX = 257
 #: Restarts that are reported one by one.
@@ -39,6 +41,7 @@ class Restarts:
         for piece in pieces:
             task, fence, is_guards = piece.get("task"), piece.get("fence", 0), _is_note(piece)
             has_ended = is_guards and piece["text"].startswith(ENDED)
+            has_ended = has_ended and not piece["text"].startswith(_NOT_STARTED)
             if task is not None and (has_ended or not is_guards):
                 has_moved = self._note_lane(task, fence) or task in self._cut_off
                 self._cut_off.discard(task)

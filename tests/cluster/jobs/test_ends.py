@@ -181,6 +181,7 @@ def test_a_task_goes_to_the_node_that_has_its_program(fleet: Fleet, tmp_path: Pa
     (tmp_path / f"on-{fleet.node_id('b')}").symlink_to("/bin/true")
     fleet.apply("lacking", tmp_path, exec=[f"{tmp_path}/on-${{ZLAYER_NODE_ID}}"], count=50)
     assert fleet.ended("lacking")["run"]["state"] == "succeeded"
+    assert "started again" not in fleet.cluster.cli_result("job", "logs", "lacking").stderr
 
 
 def test_apply_says_which_queued_run_it_cancels(fleet: Fleet, tmp_path: Path) -> None:

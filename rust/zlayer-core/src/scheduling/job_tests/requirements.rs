@@ -18,7 +18,7 @@ fn current(rig: &Rig) -> (u64, bool) {
 #[test]
 fn a_changed_declaration_gets_the_exact_rules_once_the_upgrade_is_complete() {
     for spec in [Spec::new(Run::Exec(vec!["serve".into()])), job(1, gang(1))] {
-        let mut rig = Rig::new(&[], 20);
+        let mut rig = Rig::at_level(4, &[], 20);
         let applied = |rig: &mut Rig, package| {
             rig.apply("app", with(package, &spec));
             rig.tick();
@@ -40,7 +40,7 @@ fn a_changed_declaration_gets_the_exact_rules_once_the_upgrade_is_complete() {
 
 #[test]
 fn a_restart_keeps_the_rules_and_a_spec_without_packages_gets_none() {
-    let (mut rig, plain) = (Rig::new(&[], 20), Spec::new(Run::Exec(vec!["serve".into()])));
+    let (mut rig, plain) = (Rig::at_level(4, &[], 20), Spec::new(Run::Exec(vec!["serve".into()])));
     rig.apply("app", with("a", &plain));
     rig.commit(Command::RaiseFeatureLevel { to: 5 });
     rig.ask("app", ServiceVerb::Restart).unwrap();
