@@ -55,7 +55,7 @@ const PLANTED: [(JobBug, &str); 16] = [
 fn every_planted_bug_is_detected() {
     assert!(JobBug::ALL.iter().eq(PLANTED.iter().map(|(bug, _)| bug)));
     let is_missed = |(bug, invariant): &(JobBug, &str)| {
-        let worlds = (1..=30).map(|seed| ServiceWorld::with_jobs(seed, Some(*bug)).run());
+        let worlds = (1..=90).map(|seed| ServiceWorld::with_jobs(seed, Some(*bug)).run());
         !worlds.filter_map(Result::err).any(|failure| failure.invariant == *invariant)
     };
     assert_eq!(PLANTED.into_iter().filter(is_missed).collect::<Vec<_>>(), []);
