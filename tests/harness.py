@@ -271,7 +271,8 @@ def guards(root: Path) -> list[psutil.Process]:
 
 def end_guards(root: Path) -> None:
     for guard in guards(root):
-        guard.kill()
+        with contextlib.suppress(psutil.NoSuchProcess):  # It was about to end by itself.
+            guard.kill()
     psutil.wait_procs(guards(root), 10)
 
 

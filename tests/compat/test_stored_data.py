@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+import os
+import signal
 import subprocess
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
@@ -11,6 +13,7 @@ from typing import Any
 
 import pytest
 
+import zlayer_native
 from tests.builds import RECORDED, RELEASES, TODAY
 from tests.compat.record import STORED
 from tests.compat.stored import guard, samples
@@ -51,6 +54,8 @@ def opened(release: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[O
     require(cc="gcc")
     scratch = tmp_path_factory.mktemp(release)
     written = unpack(RECORDED / release / STORED, scratch / "data")
+    (scratch / "data/bin").mkdir()
+    (scratch / "data/bin/go-on").touch(0o700)
     with site(TODAY, scratch / "data", scratch, READ_S) as running, running.build.inside() as call:
         for name in written["servers"]:
             running.start_server(name)
@@ -88,6 +93,31 @@ def test_a_worker_is_the_same_node_without_a_token(opened: Opened) -> None:
             within=PATIENCE,
             what="the stored service runs",
         )
+    if "jobs shards name" in state:
+        check_jobs(opened)
+    eventually(
+        lambda: (
+            opened.site.get("first", f"cluster/nodes/{node['id']}")["profile"]["version"]
+            == zlayer_native.__version__
+        ),
+        within=PATIENCE,
+        what="the node shows the version that it runs now",
+    )
+
+
+def check_jobs(opened: Opened) -> None:
+    """The stored run goes on where it was, with its artifact and its secret."""
+    running = opened.site
+    assert running.get("first", "jobs/yearly")["next_run_ms"] == opened.written["next_run_ms"]
+    run = eventually(
+        lambda: (run := running.get("first", "jobs/shards")["run"])["ended_ms"] and run,
+        within=PATIENCE,
+        what="the stored run ends",
+    )
+    assert (run["state"], run["succeeded"], run["failed"]) == ("failed", 3, 1)
+    for task in (2, 3):
+        _, out, err = opened.inside("zlayerd", ["job", "logs", "shards", str(task)], {})
+        assert f"task {task} of the artifact with {samples.SECRET} and {samples.SECRET}" in out, err
 
 
 def test_an_unused_join_token_admits(opened: Opened) -> None:
@@ -99,10 +129,12 @@ def test_an_unused_join_token_admits(opened: Opened) -> None:
 def test_a_backup_is_restored(opened: Opened) -> None:
     running, written = opened.site, opened.written["servers"]["first"]
     folder = str(running.root / "restored")
-    opened.zlayerd("raft", "snapshot", "restore", "backup", "--data-dir", folder)
+    has_jobs = "jobs shards name" in written["state"]
+    more = ("--keys", "first/cluster", "--artifacts", "first/artifacts") if has_jobs else ()
+    opened.zlayerd("raft", "snapshot", "restore", "backup", "--data-dir", folder, *more)
     running.start_server("restored")
     # A restored cluster has other servers, and none of the old one's join tokens.
-    kept = ("cluster/nodes 10", "cluster/api-tokens", "services")
+    kept = ("cluster/nodes 10", "cluster/api-tokens", "services", "jobs", "secrets")
     state = {name: value for name, value in written["state"].items() if name.startswith(kept)}
     assert differences(state, running.state("restored")) == []
     opened.check_values("restored", written)
@@ -111,8 +143,8 @@ def test_a_backup_is_restored(opened: Opened) -> None:
 def test_configurations_have_the_same_values(opened: Opened) -> None:
     for name, written in opened.written["configurations"].items():
         shown = opened.zlayerd("config", "show", "-c", name)
-        if "mode" not in samples.CONFIGURATIONS[name]:
-            # The releases showed the mode of `Cluster.open`, although their servers ran this one.
+        if "mode" not in samples.CONFIGURATIONS[name] and written[".cluster.mode"] == "single-node":
+            # Two releases showed the mode of `Cluster.open`, although their servers ran this one.
             assert shown["cluster"]["mode"] == "worker-tier"
             loaded = load_config(opened.site.root / name, env={})
             shown["cluster"] = json.loads(render(loaded, "json"))["cluster"]
@@ -145,4 +177,23 @@ def test_a_guard_goes_on_from_the_state_and_the_logs(commit: str, tmp_path: Path
         (replica,) = ask("list")[0]
         assert {**guard.REPLICA, "pid": pid}.items() <= replica.items()
         assert guard.OUTPUT in ask("logs", **guard.REPLICA)[1]
+        ask("shutdown", timeout_ms=0)
+
+
+@pytest.mark.parametrize("commit", sorted({*RELEASES} - {"2d6d296", "274068e"}))  # No jobs.
+def test_a_guard_goes_on_with_a_running_lane(commit: str, tmp_path: Path) -> None:
+    unpack(RECORDED / commit / STORED, tmp_path / "data")
+    with (
+        guard.resumed(TODAY.guard(), tmp_path / "data/lane") as (folder, pid),
+        guard.connect(folder) as ask,
+    ):
+        assert guard.OUTPUT in ask("logs", **guard.REPLICA, task=1)[1]
+        os.kill(pid, signal.SIGKILL)
+        outcomes = eventually(
+            lambda: len(found := ask("list")[0][0]["outcomes"]) == 2 and found,
+            within=PATIENCE,
+            what="the task that ran has an outcome",
+        )
+        ends = [(one["first"], one["end"]) for one in outcomes]
+        assert ends == [(0, "succeeded"), (1, {"signal": signal.SIGKILL})]
         ask("shutdown", timeout_ms=0)

@@ -27,6 +27,18 @@ _SPEC = {
     "health": {"probe": {"kind": "exec", "argv": ["true"]}},
 }
 
+#: A lane whose first task has succeeded, and whose second one runs.
+_LANE = {
+    **REPLICA,
+    "argv": ["sh", "-c", "[ \0index\0 = 0 ] || { echo one; echo two; exec sleep 600; }"],
+    "tasks": {"run": 1, "timeout_ms": None, "return_after_ms": None, "gang": False},
+}
+_HANDED = {
+    "ranges": [{"seq": 0, "first": 0, "count": 2, "attempt": 1}],
+    "next_seq": 2,
+    "recall_below": 0,
+}
+
 #: Stands in for the next version: it keeps the state that it is handed, and resumes the same one.
 _SUCCESSOR = """#!/bin/sh
 [ "$1" = resume ] && cat "/proc/self/fd/$2" >"{state}"
@@ -88,7 +100,7 @@ def connect(folder: Path) -> Iterator[Callable[..., tuple[Any, bytes]]]:
         yield ask
 
 
-def write(program: Path, to: Path, scratch: Path) -> None:
+def write(program: Path, to: Path, scratch: Path, *, is_lane: bool = False) -> None:
     """Runs a replica under a guard, upgrades the guard, and keeps what it wrote."""
     to.mkdir(mode=0o700)
     successor = scratch / "successor"
@@ -98,12 +110,15 @@ def write(program: Path, to: Path, scratch: Path) -> None:
     subprocess.run([program, "start", "--dir", folder, "--cgroup", "none"], check=True)
     try:
         with connect(folder) as ask:
-            ask("start", spec=_SPEC)
+            ask("start", spec=_LANE if is_lane else _SPEC)
+            if is_lane:
+                ask("tasks", **REPLICA, handed=_HANDED)
             eventually(
                 lambda: OUTPUT in ask("logs", **REPLICA)[1], within=PATIENCE, what="the output"
             )
             ask("upgrade", path=str(successor))
-            shutil.copytree(folder / "logs", to / "logs")
+            for kept in ("logs", "lanes") if is_lane else ("logs",):
+                shutil.copytree(folder / kept, to / kept)
             ask("shutdown", timeout_ms=0)
     finally:
         end_guards(scratch)

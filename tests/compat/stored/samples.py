@@ -96,6 +96,45 @@ FULL_SERVICE = {
     "logs": {"max_bytes": "1MiB", "files": 2, "keep_stopped": "1h"},
 }
 
+#: Files of the jobs, and their artifact. Of the tasks of `shards`, 0 succeeds, 1 fails, and 2 keeps
+#: its lane running until the program `go-on` exists.
+WORK = {
+    "app/task.sh": """
+echo "task $TASK_INDEX of $(cat note) with $PASSWORD and $(cat "$REPLICA_FILES/key")"
+[ "$TASK_INDEX" != 1 ] || exit 7
+[ "$TASK_INDEX" != 2 ] || command -v go-on >/dev/null || exec sleep 600
+""",
+    "app/note": "the artifact",
+    "shards.yaml": """
+name: shards
+kind: job
+count: 4
+parallel: 1
+select: site=x
+artifact: ./app
+exec: [sh, task.sh]
+env_from_secret: {PASSWORD: password}
+files: {key: {secret: password}, settings: {text: "a = 1"}}
+""",
+    "yearly.yaml": """
+name: yearly
+kind: job
+count: 2
+gang: true
+retries: 2
+backoff: {delay: 2s}
+timeout: 1h
+priority: 3
+keep_runs: 5
+schedule: {cron: "30 2 1 1 *", zone: Europe/Berlin, overlap: queue, catch_up: 2h}
+artifact: ./app
+requirements: [six]
+allow: ["services:read"]
+exec: ["true"]
+""",
+}
+SECRET = "a-secret-for-tests"
+
 #: Runs a server inside a program, which is how every release can write values. It writes enough
 #: for a snapshot, then more values and a fence, and prints what it wrote.
 FILL = """

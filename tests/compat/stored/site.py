@@ -43,6 +43,8 @@ _LISTS = {
     "cluster/clients": "id name grants",
     "raft/peers": "id raft_addr api_addr voter",
     "services": "name version wanted",
+    "jobs": "name version",
+    "secrets": "name version",
 }
 
 
@@ -57,6 +59,7 @@ class Site:
         clock = wall_clock.WallClock(wall_clock.build(scratch), scratch / "clock")
         clock.move(now_s - int(time.time()))
         settings = ["env", "-C", str(root), f"XDG_CONFIG_HOME={root / 'home'}"]
+        settings.append(f"PATH={root / 'bin'}:{os.environ['PATH']}")
         self.build = Build((*settings, *clock.program(build.python)))
         self.root = root
         self.scratch = scratch
@@ -147,9 +150,9 @@ class Site:
             answer, fields = self.request(server, "GET", path), names.split()
             for item in answer.json()["items"] if answer.is_success else ():
                 found |= {f"{path} {item[fields[0]]} {f}": item[f] for f in fields if f in item}
-                if path == "services":
-                    service = self.get(server, f"services/{item['name']}")
-                    found |= flat(f"services {item['name']} ", service["spec"])
+                if path in ("services", "jobs"):
+                    service = self.get(server, f"{path}/{item['name']}")
+                    found |= flat(f"{path} {item['name']} ", service["spec"])
         return found
 
     def kill(self, *names: str) -> None:

@@ -6,6 +6,7 @@ import json
 import os
 import shutil
 import tarfile
+import tempfile
 from pathlib import Path
 from typing import Any
 
@@ -35,6 +36,8 @@ def write(build: Build, scratch: Path, archive: Path) -> None:
             _lone_server(running, name, written, is_later)
     if is_later:
         guard.write(build.guard(), root / "guard", scratch)
+    if "next_run_ms" in written:
+        guard.write(build.guard(), root / "lane", Path(tempfile.mkdtemp(dir=scratch)), is_lane=True)
     (root / WRITTEN).write_text(json.dumps(written, indent=1))
     # What belongs to processes that ran here: sockets, pids, and paths of this machine.
     for folder in (*root.glob("*/run"), *root.glob("*/**/guard.lock")):
@@ -111,6 +114,9 @@ def _cluster(running: Site, written: dict[str, Any], is_later: bool) -> None:
         secret = (running.root / "before.api-token").read_text()
         running.zlayerd("context", "add", "kept", address("first"), "--token-file=-", stdin=secret)
         running.zlayerd("context", "use", "kept")
+    if running.offers("jobs"):
+        _jobs(running)
+        written["next_run_ms"] = running.get("first", "jobs/yearly")["next_run_ms"]
 
     running.kill("first")
     filled = _fill(running, "first", "joined")
@@ -121,6 +127,21 @@ def _cluster(running: Site, written: dict[str, Any], is_later: bool) -> None:
         written["servers"][name] = {**filled, "state": running.state(name)}
     (running.root / "backup").write_bytes(running.request("first", "GET", "raft/snapshot").content)
     running.kill("joined", "first", "worker")
+
+
+def _jobs(running: Site) -> None:
+    """Stores a secret, an artifact, a schedule, and a run whose lane has a task that runs."""
+    (running.root / "work/app").mkdir(parents=True)
+    for name, text in samples.WORK.items():
+        (running.root / "work" / name).write_text(text)
+    admin = ("--addr", address("first"), "--token-file", "first/admin.token")
+    running.zlayerd("secret", "put", "password", "-", *admin, stdin=samples.SECRET)
+    running.zlayerd("job", "apply", "-f", "work/shards.yaml", "-f", "work/yearly.yaml", *admin)
+    eventually(
+        lambda: running.get("first", "jobs/shards")["run"]["failed"] == 1,
+        within=PATIENCE,
+        what="the second task has failed",
+    )
 
 
 def _records(running: Site, name: str, is_later: bool) -> None:

@@ -14,6 +14,16 @@ SERVICE = {
     "update": {"healthy_for": "0s"},
 }
 
+JOB = {
+    "name": "shards",
+    "kind": "job",
+    "count": 2,
+    "select": "gpu=a100",
+    "artifact": "web.json",
+    "env_from_secret": {"PASSWORD": "password"},
+    "exec": ["sh", "-c", "echo hello"],
+}
+
 #: A step in capitals is a request: method, path, body. The others get `-o json` from `zlayerd`.
 STEPS = """
 version
@@ -63,6 +73,8 @@ service ls
 service inspect web
 service ps web
 service ps web --why
+service endpoints web
+GET /api/v1/discovery/prometheus?port=http
 service rebalance web --dry-run
 service pause web
 service resume web
@@ -72,6 +84,22 @@ service stop web --wait
 service scale web=0
 service start web
 service rm web --yes
+secret put password <service>
+secret ls
+job apply -f <job> --dry-run
+job apply -f <job> --wait
+job ls
+job ls shards
+job ps shards
+job wait shards
+job logs shards 0
+job trigger shards --wait
+job cancel shards
+GET /api/v1/artifacts
+job rm shards --yes --wait
+secret rm password
+ui --no-open
+GET /api/v1/whoami
 GET /api/v1/cluster/nodes
 GET /api/v1/cluster/nodes?limit=1
 GET /api/v1/cluster/nodes/<a>
