@@ -23,6 +23,7 @@ __all__ = [
     "bridge_schemas",
     "drain_logs",
     "feature_levels",
+    "fencing_deadlines",
     "grants_allow",
     "inherited_sockets",
     "inspect_backup",
@@ -60,6 +61,14 @@ def grants_allow(grants: Sequence[str], needed: str) -> bool:
     Raises:
         CoreError: one of the texts is no grant.
     """
+
+def fencing_deadlines(
+    stop_on_worker_after_ms: int | None,
+    lost_after_ms: int,
+    stop_timeout_ms: int,
+    is_singleton: bool,
+) -> tuple[int, int] | None:
+    """Return when a replica gets its stop signal and is killed, in ms after its lease has ended."""
 
 def schedule_instants(cron: str, zone: str, after_ms: int, count: int) -> list[int]:
     """Return the next instants of a cron line in a zone, in Unix milliseconds; at most 10,000.

@@ -52,14 +52,13 @@ class AttachedDriver:
         """Do nothing: replicas end with their process."""
 
     def needs_lease(self) -> bool:  # noqa: D102 - see Driver
-        return any(replica.fence_after_ms is not None for replica in self._replicas.values())
+        return any(replica.fencing is not None for replica in self._replicas.values())
 
     async def hold_lease(self, until: int) -> None:  # noqa: D102 - see Driver
         self._lease_until = max(self._lease_until, until)
         lost_ms = boot_ms() - self._lease_until
         for replica in self._replicas.values():
-            if replica.fence_after_ms is not None and lost_ms > replica.fence_after_ms:
-                replica.stop("stopped: the worker's lease has ended")
+            replica.note_lease_lost(lost_ms)
 
     async def start(self, replica: NewReplica, additions: Additions = NOTHING) -> None:  # noqa: D102
         handler = self._handlers.get(replica["service"])

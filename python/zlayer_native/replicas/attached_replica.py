@@ -8,6 +8,7 @@ import time
 from collections.abc import Callable, Mapping
 from typing import Any, Literal, TypeAlias
 
+from zlayer_native._bridge.fencing import fencing_of
 from zlayer_native._bridge.generated.session import NewReplica, ReplicaStatus
 from zlayer_native.log import get_logger
 from zlayer_native.replicas.assigned import name_of, ports_of
@@ -56,8 +57,8 @@ class AttachedReplica:
         self._why_stopped = ""
         #: Seconds that the handler has to return once it was asked to.
         self.stop_secs: float = spec["update"]["stop_within_ms"] / 1000
-        #: Time from the end of the worker's lease until it is to be stopped; None for never.
-        self.fence_after_ms: int | None = spec["disconnect"]["stop_on_worker_after_ms"]
+        #: When it is stopped after the end of the worker's lease; None for never.
+        self.fencing = fencing_of(spec)
         #: Done when no handler runs and none will.
         self.task = spawn(self._run(), f"zlayer-{self.name}")
 
@@ -72,6 +73,13 @@ class AttachedReplica:
         if self._detail:
             status["cause"] = "node" if self._detail == self._why_stopped else "version"
         return status
+
+    def note_lease_lost(self, since_ms: float) -> None:
+        """Stop the handler if it may not outlive the worker's lease for this long."""
+        fencing = self.fencing
+        if fencing is not None and since_ms > fencing.after_ms:
+            self.stop_secs = fencing.grace_ms / 1000
+            self.stop("stopped: the worker's lease has ended")
 
     def stop(self, why: str = "") -> None:
         """Ask the handler to return, and call it no more.

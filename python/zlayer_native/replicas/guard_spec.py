@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
+from zlayer_native._bridge.fencing import fencing_of
 from zlayer_native._bridge.generated.session import NewReplica
 from zlayer_native._bridge.generated.spec import Restart, Spec
 from zlayer_native.machine.gpus import Gpus
@@ -122,20 +123,11 @@ def _written(
 
 
 def _fencing(spec: Spec, version: int) -> dict[str, int | None]:
-    """Return when a replica is stopped after the end of the lease, and how long the stop may take.
-
-    It must be gone before the cluster may start its successor. Where that leaves no time after
-    `stop_on_worker_after`, the stop begins earlier, by half of that time at most.
-    """
-    after = spec["disconnect"]["stop_on_worker_after_ms"]
-    if after is None or version < SPEC_VERSION:
-        return {"fence_after_ms": after}
-    timeout, lost = spec["update"]["stop_within_ms"], spec["disconnect"]["lost_after_ms"]
-    kill = after + timeout
-    if spec["singleton"] or lost >= after:
-        kill = min(kill, max(after, lost))
-    stop = min(after, kill - min(timeout, after // 2))
-    return {"fence_after_ms": stop, "fence_grace_ms": kill - stop}
+    """Return when a replica is stopped after the end of the lease, and how long that may take."""
+    fencing = fencing_of(spec)
+    if fencing is None or version < SPEC_VERSION:
+        return {"fence_after_ms": spec["disconnect"]["stop_on_worker_after_ms"]}
+    return {"fence_after_ms": fencing.after_ms, "fence_grace_ms": fencing.grace_ms}
 
 
 def _limits(spec: Spec) -> dict[str, Any]:

@@ -12,6 +12,7 @@ mod backup;
 mod client;
 mod completion;
 mod errors;
+mod fencing;
 mod grants;
 mod lease;
 mod load;
@@ -37,6 +38,8 @@ mod _native {
     };
     #[pymodule_export]
     use crate::client::ClusterClient;
+    #[pymodule_export]
+    use crate::fencing::fencing_deadlines;
     #[pymodule_export]
     use crate::grants::grants_allow;
     #[pymodule_export]

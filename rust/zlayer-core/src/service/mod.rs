@@ -5,6 +5,7 @@
 
 mod artifact;
 mod error;
+mod fencing;
 mod files;
 mod process;
 mod record;
@@ -18,6 +19,7 @@ mod versions;
 
 pub use artifact::{Artifact, is_sha256};
 pub use error::ServiceError;
+pub use fencing::Fencing;
 pub use files::{ReplicaFile, SecretUse};
 pub use process::{Health, Limit, Logs, Probe, Restart, RestartOn, Scheme};
 pub use record::{

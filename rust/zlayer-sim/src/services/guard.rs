@@ -77,7 +77,8 @@ impl Guard {
         spec: &Spec,
         rng: &mut SimRng,
     ) -> bool {
-        let fence_after = spec.disconnect.stop_on_worker_after_ms;
+        // The worst case: the program ignores its stop signal.
+        let fence_after = spec.fencing().map(|fencing| fencing.kill_ms);
         if fence_after.is_some() && now >= self.lease_until {
             return false;
         }

@@ -1,0 +1,54 @@
+//! When a worker that has lost its lease ends a replica by itself.
+
+use super::spec::{Disconnect, Spec};
+
+/// The two deadlines of a replica with `disconnect.stop_on_worker_after`, in milliseconds after the end of its worker's lease.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Fencing {
+    /// When it gets its stop signal.
+    pub stop_ms: u64,
+    /// When it is killed.
+    pub kill_ms: u64,
+}
+
+impl Fencing {
+    /// Return the deadlines; none for a replica that may outlive the lease.
+    ///
+    /// The replica must be gone before the cluster may start its successor. Where that leaves no time after
+    /// `stop_on_worker_after`, the stop begins earlier, by half of that time at most.
+    pub fn new(policy: &Disconnect, is_singleton: bool, stop_timeout_ms: u64) -> Option<Self> {
+        let (after, lost) = (policy.stop_on_worker_after_ms?, policy.lost_after_ms);
+        let latest = if is_singleton || lost >= after { after.max(lost) } else { u64::MAX };
+        let kill_ms = after.saturating_add(stop_timeout_ms).min(latest);
+        Some(Self { stop_ms: after.min(kill_ms - stop_timeout_ms.min(after / 2)), kill_ms })
+    }
+}
+
+impl Spec {
+    /// Return when a worker without a lease ends a replica of this version; none for never.
+    pub fn fencing(&self) -> Option<Fencing> {
+        Fencing::new(&self.disconnect, self.singleton, self.update.stop_within_ms)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::service::Run;
+
+    #[test]
+    fn a_singleton_is_killed_before_its_successor_may_start() {
+        const TIMES: [u64; 6] = [0, 1, 5_000, 10_000, 120_000, u64::MAX];
+        let mut spec = Spec { singleton: true, ..Spec::new(Run::Attached) };
+        assert_eq!(spec.fencing(), None);
+        for (after, lost) in TIMES.into_iter().flat_map(|one| TIMES.map(|other| (one, other))) {
+            for timeout in TIMES {
+                spec.disconnect.stop_on_worker_after_ms = Some(after);
+                (spec.disconnect.lost_after_ms, spec.update.stop_within_ms) = (lost, timeout);
+                let Fencing { stop_ms, kill_ms } = spec.fencing().unwrap();
+                assert!(after / 2 <= stop_ms && stop_ms <= after && after <= kill_ms, "{spec:?}");
+                assert!(Some(kill_ms) <= spec.given_up_after_ms(), "{spec:?}");
+            }
+        }
+    }
+}
