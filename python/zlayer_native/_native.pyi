@@ -20,6 +20,7 @@ __all__ = [
     "WorkerSession",
     "backup_secrets",
     "backup_trust",
+    "backup_work",
     "bridge_schemas",
     "drain_logs",
     "feature_levels",
@@ -357,6 +358,9 @@ def backup_secrets(path: str) -> bytes:
 
 def backup_trust(path: str) -> bytes:
     """Return a backup's servers and CAs as JSON; see `BackupTrust`."""
+
+def backup_work(path: str) -> bytes:
+    """Return what a backup's services and jobs need, as JSON; see `BackupWork`."""
 
 def stopped_members(control_dir: str, cluster_id: str, node_id: int) -> bytes:
     """Return the Raft address of each member that a stopped server knows, by id, as JSON."""

@@ -7,7 +7,12 @@ from pathlib import Path
 from typing import cast
 
 from zlayer_native import _native
-from zlayer_native._bridge.generated.admin import BackupHeader, BackupTrust, SecretRecord
+from zlayer_native._bridge.generated.admin import (
+    BackupHeader,
+    BackupTrust,
+    BackupWork,
+    SecretRecord,
+)
 
 
 def inspect_backup(path: Path) -> BackupHeader:
@@ -58,6 +63,15 @@ def read_trust(path: Path) -> BackupTrust:
         CoreError: as `inspect_backup`.
     """
     return cast("BackupTrust", json.loads(_native.backup_trust(str(path))))
+
+
+def read_work(path: Path) -> BackupWork:
+    """Return what the services and jobs of a backup need, and what a restore may repeat.
+
+    Raises:
+        CoreError: as `inspect_backup`.
+    """
+    return cast("BackupWork", json.loads(_native.backup_work(str(path))))
 
 
 def resume_backup(path: Path, control_dir: Path, node_id: int) -> None:

@@ -50,6 +50,7 @@ mod tls;
 mod wire_records;
 mod wire_tasks;
 
+pub use answers::backup::BackupWork;
 pub use answers::members::BackupTrust;
 pub use artifacts::{ArtifactError, ArtifactFetch};
 pub use client::{ClientOptions, ClientRequest, ClusterClient, WantedMaterial, Watched};

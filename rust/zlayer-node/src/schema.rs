@@ -109,6 +109,7 @@ impl Schemas {
             .gives::<crate::answers::artifacts::ArtifactFile>()
             .gives::<crate::answers::artifacts::ArtifactsInUse>()
             .gives::<members::BackupTrust>()
+            .gives::<crate::BackupWork>()
             .takes::<zlayer_core::secret::SecretRecord>()
             .gives::<coordination::LocksRenewed>()
             .gives::<BackupHeader>();

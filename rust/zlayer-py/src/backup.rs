@@ -4,7 +4,7 @@ use std::path::Path;
 
 use pyo3::prelude::*;
 use zlayer_core::record::ServerRecord;
-use zlayer_node::{BackupTrust, backup, recover};
+use zlayer_node::{BackupTrust, BackupWork, backup, recover};
 
 use crate::errors::CoreError;
 
@@ -41,6 +41,14 @@ pub(crate) fn backup_secrets(py: Python<'_>, path: &str) -> PyResult<Vec<u8>> {
     let (_, state) = read.map_err(|error| CoreError::new_err(error.to_string()))?;
     let secrets: Vec<_> = state.secrets().collect();
     serde_json::to_vec(&secrets).map_err(|error| CoreError::new_err(error.to_string()))
+}
+
+/// Return what the services and jobs of a backup need, and what a restore may repeat or leave out, as JSON.
+#[pyfunction]
+pub(crate) fn backup_work(py: Python<'_>, path: &str) -> PyResult<Vec<u8>> {
+    let read = py.detach(|| backup::read(Path::new(path)).map(|(_, state)| BackupWork::of(&state)));
+    let work = read.map_err(|error| CoreError::new_err(error.to_string()))?;
+    serde_json::to_vec(&work).map_err(|error| CoreError::new_err(error.to_string()))
 }
 
 /// Return the addresses of each server in a backup, and the certificates of the CAs that the cluster trusts, as JSON.

@@ -33,8 +33,8 @@ static ALLOCATOR: zlayer_node::memory::ConnectionAlloc = zlayer_node::memory::Co
 mod _native {
     #[pymodule_export]
     use crate::backup::{
-        backup_secrets, backup_trust, inspect_backup, recover_alone, restore_backup, resume_backup,
-        stopped_members,
+        backup_secrets, backup_trust, backup_work, inspect_backup, recover_alone, restore_backup,
+        resume_backup, stopped_members,
     };
     #[pymodule_export]
     use crate::client::ClusterClient;

@@ -228,5 +228,16 @@ def test_a_backup_has_the_artifacts_or_says_that_it_does_not(
     assert "is damaged" in snapshot(*restore).stderr
     assert not new.exists()
     (saved / ("0" * 64)).unlink()
+    (saved / assigned.sha256).rename(tmp_path / "aside")
+    refused = snapshot(*restore)
+    assert (refused.returncode, new.exists()) == (1, False)
+    assert "lacks 1 artifact of " in refused.stderr
+    assert assigned.sha256 in refused.stderr
+    for more in (("--artifacts", saved, "--allow-missing-artifacts"), ()):
+        folder = tmp_path / f"lacking{len(more)}"
+        done = snapshot("restore", tmp_path / "whole", "--data-dir", folder, "-o", "json", *more)
+        assert assigned.sha256 in json.loads(done.stdout)["missing_artifacts"]
+        assert "the restored server lacks" in done.stderr
+    (tmp_path / "aside").rename(saved / assigned.sha256)
     assert snapshot(*restore).returncode == 0
     assert (new / "artifacts" / assigned.sha256).read_bytes() == b"".join(assigned.chunks())

@@ -43,6 +43,17 @@ class BackupTrust(TypedDict):
     """Certificates of its CAs, PEM: two during a rotation; an empty text before the first one."""
 
 
+class BackupWork(TypedDict):
+    """What the services and jobs of a backup need, and what a restore may repeat or leave out."""
+
+    artifacts: dict[str, list[str]]
+    """Names of the services and jobs that use each stored artifact, by its SHA-256."""
+    unfinished: list[str]
+    """Jobs with a run that had not ended."""
+    due: dict[str, int]
+    """Jobs whose schedule has been due since, each with the first such time."""
+
+
 class SecretRecord(TypedDict):
     """A secret."""
 

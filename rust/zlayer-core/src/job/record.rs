@@ -24,6 +24,9 @@ pub struct JobRecord {
     pub runs: BTreeMap<u64, Arc<RunRecord>>,
     /// Number of the newest run; 0 before the first.
     pub last_run: u64,
+    /// Numbers up to this one may have been given to runs that a restore has lost; 0 if there was none.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub lost_up_to: u64,
     /// The next instant of the schedule.
     pub next_run_ms: Option<UnixMs>,
     /// When that was decided; none if it is yet to be.
@@ -34,6 +37,11 @@ pub struct JobRecord {
     pub last_missed_ms: Option<UnixMs>,
     /// When a run last succeeded.
     pub last_success_ms: Option<UnixMs>,
+}
+
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
+fn is_zero(number: &u64) -> bool {
+    *number == 0
 }
 
 /// Run counts since the job was created.
@@ -96,7 +104,7 @@ impl JobRecord {
 
     /// Add a run.
     pub fn add(&mut self, run: RunRecord) {
-        self.last_run += 1;
+        self.last_run = self.last_run.max(self.lost_up_to) + 1;
         self.runs.insert(self.last_run, Arc::new(run));
     }
 

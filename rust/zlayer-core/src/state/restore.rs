@@ -9,6 +9,7 @@ use super::value_changes::ValueChanges;
 use crate::command::Refusal;
 use crate::level_range::LevelRange;
 use crate::placement::ServiceId;
+use crate::reconcile::missed_until;
 use crate::record::{FIRST_WORKER_ID, LAST_SERVER_ID, Liveness, NodeId, Reason, ServerRecord};
 use crate::time::UnixMs;
 
@@ -21,6 +22,9 @@ pub const RESUME_MARGIN_NODES: u64 = 100_000_000;
 
 /// The same for ids of servers, of which there are 999. Chosen: a server a day for seven weeks, and 19 such restores.
 pub const RESUME_MARGIN_SERVERS: u64 = 50;
+
+/// The same for the numbers of a job's runs, which people type: a run a minute for two years.
+const RESUME_MARGIN_RUNS: u64 = 1_000_000;
 
 // A `per_node` service takes a node's id as its slot, which has 32 bits: they must last as long as the ids of servers.
 const _: () =
@@ -52,7 +56,7 @@ impl State {
         }
         self.locks_revision = self.applied_index;
         self.values.changes = ValueChanges::after(self.applied_index);
-        self.restore_services();
+        self.restore_services(now);
         self.correct_clock(now);
         let others = self.servers.keys().copied().filter(|id| *id != server_id);
         for id in others.collect::<Vec<_>>() {
@@ -71,13 +75,22 @@ impl State {
     }
 
     /// Skip the ids and fences that may have been given since the backup, and assign the replicas again.
-    fn restore_services(&mut self) {
+    fn restore_services(&mut self, now: UnixMs) {
+        // Earlier releases refuse the field, and a level is held so that they can come back.
+        let may_skip_runs = self.feature_level() >= 5 || !self.is_feature_level_held();
         self.next_service_id += RESUME_MARGIN;
         self.last_fence += RESUME_MARGIN;
         for service in self.services.values_mut() {
             let service = Arc::make_mut(service);
             service.restore(&mut self.last_fence, |node| self.nodes.contains_key(&node));
             service.revision = self.applied_index;
+            // The lost cluster may have started these runs, and a scheduled time gets one at most.
+            if let Some(missed) = missed_until(service, now) {
+                service.fire(missed, now);
+            }
+            if let Some(job) = service.job.as_mut().filter(|_| may_skip_runs) {
+                job.lost_up_to = job.last_run.max(job.lost_up_to) + RESUME_MARGIN_RUNS;
+            }
         }
         // Of every node: one may have been assigned its first replica since.
         let revisions = self.nodes.keys().map(|id| (*id, self.applied_index)).collect();
@@ -139,7 +152,7 @@ impl State {
         self.locks_revision = self.applied_index;
         self.lineages.clear();
         self.superseded.clear();
-        self.restore_services();
+        self.restore_services(now);
         for service in self.services.values_mut() {
             // No node of the new cluster has their output.
             Arc::make_mut(service).former.clear();

@@ -4,6 +4,7 @@
 //! doc comments here are published there.
 
 pub(crate) mod artifacts;
+pub(crate) mod backup;
 pub(crate) mod client;
 pub(crate) mod coordination;
 pub(crate) mod jobs;

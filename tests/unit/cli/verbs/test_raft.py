@@ -20,6 +20,14 @@ from zlayer_native.errors import MembershipChangeRefused, NoLeader, NoQuorum
 from zlayer_native.identity.authority import Authority
 
 
+@pytest.fixture(autouse=True)
+def work(monkeypatch: pytest.MonkeyPatch) -> dict[str, Any]:
+    """The services and jobs of any backup."""
+    found: dict[str, Any] = {"artifacts": {}, "unfinished": [], "due": {}}
+    monkeypatch.setattr("zlayer_native._bridge.backup.read_work", lambda _: found)
+    return found
+
+
 def test_peers_are_listed_with_who_leads(zlayerd: Zlayerd, cluster: FakeCluster) -> None:
     cluster.state.servers["items"] = [
         server_view(1, None),
@@ -192,6 +200,19 @@ def _any_backup(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("zlayer_native._bridge.backup.inspect_backup", lambda _: HEADER)
     monkeypatch.setattr("zlayer_native._bridge.backup.restore_backup", lambda *_: None)
     monkeypatch.setattr("zlayer_native.cli.verbs.raft.restored_secrets.read_secrets", lambda _: [])
+
+
+@pytest.mark.usefixtures("_any_backup")
+def test_a_restore_names_what_it_lacks_repeats_and_leaves_out(
+    zlayerd: Zlayerd, tmp_path: Path, work: dict[str, Any]
+) -> None:
+    work |= {"artifacts": {"0" * 64: ["web"]}, "unfinished": ["shards"], "due": {"bill": 0}}
+    restore = ("raft", "snapshot", "restore", tmp_path / "b", "--data-dir", tmp_path / "new")
+    assert "lacks 1 artifact of web" in zlayerd(*restore, "--artifacts", tmp_path, code=1).err
+    assert not (tmp_path / "new").exists()
+    done = zlayerd(*restore, "-o", "json")
+    assert all(words in done.err for words in ("1 artifact of web", ": shards.", ": bill ("))
+    assert json.loads(done.out)["missed_schedules"] == ["bill"]
 
 
 @pytest.mark.usefixtures("_any_backup")

@@ -238,7 +238,12 @@ def recover(
     kept = recover_server(server, insists=insists, is_copy=from_copy)
     output.plain_line("this server is the only one of its cluster now")
     output.note(f"the former control folder: {kept}")
-    if not from_copy:
+    if from_copy:
+        output.note(
+            "tasks that finished after the copy was made run again. Scheduled runs that have been"
+            " due since then count as missed and are not started; `zlayerd job ls` shows the jobs"
+        )
+    else:
         output.note(
             "a singleton whose last move is missing from this log may run twice until its worker"
             " reconnects; if the log is not recent, run this again with --from-copy"

@@ -18,6 +18,7 @@ from zlayer_native.cli import options, output
 from zlayer_native.cli.connection_options import DefaultTimeout
 from zlayer_native.cli.output import Cell, Format
 from zlayer_native.cli.verbs.raft import backup_artifacts
+from zlayer_native.cli.verbs.raft.restored_work import RestoredWork
 from zlayer_native.cli.verbs.raft.stopped_server import StoppedServer
 from zlayer_native.errors import ConfigError, ZLayerError
 from zlayer_native.process import text
@@ -232,6 +233,13 @@ def restore(
         Path | None,
         typer.Option(metavar="DIR", help="Directory that `save --artifacts` wrote."),
     ] = None,
+    allow_missing_artifacts: Annotated[
+        bool,
+        typer.Option(
+            "--allow-missing-artifacts",
+            help="Restore even if the --artifacts directory lacks some that the backup uses.",
+        ),
+    ] = False,
     config: options.ConfigFile = None,
     form: options.Output = Format.TABLE,
 ) -> None:
@@ -257,21 +265,27 @@ def restore(
     server = StoppedServer.find(config, data_dir, node_id)
     saved = backup_artifacts.verified(artifacts)
     with _plain_file(file) as plain:
+        work = RestoredWork(plain, [*saved, *server.data_dir.glob("artifacts/*")])
+        if artifacts and not allow_missing_artifacts:
+            work.require_artifacts(artifacts)
         if same_cluster:
-            _resume(plain, server, even_if_reachable, form)
+            _resume(plain, server, even_if_reachable, form, work)
         else:
-            _restore(plain, server, cluster_id, form, keys, without_secrets=without_secrets)
+            _restore(plain, server, cluster_id, form, keys, work, without_secrets=without_secrets)
     backup_artifacts.restore(saved, server.data_dir)
+    work.print_notes()
 
 
-def _resume(file: Path, server: StoppedServer, insists: bool, form: Format) -> None:
+def _resume(
+    file: Path, server: StoppedServer, insists: bool, form: Format, work: RestoredWork
+) -> None:
     from zlayer_native.cli.verbs.raft.recovery import resume_cluster
 
     own = resume_cluster(file, server, insists=insists)
     header, data_dir = _inspect(file), server.data_dir
     made = {"cluster_id": header["cluster_id"], "data_dir": str(data_dir), "restored": header}
     told = f"server {own} goes on alone with {_summary(header)}"
-    output.outcome(form, made, header["cluster_id"], told)
+    output.outcome(form, made | work.document(), header["cluster_id"], told)
     output.note(
         "singletons start again when each node has reconnected and stopped its old replicas. Stop"
         " the replicas on the lost servers, and on machines that joined after the backup, yourself"
@@ -290,6 +304,7 @@ def _restore(
     cluster_id: str | None,
     form: Format,
     keys: Path | None,
+    work: RestoredWork,
     *,
     without_secrets: bool,
 ) -> None:
@@ -325,7 +340,7 @@ def _restore(
     api_tokens(data_dir)
     made = {"cluster_id": authority.cluster_id, "data_dir": str(data_dir), "restored": header}
     told = f"cluster {authority.cluster_id} with {_summary(header)}"
-    output.outcome(form, made, authority.cluster_id, told)
+    output.outcome(form, made | work.document(), authority.cluster_id, told)
     output.note(
         "the old workers may still run their replicas, so services treat them as lost nodes and"
         " singletons wait. Once they and the old servers are stopped or have enrolled again, run"

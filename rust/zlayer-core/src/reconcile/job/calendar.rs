@@ -35,6 +35,13 @@ pub(super) fn firing(job: &JobRecord, schedule: &Schedule, now: UnixMs) -> Optio
     Some(Firing { instant: is_in_time.then_some(UnixMs(last)), missed, next: next() })
 }
 
+/// Return the move of a job's schedule that counts all instants up to this time as missed; none if none has passed.
+pub fn missed_until(service: &ServiceRecord, now: UnixMs) -> Option<Firing> {
+    let due = firing(service.job.as_ref()?, service.job_spec()?.schedule.as_ref()?, now)?;
+    let missed = due.missed + u32::from(due.instant.is_some());
+    (missed > 0).then_some(Firing { instant: None, missed, ..due })
+}
+
 /// Note in the step what is too old to keep; return when the next thing will be.
 pub(super) fn expire(
     service: &ServiceRecord,

@@ -16,5 +16,6 @@ mod lanes;
 mod plan;
 mod ready;
 
+pub use calendar::missed_until;
 pub use lanes::Surroundings;
 pub use plan::reconcile_job;

@@ -209,6 +209,24 @@ fn a_restored_cluster_runs_what_the_backup_has_not_recorded() {
 }
 
 #[test]
+fn a_restored_cluster_repeats_no_scheduled_time_and_no_number_of_a_run() {
+    let mut rig = Rig::new(&[1], 0);
+    rig.apply("cron", job(1, each_second(Overlap::Skip)));
+    rig.pass(1_500);
+    assert_eq!((rig.job("cron").last_run, rig.run("cron").scheduled_ms), (1, Some(UnixMs(2_000))));
+    rig.fail_over(false);
+    // The lost cluster went on for two more instants.
+    rig.now = 4_500;
+    rig.state = rig.state.clone().resumed(1, UnixMs(rig.now)).unwrap();
+    rig.entries = rig.state.applied_index();
+    rig.pass(900);
+    let runs =
+        rig.job("cron").runs.iter().map(|(number, run)| (*number, run.scheduled_ms.unwrap().0));
+    assert_eq!(runs.collect::<Vec<_>>(), [(1, 2_000), (1_000_002, 5_000)]);
+    assert_eq!(rig.job("cron").totals.missed, 2);
+}
+
+#[test]
 fn a_restored_cluster_starts_all_members_of_a_gang_again() {
     let mut rig = Rig::new(&[3], 0);
     rig.program = Box::new(|start| (u64::from(start.task) * 500, TaskEnd::Succeeded));

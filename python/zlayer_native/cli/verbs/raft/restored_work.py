@@ -1,0 +1,80 @@
+"""What a restore lacks, repeats or leaves out of the services and jobs in a backup."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from pathlib import Path
+
+from zlayer_native.cli import output
+from zlayer_native.errors import ConfigError
+from zlayer_native.process import text
+
+#: Services or jobs that a message names; the others are counted.
+_NAMED_MAX = 10
+
+
+class RestoredWork:
+    """The services and jobs of a backup, checked before the restore writes anything.
+
+    Args:
+        backup: the backup's file.
+        artifacts: the files that the restored server will have, each named by its SHA-256.
+    """
+
+    def __init__(self, backup: Path, artifacts: Sequence[Path]) -> None:
+        from zlayer_native._bridge.backup import read_work  # Other `raft` verbs need no core.
+
+        self._work = read_work(backup)
+        present = {file.name for file in artifacts}
+        self._missing = {
+            sha256: users
+            for sha256, users in self._work["artifacts"].items()
+            if sha256 not in present
+        }
+
+    def require_artifacts(self, folder: Path) -> None:
+        """Refuse a folder of artifacts that is not complete."""
+        if self._missing:
+            raise ConfigError(
+                f"--artifacts {folder} lacks {self._lack()}, such as {next(iter(self._missing))}:"
+                " name the folder that `save --artifacts` wrote, or add --allow-missing-artifacts"
+                " and apply those files again after the restore"
+            )
+
+    def document(self) -> dict[str, list[str]]:
+        """Return the fields that this adds to the command's JSON."""
+        return {
+            "missing_artifacts": [*self._missing],
+            "unfinished_jobs": self._work["unfinished"],
+            "missed_schedules": [*self._work["due"]],
+        }
+
+    def print_notes(self) -> None:
+        """Say what the operator has to do or to expect."""
+        if self._missing:
+            output.note(
+                f"the restored server lacks {self._lack()}. A node without a cached copy can't"
+                " start them: apply their files again, or copy the folder of `save --artifacts`"
+                " to artifacts/ in the data directory"
+            )
+        if unfinished := self._work["unfinished"]:
+            output.note(
+                f"jobs with unfinished runs in the backup: {_some(unfinished)}. Their tasks that"
+                " finished after the backup was saved run again, unless you cancel those runs"
+            )
+        if due := [f"{name} ({text.local_time(at)})" for name, at in self._work["due"].items()]:
+            output.note(
+                f"schedules that have been due since the backup was saved: {_some(due)}. Those"
+                " runs may have happened, so they count as missed and are not started; `zlayerd"
+                " job trigger NAME` starts one"
+            )
+
+    def _lack(self) -> str:
+        users = sorted({name for names in self._missing.values() for name in names})
+        count = len(self._missing)
+        return f"{count} artifact{'s' * (count != 1)} of {_some(users)}"
+
+
+def _some(names: Collection[str]) -> str:
+    more = f" and {len(names) - _NAMED_MAX} more" if len(names) > _NAMED_MAX else ""
+    return ", ".join([*names][:_NAMED_MAX]) + more

@@ -1,0 +1,42 @@
+//! What an operator has to know about a backup before and after its restore.
+
+use std::collections::BTreeMap;
+
+use serde::Serialize;
+use zlayer_core::reconcile::missed_until;
+use zlayer_core::state::State;
+use zlayer_core::time::UnixMs;
+
+use crate::clock::Clock;
+
+/// What the services and jobs of a backup need, and what a restore may repeat or leave out.
+#[derive(Debug, Default, Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct BackupWork {
+    /// Names of the services and jobs that use each stored artifact, by its SHA-256.
+    artifacts: BTreeMap<String, Vec<String>>,
+    /// Jobs with a run that had not ended.
+    unfinished: Vec<String>,
+    /// Jobs whose schedule has been due since, each with the first such time.
+    due: BTreeMap<String, UnixMs>,
+}
+
+impl BackupWork {
+    /// Survey the state of a backup.
+    pub fn of(state: &State) -> Self {
+        let (mut found, now) = (Self::default(), Clock::unix());
+        for service in state.services_after("") {
+            let named = service.versions.values().filter_map(|one| one.spec.artifact.as_ref());
+            for artifact in named.filter(|artifact| artifact.is_stored()) {
+                let users = found.artifacts.entry(artifact.sha256.clone()).or_default();
+                users.push(service.name.clone());
+                users.dedup();
+            }
+            let Some(job) = &service.job else { continue };
+            found.unfinished.extend(job.unfinished().next().map(|_| service.name.clone()));
+            let due = missed_until(service, now).and(job.next_run_ms);
+            found.due.extend(due.map(|at| (service.name.clone(), at)));
+        }
+        found
+    }
+}
