@@ -6,7 +6,6 @@ import asyncio
 import contextlib
 import hashlib
 import os
-import secrets
 from collections.abc import AsyncIterable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -45,8 +44,8 @@ class ArtifactOperations:
 
     async def store(self, size: int, chunks: AsyncIterable[bytes]) -> None:
         """Verify and store the bytes; return once a majority of the servers has them on disk."""
-        path = await self._ask("admit", size)
-        with contextlib.closing(_Upload(path)) as upload:
+        reserved = await self._ask("reserve", size)
+        with contextlib.closing(_Upload(reserved, reserved.with_name(self.sha256))) as upload:
             buffer = bytearray()
             async for chunk in chunks:
                 buffer += chunk
@@ -69,16 +68,15 @@ class ArtifactOperations:
 
 
 class _Upload:
-    """A temporary file that becomes the artifact `path`, whose name is its hash."""
+    """An empty file `temporary` that becomes the artifact `path`, whose name is its hash."""
 
-    def __init__(self, path: Path) -> None:
+    def __init__(self, temporary: Path, path: Path) -> None:
         self._path = path
-        self._temporary = path.with_name(f"{path.name}.{secrets.token_hex(8)}.upload")
+        self._temporary = temporary
         self._digest = hashlib.sha256()
         self._unsynced = 0
         with self._mapped_errors():
-            self._temporary.touch(0o600, exist_ok=False)
-            self._file = self._temporary.open("wb")
+            self._file = temporary.open("ab")  # Truncating it would give its space back.
 
     def write(self, chunk: bytearray) -> None:
         self._digest.update(chunk)

@@ -178,6 +178,25 @@ def test_bad_uploads_and_unknown_artifacts_change_nothing(three: Servers) -> Non
     assert not list((server.data / "artifacts").glob(f"{sha256}*"))
 
 
+def test_an_upload_takes_all_its_space_before_its_first_byte(three: Servers) -> None:
+    """Uploads at the same time would otherwise all count on the same free space."""
+    content, server = bytes(4 << 20), three[1]
+    sha256 = hashlib.sha256(content).hexdigest()
+
+    def taken() -> bool:
+        files = (server.data / "artifacts").glob(f"{sha256}.*.upload")
+        return any(file.stat().st_blocks * 512 >= len(content) for file in files)
+
+    def slowly() -> Iterator[bytes]:
+        yield content[:1]
+        eventually(taken, within=PATIENCE, what="the space is set aside")
+        yield content[1:]
+
+    length = {"content-length": str(len(content))}
+    assert server.client.put(f"{ARTIFACTS}/{sha256}", content=slowly(), headers=length).is_success
+    assert (server.data / "artifacts" / sha256).read_bytes() == content
+
+
 def test_a_service_is_not_changed_while_only_a_minority_can_store_its_artifact(
     three: Servers,
 ) -> None:

@@ -98,7 +98,13 @@ class FakeCore(FakeValues):
         if "observed" in request:
             return {str(id_): self.observed[id_] for id_ in request["observed"]["ids"]}
         if "artifact" in request:
-            return {"size": 0, "path": str(self.artifact_dir / request["artifact"]["sha256"])}
+            name, verb = request["artifact"]["sha256"], request["artifact"]["verb"]
+            path = self.artifact_dir / (f"{name}.0.upload" if verb == "reserve" else name)
+            return {"size": 0, "path": str(path)}
+        if "keep_code" in request:
+            self.codes[request["keep_code"]["hash"]] = request["keep_code"]["session"]
+        if "take_code" in request:
+            return self.codes.pop(request["take_code"]["hash"], None)
         if "artifacts" in request:
             return {"items": []}
         if "renew_locks" in request:

@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, Read, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use ring::digest::{Context, SHA256};
+use rustix::fs::{FallocateFlags, fallocate};
 use tokio_util::sync::CancellationToken;
 
 use super::error::{ArtifactError, Reason};
@@ -57,12 +58,8 @@ impl Partial {
         let target = Claim(path.to_owned());
         let part = part_of(path);
         let disk = |error| ArtifactError::disk(&part, &error);
-        let present = fs::metadata(&part).map_or(0, |found| found.len());
-        check_room(path, size.saturating_sub(present), spare_bytes)?;
-        let mut options = File::options();
-        options.read(true).append(true).create(true).mode(0o600);
-        let mut file = options.open(&part).map_err(disk)?;
-        if present > size {
+        let mut file = reserve(&part, size, spare_bytes)?;
+        if file.metadata().map_err(disk)?.len() > size {
             file.set_len(0).map_err(disk)?;
         }
         let (hash, received) = hash_of(&mut file).map_err(disk)?;
@@ -140,6 +137,9 @@ impl Drop for Partial {
         if self.received == 0 {
             // An empty file that stays does no harm.
             let _ = fs::remove_file(&self.part);
+        } else if self.received < self.size {
+            // Gives back the space that was set aside for the rest; if this fails, it comes back with the file's collection.
+            let _ = self.file.set_len(self.received);
         }
     }
 }
@@ -147,6 +147,20 @@ impl Drop for Partial {
 /// Whether bytes of this file are arriving.
 pub(crate) fn is_arriving(path: &Path) -> bool {
     receiving().contains(path) && fs::metadata(part_of(path)).is_ok_and(|part| part.len() > 0)
+}
+
+/// Open or create a file for appending, and set aside the space for `size` bytes in all, so that transfers at the same time
+/// can't count on the same free space. `spare_bytes` must stay free.
+pub(crate) fn reserve(path: &Path, size: u64, spare_bytes: u64) -> Result<File, ArtifactError> {
+    static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
+    let _turn = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
+    let taken = fs::metadata(path).map_or(0, |found| found.len().max(found.blocks() * 512));
+    check_room(path, size.saturating_sub(taken), spare_bytes)?;
+    let opened = File::options().read(true).append(true).create(true).mode(0o600).open(path);
+    let file = opened.map_err(|error| ArtifactError::disk(path, &error))?;
+    // On a file system that can't do this, the check above is all that there is.
+    let _ = fallocate(&file, FallocateFlags::KEEP_SIZE, 0, size);
+    Ok(file)
 }
 
 /// Create the folder of `path`, and check that its disk has room for `bytes` and `spare_bytes` more.

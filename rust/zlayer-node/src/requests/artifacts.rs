@@ -25,8 +25,11 @@ pub enum ArtifactVerb {
     Find,
     /// Make sure that this server has it.
     Fetch,
-    /// Check that this server can take it. The caller then writes the file, verifies it and renames it into its place.
+    /// Check that this server can take it.
     Admit,
+    /// As `admit`, and create an empty file beside its place, with the space for it. The caller then writes that file, verifies
+    /// it and renames it to the hash.
+    Reserve,
     /// Make sure that a majority of the servers has it on disk.
     Replicate,
 }

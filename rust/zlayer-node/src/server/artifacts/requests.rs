@@ -1,5 +1,6 @@
 //! Carries out requests about artifacts, and prepares those requests that depend on one.
 
+use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
 use zlayer_core::feature_level::FeatureLevel;
@@ -10,7 +11,7 @@ use zlayer_core::state::State;
 use super::state::{Artifacts, SPARE_BYTES, in_use, stored};
 use crate::answers::artifacts::{ArtifactFile, ArtifactInUse, ArtifactsInUse};
 use crate::artifacts::error::{ArtifactError, Reason};
-use crate::artifacts::partial::check_room;
+use crate::artifacts::partial::{check_room, reserve};
 use crate::requests::artifacts::{ArtifactRequest, ArtifactVerb};
 use crate::requests::{AdminRequest, AdminResponse, ServiceRequest};
 
@@ -72,7 +73,7 @@ impl Artifacts {
         request: &ArtifactRequest,
     ) -> Result<ArtifactFile, ArtifactError> {
         let ArtifactRequest { sha256, size, verb } = request;
-        let (path, mut size) = (self.path(sha256)?, *size);
+        let (mut path, mut size) = (self.path(sha256)?, *size);
         match verb {
             ArtifactVerb::Find => size = self.find(sha256, true)?,
             ArtifactVerb::Fetch => {
@@ -80,16 +81,26 @@ impl Artifacts {
                 self.fetch(sha256, size)?;
             }
             ArtifactVerb::Admit => {
-                let admitted =
-                    self.check_size(size).and_then(|()| check_room(&path, size, SPARE_BYTES));
-                admitted.map_err(|error| {
-                    let why = format!("server {}: {error}", self.common.node_id);
-                    ArtifactError::new(error.reason, why)
-                })?;
+                self.admit_upload(size, || check_room(&path, size, SPARE_BYTES))?
+            }
+            ArtifactVerb::Reserve => {
+                path.set_extension(format!("{:016x}.upload", RandomState::new().hash_one(())));
+                self.admit_upload(size, || reserve(&path, size, SPARE_BYTES).map(drop))?;
             }
             ArtifactVerb::Replicate => self.replicate(sha256, size, None)?,
         }
         Ok(ArtifactFile { size, path })
+    }
+
+    /// Check the size of an upload, and then the disk; an error names this server.
+    fn admit_upload(
+        &self,
+        size: u64,
+        check_disk: impl FnOnce() -> Result<(), ArtifactError>,
+    ) -> Result<(), ArtifactError> {
+        self.check_size(size).and_then(|()| check_disk()).map_err(|error| {
+            ArtifactError::new(error.reason, format!("server {}: {error}", self.common.node_id))
+        })
     }
 
     fn list(&self) -> ArtifactsInUse {
