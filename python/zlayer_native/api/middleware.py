@@ -191,9 +191,19 @@ class SecurityMiddleware:
         site = headers.get("sec-fetch-site")
         if site is not None and site.lower() not in _SAME_SITE:
             raise Problem(403, "cross_site", "cross-site write requests are not allowed")
-        host = headers.get("host", "").strip().lower()
-        if any(_authority_of(origin) != host for origin in headers.getlist("origin")):
-            raise Problem(403, "cross_origin", "cross-origin write requests are not allowed")
+        if site is not None and site.lower() == "same-origin":
+            return  # The browser's own word, which holds whatever a proxy has made of `Host`.
+        # A page of another site can set neither header.
+        hosts = [headers.get("host", ""), headers.get("x-forwarded-host", "").partition(",")[0]]
+        own = {host.strip().lower() for host in hosts} - {""}
+        if any(_authority_of(origin) not in own for origin in headers.getlist("origin")):
+            raise Problem(
+                403,
+                "cross_origin",
+                "cross-origin write requests are not allowed",
+                "behind a proxy, pass on the browser's Host header with its port, as Host or as"
+                " X-Forwarded-Host; in nginx: proxy_set_header X-Forwarded-Host $http_host",
+            )
 
 
 class _Answer:

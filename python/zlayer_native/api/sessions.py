@@ -10,26 +10,24 @@ from __future__ import annotations
 
 import base64
 import os
-import secrets
 import struct
 from collections.abc import Callable
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
-from zlayer_native.api.auth import SESSION_PREFIX, ApiToken, Authenticator, Scope, secret_hash
+from zlayer_native.api.auth import SESSION_PREFIX, ApiToken, Authenticator, Scope
 from zlayer_native.api.problem import Problem
 
 #: Seconds that a code can be used. Chosen: time to carry a link to another machine.
 CODE_SECS = 300
 
-#: Unused codes of one token; a further one replaces the oldest.
-CODES_MAX = 32
-
 SIGN_IN_HINT = "run `zlayerd ui` for a new link"
 
 _NONCE_BYTES = 12
+#: Associated data of codes, so that a code can't pass for a session.
+_CODE = b"sign-in code"
 #: The scope, and the end in Unix seconds.
 _HEAD = struct.Struct(">BQ")
 #: Longest session secret that is decoded. Chosen: room for the longest secret of a token.
@@ -52,10 +50,8 @@ class Sessions:
 
     def issue(self, token_secret: str, scope: Scope, ttl_secs: int) -> str:
         """Make the secret of a session that has at most this scope and this life."""
-        nonce = os.urandom(_NONCE_BYTES)
         content = _HEAD.pack(scope, int(self._now_s()) + ttl_secs) + token_secret.encode()
-        sealed = nonce + self._cipher.encrypt(nonce, content, None)
-        return SESSION_PREFIX + base64.urlsafe_b64encode(sealed).decode().rstrip("=")
+        return SESSION_PREFIX + self._seal(content)
 
     def authenticate(self, secret: str) -> ApiToken | None:
         """Find the token of a secret, or None. A session gets a weaker copy of its token.
@@ -65,7 +61,7 @@ class Sessions:
         """
         if not secret.startswith(SESSION_PREFIX):
             return self._tokens.authenticate(secret)
-        content = self._open(secret)
+        content = self._open(secret.removeprefix(SESSION_PREFIX))
         if content is None:
             return None
         scope, expires_s = _HEAD.unpack_from(content)
@@ -83,47 +79,25 @@ class Sessions:
             is_session=True,
         )
 
-    def _open(self, secret: str) -> bytes | None:
-        if len(secret) > _SECRET_CHARS_MAX:
+    def new_code(self, server_id: int) -> str:
+        """Make a one-time code that tells every server of the cluster which one keeps it."""
+        return self._seal(server_id.to_bytes(2), _CODE)
+
+    def server_of(self, code: str) -> int | None:
+        """Return the id of the server that keeps a code; None if it is no code of this cluster."""
+        content = self._open(code, _CODE)
+        return None if content is None else int.from_bytes(content)
+
+    def _seal(self, content: bytes, purpose: bytes | None = None) -> str:
+        nonce = os.urandom(_NONCE_BYTES)
+        sealed = nonce + self._cipher.encrypt(nonce, content, purpose)
+        return base64.urlsafe_b64encode(sealed).decode().rstrip("=")
+
+    def _open(self, text: str, purpose: bytes | None = None) -> bytes | None:
+        if len(text) > _SECRET_CHARS_MAX:
             return None
-        text = secret.removeprefix(SESSION_PREFIX)
         try:
             sealed = base64.b64decode(text + "=" * (-len(text) % 4), b"-_", validate=True)
-            return self._cipher.decrypt(sealed[:_NONCE_BYTES], sealed[_NONCE_BYTES:], None)
+            return self._cipher.decrypt(sealed[:_NONCE_BYTES], sealed[_NONCE_BYTES:], purpose)
         except (InvalidTag, ValueError):
             return None
-
-
-@dataclass(frozen=True)
-class _Waiting:
-    """A session that nobody has claimed yet."""
-
-    secret: str
-    #: Hash of the token that asked for it.
-    owner: str
-    expires_s: float
-
-
-class SignInCodes:
-    """The one-time codes that this server has handed out. They are kept in memory only."""
-
-    def __init__(self, now_s: Callable[[], float]) -> None:
-        self._now_s = now_s
-        #: By the hash of the code, oldest first.
-        self._waiting: dict[str, _Waiting] = {}
-
-    def add(self, session_secret: str, token: ApiToken) -> tuple[str, float]:
-        """Make a code for a session; return it with its end, in Unix seconds."""
-        now_s = self._now_s()
-        self._waiting = {key: one for key, one in self._waiting.items() if one.expires_s > now_s}
-        own = [key for key, one in self._waiting.items() if one.owner == token.sha256]
-        if len(own) >= CODES_MAX:
-            del self._waiting[own[0]]
-        code = secrets.token_urlsafe(24)
-        self._waiting[secret_hash(code)] = _Waiting(session_secret, token.sha256, now_s + CODE_SECS)
-        return code, now_s + CODE_SECS
-
-    def take(self, code: str) -> str | None:
-        """Use a code up; return its session's secret, or None if it is unknown or too old."""
-        found = self._waiting.pop(secret_hash(code), None) if code.isascii() else None
-        return found.secret if found is not None and found.expires_s > self._now_s() else None

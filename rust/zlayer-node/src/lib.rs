@@ -66,7 +66,7 @@ pub use requests::{
     AdminError, AdminRequest, AdminResponse, JobQuery, JobsQuery, LogsQuery, NodesQuery,
     ServiceQuery, ServiceRequest, ServicesQuery, TokensQuery,
 };
-pub use requests::{ChangedValue, StoredValue, ValueAnswer, ValueWrite};
+pub use requests::{ChangedValue, SignInCode, StoredValue, ValueAnswer, ValueWrite};
 pub use requests::{admin_request_from_json, command_from_json};
 pub use server::ServerNode;
 pub use zlayer_core::scheduling::{NodeReport, ReplicaState, ReplicaStatus};

@@ -25,6 +25,8 @@ class FakeCore(FakeValues):
         self.proposed: list[dict[str, Any]] = []
         #: Where uploads are stored; a test that uploads sets it.
         self.artifact_dir = Path("/nonexistent")
+        #: Sessions by the hash of their one-time code.
+        self.codes: dict[str, str] = {}
         self.asked: list[dict[str, Any]] = []
         self.backup = b"a backup"
         self.servers_view: dict[str, Any] = {

@@ -13,7 +13,7 @@ from tests.unit.api.api import NODES, Api, problem, running_api
 from zlayer_native.api import ApiTokens, Scope
 from zlayer_native.api.auth import ApiToken, new_secret
 from zlayer_native.api.server_origins import ServerOrigins
-from zlayer_native.api.sessions import CODE_SECS, CODES_MAX, Sessions, SignInCodes
+from zlayer_native.api.sessions import CODE_SECS, Sessions
 from zlayer_native.identity.secret_key import SecretKey
 
 SIGN_IN, CODES, WHOAMI = "/api/v1/sign-in", "/api/v1/sign-in/codes", "/api/v1/whoami"
@@ -121,7 +121,7 @@ async def test_a_damaged_session_is_refused(api: Api) -> None:
         assert problem(await cordon(api, {"authorization": bad}), 401), bad
 
 
-def test_sessions_and_codes_expire_and_have_no_grants() -> None:
+def test_sessions_expire_and_have_no_grants() -> None:
     now_s, secret = 1000.0, new_secret()
     token = ApiToken(name="ci", scope=Scope.READ, sha256="a", grants=("kv:rw:",))
 
@@ -129,16 +129,15 @@ def test_sessions_and_codes_expire_and_have_no_grants() -> None:
         def authenticate(self, given: str) -> ApiToken | None:
             return token if given == secret else None
 
-    sessions, codes = Sessions(One(), bytes(32), lambda: now_s), SignInCodes(lambda: now_s)
+    sessions = Sessions(One(), bytes(32), lambda: now_s)
     session = sessions.issue(secret, Scope.READ, CODE_SECS)
     found = sessions.authenticate(session)
     assert found is not None
     assert found.grants == ()
-    of_another = codes.add(session, ApiToken(name="x", scope=Scope.READ, sha256="b"))[0]
-    made = [codes.add(session, token)[0] for _ in range(CODES_MAX + 1)]
-    assert [codes.take(code) for code in (of_another, *made[:2])] == [session, None, session]
+    code = sessions.new_code(7)
+    assert (sessions.server_of(code), sessions.authenticate(f"zlas_{code}")) == (7, None)
+    assert sessions.server_of(session.removeprefix("zlas_")) is None
     now_s += CODE_SECS
-    assert codes.take(made[2]) is None
     with pytest.raises(Exception, match="session has expired"):
         sessions.authenticate(session)
 
@@ -159,6 +158,19 @@ async def test_another_site_can_neither_sign_in_nor_act_nor_read(api: Api) -> No
         assert response.status_code == status
         assert "access-control-allow-origin" not in response.headers
     assert api.core.proposed == []
+
+
+@pytest.mark.parametrize(
+    "passed_on",
+    [{"sec-fetch-site": "same-origin"}, {"x-forwarded-host": "Dash.example:8080, inner"}],
+)
+async def test_sign_in_works_behind_a_proxy_that_rewrites_host(
+    api: Api, passed_on: dict[str, str]
+) -> None:
+    page, code = {"origin": "http://dash.example:8080"}, await new_code(api)
+    assert "X-Forwarded-Host" in (await use(api, code, **page)).json()["hint"]
+    secret = (await use(api, code, **page, **passed_on)).json()["secret"]
+    assert (await cordon(api, {"authorization": f"Bearer {secret}"} | page | passed_on)).is_success
 
 
 async def test_a_page_of_another_server_may_use_its_session_here(api: Api) -> None:

@@ -258,6 +258,26 @@ class AdminRequestArtifactsFields(TypedDict):
     pass
 
 
+class KeptCode(TypedDict):
+    """A one-time code that signs a browser in."""
+
+    hash: str
+    """SHA-256 of the code."""
+    owner: str
+    """SHA-256 of the API token that asked for it."""
+    session: str
+    """Secret of the session that it is exchanged for."""
+    ttl_ms: int
+    """How long it can be used, milliseconds."""
+
+
+class AdminRequestTakeCodeFields(TypedDict):
+    server: int
+    """Id of that server."""
+    hash: str
+    """SHA-256 of the code."""
+
+
 class AdminRequestClockFields(TypedDict):
     pass
 
@@ -370,6 +390,21 @@ class AdminRequestArtifacts(TypedDict):
     """List the artifacts that are in use, as this server knows them. Answered by a document."""
 
     artifacts: AdminRequestArtifactsFields
+
+
+class AdminRequestKeepCode(TypedDict):
+    """Keep a one-time code of the dashboard on this server."""
+
+    keep_code: KeptCode
+
+
+class AdminRequestTakeCode(TypedDict):
+    """
+    Use up a one-time code, on the server that keeps it. Answered by a document: its session,
+    or null.
+    """
+
+    take_code: AdminRequestTakeCodeFields
 
 
 class AdminRequestClock(TypedDict):
@@ -526,6 +561,8 @@ AdminRequest: TypeAlias = (
     | AdminRequestReadLogs
     | AdminRequestArtifact
     | AdminRequestArtifacts
+    | AdminRequestKeepCode
+    | AdminRequestTakeCode
     | AdminRequestClock
     | AdminRequestSnapshot
 )

@@ -43,7 +43,7 @@ from zlayer_native.api.routes.tokens import Tokens
 from zlayer_native.api.routes.values import Values
 from zlayer_native.api.routing import ApiRoute
 from zlayer_native.api.server_origins import ServerOrigins
-from zlayer_native.api.sessions import Sessions, SignInCodes
+from zlayer_native.api.sessions import Sessions
 from zlayer_native.api.ui.files import PageFiles
 
 
@@ -63,7 +63,7 @@ def create_app(
     """
     key = options.secret_key.session_key if options.secret_key else os.urandom(32)
     sessions = Sessions(tokens, key, core.cluster_time_s)
-    sign_in = SignIn(sessions, SignInCodes(core.cluster_time_s))
+    sign_in = SignIn(core, options.node_id, sessions)
     origins = ServerOrigins(core.members, options.node_id, is_tls=options.is_tls)
     dashboard = Dashboard(core, options, origins)
     overview = Overview(core, options)

@@ -7,12 +7,14 @@ from typing import Annotated, Literal, TypedDict, cast
 from starlette.requests import Request
 
 from zlayer_native._bridge.generated.commands import ApiScope
+from zlayer_native._bridge.server import Server
 from zlayer_native.api import fields, parsing
 from zlayer_native.api.answers import Created, Json
-from zlayer_native.api.auth import ApiToken, Scope
+from zlayer_native.api.auth import ApiToken, Scope, secret_hash
 from zlayer_native.api.middleware import bearer_secret
 from zlayer_native.api.problem import Problem
-from zlayer_native.api.sessions import SIGN_IN_HINT, Sessions, SignInCodes
+from zlayer_native.api.sessions import CODE_SECS, SIGN_IN_HINT, Sessions
+from zlayer_native.errors import NoLeader, OutcomeUnknown
 
 #: Life of a session in seconds: default and most. Chosen: a working day; a screen on a wall.
 _TTL, _TTL_MAX = 12 * 3600, 30 * 24 * 3600
@@ -28,7 +30,7 @@ class NewSignInCode(parsing.Body):
 
 
 class SignInCode(TypedDict):
-    """A one-time code, valid only at the server that issued it."""
+    """A one-time code, valid at any server while the one that issued it runs."""
 
     code: str
     expires_ms: int
@@ -69,9 +71,10 @@ class Identity(TypedDict):
 class SignIn:
     """Handlers that turn an API token into a browser's session."""
 
-    def __init__(self, sessions: Sessions, codes: SignInCodes) -> None:
+    def __init__(self, core: Server, node_id: int, sessions: Sessions) -> None:
+        self._core = core
+        self._node_id = node_id
         self._sessions = sessions
-        self._codes = codes
 
     async def new_code(self, request: Request, body: NewSignInCode) -> Created[SignInCode]:
         """Create a one-time code for signing in with a browser at `/ui/#code=CODE`."""
@@ -85,15 +88,26 @@ class SignIn:
             )
         scope = Scope[body.scope.upper()]
         session = self._sessions.issue(bearer_secret(request.headers), scope, body.ttl_secs)
-        code, expires_s = self._codes.add(session, token)
+        code = self._sessions.new_code(self._node_id)
+        await self._core.admin_request(
+            {
+                "keep_code": {
+                    "hash": secret_hash(code),
+                    "owner": token.sha256,
+                    "session": session,
+                    "ttl_ms": CODE_SECS * 1000,
+                }
+            }
+        )
+        expires_s = self._core.cluster_time_s() + CODE_SECS
         return Created({"code": code, "expires_ms": int(expires_s * 1000)})
 
     async def use_code(self, request: Request, body: CodeToUse) -> Json[SignedIn]:
         """Exchange a one-time code for a session."""
-        secret = self._codes.take(body.code)
+        secret = await self._take(body.code)
         token = None if secret is None else self._sessions.authenticate(secret)
         if secret is None or token is None:
-            why = "this link has been used, has expired, or was made by another server"
+            why = "this link has been used or has expired, or its server has restarted"
             raise Problem(401, "invalid_code", why, SIGN_IN_HINT)
         request.scope["state"]["token"] = token  # For the audit line.
         who = _identity(token)
@@ -105,6 +119,20 @@ class SignIn:
                 "expires_ms": who["expires_ms"],
             }
         )
+
+    async def _take(self, code: str) -> str | None:
+        """Use a code up at the server that keeps it; return its session's secret, if it has one."""
+        server = self._sessions.server_of(code)
+        if server is None:
+            why = "this link is incomplete, or is not of this cluster"
+            raise Problem(401, "invalid_code", why, SIGN_IN_HINT)
+        try:
+            return await self._core.admin_request(
+                {"take_code": {"server": server, "hash": secret_hash(code)}}
+            )
+        except (NoLeader, OutcomeUnknown):
+            why = f"server {server} made this link, and does not answer"
+            raise Problem(401, "invalid_code", why, SIGN_IN_HINT) from None
 
     async def whoami(self, request: Request) -> Json[Identity]:
         """Get the caller's name and permissions."""

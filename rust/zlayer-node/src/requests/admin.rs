@@ -85,6 +85,15 @@ pub enum AdminRequest {
     Artifact(ArtifactRequest),
     /// List the artifacts that are in use, as this server knows them. Answered by a document.
     Artifacts {},
+    /// Keep a one-time code of the dashboard on this server.
+    KeepCode(SignInCode),
+    /// Use up a one-time code, on the server that keeps it. Answered by a document: its session, or null.
+    TakeCode {
+        /// Id of that server.
+        server: u64,
+        /// SHA-256 of the code.
+        hash: String,
+    },
     /// Read this server's wall clock, for another server. Answered by a document: `wall_ms`.
     Clock {},
     /// Save a backup of everything acknowledged by now in a new file on this server's machine. Answered by a document.
@@ -94,10 +103,28 @@ pub enum AdminRequest {
     },
 }
 
+/// A one-time code that signs a browser in.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "KeptCode"))]
+#[serde(deny_unknown_fields)]
+pub struct SignInCode {
+    /// SHA-256 of the code.
+    pub hash: String,
+    /// SHA-256 of the API token that asked for it.
+    pub owner: String,
+    /// Secret of the session that it is exchanged for.
+    pub session: String,
+    /// How long it can be used, milliseconds.
+    pub ttl_ms: u64,
+}
+
 impl AdminRequest {
     /// Whether the server that gets the request carries it out, whichever server leads.
     pub(crate) fn is_local(&self) -> bool {
-        matches!(self, Self::Form { .. } | Self::Barrier {} | Self::Snapshot { .. })
+        matches!(
+            self,
+            Self::Form { .. } | Self::Barrier {} | Self::KeepCode(_) | Self::Snapshot { .. }
+        )
     }
 }
 

@@ -8,7 +8,7 @@ mod listings;
 mod services;
 mod values;
 
-pub use admin::{AdminError, AdminRequest, AdminResponse};
+pub use admin::{AdminError, AdminRequest, AdminResponse, SignInCode};
 pub use jobs::{JobQuery, JobsQuery};
 pub use json::{admin_request_from_json, command_from_json};
 pub use listings::{NodesQuery, TokensQuery};

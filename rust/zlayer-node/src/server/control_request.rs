@@ -79,6 +79,7 @@ impl ControlRequest {
                 | AdminRequest::Services(_)
                 | AdminRequest::Service(_)
                 | AdminRequest::Jobs(_)
+                | AdminRequest::TakeCode { .. }
                 | AdminRequest::ReadLogs(_),
             ) => COMMAND_LIMIT,
             Self::Admin(_) => ADMIN_LIMIT,

@@ -32,7 +32,18 @@ pub(crate) async fn handle_admin_request(
         AdminRequest::Snapshot { path } => return save_backup(log, path).await,
         AdminRequest::Clock {} => {
             let disk = admin.common.disks.of(admin.common.node_id);
-            return Ok(AdminResponse::document(&WallClock { wall_ms: Clock::unix(), disk }));
+            let Software { version, commit } =
+                admin.common.servers_software.of(admin.common.node_id);
+            let wall_ms = Clock::unix();
+            return Ok(AdminResponse::document(&WallClock { wall_ms, disk, version, commit }));
+        }
+        AdminRequest::KeepCode(code) => {
+            admin.sign_in_codes.keep(code, admin.common.clock.now());
+            return Ok(Outcome::Done.into());
+        }
+        AdminRequest::TakeCode { hash, .. } => {
+            let session = admin.sign_in_codes.take(&hash, admin.common.clock.now());
+            return Ok(AdminResponse::document(&session));
         }
         AdminRequest::Health {} => return health::judge(admin, replicated.map(Arc::as_ref)).await,
         AdminRequest::Observed { ids } => {
@@ -99,6 +110,8 @@ pub(crate) async fn handle_admin_request(
         | AdminRequest::Artifacts {}
         | AdminRequest::Clock {}
         | AdminRequest::Health {}
+        | AdminRequest::KeepCode(_)
+        | AdminRequest::TakeCode { .. }
         | AdminRequest::Snapshot { .. }
         | AdminRequest::Observed { .. }
         | AdminRequest::RenewLocks { .. }

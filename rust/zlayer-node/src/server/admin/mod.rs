@@ -6,6 +6,7 @@ pub(super) mod handler;
 pub(super) mod health;
 pub(super) mod members;
 pub(super) mod secret_views;
+mod sign_in_codes;
 pub(super) mod state;
 pub(super) mod token_views;
 pub(super) mod value_watch;

@@ -100,7 +100,27 @@ impl Forwarder {
         if matches!(request, ControlRequest::Admin(AdminRequest::ReadLogs(_))) {
             return self.submit_to_any(request).await;
         }
+        if let ControlRequest::Admin(AdminRequest::TakeCode { server, .. }) = request {
+            return self.submit_to(server, request).await;
+        }
         self.submit_to_leader(&request).await
+    }
+
+    /// Carry out a request on one server, which may be this one.
+    async fn submit_to(
+        &self,
+        server: NodeId,
+        request: ControlRequest,
+    ) -> Result<AdminResponse, AdminError> {
+        if server == self.admin.common.node_id {
+            return self.handle_here(request).await;
+        }
+        match self.send(server, &request).await {
+            Forwarded::Answered(result) => result,
+            Forwarded::Undelivered(why) | Forwarded::Lost(why) => {
+                Err(ProposeError::Unknown { why }.into())
+            }
+        }
     }
 
     /// Carry out writes of values, each by itself, and return their answers in order. From [`BATCH_LEVEL`] on they share entries.

@@ -49,6 +49,11 @@ pub(crate) async fn submit(
         // The node that runs the replica has its output.
         return cluster.ask(query.node_id, &request, ANSWER_LIMIT).await;
     }
+    if let ControlRequest::Admin(AdminRequest::TakeCode { server, .. }) = request
+        && server != cluster.node_id
+    {
+        return cluster.ask(server, &request, ANSWER_LIMIT).await;
+    }
     if let ControlRequest::Command(command) = &request {
         if let Command::NoteServerSecret { hash, .. } = command {
             cluster.secrets.note(cluster.node_id, hash);
@@ -145,7 +150,7 @@ pub(super) async fn answer(
             let answer = admin.common.state.with_state(|state| desired::answer(state, known));
             Ok(AdminResponse::Document(serde_json::to_value(answer).unwrap_or_default()))
         }
-        ControlRequest::Admin(AdminRequest::ReadLogs(_)) => {
+        ControlRequest::Admin(AdminRequest::ReadLogs(_) | AdminRequest::TakeCode { .. }) => {
             handle_request(Arc::clone(admin), None, request).await
         }
         _ if needs_leader(&request) && leader == cluster.node_id => {

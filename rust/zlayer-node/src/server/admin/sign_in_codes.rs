@@ -1,0 +1,58 @@
+//! The dashboard's one-time codes that this server has handed out. They are kept in memory only.
+//!
+//! Behind a balancer, a code may come back to any server. That one asks the server that made it, so the code works once in the
+//! whole cluster, also without a leader.
+
+use std::sync::{Mutex, PoisonError};
+
+use zlayer_core::time::MonoMs;
+
+use crate::requests::SignInCode;
+
+/// Unused codes of one token; a further one replaces the oldest.
+const PER_OWNER_MAX: usize = 32;
+
+/// The unused codes, oldest first, each with its end.
+#[derive(Default)]
+pub(crate) struct SignInCodes(Mutex<Vec<(SignInCode, MonoMs)>>);
+
+impl SignInCodes {
+    /// Keep a code until it is used or too old.
+    pub(crate) fn keep(&self, code: SignInCode, now: MonoMs) {
+        let mut codes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        codes.retain(|(_, end)| *end > now);
+        let mut own = (0..codes.len()).filter(|at| codes[*at].0.owner == code.owner);
+        if let Some(oldest) = own.next().filter(|_| own.count() + 1 >= PER_OWNER_MAX) {
+            codes.remove(oldest);
+        }
+        let end = MonoMs(now.0.saturating_add(code.ttl_ms));
+        codes.push((code, end));
+    }
+
+    /// Use a code up; return its session, or none if it is unknown or too old.
+    pub(crate) fn take(&self, hash: &str, now: MonoMs) -> Option<String> {
+        let mut codes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let at = codes.iter().position(|(code, _)| code.hash == hash)?;
+        let (code, end) = codes.remove(at);
+        (end > now).then_some(code.session)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_code_works_once_and_in_time_and_a_token_pushes_out_only_its_own() {
+        let codes = SignInCodes::default();
+        let keep = |hash: &str, owner: &str| {
+            let (hash, owner, session) = (hash.to_owned(), owner.to_owned(), format!("of {hash}"));
+            codes.keep(SignInCode { hash, owner, session, ttl_ms: 100 }, MonoMs(0));
+        };
+        keep("other", "bob");
+        (0..=PER_OWNER_MAX).for_each(|number| keep(&number.to_string(), "ada"));
+        let taken = ["other", "0", "1", "1"].map(|hash| codes.take(hash, MonoMs(99)));
+        assert_eq!(taken, [Some("of other".into()), None, Some("of 1".into()), None]);
+        assert_eq!(codes.take("2", MonoMs(100)), None);
+    }
+}
