@@ -80,10 +80,12 @@ $(VENV)/.built-dev $(VENV)/.built-release: $(VENV)/.built-%: $(VENV)/.run-instal
 # With bytecode, as a wheel is installed.
 .PHONY: build
 build: $(VENV)/.built-dev ## Set up the virtual environment and build the core into it, quickly
+	@$(BIN)/python tools/source_commit.py
 	@$(BIN)/python -m compileall -q python
 
 .PHONY: build-release
 build-release: $(VENV)/.built-release $(VENV)/.dev-installed ## The same with an optimised core, as benchmarks and long runs need it
+	@$(BIN)/python tools/source_commit.py
 	@$(BIN)/python -m compileall -q python
 
 # --- The two README commands --------------------------------------------------------------------

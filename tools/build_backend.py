@@ -30,6 +30,7 @@ from maturin import (
     prepare_metadata_for_build_wheel,
 )
 from sdist import write_sdist
+from source_commit import write_commit
 
 __all__ = [
     "build_editable",
@@ -126,7 +127,7 @@ def _profile(config_settings: dict[str, Any] | None) -> str:
 
 
 def build_guard(profile: str, cargo: Sequence[str] = ("cargo", "build")) -> Path:
-    """Build the guard and copy it into the package.
+    """Build the guard and copy it into the package, with a note of the commit.
 
     Args:
         profile: profile of cargo.
@@ -148,6 +149,7 @@ def build_guard(profile: str, cargo: Sequence[str] = ("cargo", "build")) -> Path
     fresh = _TARGET.with_suffix(".new")
     shutil.copy2(program, fresh)
     fresh.replace(_TARGET)
+    write_commit()
     return _TARGET
 
 

@@ -16,6 +16,8 @@ from collections.abc import Iterator
 from fnmatch import fnmatch
 from pathlib import Path
 
+from source_commit import IN_SDIST, source_commit
+
 #: What goes in of the top folder: all that building, testing and documenting need.
 _FOLDERS = (
     *("benches", "docs", "examples", "proto", "python", "requirements", "rust", "tests", "tools"),
@@ -47,6 +49,7 @@ def write_sdist(root: Path, folder: Path, stem: str, metadata: bytes) -> Path:
             archive.addfile(member, io.BytesIO(content))
 
         add("PKG-INFO", metadata, 0o644)
+        add(IN_SDIST, source_commit(root).encode(), 0o644)
         for name in sources(root):
             source = root / name
             add(name, source.read_bytes(), 0o755 if source.stat().st_mode & 0o100 else 0o644)

@@ -16,7 +16,7 @@ from packaging.utils import parse_wheel_filename
 _PROGRAMS = ("zlayer_native/_native.abi3.so", "zlayer_native/_bin/zlayer-guard")
 _FILES = (
     *(r"\.dist-info/licenses/LICENSE", r"\.dist-info/sboms/.+\.json", "_bin/crate-licenses.txt"),
-    *(r"api/ui/static/index\.html", r"api/ui/static/vendor/preact\.LICENSE"),
+    *(r"api/ui/static/index\.html", r"api/ui/static/vendor/preact\.LICENSE", "_bin/commit"),
 )
 _MACHINES = {"x86_64": "EM_X86_64", "aarch64": "EM_AARCH64"}
 

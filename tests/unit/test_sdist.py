@@ -43,7 +43,9 @@ def test_it_has_all_sources_and_gives_the_same_again_outside_git(tmp_path: Path,
     if (ROOT / ".git").exists():
         tracked = subprocess.check_output(["git", "ls-files"], cwd=ROOT, text=True).splitlines()
         wanted = {n for n in tracked if not n.startswith(LEFT_OUT) and (ROOT / n).exists()}
-        assert names == {*wanted, "PKG-INFO"}
+        assert names == {*wanted, "PKG-INFO", "COMMIT"}
+        head = subprocess.check_output(["git", "rev-parse", "HEAD"], cwd=ROOT, text=True)
+        assert (source / "COMMIT").read_text()[:8] == head[:8]
 
     for junk in (
         ".venv/pyvenv.cfg",

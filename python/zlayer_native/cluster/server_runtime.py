@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 
 from zlayer_native._bridge.generated.server_options import ServerOptions
 from zlayer_native._bridge.server import Server
+from zlayer_native._bridge.version import COMMIT
 from zlayer_native.cluster.port_identity import PortIdentity
 from zlayer_native.errors import CoreError, CoreStopped, IdentityError, ZLayerError
 from zlayer_native.identity import files, modes
@@ -129,6 +130,9 @@ def core_options(
     return {
         "cluster_id": authority.cluster_id,
         "node_id": node_id,
+        # Only a name that was set: servers that share a host would all have the default one.
+        "name": config.name if "name" in config.model_fields_set else "",
+        "commit": COMMIT,
         "listen": listen,
         "join_socket": str(join_socket(data_dir)),
         "control_dir": str(data_dir / "control"),

@@ -30,7 +30,7 @@ from zlayer_native._bridge.generated.session import (
     SessionState,
 )
 from zlayer_native._bridge.session import Session
-from zlayer_native._bridge.version import VERSION
+from zlayer_native._bridge.version import BUILD
 from zlayer_native.errors import ForkedProcess, IdentityInUse, WorkerRemoved, ZLayerError
 from zlayer_native.identity.store import Identity, IdentityStore
 from zlayer_native.log import get_logger
@@ -297,7 +297,7 @@ class Agent:
             "key_pem": identity.key_pem,
             "ca_pem": identity.ca_pem,
             "incarnation": SystemRandom().getrandbits(63) | 1,
-            "version": VERSION,
+            "version": BUILD,
             "inventory": None
             if services is None
             else machine.inventory(

@@ -179,6 +179,22 @@ pub enum Command {
         #[serde(default)]
         levels: Option<LevelRange>,
     },
+    /// Changes the name of a server. Answers `Done`. Of feature level 5.
+    NameServer {
+        /// Id of the server.
+        id: NodeId,
+        /// Its name, for people.
+        name: String,
+    },
+    /// Records which software a worker runs now. Answers `Done`. Of feature level 5.
+    NoteSoftware {
+        /// Id of the worker.
+        node_id: NodeId,
+        /// Version of zlayer-native.
+        version: String,
+        /// Commit that it was built from; may be empty.
+        commit: String,
+    },
     /// Records at which address workers reach a server. Answers `Done`.
     NoteWorkerAddress {
         /// Id of the server.

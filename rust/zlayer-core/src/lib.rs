@@ -24,6 +24,7 @@ pub mod peer_view;
 pub mod placement;
 pub mod reconcile;
 pub mod record;
+pub mod retention;
 pub mod rollout;
 pub mod schedule;
 pub mod scheduling;

@@ -67,8 +67,11 @@ pub struct Profile {
     pub os: String,
     /// CPU architecture, such as `x86_64`.
     pub arch: String,
-    /// Version of zlayer-native.
+    /// Version of zlayer-native. From feature level 5 on, it follows a worker's upgrades.
     pub version: String,
+    /// Commit that this version was built from; omitted if unknown.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub commit: String,
     /// Logical cores; 0 unknown.
     pub cpu_cores: u32,
     /// Bytes; 0 unknown.

@@ -50,6 +50,15 @@ pub struct ServerOptions {
     /// `ip:port` at which it answers DNS queries for services, over UDP and TCP. Absent: it answers none.
     #[serde(default)]
     pub dns: Option<String>,
+    /// Name of this server, for people. Empty keeps the recorded one.
+    #[serde(default)]
+    pub name: String,
+    /// Commit that this server's software was built from; empty if it is not known.
+    #[serde(default)]
+    pub commit: String,
+    /// Time after which the leader removes a worker that is gone, milliseconds; 0 for never.
+    #[serde(default)]
+    pub node_retention_ms: u64,
     /// Highest feature level that it speaks, for tests of servers of several versions. Default: that of this version.
     #[serde(default = "feature_level_max")]
     pub feature_level_max: FeatureLevel,

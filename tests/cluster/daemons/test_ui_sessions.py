@@ -12,8 +12,11 @@ import pytest
 from tests.cluster.support.servers import PATIENCE, OneServer, servers
 from tests.cluster.support.static_nodes import StaticNodes
 from tests.harness import eventually
+from zlayer_native._bridge.version import VERSION
 
 pytestmark = pytest.mark.cluster
+
+SIGN_IN = "/api/v1/sign-in"
 
 
 def sign_in(server: OneServer, *options: str) -> dict[str, str]:
@@ -24,8 +27,25 @@ def sign_in(server: OneServer, *options: str) -> dict[str, str]:
     assert page == f"{server.url}/ui/"
     with httpx.Client(base_url=server.url, trust_env=False, timeout=PATIENCE) as browser:
         assert "<html" in browser.get(page).text
-        secret = browser.post("/api/v1/sign-in", json={"code": code}).json()["secret"]
+        secret = browser.post(SIGN_IN, json={"code": code}).json()["secret"]
     return {"authorization": f"Bearer {secret}"}
+
+
+def check_links_behind_a_balancer(maker: OneServer, other: OneServer) -> str:
+    """A link works at any server, and once in all. Returns the code of an unused one."""
+
+    def new_code() -> str:
+        return maker.client.post("/api/v1/sign-in/codes", json={}).json()["code"]
+
+    code = new_code()
+    used = [one.client.post(SIGN_IN, json={"code": code}) for one in (other, maker, other)]
+    assert [answer.status_code for answer in used] == [200, 401, 401]
+    return new_code()
+
+
+def check_link_of_a_dead_server(code: str, maker: OneServer, other: OneServer) -> None:
+    said = other.client.post(SIGN_IN, json={"code": code}).json()["detail"]
+    assert said == f"server {maker.node_id} made this link, and does not answer"
 
 
 def scope_at(server: OneServer, session: dict[str, str]) -> str | None:
@@ -80,6 +100,7 @@ def test_a_session_goes_on_at_another_server_when_the_leader_dies(tmp_path: Path
         assert other.url in leader.get("/api/v1/dashboard/summary")["other_urls"]
         assert other.url in leader.client.get("/ui/").headers["content-security-policy"]
         eventually(lambda: scope_at(other, page), within=PATIENCE, what="it knows the token")
+        unused = check_links_behind_a_balancer(leader, other)
 
         headers = page | {"accept": "text/event-stream"}
         with (
@@ -99,6 +120,7 @@ def test_a_session_goes_on_at_another_server_when_the_leader_dies(tmp_path: Path
             eventually(declared, within=PATIENCE, what="the next leader takes a change")
             summary = next(one for one in summaries if (one["services"] or {}).get("total"))
             assert summary["status"]["leader"] != leader.node_id
+        check_link_of_a_dead_server(unused, leader, other)
 
 
 @pytest.mark.timeout(240)
@@ -115,7 +137,12 @@ def test_static_nodes_show_their_replicas_and_whom_they_miss(tmp_path: Path) -> 
         eventually(lambda: views() == whole, within=PATIENCE, what="all see all")
         eventually(lambda: scope_at(nodes[2], session) == "read", within=PATIENCE, what="valid")
         check_replicas(nodes[2])
+        unused = check_links_behind_a_balancer(nodes[1], nodes[2])
+        assert {peer["version"] for peer in nodes[2].get("/api/v1/raft/peers")["items"]} == {
+            VERSION
+        }
         nodes[1].kill()
+        check_link_of_a_dead_server(unused, nodes[1], nodes[2])
         rest = [None, *[{"leader": 2, "misses": [1]}] * 2]
         eventually(lambda: views() == rest, within=PATIENCE, what="both miss the first")
         assert scope_at(nodes[2], session) == "read"

@@ -66,6 +66,28 @@ class NoteLeaders(TypedDict):
     """Ids of the leaders, the lowest first."""
 
 
+class NameServer(TypedDict):
+    """Changes the name of a server. Answers `Done`. Of feature level 5."""
+
+    type: Literal["name_server"]
+    id: int
+    """Id of the server."""
+    name: str
+    """Its name, for people."""
+
+
+class NoteSoftware(TypedDict):
+    """Records which software a worker runs now. Answers `Done`. Of feature level 5."""
+
+    type: Literal["note_software"]
+    node_id: int
+    """Id of the worker."""
+    version: str
+    """Version of zlayer-native."""
+    commit: str
+    """Commit that it was built from; may be empty."""
+
+
 class NoteWorkerAddress(TypedDict):
     """Records at which address workers reach a server. Answers `Done`."""
 
@@ -445,6 +467,8 @@ class Profile(TypedDict):
     cpu_cores: NotRequired[int]
     memory_bytes: NotRequired[int]
     disk_bytes: NotRequired[int]
+    commit: NotRequired[str]
+    """Commit that this version was built from; omitted if unknown."""
 
 
 class LevelRange(TypedDict):
@@ -753,6 +777,8 @@ Command: TypeAlias = Union[
     NoteLeaders,
     RedeemServer,
     NoteServer,
+    NameServer,
+    NoteSoftware,
     NoteWorkerAddress,
     RemoveServer,
     JoinPeer,

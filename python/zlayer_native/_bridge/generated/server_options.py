@@ -233,6 +233,12 @@ class ServerOptions(TypedDict):
     `ip:port` at which it answers DNS queries for services, over UDP and TCP. Absent: it
     answers none.
     """
+    name: NotRequired[str]
+    """Name of this server, for people. Empty keeps the recorded one."""
+    commit: NotRequired[str]
+    """Commit that this server's software was built from; empty if it is not known."""
+    node_retention_ms: NotRequired[int]
+    """Time after which the leader removes a worker that is gone, milliseconds; 0 for never."""
     feature_level_max: NotRequired[int]
     """
     Highest feature level that it speaks, for tests of servers of several versions. Default:

@@ -27,10 +27,11 @@ def version(form: options.Output = Format.TABLE) -> None:
 
 def versions() -> dict[str, object]:
     """Return the versions as a document."""
-    import zlayer_native
+    from zlayer_native._bridge.version import COMMIT, VERSION
 
     return {
-        "zlayer_native": zlayer_native.__version__,
+        "zlayer_native": VERSION,
+        "commit": COMMIT or None,
         "python": platform.python_version(),
         "implementation": platform.python_implementation(),
         "system": platform.system(),
@@ -44,6 +45,7 @@ def _print(found: dict[str, object]) -> None:
     output.facts(
         [
             ("zlayer-native", Cell(found["zlayer_native"])),
+            ("commit", Cell(found["commit"])),
             ("python", Cell(f"{found['implementation']} {found['python']}")),
             ("system", Cell(f"{found['system']} {found['release']} {found['machine']}")),
             *((name, Cell(_installed(name))) for name in _PACKAGES),

@@ -20,7 +20,6 @@ from zlayer_native.cluster.bootstrap import (
 )
 from zlayer_native.cluster.ca_rotation import follow_ca_rotation
 from zlayer_native.cluster.core import CoreCluster
-from zlayer_native.cluster.node_retention import remove_gone_nodes
 from zlayer_native.cluster.port_identity import PortIdentity
 from zlayer_native.cluster.replica_material import serve_replica_material
 from zlayer_native.config import Config, WorkerTierServer
@@ -72,6 +71,7 @@ async def start_worker_tier(
                 "limits": cast("ServerLimits", cluster.worker_limits.model_dump()),
                 "raft": raft,
                 "dns": config.dns.bind,
+                "node_retention_ms": cluster.node_retention * 1000,
             }
         )
         exits.push_async_callback(core.stop, _STOP_SECS)
@@ -100,7 +100,6 @@ async def start_worker_tier(
                 serve_replica_material(core, authority),
                 follow_ca_rotation(core, authority, cluster.worker_ca_dir, ports, cluster.node_id),
                 announce_address(core, own),
-                remove_gone_nodes(core, cluster.node_id, cluster.node_retention),
             )
         )
         return CoreCluster(

@@ -50,6 +50,7 @@ impl Command {
             }
             Self::CreateToken { .. } => ("create_token", 1),
             Self::RevokeToken { .. } => ("revoke_token", 1),
+            Self::Redeem { profile, .. } if !profile.commit.is_empty() => ("redeem", 5),
             Self::Redeem { .. } => ("redeem", 1),
             Self::RenewCertificate { .. } => ("renew_certificate", 1),
             Self::NoteCertificate { .. } => ("note_certificate", 3),
@@ -63,6 +64,8 @@ impl Command {
             Self::HoldExpiry { .. } => ("hold_expiry", 1),
             Self::RedeemServer { .. } => ("redeem_server", 1),
             Self::NoteServer { .. } => ("note_server", 1),
+            Self::NameServer { .. } => ("name_server", 5),
+            Self::NoteSoftware { .. } => ("note_software", 5),
             Self::NoteWorkerAddress { .. } => ("note_worker_address", 1),
             Self::RemoveServer { .. } => ("remove_server", 1),
             Self::JoinPeer { .. } => ("join_peer", 1),

@@ -118,6 +118,10 @@ impl State {
             Command::NoteServer { id, raft_addr, api_addr, levels } => {
                 self.note_server(*id, raft_addr, api_addr, *levels)
             }
+            Command::NameServer { id, name } => self.name_server(*id, name),
+            Command::NoteSoftware { node_id, version, commit } => {
+                self.note_software(*node_id, version, commit)
+            }
             Command::NoteWorkerAddress { id, worker_addr } => {
                 self.note_worker_address(*id, worker_addr)
             }

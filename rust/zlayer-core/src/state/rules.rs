@@ -113,6 +113,7 @@ pub(super) fn check_profile(profile: &Profile) -> Result<(), Refusal> {
         ("profile.os", &profile.os),
         ("profile.arch", &profile.arch),
         ("profile.version", &profile.version),
+        ("profile.commit", &profile.commit),
     ];
     texts.iter().try_for_each(|(field, text)| check_text(field, text))
 }

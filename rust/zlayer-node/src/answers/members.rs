@@ -41,6 +41,12 @@ pub(crate) struct Member {
     pub(crate) silent_ms: Option<u64>,
     /// Why the server refuses the leader's connection.
     pub(crate) refused: Option<String>,
+    /// Version of zlayer-native that the server runs; omitted if unknown.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(crate) version: String,
+    /// Commit that this version was built from; omitted if unknown.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(crate) commit: String,
     /// In mode `static`, the node's view of the others. Omitted if it does not respond or its version is too old.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) view: Option<MemberSight>,
@@ -108,7 +114,7 @@ pub(crate) struct Transferred {
     pub(crate) leader: NodeId,
 }
 
-/// A server's wall clock, Unix milliseconds.
+/// A server's wall clock in Unix milliseconds, and its software.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct WallClock {
@@ -116,6 +122,8 @@ pub(crate) struct WallClock {
     /// The disk of its data folder; null if it can't be read.
     #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
     pub(crate) disk: Option<Disk>,
+    pub(crate) version: String,
+    pub(crate) commit: String,
 }
 
 /// The servers and the CAs of the cluster that a backup was saved from.

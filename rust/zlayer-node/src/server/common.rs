@@ -9,6 +9,7 @@ use zlayer_raft::{ControlLog, StateView};
 
 use super::check_clock::CheckClock;
 use super::disks::Disks;
+use super::software::SoftwareTable;
 use crate::clock::Clock;
 use crate::cluster_clock::ClusterClock;
 use crate::options::{ServerLimits, ServerOptions};
@@ -27,6 +28,8 @@ pub(crate) struct Common {
     /// When periodic checks are made.
     pub(crate) checks: CheckClock,
     pub(crate) limits: ServerLimits,
+    /// What this server runs, and what each other one said last.
+    pub(crate) servers_software: Arc<SoftwareTable>,
     pub(crate) log: Arc<dyn ControlLog>,
     pub(crate) state: Arc<StateView>,
     /// Wakes the embedding event loop.
@@ -51,7 +54,10 @@ impl Common {
         log: Arc<dyn ControlLog>,
         wake: Arc<WakeFd>,
     ) -> Self {
+        let servers_software = Arc::<SoftwareTable>::default();
+        servers_software.note(options.node_id, env!("CARGO_PKG_VERSION"), &options.commit);
         Self {
+            servers_software,
             cluster_id: options.cluster_id.clone(),
             node_id: options.node_id,
             clock: cluster_clock.monotonic(),

@@ -140,6 +140,8 @@ fn is_idempotent(command: &Command) -> bool {
         | Command::SetDraining { .. }
         | Command::RedeemServer { .. }
         | Command::NoteServer { .. }
+        | Command::NameServer { .. }
+        | Command::NoteSoftware { .. }
         | Command::NoteWorkerAddress { .. }
         | Command::RemoveServer { .. }
         | Command::JoinPeer { .. }

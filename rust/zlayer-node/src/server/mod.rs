@@ -37,6 +37,7 @@ mod relay;
 mod services;
 mod session;
 mod shared;
+mod software;
 mod start;
 mod static_cluster;
 mod supervision;

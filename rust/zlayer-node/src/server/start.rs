@@ -9,7 +9,6 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use tokio::runtime::{Builder, Handle};
-use zlayer_core::feature_level::LevelRange;
 use zlayer_core::liveness::LivenessLimits;
 use zlayer_core::state::State;
 use zlayer_raft::{
@@ -26,6 +25,7 @@ use super::dns::DnsPort;
 use super::lead::clock_sync::ClockSync;
 use super::lead::level_sync::LevelSync;
 use super::lead::membership_sync::MembershipSync;
+use super::lead::node_retention::NodeRetention;
 use super::lead::own_membership::OwnMembership;
 use super::lead::ticker::Ticker;
 use super::leases::engine::SharedLiveness;
@@ -36,6 +36,7 @@ use super::relay::forward::Forwarder;
 use super::relay::leader_relay::LeaderRelay;
 use super::relay::peer_rpc::PeerRpc;
 use super::relay::report_relay::ReportRelay;
+use super::relay::software_relay::SoftwareRelay;
 use super::relay::static_rpc::StaticRpc;
 use super::services::scheduler::Scheduler;
 use super::session::metrics::Metrics;
@@ -182,13 +183,13 @@ pub(super) fn start(options: &ServerOptions) -> Result<Started, NodeError> {
         })
         .map_err(start)?;
     if let (Some(others), Some(raft)) = (&others, &options.raft) {
-        others.begin(&shared, &forwarder, raft, options.node_id);
+        others.begin(&shared, &forwarder, raft, &options);
     }
     if let (Some(cluster), Some(net)) = (&shared.admin.static_cluster, &net) {
         begin_static(cluster, net, &shared);
     }
     begin_artifacts(&forwarder, net.as_deref(), &control);
-    begin_tasks(&shared, &forwarder, &control, options.levels());
+    begin_tasks(&shared, &forwarder, &control, &options);
     let (lock_client, keeping) =
         LockClient::new(Arc::new(ServerLocks::new(&forwarder)), HoldClock::new());
     supervision::supervise(&control, &shared.common, "the renewal of locks", keeping);
@@ -231,13 +232,25 @@ fn begin_artifacts(forwarder: &Forwarder, net: Option<&PeerNet>, control: &Handl
 }
 
 /// Start the tasks that every server has.
-fn begin_tasks(shared: &Shared, forwarder: &Arc<Forwarder>, control: &Handle, levels: LevelRange) {
+fn begin_tasks(
+    shared: &Shared,
+    forwarder: &Arc<Forwarder>,
+    control: &Handle,
+    options: &ServerOptions,
+) {
     let level_sync = LevelSync {
         common: shared.common.clone(),
         forwarder: Arc::clone(forwarder),
         replicated: forwarder.others.as_ref().map(|(replicated, _)| Arc::clone(replicated)),
-        own: levels,
+        own: options.levels(),
     };
+    if options.node_retention_ms > 0 {
+        let sessions = Arc::clone(&shared.sessions);
+        let retention = NodeRetention { sessions, keep_ms: options.node_retention_ms };
+        supervision::supervise(control, &shared.common, "the retention of nodes", retention.run());
+    }
+    let software = SoftwareRelay { forwarder: Arc::clone(forwarder) };
+    supervision::supervise(control, &shared.common, "the recording of versions", software.run());
     supervision::supervise(control, &shared.common, "the sync of feature levels", level_sync.run());
     let (sessions, cluster) = (Arc::clone(&shared.sessions), shared.admin.static_cluster.clone());
     let confirm = async move {
@@ -269,7 +282,14 @@ fn begin_tasks(shared: &Shared, forwarder: &Arc<Forwarder>, control: &Handle, le
 
 impl OtherServers {
     /// Start the tasks that deal with the other servers; form the cluster if the options say that this server does.
-    fn begin(&self, shared: &Shared, forwarder: &Arc<Forwarder>, raft: &RaftOptions, node_id: u64) {
+    fn begin(
+        &self,
+        shared: &Shared,
+        forwarder: &Arc<Forwarder>,
+        raft: &RaftOptions,
+        options: &ServerOptions,
+    ) {
+        let node_id = options.node_id;
         self.net.serve(Arc::new(PeerRpc {
             replicated: Arc::downgrade(&self.replicated),
             admin: Arc::downgrade(&shared.admin),
@@ -294,6 +314,7 @@ impl OtherServers {
             replicated: Arc::clone(&self.replicated),
             transport: self.net.transport(),
             forwarder: Arc::clone(forwarder),
+            name: options.name.clone(),
             own: MemberOptions {
                 id: node_id,
                 raft_addr: raft.advertise.clone(),

@@ -50,6 +50,9 @@ impl Cluster {
         let server = ca.server();
         let mut options = ServerOptions {
             feature_level_max: zlayer_core::feature_level::MAX,
+            name: String::new(),
+            commit: String::new(),
+            node_retention_ms: 0,
             dns: None,
             cluster_id: CLUSTER.into(),
             node_id: 1,

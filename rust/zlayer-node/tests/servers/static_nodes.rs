@@ -73,6 +73,9 @@ impl Nodes {
             });
             ServerOptions {
                 feature_level_max: zlayer_core::feature_level::MAX,
+                name: String::new(),
+                commit: String::new(),
+                node_retention_ms: 0,
                 dns: None,
                 cluster_id: CLUSTER.into(),
                 node_id: id,

@@ -36,7 +36,18 @@ def test_peers_are_listed_with_who_leads(zlayerd: Zlayerd, cluster: FakeCluster)
         server_view(4, 20, voter=False),
     ]
     rows = zlayerd("raft", "peers").rows
-    assert rows[0] == ["ID", "ROLE", "NAME", "RAFT", "API", "HEARD", "LAG", "HEALTH", "NOTE"]
+    assert rows[0] == [
+        "ID",
+        "ROLE",
+        "NAME",
+        "RAFT",
+        "API",
+        "HEARD",
+        "LAG",
+        "VERSION",
+        "HEALTH",
+        "NOTE",
+    ]
     assert [row[:3] for row in rows[1:]] == [
         ["1", "leader", "server-1"], ["2", "voter", "server-2"], ["3", "voter", "server-3"],
         ["4", "learner", "server-4"],
@@ -44,6 +55,7 @@ def test_peers_are_listed_with_who_leads(zlayerd: Zlayerd, cluster: FakeCluster)
     assert rows[3][5:] == [
         "4s ago",
         "12",
+        "-",
         "unknown",
         "server 3's data directory was lost or replaced",
     ]

@@ -106,13 +106,22 @@ def _row(node: dict[str, Any], wide: bool) -> list[Cell]:
             Cell(text.until(node["certificate_not_after_ms"])),
             Cell(node["profile"].get("version")),
             Cell(node["token_jti"]),
+            Cell(node["profile"].get("commit")),
         ]
     return row
 
 
 _NODES = Listing(
     headers=("ID", "NAME", "STATE", "REASON", "SINCE", "LAST BEAT", "TTL", "LABELS", "HEALTH"),
-    wide_headers=("ADDRESS", "NEXT BEAT", "LEASE LEFT", "CERTIFICATE", "VERSION", "TOKEN"),
+    wide_headers=(
+        "ADDRESS",
+        "NEXT BEAT",
+        "LEASE LEFT",
+        "CERTIFICATE",
+        "VERSION",
+        "TOKEN",
+        "COMMIT",
+    ),
     row=_row,
     name="id",
     empty="no nodes",

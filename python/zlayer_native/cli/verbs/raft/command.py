@@ -58,7 +58,7 @@ def _print(seen: dict[str, Any]) -> None:
     output.table(
         _HEADERS,
         [_row(item, seen.get("leader")) for item in seen["items"]],
-        gives_way=("LAG", "API"),
+        gives_way=("LAG", "API", "VERSION"),
     )
     if seen.get("leader") is None:
         output.note("the cluster has no leader; this is the local view of the server that answered")
@@ -79,7 +79,7 @@ def _print(seen: dict[str, Any]) -> None:
         )
 
 
-_HEADERS = ("ID", "ROLE", "NAME", "RAFT", "API", "HEARD", "LAG", "HEALTH", "NOTE")
+_HEADERS = ("ID", "ROLE", "NAME", "RAFT", "API", "HEARD", "LAG", "VERSION", "HEALTH", "NOTE")
 
 
 def _old_role(item: dict[str, Any]) -> str:
@@ -97,6 +97,7 @@ def _row(item: dict[str, Any], leader: int | None) -> list[Cell]:
         Cell(item["api_addr"]),
         Cell("-" if item["id"] == leader else text.ago(item.get("silent_ms"))),
         Cell(item.get("lag")),
+        Cell("+".join(item[key] for key in ("version", "commit") if key in item)),
         health_cell(item),
         Cell(reason_cell(item, item.get("refused")).value or ""),
     ]

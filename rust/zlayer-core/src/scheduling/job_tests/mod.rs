@@ -9,6 +9,7 @@ mod interruptions;
 mod queue;
 mod reasons;
 mod requirements;
+mod retention;
 mod rig;
 mod runs;
 mod services;

@@ -161,6 +161,21 @@ impl State {
         Ok(Outcome::Done)
     }
 
+    pub(in crate::state) fn note_software(
+        &mut self,
+        node_id: NodeId,
+        version: &str,
+        commit: &str,
+    ) -> Applied {
+        let node = self.nodes.get_mut(&node_id).ok_or(Refusal::NodeNotFound { node_id })?;
+        let (version, commit) = (version.to_owned(), commit.to_owned());
+        let profile = Profile { version, commit, ..node.profile.clone() };
+        rules::check_profile(&profile)?;
+        self.digest.fold(&(node_id, &profile));
+        Arc::make_mut(node).profile = profile;
+        Ok(Outcome::Done)
+    }
+
     /// Remove a node or a client for good.
     pub(in crate::state) fn remove_node(&mut self, node_id: NodeId, force: bool) -> Applied {
         if self.clients.contains_key(&node_id) {

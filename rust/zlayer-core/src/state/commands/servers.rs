@@ -189,6 +189,11 @@ impl State {
         self.change_server(id, |server| worker_addr.clone_into(&mut server.worker_addr))
     }
 
+    pub(in crate::state) fn name_server(&mut self, id: NodeId, name: &str) -> Applied {
+        rules::check_name(name)?;
+        self.change_server(id, |server| name.clone_into(&mut server.name))
+    }
+
     /// Change the record of a server that is there.
     pub(in crate::state) fn change_server(
         &mut self,

@@ -16,6 +16,7 @@ use crate::clock::Clock;
 use crate::options::MemberOptions;
 use crate::requests::{AdminError, AdminRequest, AdminResponse};
 use crate::server::services::{job_queries, scheduler};
+use crate::server::software::Software;
 
 /// Carry out a request on this server, which is the leader if the request needs it.
 pub(crate) async fn handle_admin_request(

@@ -11,6 +11,7 @@ use zlayer_raft::{ControlLog, LogHealth, MembershipError, PeerHealth, Replicated
 use super::state::Admin;
 use crate::answers::members::{JoiningServer, Member, MemberRole, MembersView};
 use crate::options::MemberOptions;
+use crate::server::software::Software;
 
 /// Time between two tries to form the cluster. Chosen: the other servers start within seconds.
 const FORM_RETRY: Duration = Duration::from_millis(300);
@@ -113,8 +114,11 @@ pub(crate) fn local_document(admin: &Admin) -> MembersView {
         let seen = if id == admin.common.node_id { None } else { others.next() };
         let (silent_ms, refused) =
             seen.map_or((Some(0), None), |peer| (peer.silent_ms, peer.refused));
+        let Software { version, commit } = admin.common.servers_software.of(id);
         Member {
             id,
+            version,
+            commit,
             name: admin
                 .common
                 .state
@@ -214,8 +218,11 @@ pub(crate) fn document(admin: &Admin, replicated: &Replicated) -> MembersView {
             let seen = health.peers.iter().find(|seen| seen.id == *id);
             let votes = members.voters.contains(id);
             let (name, worker_addr) = recorded.get(id).cloned().unwrap_or_default();
+            let Software { version, commit } = admin.common.servers_software.of(*id);
             Member {
                 id: *id,
+                version,
+                commit,
                 name,
                 raft_addr: peer.raft_addr.clone(),
                 api_addr: peer.api_addr.clone(),

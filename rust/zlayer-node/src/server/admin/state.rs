@@ -6,8 +6,8 @@ use tokio::sync::Mutex;
 use zlayer_core::time::MonoMs;
 use zlayer_raft::LeaderId;
 
-use crate::requests::AdminResponse;
 use super::sign_in_codes::SignInCodes;
+use crate::requests::AdminResponse;
 use crate::server::artifacts::state::Artifacts;
 use crate::server::common::Common;
 use crate::server::services::state::Services;

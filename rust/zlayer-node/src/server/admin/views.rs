@@ -24,6 +24,7 @@ use crate::answers::status::{
     CommitTimes, LevelView, LogStatus, PeerView, ReadFrom, ServerLevels, StatusView, WorkerCounts,
 };
 use crate::requests::NodesQuery;
+use crate::server::software::Software;
 
 /// Nodes on one page when the query names no limit.
 const NODES_DEFAULT: usize = 1_000;
@@ -95,6 +96,11 @@ fn node_view(admin: &Admin, now: MonoMs, (record, replicas, pinned): NodeFacts) 
     let observed = observed_view(admin, now, &record, replicas);
     let source = || observed.address.as_ref()?.parse::<std::net::SocketAddr>().ok();
     let source = || source().map(|address| address.ip().to_canonical().to_string());
+    let mut profile = record.profile.clone();
+    if record.id < FIRST_WORKER_ID {
+        Software { version: profile.version, commit: profile.commit } =
+            admin.common.servers_software.of(record.id);
+    }
     NodeView {
         ip: record.address().map(str::to_owned).or_else(source),
         id: record.id,
@@ -114,7 +120,7 @@ fn node_view(admin: &Admin, now: MonoMs, (record, replicas, pinned): NodeFacts) 
         observed,
         name: record.name,
         labels: record.labels,
-        profile: record.profile,
+        profile,
         inventory: record.inventory,
         grants: record.grants,
         token_jti: record.token_jti,

@@ -1,5 +1,5 @@
 //! Asks the other servers for their wall clocks, over the round trip of a request, on every server. The answers have their
-//! disks too.
+//! disks and versions too.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -69,6 +69,8 @@ impl ClockSync {
         {
             self.common.cluster_clock.note(id, UnixMs(wall_ms), sent, received);
             self.common.disks.note(id, serde_json::from_value(document["disk"].clone()).ok());
+            let text = |key: &str| document[key].as_str().unwrap_or_default();
+            self.common.servers_software.note(id, text("version"), text("commit"));
         }
     }
 }

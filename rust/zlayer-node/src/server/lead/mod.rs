@@ -6,6 +6,7 @@ mod event_follower;
 pub(super) mod leadership;
 pub(super) mod level_sync;
 pub(super) mod membership_sync;
+pub(super) mod node_retention;
 pub(super) mod own_membership;
 mod session_counts;
 pub(super) mod ticker;

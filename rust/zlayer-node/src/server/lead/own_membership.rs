@@ -32,6 +32,8 @@ pub(crate) struct OwnMembership {
     pub(crate) forwarder: Arc<Forwarder>,
     /// This server, with the addresses at which the others should dial it; nothing is told where `raft_addr` is empty.
     pub(crate) own: MemberOptions,
+    /// Name of this server; empty keeps the recorded one.
+    pub(crate) name: String,
 }
 
 impl OwnMembership {
@@ -60,8 +62,8 @@ impl OwnMembership {
             if health.leader.is_some() {
                 tokio::select! {
                     () = stopping.cancelled() => return,
-                    ((), ()) = async {
-                        tokio::join!(self.note_worker_address(), self.confirm_certificates())
+                    ((), (), ()) = async {
+                        tokio::join!(self.note_worker_address(), self.note_name(), self.confirm_certificates())
                     } => {}
                 }
             }
@@ -86,6 +88,21 @@ impl OwnMembership {
             Err(error) => {
                 tracing::debug!(worker_addr = own, %error, "the cluster has not recorded it yet");
             }
+        }
+    }
+
+    /// Have the cluster record this server's name, unless it has or can't yet; a failure is tried again.
+    async fn note_name(&self) {
+        let command = Command::NameServer { id: self.own.id, name: self.name.clone() };
+        let is_due = self.sessions.common.state.with_state(|state| {
+            state.server(self.own.id).is_some_and(|own| !own.removed && own.name != self.name)
+                && state.check_level(&command).is_ok()
+        });
+        if is_due
+            && !self.name.is_empty()
+            && let Err(error) = self.forwarder.submit(ControlRequest::Command(command)).await
+        {
+            tracing::debug!(%error, "the cluster has not recorded this server's name yet");
         }
     }
 

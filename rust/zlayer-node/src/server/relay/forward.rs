@@ -11,7 +11,7 @@ use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use zlayer_core::batch::{BATCH_LEVEL, batches};
 use zlayer_core::command::{Command, Outcome, Refusal};
-use zlayer_core::feature_level::MAX;
+use zlayer_core::feature_level::{FeatureLevel, MAX};
 use zlayer_core::record::NodeId;
 use zlayer_core::state::State;
 use zlayer_raft::{MembershipError, ProposeError, Replicated, Target, TransportError};
@@ -34,6 +34,9 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 /// Time for a former leader's answer, once another server leads. Chosen: one that has handed over answers long before, also on
 /// a busy machine.
 const REPLACED_WAIT: Duration = Duration::from_millis(500);
+
+/// Level that brought jobs, and the first new keys of services.
+const JOBS_FROM: FeatureLevel = 4;
 
 /// Submits requests to the leader, here or on another server.
 pub(crate) struct Forwarder {
@@ -227,7 +230,7 @@ impl Forwarder {
                 AdminRequest::Jobs(_) | AdminRequest::Job(_) | AdminRequest::ChangeService(_),
             ) if state.feature_level() < MAX => Some(Refusal::FeatureLevelTooLow {
                 command: "this request".into(),
-                needed: MAX,
+                needed: (state.feature_level() + 1).max(JOBS_FROM),
                 level: state.feature_level(),
             }),
             _ => None,

@@ -15,6 +15,7 @@ use tokio::time::{Sleep, sleep};
 use tonic::{Status, Streaming};
 use zlayer_core::liveness::{Ack, ConnectionEnd, Event, SessionId};
 use zlayer_core::node_address::Origin;
+use zlayer_core::record::FIRST_WORKER_ID;
 use zlayer_core::scheduling::NodeReport;
 use zlayer_wire::v1::{Hello, ReportStatusRequest, ReportStatusResponse};
 
@@ -25,6 +26,7 @@ use crate::compat::FirstRelease;
 use crate::refusal::{Refused, SessionRefusal};
 use crate::server::leases::engine::EngineLease;
 use crate::server::leases::open_error::SessionOpenError;
+use crate::server::software::Software;
 use crate::wire_records::{inventory_of, report_of};
 
 /// Burst of reports, in seconds of the allowed rate. Chosen: an unanswered beat is repeated at once.
@@ -236,10 +238,31 @@ impl<I> ReportStream<I> {
             }
         };
         self.note_inventory(hello);
+        self.note_software(hello);
         self.sessions.hosts.add(&connection);
         connection.hold_open();
         self.sessions.metrics.sessions_opened.add(1);
         Ok(ack)
+    }
+
+    /// Have the worker's software recorded if it is not the recorded one. Servers tell each other theirs.
+    fn note_software(&self, hello: &Hello) {
+        let node = self.caller.connection.node_id;
+        let is_news = |software: &Software| {
+            self.sessions.common.state.with_state(|state| {
+                let known = state.node(node).map(|record| &record.profile);
+                known.is_some_and(|known| {
+                    (&known.version, &known.commit) != (&software.version, &software.commit)
+                })
+            })
+        };
+        let news = Software::of_hello(&hello.version)
+            .filter(|one| node >= FIRST_WORKER_ID && is_news(one));
+        let mut due = self.sessions.worker_reports.software.lock();
+        match news {
+            Some(software) => due.insert(node, software),
+            None => due.remove(&node),
+        };
     }
 
     /// Have the worker's inventory recorded if it is not the recorded one.

@@ -9,6 +9,8 @@ use zlayer_core::record::{Inventory, NodeId};
 
 use zlayer_core::scheduling::NodeReport;
 
+use crate::server::software::SoftwareTable;
+
 /// Reports in one request to the leader. Chosen: with ten replicas each some 300 KiB.
 const BATCH_MAX: usize = 500;
 
@@ -27,6 +29,8 @@ const OUTCOME_BYTES: usize = 400;
 pub(crate) struct WorkerReports {
     inner: Mutex<Inner>,
     notify: Notify,
+    /// Software of workers that differs from the recorded one.
+    pub(crate) software: SoftwareTable,
 }
 
 #[derive(Debug, Default)]

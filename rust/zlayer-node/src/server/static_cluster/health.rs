@@ -34,6 +34,9 @@ pub(crate) struct HealthDocument {
     pub(super) name: String,
     /// Version of its software.
     pub(super) version: String,
+    /// Commit that its software was built from; empty if unknown.
+    #[serde(default)]
+    pub(super) commit: String,
     /// Whether it has looked at all others since it started, and does not stop.
     pub(super) ready: bool,
     /// Id of the node that it considers the leader.
@@ -76,6 +79,7 @@ impl HealthDocument {
             incarnation: cluster.incarnation.to_string(),
             name: cluster.options.name.clone(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
+            commit: common.servers_software.of(cluster.node_id).commit,
             ready: cluster.is_ready(common.clock.now()) && !cluster.departures.has_left(),
             leader: cluster.leader(&common.state),
             desired: common.state.with_state(State::desired_digest).to_string(),

@@ -129,6 +129,7 @@ impl PeerProbe {
             Ok((health, incarnation)) => {
                 self.sessions.common.cluster_clock.note(id, UnixMs(health.wall_ms), sent, received);
                 self.sessions.common.disks.note(id, health.disk);
+                self.sessions.common.servers_software.note(id, &health.version, &health.commit);
                 self.cluster.secrets.note(id, &health.secret_hash);
                 let list =
                     self.cluster.lists.compare(&health.peers_hash, health.peer_ids.as_deref());

@@ -48,7 +48,7 @@ const membership = (node) => [
 
 const machine = ({ profile, inventory, labels, ...node }) => [
   ["System", [profile.os, profile.arch].filter(Boolean).join(" ")],
-  ["Version", profile.version],
+  ["Version", profile.commit ? `${profile.version}+${profile.commit}` : profile.version],
   ["CPU cores", cpuUse({ ...node, profile })],
   ["Memory", memoryUse({ ...node, profile })],
   ["For replicas", inventory ? `${number(inventory.cpu_millicores / 1000)} cores, ${bytes(inventory.memory_bytes)}` : "This node runs no replicas"],

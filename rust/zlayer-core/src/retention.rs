@@ -1,0 +1,63 @@
+//! Which workers are removed because they have been gone for long: `cluster.node_retention`.
+//!
+//! Only the leader removes, and it takes its time: a machine that starts together with its servers must have its chance, and a
+//! clock that is wrong for a while must not cost a node.
+
+use crate::record::{FIRST_WORKER_ID, Liveness, NodeId};
+use crate::state::State;
+use crate::time::{MonoMs, UnixMs};
+
+/// Time that a leader waits before its first removal, unless the retention is shorter, milliseconds.
+const SETTLE_MS: u64 = 3_600_000;
+
+/// The retention of nodes during one leadership.
+#[derive(Debug, Clone, Copy)]
+pub struct Retention {
+    /// How long a worker that is gone is kept, milliseconds.
+    pub keep_ms: u64,
+    /// When the leadership began, by the monotonic clock and in the cluster's time.
+    pub began: (MonoMs, UnixMs),
+}
+
+/// What the leader knows at one moment.
+#[derive(Debug, Clone, Copy)]
+pub struct Moment {
+    /// The leader's monotonic time.
+    pub now: MonoMs,
+    /// The cluster's time.
+    pub time: UnixMs,
+    /// Whether the servers' clocks disagree, or expiry is held because too many nodes are silent.
+    pub is_in_doubt: bool,
+}
+
+/// What becomes of a worker that is past the retention.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Overdue {
+    /// It is removed.
+    Remove,
+    /// It stays: it was lost with replicas, whose disconnect policy a removal would overrule.
+    MayRunReplicas,
+}
+
+impl Retention {
+    /// Decide about a node; none if it is not past the retention, or if that is in doubt.
+    pub fn judge(&self, state: &State, id: NodeId, moment: Moment) -> Option<Overdue> {
+        let led_ms = moment.now.since(self.began.0);
+        // A server's node ends with the server.
+        if moment.is_in_doubt || led_ms < SETTLE_MS.min(self.keep_ms) || id < FIRST_WORKER_ID {
+            return None;
+        }
+        // A clock that has jumped ahead makes nobody older.
+        let time = moment.time.0.min(self.began.1.0.saturating_add(led_ms));
+        let node = state.node(id)?;
+        if node.since_ms.0.saturating_add(self.keep_ms) > time {
+            return None;
+        }
+        let has_replicas = || state.assignments(id).is_some_and(|all| all.items().next().is_some());
+        match node.liveness {
+            Liveness::Ready | Liveness::Suspect => None,
+            Liveness::Unreachable if has_replicas() => Some(Overdue::MayRunReplicas),
+            Liveness::Unreachable | Liveness::Left => Some(Overdue::Remove),
+        }
+    }
+}

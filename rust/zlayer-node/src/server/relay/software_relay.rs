@@ -1,0 +1,61 @@
+//! Brings the versions of this server's workers into the log, when they differ from the recorded ones.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use zlayer_core::command::Command;
+use zlayer_core::feature_level::FeatureLevel;
+use zlayer_core::record::NodeId;
+use zlayer_core::state::State;
+
+use super::forward::Forwarder;
+use crate::server::control_request::ControlRequest;
+use crate::server::software::Software;
+
+/// Level from which on the log records a worker's software.
+const RECORDED_FROM: FeatureLevel = 5;
+
+/// Time between two checks. Versions are only shown to people.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Commands that are proposed at once: one group of the log's writer.
+const PROPOSALS_MAX: usize = 64;
+
+/// The task.
+pub(crate) struct SoftwareRelay {
+    pub(crate) forwarder: Arc<Forwarder>,
+}
+
+impl SoftwareRelay {
+    /// Run until the server stops.
+    pub(crate) async fn run(self) {
+        self.forwarder.admin.common.stopping.run_until_cancelled(self.record_regularly()).await;
+    }
+
+    async fn record_regularly(&self) {
+        let sessions = &self.forwarder.admin.sessions;
+        let mut checks = sessions.common.checks.every(CHECK_INTERVAL);
+        loop {
+            checks.tick().await;
+            if sessions.common.state.with_state(State::feature_level) < RECORDED_FROM {
+                continue;
+            }
+            let due = Vec::from_iter(std::mem::take(&mut *sessions.worker_reports.software.lock()));
+            for some in due.chunks(PROPOSALS_MAX) {
+                join_all(some.iter().map(|(node_id, software)| self.record(*node_id, software)))
+                    .await;
+            }
+        }
+    }
+
+    /// Record a worker's software. Without an answer it is tried again, unless the worker has announced another.
+    async fn record(&self, node_id: NodeId, software: &Software) {
+        let Software { version, commit } = software.clone();
+        let command = Command::NoteSoftware { node_id, version, commit };
+        if self.forwarder.submit(ControlRequest::Command(command)).await.is_err() {
+            let due = &self.forwarder.admin.sessions.worker_reports.software;
+            due.lock().entry(node_id).or_insert_with(|| software.clone());
+        }
+    }
+}

@@ -1,0 +1,49 @@
+//! Which version and commit of zlayer-native the servers and the workers run.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use zlayer_core::record::NodeId;
+
+/// Longest version or commit that is kept, in bytes.
+const TEXT_MAX: usize = 64;
+
+/// A build of zlayer-native.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Software {
+    /// Empty if it is not known.
+    pub(crate) version: String,
+    /// Empty if it is not known.
+    pub(crate) commit: String,
+}
+
+impl Software {
+    /// Read the version in a worker's hello, `VERSION` or `VERSION+COMMIT`.
+    pub(crate) fn of_hello(text: &str) -> Option<Self> {
+        let (version, commit) = text.split_once('+').unwrap_or((text, ""));
+        (1..=TEXT_MAX)
+            .contains(&text.len())
+            .then(|| Self { version: version.to_owned(), commit: commit.to_owned() })
+    }
+}
+
+/// The software of some nodes, by id.
+#[derive(Debug, Default)]
+pub(crate) struct SoftwareTable(Mutex<BTreeMap<NodeId, Software>>);
+
+impl SoftwareTable {
+    /// Lock the table.
+    pub(crate) fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, Software>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Return the software of a node, with empty texts if it is not known.
+    pub(crate) fn of(&self, id: NodeId) -> Software {
+        self.lock().get(&id).cloned().unwrap_or_default()
+    }
+
+    /// Note what a node runs.
+    pub(crate) fn note(&self, id: NodeId, version: &str, commit: &str) {
+        self.lock().insert(id, Software { version: version.to_owned(), commit: commit.to_owned() });
+    }
+}
