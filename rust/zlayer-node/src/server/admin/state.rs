@@ -21,7 +21,7 @@ pub(crate) struct Admin {
     pub(crate) sessions: Arc<Sessions>,
     pub(crate) services: Arc<Services>,
     pub(crate) artifacts: Arc<Artifacts>,
-    pub(super) sign_in_codes: SignInCodes,
+    pub(super) sign_in_codes: Arc<SignInCodes>,
     /// The other nodes of a cluster without a vote; `None` in any other.
     pub(crate) static_cluster: Option<Arc<StaticCluster>>,
     /// The last verdict on the cluster, with the leadership that gave it and the time until which it is used again.
@@ -35,7 +35,7 @@ impl Admin {
             sessions: Arc::clone(&services.sessions),
             services: Arc::clone(services),
             artifacts: Arc::clone(artifacts),
-            sign_in_codes: SignInCodes::default(),
+            sign_in_codes: Arc::default(),
             static_cluster: services.static_cluster.clone(),
             last_health: Arc::default(),
         }
