@@ -105,7 +105,7 @@ class Site:
         )
 
     def count(self, kind: str) -> int:
-        events = self.server.get("/api/v1/events?limit=1000")["items"]
+        events = self.server.get("/api/v1/cluster/events?after=0")["items"]
         return sum(event["kind"] == kind for event in events)
 
 
