@@ -56,7 +56,7 @@ def test_local_rank_selects_the_tasks_own_gpu_among_all_of_the_gang(tasks, expec
 
 
 def test_a_shared_gpu_is_listed_once_and_the_position_wraps_around():
-    assert seen(["a", "a", "b", "b"], 500) == ["ab", "ba", "ba", "ab"]
+    assert seen(["a", "a", "c", "c"], 500) == ["ac", "ca", "ca", "ac"]
     assert seen(["a", "a"], 500) == ["a", "a"]
 
 

@@ -25,6 +25,7 @@ pub struct Reachability {
 }
 
 #[derive(Debug, Clone)]
+#[allow(clippy::struct_excessive_bools)] // They do not depend on each other.
 struct Reach {
     address: String,
     is_loopback: bool,

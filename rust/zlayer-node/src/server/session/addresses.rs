@@ -17,7 +17,7 @@ use super::connection::Connection;
 pub(crate) struct Addresses {
     /// Address of another machine of the cluster.
     elsewhere: OnceLock<IpAddr>,
-    /// Workers on this machine that have no address for other machines yet.
+    /// Workers on this machine whose sessions began without an address for other machines.
     local: Mutex<BTreeMap<NodeId, LocalWorker>>,
 }
 
@@ -26,6 +26,8 @@ struct LocalWorker {
     connection: Weak<Connection>,
     origin: Origin,
     inventory: Inventory,
+    /// Its address holds for the rest of the session.
+    is_final: bool,
 }
 
 impl Addresses {
@@ -54,11 +56,14 @@ impl Addresses {
         let Some(inventory) = inventory.filter(|one| one.address.is_empty()) else { return };
         if !self.choose(state, connection, origin, inventory) {
             let (weak, inventory) = (Arc::downgrade(connection), inventory.clone());
-            local.insert(connection.node_id, LocalWorker { connection: weak, origin, inventory });
+            local.insert(
+                connection.node_id,
+                LocalWorker { connection: weak, origin, inventory, is_final: false },
+            );
         }
     }
 
-    /// Choose again for the workers on this machine; return the inventories that have changed.
+    /// Choose again for the workers on this machine; return the inventories that differ from the recorded ones.
     pub(crate) fn reassign(&self, state: &State) -> Vec<(NodeId, Inventory)> {
         let mut changed = Vec::new();
         if !self.has_other_machine() || state.feature_level() < ANNOUNCED_FROM {
@@ -67,12 +72,18 @@ impl Addresses {
         self.local.lock().unwrap_or_else(PoisonError::into_inner).retain(|node, worker| {
             let open = worker.connection.upgrade().filter(|one| one.socket.end().is_none());
             let Some(connection) = open else { return false };
-            let before = worker.inventory.clone();
-            let is_final = self.choose(state, &connection, worker.origin, &mut worker.inventory);
-            if worker.inventory != before {
+            if !worker.is_final {
+                worker.is_final =
+                    self.choose(state, &connection, worker.origin, &mut worker.inventory);
+            }
+            // Also after it was recorded: the inventory of its hello may reach the log later.
+            if state
+                .node(*node)
+                .is_some_and(|one| one.inventory.as_ref() != Some(&worker.inventory))
+            {
                 changed.push((*node, worker.inventory.clone()));
             }
-            !is_final
+            true
         });
         changed
     }
