@@ -71,8 +71,8 @@ class WorkerTier(ClusterMode):
         heartbeat_grace: seconds after the TTL before a silent worker is Unreachable.
         max_heartbeats_per_second: target heartbeat rate of all workers together. The TTL is
             lengthened to stay within this rate; 0 selects the longest TTL.
-        failover_heartbeat_ttl: minimum number of seconds that a new leader waits for a worker that is
-            not connected to any server.
+        failover_heartbeat_ttl: minimum number of seconds that a new leader waits for a worker that
+            is not connected to any server.
         labels: node labels (key to value), used to place replicas.
     """
 

@@ -50,11 +50,10 @@ use std::sync::Arc;
 pub use beat::{Ack, BeatPath, SessionLease};
 pub use connection_end::ConnectionEnd;
 pub use error::LivenessError;
-pub use event::{CloseReason, Effect, Event, ExpiryHeld, SessionId};
+pub use event::{CloseReason, Effect, Event, ExpiryHeld, Granted, SessionId};
 pub use limits::{BrakeLimits, LivenessLimits};
 #[cfg(feature = "planted-bugs")]
 pub use planted_bug::LivenessBug;
-pub use session::Granted;
 pub use view::{Counts, LivenessStats, NodeView};
 
 use crate::lease::LeaseHandle;

@@ -83,7 +83,7 @@ async def test_a_drain_lasts_until_nothing_is_left(tmp_path: Path) -> None:
 async def test_a_drain_that_takes_too_long_goes_on(tmp_path: Path) -> None:
     core = MovingCore(2)
     core.left = [2]
-    with pytest.raises(DrainTimeout, match=r"node 1000 was not drained .*: 2 replicas are") as late:
+    with pytest.raises(DrainTimeout, match=r"node a was not drained .*: 2 replicas are") as late:
         await cluster(core, tmp_path).drain(1000, timeout=0.05)
     assert late.value.replicas == 2
     assert commands(core) == [{"type": "set_draining", "node_id": 1000, "draining": True}]

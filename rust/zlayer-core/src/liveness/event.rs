@@ -71,7 +71,7 @@ pub enum Event {
     ClosedLately {
         /// The node.
         node: NodeId,
-        /// As [`super::Granted::lease_ms`].
+        /// As [`Granted::lease_ms`].
         lease_ms: u64,
     },
     /// The node's record is gone for good.
@@ -153,4 +153,13 @@ pub struct ExpiryHeld {
     pub leases: u64,
     /// When the brake opens by itself.
     pub until: MonoMs,
+}
+
+/// What a worker was told by an earlier leader, as far as the server that holds its session knows.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Granted {
+    /// The slot of its next beat.
+    pub next_beat: Option<MonoMs>,
+    /// Longest time for which it may still rely on a lease, milliseconds: at least the TTL + grace of its last answer.
+    pub lease_ms: Option<u64>,
 }

@@ -6,21 +6,12 @@ use super::LivenessEngine;
 use super::beat::{Ack, LastBeat, SessionLease};
 use super::connection_end::ConnectionEnd;
 use super::error::LivenessError;
-use super::event::{CloseReason, Effect, SessionId};
+use super::event::{CloseReason, Effect, Granted, SessionId};
 use super::planted_bug::LivenessBug;
 use super::tracked_node::{NodeLease, NodePhase, TrackedNode};
 use crate::lease::{LeaseError, LeaseHandle};
 use crate::record::{Liveness, NodeId};
 use crate::time::MonoMs;
-
-/// What a worker was told by an earlier leader, as far as the server that holds its session knows.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Granted {
-    /// The slot of its next beat.
-    pub next_beat: Option<MonoMs>,
-    /// Longest time for which it may still rely on a lease, milliseconds: at least the TTL + grace of its last answer.
-    pub lease_ms: Option<u64>,
-}
 
 impl LivenessEngine {
     /// Open `session` of `node`, whose first report was received at `now`: grant a lease, pace its beats, make it Ready.

@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::record::NodeId;
 use crate::time::MonoMs;
 
+use super::exits::Exits;
 use super::record::{Rollout, Suspect};
 use super::slot::{Mobility, ReplicaView, SlotView, Stage};
 
@@ -151,7 +152,7 @@ impl Rollout {
         now: MonoMs,
     ) -> bool {
         let moves = self.memory.moves.get(&slot).map_or(0, |(_, moves)| *moves);
-        let exits = replica.recent_exits(now).filter(|exits| exits.is_loop());
+        let exits = replica.recent_exits(now).filter(Exits::is_loop);
         replica.mobility == Mobility::Free
             && now.since(replica.placed) >= STAY_MS << moves.min(DOUBLINGS_MAX)
             && exits

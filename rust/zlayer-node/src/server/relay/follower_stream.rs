@@ -149,8 +149,8 @@ impl FollowerStream {
             return;
         }
         stall.extended = now;
-        let served = self.served.values().map(|served| (served.node, served.session));
-        self.sessions.leases.engine.extend(served, by_ms);
+        let held = self.served.values().map(|served| (served.node, served.session));
+        self.sessions.leases.engine.extend(held, by_ms);
     }
 
     /// Handle a batch of updates.

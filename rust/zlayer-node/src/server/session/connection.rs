@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 use std::net::{IpAddr, SocketAddr};
-use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU16, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::task::Wake;
 
@@ -53,12 +53,12 @@ pub(crate) struct Connection {
     session: AtomicU64,
     /// When its worker's next beat is due, by this server's clock; 0 before the first answer.
     next_beat: AtomicU64,
-    /// TTL + grace of the last answer to its worker, milliseconds.
-    window_ms: AtomicU64,
-    /// When the longest lease that its worker was granted ends, by this server's clock.
-    lease_end: AtomicU64,
+    /// TTL + grace of the last answer to its worker, seconds; 0 if it is not known.
+    window_secs: AtomicU16,
+    /// When the longest lease that its worker was granted ends, in seconds of this server's clock.
+    lease_end_secs: AtomicU32,
     /// Id of the server that the worker is to be asked to move to; 0 for none.
-    move_to: AtomicU64,
+    move_to: AtomicU16,
     /// Whether the node's leaving is durable.
     left: AtomicBool,
     /// Whether the node's assignments may have changed since its watch looked at them.
@@ -132,9 +132,9 @@ impl Connection {
             refused: AtomicU8::new(0),
             session: AtomicU64::new(0),
             next_beat: AtomicU64::new(0),
-            window_ms: AtomicU64::new(0),
-            lease_end: AtomicU64::new(0),
-            move_to: AtomicU64::new(0),
+            window_secs: AtomicU16::new(0),
+            lease_end_secs: AtomicU32::new(0),
+            move_to: AtomicU16::new(0),
             left: AtomicBool::new(false),
             assignments_changed: AtomicBool::new(false),
             host_watched: AtomicBool::new(false),
@@ -221,22 +221,26 @@ impl Connection {
     pub(crate) fn note_ack(&self, now: MonoMs, ack: &Ack) {
         let window_ms = ack.ttl_ms.saturating_add(ack.grace_ms);
         self.next_beat.store(now.plus(ack.next_beat_in_ms).0, Ordering::Relaxed);
-        self.window_ms.store(window_ms, Ordering::Relaxed);
-        self.lease_end.fetch_max(now.plus(window_ms).0, Ordering::Relaxed);
+        self.window_secs
+            .store(window_ms.div_ceil(1_000).try_into().unwrap_or(0), Ordering::Relaxed);
+        let end_secs = now.plus(window_ms).0.div_ceil(1_000).try_into().unwrap_or(u32::MAX);
+        self.lease_end_secs.fetch_max(end_secs, Ordering::Relaxed);
     }
 
     /// What the worker was granted, for a new leader; nothing before the first answer.
     pub(crate) fn granted(&self, now: MonoMs) -> Granted {
         let next_beat = Some(MonoMs(self.next_beat.load(Ordering::Relaxed))).filter(|at| at.0 != 0);
         // Should the last answer be lost, the worker relies on an earlier one, which may have had a longer TTL.
-        let left_ms = MonoMs(self.lease_end.load(Ordering::Relaxed)).since(now);
-        let window_ms = self.window_ms.load(Ordering::Relaxed);
+        let left_ms =
+            MonoMs(u64::from(self.lease_end_secs.load(Ordering::Relaxed)) * 1_000).since(now);
+        let window_ms = u64::from(self.window_secs.load(Ordering::Relaxed)) * 1_000;
         Granted { next_beat, lease_ms: (window_ms > 0).then(|| window_ms.max(left_ms)) }
     }
 
     /// Have the worker asked, with the next answer, to move to this server.
     pub(crate) fn ask_to_move(&self, server: NodeId) {
-        self.move_to.store(server, Ordering::Relaxed);
+        // The ids of servers are below 1,000.
+        self.move_to.store(server.try_into().unwrap_or(0), Ordering::Relaxed);
     }
 
     /// Take the server that the worker is to be asked to move to.
@@ -244,7 +248,7 @@ impl Connection {
         if self.move_to.load(Ordering::Relaxed) == 0 {
             return None;
         }
-        Some(self.move_to.swap(0, Ordering::Relaxed)).filter(|server| *server != 0)
+        Some(self.move_to.swap(0, Ordering::Relaxed).into()).filter(|server| *server != 0)
     }
 
     /// Begin to leave: forget the leaving of an earlier session.

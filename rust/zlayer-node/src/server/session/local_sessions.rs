@@ -419,11 +419,11 @@ mod tests {
         let told = |now| sessions.begin_relay(now)[0].opened[0].lease_ms;
         sessions.note_acked(SESSION);
         assert_eq!(told(NOW), None);
-        connection.note_ack(NOW, &Ack { ttl_ms: 600, ..ACK });
-        assert_eq!(told(NOW.plus(100)), Some(601));
-        connection.note_ack(NOW.plus(100), &ACK);
-        assert_eq!(told(NOW.plus(100)), Some(501), "the shorter answer may be lost");
-        assert_eq!(told(NOW.plus(900)), Some(8));
+        connection.note_ack(NOW, &Ack { ttl_ms: 600_000, grace_ms: 10_000, ..ACK });
+        assert_eq!(told(NOW.plus(100_000)), Some(610_000));
+        connection.note_ack(NOW.plus(100_000), &Ack { ttl_ms: 10_000, grace_ms: 10_000, ..ACK });
+        assert_eq!(told(NOW.plus(100_000)), Some(510_000), "the shorter answer may be lost");
+        assert_eq!(told(NOW.plus(900_000)), Some(20_000));
     }
 
     #[test]
@@ -434,7 +434,7 @@ mod tests {
         sessions.note_closed(&connection, NOW);
         sessions.close(SESSION, ConnectionEnd::Closed, false);
         let told = sessions.begin_relay(NOW.plus(CLOSED_KEPT_MS));
-        assert_eq!(told[0].closed, [ClosedSession { node_id: 1000, lease_ms: 8 }]);
+        assert_eq!(told[0].closed, [ClosedSession { node_id: 1000, lease_ms: 1_000 }]);
         assert!(sessions.begin_relay(NOW.plus(CLOSED_KEPT_MS + 1)).is_empty());
     }
 
