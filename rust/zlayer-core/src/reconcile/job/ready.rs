@@ -51,8 +51,8 @@ impl Alternatives {
     /// Return how many of the tasks that a lane has ahead could go to any new lane.
     pub(super) fn movable(&self, lane: &Lane, pasts: &Pasts) -> u32 {
         let running = lane.tasks.first().map(|range| range.first);
-        let parts = lane.tasks.iter().flat_map(|range| pasts.split(range.tasks()));
-        let free = parts.filter(|(_, past)| !past.is_some_and(|past| self.are_awaited_by(past)));
+        let ranges = lane.tasks.iter().flat_map(|range| pasts.split(range.tasks()));
+        let free = ranges.filter(|(_, past)| !past.is_some_and(|past| self.are_awaited_by(past)));
         free.map(|(tasks, _)| tasks.count - u32::from(Some(tasks.first) == running)).sum()
     }
 }
@@ -73,8 +73,8 @@ pub(super) struct Ready {
 impl Ready {
     pub(super) fn new(pending: &Pending, pasts: &Pasts, alternatives: &Alternatives) -> Self {
         let mut ready = Self::default();
-        let parts = pending.ready_tasks(alternatives.time).flat_map(|tasks| pasts.split(tasks));
-        for (tasks, past) in parts {
+        let ranges = pending.ready_tasks(alternatives.time).flat_map(|tasks| pasts.split(tasks));
+        for (tasks, past) in ranges {
             match past {
                 Some(past) => ready.retries.push_back(Retry {
                     tasks,

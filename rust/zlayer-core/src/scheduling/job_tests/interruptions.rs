@@ -19,7 +19,8 @@ fn with_old_workers(task_ms: u64) -> Rig {
 
 #[test]
 fn a_task_that_is_taken_from_its_node_starts_again_at_no_cost() {
-    let ways: [(&str, fn(&mut Rig)); 4] = [
+    type End = fn(&mut Rig);
+    let ways: [(&str, End); 4] = [
         ("forced drain", |rig| rig.drain(1_000, true, true)),
         ("lost node", |rig| rig.lose(1_000)),
         ("removed node", |rig| {

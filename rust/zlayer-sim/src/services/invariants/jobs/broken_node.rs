@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use zlayer_core::job::{JobStep, TaskEnd};
+use zlayer_core::job::{JobRecord, JobStep, TaskEnd};
 use zlayer_core::placement::ServiceId;
 use zlayer_core::record::{Liveness, NodeId};
 use zlayer_core::service::{ServiceRecord, ServiceStep};
@@ -60,7 +60,7 @@ impl Invariant for BrokenNode {
         if after.take_step(step, &mut moment.state.last_fence()).is_err() {
             return Ok(());
         }
-        let before = service.job.iter().flat_map(|job| job.unfinished());
+        let before = service.job.iter().flat_map(JobRecord::unfinished);
         for (number, run) in before {
             let Ok(spec) = service.spec(run.version) else { continue };
             let Some(declared) = spec.job.as_ref().filter(|job| !job.gang) else { continue };
