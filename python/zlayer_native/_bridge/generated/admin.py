@@ -304,16 +304,18 @@ Subject: TypeAlias = Literal["server", "node", "service", "job"]
 """What a finding is about."""
 
 
-ArtifactVerb: TypeAlias = Literal["find", "fetch", "admit", "replicate"]
+ArtifactVerb: TypeAlias = Literal["find", "fetch", "admit", "reserve", "replicate"]
 """What is asked about an artifact."""
 
 
 class WallClock(TypedDict):
-    """A server's wall clock, Unix milliseconds."""
+    """A server's wall clock in Unix milliseconds, and its software."""
 
     wall_ms: int
     disk: NotRequired[Disk | None]
     """The disk of its data folder; null if it can't be read."""
+    version: str
+    commit: str
 
 
 class ArtifactsInUse(TypedDict):
@@ -453,6 +455,10 @@ class Member(TypedDict):
     """Its health. Absent while the leader runs a release before 0.2.0."""
     can_lead: NotRequired[bool]
     """Whether the leadership can be transferred to it."""
+    commit: NotRequired[str]
+    """Commit that this version was built from; omitted if unknown."""
+    version: NotRequired[str]
+    """Version of zlayer-native that the server runs; omitted if unknown."""
     view: NotRequired[MemberSight]
     """
     In mode `static`, the node's view of the others. Omitted if it does not respond or its
