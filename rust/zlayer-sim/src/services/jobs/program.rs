@@ -52,7 +52,11 @@ impl Program {
             let missing = Reason::Spawn { detail: "no such program".to_owned() };
             return (
                 1,
-                if (node / self.breaks).is_multiple_of(3) { missing } else { Reason::Code { code: 2 } },
+                if (node / self.breaks).is_multiple_of(3) {
+                    missing
+                } else {
+                    Reason::Code { code: 2 }
+                },
             );
         }
         let mut rng = SimRng::new(fence.rotate_left(20) ^ seq, Stream::Workers);
