@@ -20,6 +20,7 @@ from zlayer_native.errors import (
     NotSupported,
     RevisionMismatch,
 )
+from zlayer_native.services import parse_service
 
 #: Beyond anything here, also on a busy machine.
 PATIENCE = 60.0
@@ -50,6 +51,30 @@ async def until(check: Callable[[], object]) -> None:
     async for _ in looks():
         if check():
             return
+
+
+async def test_all_servers_give_the_same_verdict(clusters: list[Cluster]) -> None:
+    async def all_say(health: str, reason: str) -> None:
+        async for _ in looks():
+            found = {(await cluster.health()).verdict for cluster in clusters}
+            if [(one.health, one.reason) for one in found] == [(health, reason)]:
+                return
+
+    async for _ in looks():  # The nodes of the servers are still joining.
+        nodes = [node for cluster in clusters for node in await cluster.nodes()]
+        if {node.verdict.health for node in nodes} <= {"ok"}:
+            break
+    await all_say("ok", "")
+    for cluster in clusters:
+        servers = (await cluster.health()).servers
+        assert [server.verdict.health for server in servers] == ["ok"] * len(clusters)
+    huge = {"name": "huge", "exec": ["true"], "resources": {"memory": "900GiB"}}
+    await clusters[-1].services.apply(parse_service(huge))
+    await all_say("degraded", "service huge is down (0 of 1 ready)")
+    for cluster in clusters:
+        (service,), (finding,) = await cluster.services.list(), (await cluster.health()).findings
+        assert service.verdict == finding.verdict
+        assert "can never fit" in service.verdict.reason
 
 
 async def test_one_leads_and_all_know_who(clusters: list[Cluster]) -> None:

@@ -116,6 +116,9 @@ class ServiceSummary:
             rollout; None if there is neither.
         moving: replicas that a rebalance has yet to replace.
         verdict: its health.
+        abandoned_version: version that the last update has turned back from; None if there is none.
+        done_in_ms: 0 once the rollout is done, or the time until then if it waits only for time;
+            otherwise None, as under a leader of a release before 0.2.0.
     """
 
     name: str
@@ -133,6 +136,8 @@ class ServiceSummary:
     message: str | None
     moving: int = field(default=0, kw_only=True)
     verdict: Verdict = field(default=NOT_JUDGED, compare=False, kw_only=True)
+    abandoned_version: int | None = field(default=None, kw_only=True)
+    done_in_ms: int | None = field(default=None, compare=False, kw_only=True)
 
     @classmethod
     def of(cls, view: Mapping[str, Any]) -> ServiceSummary:
@@ -176,8 +181,8 @@ class ServiceView(ServiceSummary):
 
 
 def _summary_of(view: Mapping[str, Any]) -> dict[str, Any]:
-    # Older servers do not report `moving`.
-    return of_view(ServiceSummary, {"moving": 0, **view, "verdict": Verdict.of(view)})
+    older = {"moving": 0, "abandoned_version": None, "done_in_ms": None}  # Not in all releases.
+    return of_view(ServiceSummary, {**older, **view, "verdict": Verdict.of(view)})
 
 
 def reasons_of(counts: list[Any]) -> tuple[PlacementReason, ...]:

@@ -209,7 +209,7 @@ async def test_a_route_wants_its_scope_and_no_more(
         if scope >= least:
             assert response.status_code in (200, 201), response.text
             is_of_leader = path in ("/metrics", TARGETS, f"{RAFT}/peers", f"{RAFT}/snapshot")
-            is_of_leader |= SERVICES in path or JOBS in path
+            is_of_leader |= SERVICES in path or JOBS in path or path.endswith("/cluster/health")
             reached = api.core.asked or api.core.proposed
             assert bool(reached) == (method != "GET" or is_of_leader)
         else:
