@@ -28,8 +28,9 @@ NEVER_HEALTHY = {"exec": ["false"], "every": "500ms", "start_within": "1h"}
 
 
 def on_small_disk(folder: Path, program: Sequence[str]) -> list[str]:
-    """A program that has a file system of 96 MiB at this folder, which nobody else sees."""
+    """A program that has a file system of 96 MiB at this folder, and no cgroups."""
     mount = 'mkdir -p -m 700 "$0" && mount -t tmpfs -o size=96m,mode=700 none "$0" && exec "$@"'
+    mount = f"mount -t tmpfs none /sys/fs/cgroup && {mount}"
     unshare = ["unshare", "--mount", *["--map-root-user"] * (os.geteuid() != 0)]
     return [*unshare, "sh", "-c", mount, str(folder), *program]
 
@@ -140,6 +141,10 @@ def jobs(stage: Stage) -> None:
 
     assert scene.leader.cli("run", "--name", "once", "--", "sh", "-c", "exit 7").returncode == 7
     stage.shows("job once", Expected("failed", failed))
+
+    # Its lane is gone before anybody looks.
+    scene.apply_job("limited", "true", resources={"memory": "100MiB", "limit": "hard"})
+    assert "hard limit not enforced (memory)" in scene.leader.cli("job", "wait", "limited").stderr
 
 
 def nodes(stage: Stage) -> None:

@@ -194,6 +194,9 @@ impl Room {
 
     /// Number of replicas with this demand that would fit if nothing were granted here.
     pub(super) fn places_if_empty(&self, demand: &Demand) -> u64 {
+        if self.cpu < demand.cpu_millicores || self.memory < demand.memory_bytes {
+            return 0;
+        }
         let times = |has: u64, wants: u64| has.checked_div(wants).unwrap_or(u64::MAX);
         let of_devices = demand.devices.iter().map(|wanted| {
             let count = self.devices_of(&wanted.kind).filter(|one| one.present).count() as u64;

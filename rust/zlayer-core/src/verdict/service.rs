@@ -51,7 +51,7 @@ pub struct ServiceFacts {
     pub broken: usize,
     /// Slots for which no node has room.
     pub pending: usize,
-    /// The nodes would have no room for all slots even if they were empty.
+    /// The nodes would have no room for all slots even if they were empty; see [`ServiceFacts::check_fit`].
     pub never_fits: bool,
     /// Replicas that have not ended.
     pub running: usize,
@@ -84,7 +84,6 @@ impl ServiceFacts {
         let pending = memory.map_or(0, |memory| memory.pending);
         let is_counted = spec.is_some_and(|spec| spec.kind == Kind::Service);
         let wanted = if is_counted { service.wanted as usize } else { service.slots.len() };
-        let needed = if is_counted { service.wanted } else { 1 };
         let mut facts = Self {
             intent: service.intent,
             phase: rollout.phase,
@@ -97,8 +96,7 @@ impl ServiceFacts {
             fresh: 0,
             broken: 0,
             pending,
-            never_fits: pending > 0
-                && spec.is_some_and(|spec| !fleet.fleet.could_ever_hold(&spec.demand(), needed)),
+            never_fits: false,
             running: service.replicas().filter(|(_, one)| !has_ended(fleet, one)).count(),
             failing: None,
             unheard: None,
@@ -116,6 +114,13 @@ impl ServiceFacts {
         let has_waits = memory.is_some_and(|memory| !memory.waits.is_empty());
         facts.done_in_ms = facts.time_until_done(fleet, service, has_waits, now);
         facts
+    }
+
+    /// Find out whether it can ever fit. That may look at every node, and changes only the reason.
+    pub fn check_fit(&mut self, fleet: &FleetState, service: &ServiceRecord) {
+        let Ok(spec) = service.spec(service.rollout.target()) else { return };
+        let needed = if spec.kind == Kind::Service { service.wanted } else { 1 };
+        self.never_fits = self.pending > 0 && !fleet.fleet.could_ever_hold(&spec.demand(), needed);
     }
 
     /// Count the wanted slots by the best that their replicas do. `start_ms` is the time that a start may take.

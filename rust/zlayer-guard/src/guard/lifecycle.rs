@@ -125,6 +125,9 @@ impl Guard {
                 entry.limits_missing = missing;
             }
             start.cgroup = Some(group.directory().map_err(|error| passing("cgroup", error))?);
+        } else if let Some(entry) = self.replicas.get_mut(name).filter(|_| !is_kept) {
+            // It is still said between the tasks of a lane, which may end before any report.
+            entry.limits_missing = spec.limits.names();
         }
         let user = spec.user.as_ref();
         let piped = pipe(user).and_then(|out| Ok((out, pipe(user)?)));

@@ -73,9 +73,9 @@ def _drain(drain: dict[str, Any]) -> str:
 
 
 def _cause(node: dict[str, Any]) -> str:
-    """Say why a node is in its state; or why it is an alarm, where the state does not show that."""
+    """Say why a node is in its state; or why it is degraded, where the state does not show that."""
     verdict = node.get("verdict")
-    if verdict and verdict["alarm"] and node["state"] in ("Ready", "Draining"):
+    if verdict and verdict["health"] == "degraded" and node["state"] in ("Ready", "Draining"):
         return str(verdict["reason"])
     return _drain(node["drain"]) if node["drain"] else str(node["reason"])
 

@@ -33,7 +33,10 @@ impl<'a> Judge<'a> {
 
     /// Judge a service that is no job.
     pub(super) fn service(&self, service: &ServiceRecord) -> Judged {
-        let facts = ServiceFacts::of(self.planner, service, self.now);
+        let mut facts = ServiceFacts::of(self.planner, service, self.now);
+        if self.explained.get() <= EXPLAINED_MAX {
+            facts.check_fit(self.planner.fleet(), service);
+        }
         let verdict = facts.verdict();
         let detail = (verdict.health < HealthState::Ok).then(|| self.detail(service, &facts));
         let retried = hold_note(service).filter(|_| facts.failing.is_some());
