@@ -91,8 +91,8 @@ def _hard_limit(service: Workload) -> Iterator[str]:
         yield "resources.limit: hard has no effect without resources.cpu or resources.memory"
     else:
         yield (
-            "resources.limit: hard needs cgroup v2 controllers on the node; --wait and `service ps`"
-            " name the replicas that run without their limits"
+            "resources.limit: hard needs cgroup v2 controllers on the node; --wait and `ps`"
+            " say where the limits are not enforced"
         )
 
 

@@ -202,7 +202,7 @@ impl Room {
             let count = self.devices_of(&wanted.kind).filter(|one| one.present).count() as u64;
             match wanted.whole() {
                 0 => count.saturating_mul(times(WHOLE_DEVICE.into(), wanted.thousandths.into())),
-                whole => count / whole as u64,
+                whole => count / u64::from(whole),
             }
         });
         let of_fixed_ports = demand.ports.iter().filter(|port| port.port != 0).map(|_| 1);

@@ -77,7 +77,6 @@ impl RunFacts {
 
 /// What the leader knows of a job.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-#[expect(clippy::struct_excessive_bools, reason = "facts that do not depend on each other")]
 pub struct JobFacts {
     /// It is being removed.
     pub is_removing: bool,

@@ -55,6 +55,7 @@ fn server(id: u64, contact: Contact) -> ServerFacts {
     ServerFacts { id, name, is_voter: true, contact, lag: 0, is_clock_wrong, is_log_full, disk }
 }
 
+#[expect(clippy::unnecessary_wraps, reason = "the fields of a job are options")]
 fn run(number: u64, state: RunState) -> Option<RunFacts> {
     let failed = u32::from(state == RunState::Failed);
     Some(RunFacts { number, state, count: 1, failed, unsure: 0, never_fits: false })
