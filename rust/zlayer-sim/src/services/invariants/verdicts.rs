@@ -53,8 +53,8 @@ impl VerdictBug {
 /// Something that is true in the world.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Truth {
-    /// A wanted slot of the service has no healthy process.
-    Short(ServiceId),
+    /// This wanted slot of the service has no healthy process. Each has its own delay: one may fail just as another recovers.
+    Short(ServiceId, u32),
     /// None has, though one had before.
     Outage(ServiceId),
     /// All of its replicas are healthy and in contact with one leader, and all slots have one.
@@ -108,7 +108,8 @@ impl Verdicts {
                     .replicas()
                     .all(|(_, it)| !it.stopping && is_sound(it.grant.node, it.fence));
             let has_served = slots.iter().any(|slot| self.served.contains(&(id, *slot)));
-            truths.extend((serving < slots.len()).then_some(Truth::Short(id)));
+            let short = slots.iter().filter(|slot| !healthy.contains(&(id, **slot)));
+            truths.extend(short.map(|slot| Truth::Short(id, *slot)));
             truths.extend((serving == 0 && has_served).then_some(Truth::Outage(id)));
             truths.extend(is_whole.then_some(Truth::Whole(id)));
             let assigned = service.replicas().filter(|(_, it)| is_sound(it.grant.node, it.fence));
@@ -176,7 +177,9 @@ impl Invariant for Verdicts {
             let is = |truth: fn(ServiceId) -> Truth| self.lasts(truth(service.id), now);
             let is_ok = matches!(verdict.health, HealthState::Ok | HealthState::Stopped);
             let is_gone = matches!(verdict.health, HealthState::Down | HealthState::Unknown);
-            check(name, &verdict, is(Truth::Short) && is_ok, "lacks a healthy process")?;
+            let lacks = |slot| self.lasts(Truth::Short(service.id, slot), now);
+            let is_short = wanted_slots(service).into_iter().any(lacks);
+            check(name, &verdict, is_short && is_ok, "lacks a healthy process")?;
             check(name, &verdict, is(Truth::Outage) && !verdict.alarm, "has no healthy process")?;
             check(name, &verdict, is(Truth::Whole) && is_gone, "is healthy in all slots")?;
             trouble = trouble.or_else(|| is(Truth::Outage).then(|| name.clone()));
