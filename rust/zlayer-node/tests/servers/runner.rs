@@ -34,6 +34,7 @@ pub(crate) fn inventory() -> Inventory {
         attached: Vec::new(),
         feature_level: None,
         address: String::new(),
+        address_in_doubt: false,
     }
 }
 

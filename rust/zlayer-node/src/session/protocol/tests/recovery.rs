@@ -344,7 +344,7 @@ fn a_hello_that_is_given_up_is_followed_by_a_beat() {
 
 #[test]
 fn a_session_goes_on_at_a_server_that_it_was_told_of() {
-    let (mut bench, link, _) = Bench::connected(1, 1, 1_000);
+    let (mut bench, link, _) = Bench::connected(1, 1, TTL_MS);
     let told = vec!["s7:1".to_owned(), "s0:1".to_owned()];
     bench.give(Input::Told(LinkId(link.0 + 9), vec!["s8:1".into()]));
     assert_eq!(bench.take(), [], "of another link");
@@ -352,6 +352,8 @@ fn a_session_goes_on_at_a_server_that_it_was_told_of() {
     assert_eq!(bench.take(), [Effect::Emit(SessionEvent::Servers { servers: told.clone() })]);
     bench.give(Input::Told(link, told));
     assert_eq!(bench.take(), [], "the same again");
+    // That was a probe, and a loss right after one is dialled without a wait.
+    bench.sleep(2_000);
     bench.give(Input::Ended(link, failure(FailureKind::Lost)));
     bench.take();
     bench.sleep_until_asked(60_000);
