@@ -45,7 +45,7 @@ mod tests {
             for timeout in TIMES {
                 spec.disconnect.stop_on_worker_after_ms = Some(after);
                 (spec.disconnect.lost_after_ms, spec.update.stop_within_ms) = (lost, timeout);
-                let Fencing { stop_ms, kill_ms } = spec.fencing().unwrap();
+                let Some(Fencing { stop_ms, kill_ms }) = spec.fencing() else { panic!("{spec:?}") };
                 assert!(after / 2 <= stop_ms && stop_ms <= after && after <= kill_ms, "{spec:?}");
                 assert!(Some(kill_ms) <= spec.given_up_after_ms(), "{spec:?}");
             }

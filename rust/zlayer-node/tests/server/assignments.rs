@@ -49,6 +49,7 @@ impl<'a> Service<'a> {
                 attached: Vec::new(),
                 feature_level: None,
                 address: String::new(),
+                address_in_doubt: false,
             });
             assert_eq!(
                 cluster.propose(Command::NoteInventory { node_id, inventory }),

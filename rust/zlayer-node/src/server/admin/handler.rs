@@ -31,13 +31,7 @@ pub(crate) async fn handle_admin_request(
             return Ok(Outcome::Done.into());
         }
         AdminRequest::Snapshot { path } => return save_backup(log, path).await,
-        AdminRequest::Clock {} => {
-            let disk = admin.common.disks.of(admin.common.node_id);
-            let Software { version, commit } =
-                admin.common.servers_software.of(admin.common.node_id);
-            let wall_ms = Clock::unix();
-            return Ok(AdminResponse::document(&WallClock { wall_ms, disk, version, commit }));
-        }
+        AdminRequest::Clock {} => return Ok(AdminResponse::document(&wall_clock(admin))),
         AdminRequest::KeepCode(code) => {
             admin.sign_in_codes.keep(code, admin.common.clock.now());
             return Ok(Outcome::Done.into());
@@ -128,6 +122,13 @@ pub(crate) async fn handle_admin_request(
     }
     .await?;
     Ok(Outcome::Done.into())
+}
+
+/// This server's wall clock, disk and software.
+fn wall_clock(admin: &Admin) -> WallClock {
+    let (common, id) = (&admin.common, admin.common.node_id);
+    let Software { version, commit } = common.servers_software.of(id);
+    WallClock { wall_ms: Clock::unix(), disk: common.disks.of(id), version, commit }
 }
 
 /// Renew locks on the leader; answered once a quorum has confirmed the leader.

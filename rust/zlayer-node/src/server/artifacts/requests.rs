@@ -81,7 +81,7 @@ impl Artifacts {
                 self.fetch(sha256, size)?;
             }
             ArtifactVerb::Admit => {
-                self.admit_upload(size, || check_room(&path, size, SPARE_BYTES))?
+                self.admit_upload(size, || check_room(&path, size, SPARE_BYTES))?;
             }
             ArtifactVerb::Reserve => {
                 path.set_extension(format!("{:016x}.upload", RandomState::new().hash_one(())));

@@ -19,6 +19,8 @@ pub(crate) struct Addresses {
     elsewhere: OnceLock<IpAddr>,
     /// Workers on this machine whose sessions began without an address for other machines.
     local: Mutex<BTreeMap<NodeId, LocalWorker>>,
+    /// Chosen addresses that are not those of the workers' connections. Few are, so a connection has no room for one.
+    chosen: Mutex<BTreeMap<NodeId, IpAddr>>,
 }
 
 #[derive(Debug)]
@@ -34,6 +36,12 @@ impl Addresses {
     /// Whether the cluster is known to have another machine.
     pub(crate) fn has_other_machine(&self) -> bool {
         self.elsewhere.get().is_some()
+    }
+
+    /// Return the IP address of a worker's replicas, unless it advertises one.
+    pub(crate) fn of(&self, connection: &Connection) -> IpAddr {
+        let chosen = self.chosen.lock().unwrap_or_else(PoisonError::into_inner);
+        chosen.get(&connection.node_id).copied().unwrap_or(connection.address.ip().to_canonical())
     }
 
     /// Note the address of a node or server.
@@ -90,7 +98,7 @@ impl Addresses {
 
     /// Put the address into an inventory; return whether it holds for the rest of the session.
     ///
-    /// The connection gets it while the state is locked, so replicas that are assigned later start with it.
+    /// It is noted while the state is locked, so replicas that are assigned later start with it.
     fn choose(
         &self,
         state: &State,
@@ -101,7 +109,12 @@ impl Addresses {
         let outward =
             self.elsewhere.get().filter(|_| origin.is_local()).and_then(|ip| outward(*ip));
         let chosen = origin.choose(outward, address_in_use(state, connection.node_id));
-        connection.set_replica_address(chosen.ip);
+        let mut unusual = self.chosen.lock().unwrap_or_else(PoisonError::into_inner);
+        if chosen.ip == connection.address.ip().to_canonical() {
+            unusual.remove(&connection.node_id);
+        } else {
+            unusual.insert(connection.node_id, chosen.ip);
+        }
         inventory.address = chosen.ip.to_string();
         inventory.address_in_doubt =
             chosen.is_in_doubt && state.feature_level() >= ADDRESS_DOUBT_FROM;

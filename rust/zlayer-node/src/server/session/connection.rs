@@ -1,7 +1,7 @@
 //! The shared state of a worker connection, for the tasks that serve it, the engine and the API.
 
 use std::collections::{BTreeSet, VecDeque};
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU16, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::task::Wake;
@@ -37,8 +37,6 @@ pub(crate) struct Connection {
     pub(crate) not_after: UnixMs,
     /// Address of the peer.
     pub(crate) address: SocketAddr,
-    /// IP address of its worker's replicas, unless the worker advertises one.
-    replica_address: Mutex<IpAddr>,
     /// Whether the certificate is a client's.
     pub(crate) is_client: AtomicBool,
     /// Whether the node drains; sent to the worker in each ack.
@@ -102,16 +100,6 @@ impl Wake for Connection {
 }
 
 impl Connection {
-    /// Return the IP address of its worker's replicas.
-    pub(crate) fn replica_address(&self) -> IpAddr {
-        *self.replica_address.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Set that address, for the replicas that are assigned from now on.
-    pub(crate) fn set_replica_address(&self, ip: IpAddr) {
-        *self.replica_address.lock().unwrap_or_else(PoisonError::into_inner) = ip;
-    }
-
     pub(crate) fn new(
         id: u64,
         identity: WorkerIdentity,
@@ -124,7 +112,6 @@ impl Connection {
             replica: identity.replica,
             not_after: identity.not_after,
             address,
-            replica_address: Mutex::new(address.ip().to_canonical()),
             is_client: AtomicBool::new(identity.replica.is_some()),
             draining: AtomicBool::new(false),
             socket,

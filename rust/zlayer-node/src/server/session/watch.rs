@@ -198,7 +198,7 @@ impl AssignmentStream {
             responses(state, self.connection.node_id, since, is_first)
         });
         if let Some(last) = found.last_mut() {
-            last.source_address = self.connection.replica_address().to_string();
+            last.source_address = self.sessions.addresses.of(&self.connection).to_string();
         }
         self.progress = Progress::Sent(found.last().map_or(since, |last| last.revision));
         self.has_requests = true;
