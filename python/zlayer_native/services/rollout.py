@@ -7,9 +7,7 @@ what was asked for; one that returned to another version has failed.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any
-
-from zlayer_native.services import compat
+from typing import Any, cast
 
 #: States of a replica before its start.
 PREPARING = ("fetching", "installing")
@@ -28,7 +26,11 @@ def is_done(service: Mapping[str, Any], version: int | None = None) -> bool:
 
 
 def _done_in_ms(service: Mapping[str, Any]) -> int | None:
-    return service["done_in_ms"] if "done_in_ms" in service else compat.done_in_ms(service)
+    if "done_in_ms" in service:
+        return cast("int | None", service["done_in_ms"])
+    from zlayer_native.services import compat  # Only for a leader of an earlier release.
+
+    return compat.done_in_ms(service)
 
 
 def pause(service: Mapping[str, Any] | None) -> tuple[float, float]:

@@ -12,6 +12,7 @@ import pytest
 from tests.unit.cli.fake_state import FakeState, node_view
 from tests.unit.cli.running import ZLAYERD, Zlayerd, start
 from tests.unit.cli.scripted import SILENCE, answer, problem, said, scripted
+from tests.unit.core_views import health_view
 from zlayer_native._bridge.limits import ANSWER_BYTES_MAX
 from zlayer_native.api_client import client
 from zlayer_native.errors import (
@@ -168,10 +169,10 @@ def test_hostile_events_and_tokens_neither(zlayerd: Zlayerd) -> None:
     with scripted([said({"items": list(state.tokens.values()), "revision": 1})]) as server:
         out = zlayerd("token", "ls", "-o", "wide", "--addr", _at(server.port)).out
     assert out.count("owned") == 4
-    with scripted(
-        [said({"items": [], "revision": ESCAPE, "leader": None} | state.status())] * 3
-    ) as server:
-        zlayerd("status", "--addr", _at(server.port))
+    status = said({"items": [], "revision": ESCAPE, "leader": None} | state.status())
+    health = said(health_view("down", ESCAPE))
+    with scripted([status, status, health]) as server:
+        assert "\x1b" not in zlayerd("status", "--addr", _at(server.port)).out
 
 
 def test_pages_that_do_not_advance_end(zlayerd: Zlayerd, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -16,6 +16,7 @@ use crate::clock::Clock;
 use crate::options::MemberOptions;
 use crate::requests::{AdminError, AdminRequest, AdminResponse};
 use crate::server::services::{job_queries, scheduler};
+use crate::server::session::state::Sessions;
 use crate::server::software::Software;
 
 /// Carry out a request on this server, which is the leader if the request needs it.
@@ -56,11 +57,8 @@ pub(crate) async fn handle_admin_request(
             return scheduler::service_news(&admin.services, after).await;
         }
         AdminRequest::ReadLogs(query) => {
-            let found = admin
-                .sessions
-                .log_requests
-                .ask(&admin.sessions.registry, &admin.common.limits, &query)
-                .await;
+            let Sessions { log_requests, registry, .. } = &*admin.sessions;
+            let found = log_requests.ask(registry, &admin.common.limits, &query).await;
             return Ok(AdminResponse::document(&found));
         }
         AdminRequest::Members {} if replicated.is_none() => {
