@@ -171,7 +171,7 @@ def test_hostile_events_and_tokens_neither(zlayerd: Zlayerd) -> None:
     assert out.count("owned") == 4
     status = said({"items": [], "revision": ESCAPE, "leader": None} | state.status())
     health = said(health_view("down", ESCAPE))
-    with scripted([status, status, health]) as server:
+    with scripted([status, status, health, status]) as server:
         assert "\x1b" not in zlayerd("status", "--addr", _at(server.port)).out
 
 
