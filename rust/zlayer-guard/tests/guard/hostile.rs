@@ -170,13 +170,16 @@ fn fill_the_disk() {
     assert_eq!(client.state("quiet.1")["phase"], "running");
     // More than a pipe holds, so the guard has read most of it.
     until("it has written to the full disk", || file(&guarded, "zeros.sent").exists());
+    let end = || guarded.connect().state("full.1")["log_end"].clone();
     until("nothing of what it writes fits into its log", || {
-        let end = || guarded.connect().state("full.1")["log_end"].clone();
         let before = end();
         std::thread::sleep(Duration::from_millis(100));
         end() == before
     });
+    let stuck = end();
     std::fs::remove_file(&zeros).expect("it is there");
+    // Until then, a read at the log's end is refused with `output_dropped`.
+    until("its log grows again", || end() != stuck);
     let is_kept = || guarded.connect().log_text("full.1").ends_with("kept\n");
     until("its output is kept again", is_kept);
     let own = client.log("full.1").1;
