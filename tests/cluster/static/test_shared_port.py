@@ -39,7 +39,8 @@ def test_one_port_and_tokens_for_all_nodes(tmp_path):
         assert status(two, secret, "/api/v1/services") == 403
         (tmp_path / "monitor.token").write_text(secret)
         shown = two.cli("status", "--token-file", str(tmp_path / "monitor.token"))
-        assert "services are not checked" in shown.stderr
+        # The scope `monitor` gets the whole verdict, so nothing goes unchecked.
+        assert (shown.stderr, "health " in shown.stdout) == ("", True)
         assert "2 Ready" in shown.stdout
 
         two.kill()

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use zlayer_core::command::Command;
+use zlayer_core::reconcile::missed_until;
 use zlayer_core::record::{Inventory, NodeId};
 use zlayer_core::state::State;
 
@@ -18,12 +19,14 @@ pub(super) struct Restores {
     enrolled: u64,
     /// Feature level that the machines declare.
     feature_level: Option<u32>,
+    /// Instants of schedules that restores have counted as missed.
+    pub(super) missed: u64,
     rng: SimRng,
 }
 
 impl Restores {
     pub(super) fn new(rng: SimRng, feature_level: Option<u32>) -> Self {
-        Self { backup: None, enrolled: 0, feature_level, rng }
+        Self { backup: None, enrolled: 0, feature_level, missed: 0, rng }
     }
 
     /// Enrol a machine that runs nothing.
@@ -50,6 +53,8 @@ impl Restores {
         }
         let backup = self.backup.take_if(|_| self.rng.once_in(2_000))?;
         let stamp = journal.state().stamp();
+        let firings = backup.services_after("").filter_map(|one| missed_until(one, stamp));
+        self.missed += firings.map(|firing| u64::from(firing.missed)).sum::<u64>();
         if !self.rng.once_in(4) {
             journal.begin_with(backup.resumed(1, stamp).ok()?);
             return Some("a backup is restored as the same cluster");

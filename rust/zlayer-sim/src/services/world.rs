@@ -147,6 +147,9 @@ impl ServiceWorld {
                 }));
             }
         }
+        if let Some(jobs) = &mut self.jobs {
+            jobs.summary.missed += self.restores.missed;
+        }
         Ok(ServiceSummary { jobs: self.jobs.map(|jobs| jobs.summary), ..self.summary })
     }
 
