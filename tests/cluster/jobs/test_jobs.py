@@ -145,6 +145,14 @@ def test_failures_are_grouped_and_only_they_run_again(running: Cluster, tmp_path
     assert {"run_started", "run_failed", "run_succeeded"} <= set(kinds)
 
 
+def test_cancel_says_when_there_is_nothing_to_cancel(running: Cluster) -> None:
+    apply(running, "over", "exit 1")
+    ended(running, "over")
+    assert (
+        running.cli("job", "cancel", "over") == "over: no run to cancel: run 1 has already failed\n"
+    )
+
+
 def test_the_largest_secret_reaches_a_task(running: Cluster) -> None:
     def put(size: int) -> int:
         body = {"value": base64.b64encode(b"x" * size).decode()}

@@ -186,8 +186,11 @@ def cancel(
     with remote.connect() as api:
         answer = api.post(f"{path_of(name)}/cancel", given(run=run))
         kept = api.get(path_of(name), {"max_lanes": 0})["runs"]
-        states = [f"run {one['run']} {one['state']}" for one in kept if one["run"] == answer["run"]]
-        display.change(form, answer, f"{name}: {states[0] if states else 'no run to cancel'}")
+        state = next((one["state"] for one in kept if one["run"] == answer["run"]), None)
+        said = f"run {answer['run']} {state}" if state else "no run to cancel"
+        if state in ("succeeded", "failed"):
+            said = f"no run to cancel: run {answer['run']} has already {state}"
+        display.change(form, answer, f"{name}: {said}")
         for one in kept if wait else ():
             if one["state"] == "cancelling" and run in (None, one["run"]):
                 waiting.wait_for_end(api, name, one["run"], limit)
