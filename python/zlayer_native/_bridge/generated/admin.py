@@ -452,7 +452,7 @@ class Member(TypedDict):
     refused: str | None
     """Why the server refuses the leader's connection."""
     verdict: NotRequired[Verdict]
-    """Its health. Absent while the leader runs a release before 0.2.0."""
+    """Health of the server. Absent while the leader runs a release before 0.2.0."""
     can_lead: NotRequired[bool]
     """Whether the leadership can be transferred to it."""
     commit: NotRequired[str]
@@ -474,9 +474,9 @@ class Finding(TypedDict):
     id: int | None
     """Id of the node or server; null for a service or job."""
     name: str
-    """Its name."""
+    """Name of the server, node, service or job."""
     verdict: Verdict
-    """Its health."""
+    """Health of the server, node, service or job."""
 
 
 class ArtifactRequest(TypedDict):

@@ -82,7 +82,7 @@ class RunSummary(TypedDict):
     message: str | None
     """What the run is waiting for, or why it ended early."""
     verdict: NotRequired[Verdict]
-    """Its health. Absent while the leader runs a release before 0.2.0."""
+    """Health of the run. Absent while the leader runs a release before 0.2.0."""
     notes: NotRequired[list[str]]
     """How its tasks run otherwise than declared, such as a limit that is not enforced."""
 
@@ -155,7 +155,7 @@ class JobSummary(TypedDict):
     run: RunSummary | None
     """The requested run, or else the newest; null before the first run."""
     verdict: NotRequired[Verdict]
-    """Its health. Absent while the leader runs a release before 0.2.0."""
+    """Health of the job. Absent while the leader runs a release before 0.2.0."""
 
 
 class FailureView(TypedDict):
@@ -216,7 +216,7 @@ class JobDetails(TypedDict):
     run: RunSummary | None
     """The requested run, or else the newest; null before the first run."""
     verdict: NotRequired[Verdict]
-    """Its health. Absent while the leader runs a release before 0.2.0."""
+    """Health of the job. Absent while the leader runs a release before 0.2.0."""
     runs: list[RunSummary]
     """The retained runs, newest first."""
     failures: list[FailureView]
@@ -269,7 +269,7 @@ class JobView(TypedDict):
     run: RunSummary | None
     """The requested run, or else the newest; null before the first run."""
     verdict: NotRequired[Verdict]
-    """Its health. Absent while the leader runs a release before 0.2.0."""
+    """Health of the job. Absent while the leader runs a release before 0.2.0."""
     runs: list[RunSummary]
     """The retained runs, newest first."""
     failures: list[FailureView]

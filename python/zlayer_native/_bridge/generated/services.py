@@ -382,7 +382,7 @@ class ServiceDetails(TypedDict):
     of a failed update.
     """
     verdict: NotRequired[Verdict]
-    """Its health. Absent while the leader runs a release before 0.2.0."""
+    """Health of the service. Absent while the leader runs a release before 0.2.0."""
     abandoned_version: NotRequired[int | None]
     """Version that the last update has turned back from; null if there is none."""
     done_in_ms: NotRequired[int | None]
@@ -431,7 +431,7 @@ class ServiceView(TypedDict):
     of a failed update.
     """
     verdict: NotRequired[Verdict]
-    """Its health. Absent while the leader runs a release before 0.2.0."""
+    """Health of the service. Absent while the leader runs a release before 0.2.0."""
     abandoned_version: NotRequired[int | None]
     """Version that the last update has turned back from; null if there is none."""
     done_in_ms: NotRequired[int | None]
@@ -483,7 +483,7 @@ class ServiceSummary(TypedDict):
     of a failed update.
     """
     verdict: NotRequired[Verdict]
-    """Its health. Absent while the leader runs a release before 0.2.0."""
+    """Health of the service. Absent while the leader runs a release before 0.2.0."""
     abandoned_version: NotRequired[int | None]
     """Version that the last update has turned back from; null if there is none."""
     done_in_ms: NotRequired[int | None]

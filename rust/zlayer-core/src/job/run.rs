@@ -73,7 +73,7 @@ pub struct RunRecord {
 pub struct LanePlace {
     /// Id of its node.
     pub node: NodeId,
-    /// Its fence.
+    /// Fence of the lane.
     pub fence: u64,
     /// It was told to stop.
     pub was_told: bool,

@@ -16,7 +16,7 @@ use super::reason::{PlacementReason, ReasonKind};
 pub struct Miss {
     /// The node.
     pub node: NodeId,
-    /// Its reason.
+    /// Why the node can't take the replica.
     pub reason: PlacementReason,
     /// The node would lack the same if it were empty; the reason's `free` is then its capacity.
     pub is_too_small: bool,

@@ -35,9 +35,9 @@ pub struct Finding {
     pub kind: Subject,
     /// Id of the node or server; null for a service or job.
     pub id: Option<NodeId>,
-    /// Its name.
+    /// Name of the server, node, service or job.
     pub name: String,
-    /// Its health.
+    /// Health of the server, node, service or job.
     pub verdict: Verdict,
 }
 

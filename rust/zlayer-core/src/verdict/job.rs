@@ -14,7 +14,7 @@ const OVERDUE_MS: u64 = 60_000;
 /// What the leader knows of a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RunFacts {
-    /// Its number.
+    /// Number of the run.
     pub number: u64,
     /// Where it is.
     pub state: RunState,

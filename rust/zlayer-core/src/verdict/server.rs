@@ -27,7 +27,7 @@ pub enum Contact {
 /// What is known of a server.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ServerFacts {
-    /// Its id.
+    /// Id of the server.
     pub id: NodeId,
     /// Its name; may be empty.
     pub name: String,

@@ -18,11 +18,11 @@ const RESTARTED_MS: u64 = 10_000;
 /// A replica that a reason can name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ReplicaRef {
-    /// Its slot.
+    /// Slot of the replica.
     pub slot: u32,
-    /// Its fence.
+    /// Fence of the replica.
     pub fence: u64,
-    /// Its node.
+    /// Node of the replica.
     pub node: NodeId,
 }
 

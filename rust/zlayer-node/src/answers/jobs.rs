@@ -38,7 +38,7 @@ pub(crate) struct JobSummary {
     pub(crate) last_result: Option<RunState>,
     /// The requested run, or else the newest; null before the first run.
     pub(crate) run: Option<RunSummary>,
-    /// Its health. Absent while the leader runs a release before 0.2.0.
+    /// Health of the job. Absent while the leader runs a release before 0.2.0.
     #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
     pub(crate) verdict: Verdict,
 }
@@ -70,7 +70,7 @@ pub(crate) struct RunSummary {
     pub(crate) left_ms: Option<u64>,
     /// What the run is waiting for, or why it ended early.
     pub(crate) message: Option<String>,
-    /// Its health. Absent while the leader runs a release before 0.2.0.
+    /// Health of the run. Absent while the leader runs a release before 0.2.0.
     #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
     pub(crate) verdict: Verdict,
     /// How its tasks run otherwise than declared, such as a limit that is not enforced.

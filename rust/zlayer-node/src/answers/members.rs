@@ -50,7 +50,7 @@ pub(crate) struct Member {
     /// In mode `static`, the node's view of the others. Omitted if it does not respond or its version is too old.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) view: Option<MemberSight>,
-    /// Its health. Absent while the leader runs a release before 0.2.0.
+    /// Health of the server. Absent while the leader runs a release before 0.2.0.
     #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
     pub(crate) verdict: Verdict,
     /// Whether the leadership can be transferred to it.

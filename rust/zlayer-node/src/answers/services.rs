@@ -133,7 +133,7 @@ pub(crate) struct ServiceOverview {
     pub(crate) revision: u64,
     /// The first thing that the service is waiting for, with its deadline, and the latest error of a failed update.
     pub(crate) message: Option<String>,
-    /// Its health. Absent while the leader runs a release before 0.2.0.
+    /// Health of the service. Absent while the leader runs a release before 0.2.0.
     #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
     pub(crate) verdict: Verdict,
     /// Version that the last update has turned back from; null if there is none.
