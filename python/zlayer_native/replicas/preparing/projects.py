@@ -90,8 +90,14 @@ def _find_python(at: Installation, project: Path, ranges: Sequence[str] = ("*",)
     requests = [[] if one == "*" else [one] for one in ranges]
     # Without settings, uv heeds `requires-python` alone, and not `.python-version`.
     for arguments in (*requests, *[["--no-config"]] * (requests == [[]])):
+        # The shims of pyenv and its like follow the project's `.python-version` in its folder, and
+        # fail there if they lack that version. Outside it, they let uv go on with its search.
+        found = at.uv.attempt(*find, *arguments, variables=variables, workdir=project)
+        outside = (*find, f"--project={project}", *arguments)
         try:
-            found = at.uv.run(*find, *arguments, variables=variables, workdir=project, silent=True)
+            found = found or at.uv.run(
+                *outside, variables=variables, workdir=at.scratch, silent=True
+            )
         except Failure as failure:
             if "No interpreter found" not in str(failure):
                 raise

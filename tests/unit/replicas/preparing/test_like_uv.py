@@ -1,6 +1,8 @@
 """A project with `uv.lock` gets what `uv sync --locked --no-dev` installs."""
 
+import os
 import shutil
+import sys
 from pathlib import Path
 
 import pytest
@@ -110,7 +112,15 @@ def test_a_python_that_is_too_old_is_a_lack_of_the_node(worker):
     assert (cause, "needs Python >=3.99" in text) == ("unsupported", True), text
 
 
-def test_a_pinned_python_that_the_node_lacks_is_a_warning(worker):
+@pytest.mark.parametrize("has_shim", [False, True])
+def test_a_pinned_python_that_the_node_lacks_is_a_warning(worker, has_shim, tmp_path, monkeypatch):
+    if has_shim:  # As pyenv's.
+        (shim := tmp_path / "shims" / "python").parent.mkdir()
+        shim.write_text(
+            f'#!/bin/sh\ntest -e .python-version && exit 1\nexec {sys.executable} "$@"\n'
+        )
+        shim.chmod(0o755)
+        monkeypatch.setenv("PATH", f"{shim.parent}:{os.environ['PATH']}")
     worker.write({**project("aa"), ".python-version": "3.99\n"})
     lock(worker)
     [warning] = worker.prepare("pyproject.toml").warnings
