@@ -1,6 +1,7 @@
 //! A service with its versions, slots and replicas.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
@@ -42,7 +43,9 @@ pub struct ServiceRecord {
     /// Replicas that are wanted while it runs. A change is no new version.
     pub wanted: u32,
     /// Versions by number, oldest first.
-    pub versions: BTreeMap<u64, VersionRecord>,
+    ///
+    /// Behind a pointer: a map's smallest node has room for eleven values, and most jobs have one version.
+    pub versions: BTreeMap<u64, Arc<VersionRecord>>,
     /// The way to the newest version.
     pub rollout: Rollout,
     /// Slots that have replicas.

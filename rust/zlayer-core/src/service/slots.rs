@@ -170,6 +170,9 @@ impl ServiceRecord {
         if replicas.is_empty() {
             self.slots.remove(&slot);
         }
+        if self.slots.is_empty() {
+            self.slots.clear(); // Frees the map's last node: finished jobs are kept by the thousand.
+        }
         self.remember(slot, &replica);
         if let (Some(job), Some(lane)) = (&mut self.job, &replica.lane) {
             job.take_back(lane, fence);

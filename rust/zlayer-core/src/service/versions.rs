@@ -48,7 +48,7 @@ impl ServiceRecord {
             revision: 0,
             intent: Intent::Run,
             wanted: 0,
-            versions: BTreeMap::from([(1, version)]),
+            versions: BTreeMap::from([(1, version.into())]),
             rollout: Rollout::new(None, 1),
             slots: BTreeMap::new(),
             highest_fence: 0,
@@ -137,7 +137,7 @@ impl ServiceRecord {
 
     fn roll_out(&mut self, version: VersionRecord) -> u64 {
         let number = self.newest() + 1;
-        self.versions.insert(number, version);
+        self.versions.insert(number, version.into());
         self.rollout = Rollout::new(self.proven(), number);
         self.skip_rollout_of_job();
         self.forget_versions();

@@ -16,8 +16,8 @@ pub(crate) struct EncodedEntry(Arc<Content>);
 
 struct Content {
     bytes: Bytes,
-    /// The decoded entry, until it is applied.
-    entry: Mutex<Option<Entry>>,
+    /// The decoded entry, until it is applied. Boxed, since the log keeps this struct for long after that.
+    entry: Mutex<Option<Box<Entry>>>,
     /// Type of the command, and its feature level.
     level: (&'static str, FeatureLevel),
 }
@@ -25,8 +25,8 @@ struct Content {
 impl EncodedEntry {
     /// Encodes an entry.
     pub(crate) fn new(entry: Entry) -> Result<Self, CodecError> {
-        let bytes = codec::encode_entry(&entry)?.into();
-        Ok(Self::of(bytes, entry))
+        let bytes = Bytes::copy_from_slice(&codec::encode_entry(&entry)?); // Without spare capacity.
+        Ok(Self::of(bytes, Box::new(entry)))
     }
 
     /// Decodes the bytes of a log or a peer, so that an entry that this version can't read is refused before it counts.
@@ -35,7 +35,7 @@ impl EncodedEntry {
         Ok(Self::of(bytes, entry))
     }
 
-    fn of(bytes: Bytes, entry: Entry) -> Self {
+    fn of(bytes: Bytes, entry: Box<Entry>) -> Self {
         let level = (entry.command.type_name(), entry.command.min_level());
         Self(Arc::new(Content { bytes, entry: Mutex::new(Some(entry)), level }))
     }
@@ -53,13 +53,13 @@ impl EncodedEntry {
     /// Takes the entry out, to be applied.
     pub(crate) fn take(&self) -> Result<Entry, CodecError> {
         let read = self.0.entry.lock().unwrap_or_else(PoisonError::into_inner).take();
-        read.map_or_else(|| decode(&self.0.bytes), Ok)
+        read.map_or_else(|| decode(&self.0.bytes), Ok).map(|entry| *entry)
     }
 }
 
-fn decode(bytes: &[u8]) -> Result<Entry, CodecError> {
+fn decode(bytes: &[u8]) -> Result<Box<Entry>, CodecError> {
     match codec::decode_record(bytes)? {
-        codec::SingleVoterRecord::Entry(entry) => Ok(*entry),
+        codec::SingleVoterRecord::Entry(entry) => Ok(entry),
         codec::SingleVoterRecord::Elected { .. } => Err("the log record is not a command".into()),
     }
 }

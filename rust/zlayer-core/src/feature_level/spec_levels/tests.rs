@@ -137,7 +137,7 @@ fn commands_with(spec: &Spec) -> Vec<Command> {
     let version = |spec| VersionRecord::new(spec, UnixMs(1), "");
     let plain = || version(Spec::new(Run::Attached));
     let mut record = ServiceRecord::new(1, "web", 1, plain()).unwrap();
-    record.versions.extend([(2, version(spec.clone())), (3, plain())]);
+    record.versions.extend([(2, version(spec.clone()).into()), (3, plain().into())]);
     let adopt = |record, superseded| {
         let item = DesiredItem::Service { name: "web".into(), record };
         Command::Adopt {

@@ -62,7 +62,7 @@ pub(in crate::state) fn by_name(secrets: Vec<SecretRecord>) -> BTreeMap<String, 
 }
 
 fn target(service: &ServiceRecord) -> Option<&VersionRecord> {
-    service.versions.get(&service.rollout.target())
+    service.versions.get(&service.rollout.target()).map(Arc::as_ref)
 }
 
 impl State {
@@ -164,6 +164,7 @@ impl State {
             live.extend(service.rollout.from.filter(|_| service.rollout.phase != Phase::Done));
         }
         for (number, version) in &mut service.versions {
+            let version = Arc::make_mut(version);
             if !live.contains(number) {
                 released.extend(std::mem::take(&mut version.secrets).into_keys());
                 continue;
