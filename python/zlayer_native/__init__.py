@@ -6,403 +6,153 @@ grpc, nor pydantic, nor rich.
 PYTEST_DONT_REWRITE: otherwise pytest warns a program that imports this package and then calls it.
 """
 
-from __future__ import annotations
-
-import importlib
+from zlayer_native._lazy_exports import LazyExports
 
 # Not from `typing`, which takes longer to import than all the rest. Type checkers know the name.
 TYPE_CHECKING = False
 
+__version__: str
+
 if TYPE_CHECKING:
-    from zlayer_native import blocking
-    from zlayer_native._bridge.lease import (
-        AdaptiveTtlConfig,
-        ExpiredLease,
-        LeaseTable,
-    )
-    from zlayer_native._bridge.logs import enable_core_logging
-    from zlayer_native.cluster import (
-        KV,
-        Cluster,
-        ClusterAccess,
-        ClusterHealth,
-        ClusterJobs,
-        ClusterSecrets,
-        ClusterServices,
-        Endpoint,
-        EventsCompacted,
-        Finding,
-        JobChange,
-        JobRun,
-        JobSummary,
-        JobView,
-        KeyValue,
-        LeaderInfo,
-        Leadership,
-        Lock,
-        Node,
-        NodeChanged,
-        NodeEvent,
-        NodeJoined,
-        NodeLeft,
-        NodeRecovered,
-        NodeRemoved,
-        NodeSuspect,
-        NodeUnreachable,
-        OutputLine,
-        PlacementReason,
-        Replica,
-        Secret,
-        SecretChange,
-        ServiceChange,
-        ServiceState,
-        ServiceSummary,
-        ServiceVersion,
-        ServiceView,
-        TaskFailure,
-        ValueChange,
-        Verdict,
-    )
-    from zlayer_native.config import (
-        CaConfig,
-        ClusterMode,
-        Config,
-        DnsConfig,
-        HttpConfig,
-        LogConfig,
-        Raft,
-        RaftPeer,
-        ServicesConfig,
-        SingleNode,
-        Static,
-        StaticPeer,
-        WorkerLimits,
-        WorkerTier,
-        WorkerTierRole,
-        WorkerTierServer,
-        WorkerTierWorker,
-        load_config,
-    )
-    from zlayer_native.errors import (
-        ApiError,
-        ArtifactError,
-        BindingEnded,
-        Closed,
-        ConfigError,
-        CoreError,
-        CoreStopped,
-        DrainTimeout,
-        EnrollmentError,
-        FeatureLevelHeld,
-        FeatureLevelNotSpoken,
-        FeatureLevelTooLow,
-        FolderInUse,
-        ForkedProcess,
-        IdentityError,
-        IdentityInUse,
-        InvalidRequest,
-        JobFailed,
-        JobNotFound,
-        JobTimeout,
-        KeyInUse,
-        KeyUnknown,
-        LabelNotPermitted,
-        LeaseError,
-        LeaseTableFull,
-        LimitReached,
-        LoadError,
-        LockHeld,
-        LockLost,
-        LockTimeout,
-        MembershipChangeRefused,
-        NodeNotFound,
-        NoLeader,
-        NoQuorum,
-        NotAssigned,
-        NotGranted,
-        NotLeader,
-        NotSupported,
-        OutcomeUnknown,
-        Overloaded,
-        ProofRefused,
-        Refused,
-        RemovedFromCluster,
-        RevisionMismatch,
-        RolloutFailed,
-        RolloutTimeout,
-        SecretInUse,
-        SecretNotFound,
-        ServerIdTaken,
-        ServerNotFound,
-        ServerRemoved,
-        ServiceBusy,
-        ServiceNotFound,
-        StaleLease,
-        TokenExists,
-        TokenInvalid,
-        TokenNotFound,
-        TokenUsedUp,
-        Unreachable,
-        VersionNotFound,
-        WatchCompacted,
-        WorkerRemoved,
-        ZLayerError,
-    )
-    from zlayer_native.jobs.declaration import Job
-    from zlayer_native.jobs.reading import read_jobs
-    from zlayer_native.replicas.assignment import Assignment
-    from zlayer_native.services import Service, read_services
-    from zlayer_native.testing import (
-        ManualClock,
-    )
-    from zlayer_native.worker.client import Client
-    from zlayer_native.worker.state import WorkerState
-    from zlayer_native.worker.worker import Worker
+    from zlayer_native import blocking as blocking
+    from zlayer_native._bridge.lease import AdaptiveTtlConfig as AdaptiveTtlConfig
+    from zlayer_native._bridge.lease import ExpiredLease as ExpiredLease
+    from zlayer_native._bridge.lease import LeaseTable as LeaseTable
+    from zlayer_native._bridge.logs import enable_core_logging as enable_core_logging
+    from zlayer_native._bridge.version import VERSION as __version__  # noqa: F401, N811
+    from zlayer_native.cluster import KV as KV
+    from zlayer_native.cluster import Cluster as Cluster
+    from zlayer_native.cluster import ClusterAccess as ClusterAccess
+    from zlayer_native.cluster import ClusterHealth as ClusterHealth
+    from zlayer_native.cluster import ClusterJobs as ClusterJobs
+    from zlayer_native.cluster import ClusterSecrets as ClusterSecrets
+    from zlayer_native.cluster import ClusterServices as ClusterServices
+    from zlayer_native.cluster import Endpoint as Endpoint
+    from zlayer_native.cluster import EventsCompacted as EventsCompacted
+    from zlayer_native.cluster import Finding as Finding
+    from zlayer_native.cluster import JobChange as JobChange
+    from zlayer_native.cluster import JobRun as JobRun
+    from zlayer_native.cluster import JobSummary as JobSummary
+    from zlayer_native.cluster import JobView as JobView
+    from zlayer_native.cluster import KeyValue as KeyValue
+    from zlayer_native.cluster import LeaderInfo as LeaderInfo
+    from zlayer_native.cluster import Leadership as Leadership
+    from zlayer_native.cluster import Lock as Lock
+    from zlayer_native.cluster import Node as Node
+    from zlayer_native.cluster import NodeChanged as NodeChanged
+    from zlayer_native.cluster import NodeEvent as NodeEvent
+    from zlayer_native.cluster import NodeJoined as NodeJoined
+    from zlayer_native.cluster import NodeLeft as NodeLeft
+    from zlayer_native.cluster import NodeRecovered as NodeRecovered
+    from zlayer_native.cluster import NodeRemoved as NodeRemoved
+    from zlayer_native.cluster import NodeSuspect as NodeSuspect
+    from zlayer_native.cluster import NodeUnreachable as NodeUnreachable
+    from zlayer_native.cluster import OutputLine as OutputLine
+    from zlayer_native.cluster import PlacementReason as PlacementReason
+    from zlayer_native.cluster import Replica as Replica
+    from zlayer_native.cluster import Secret as Secret
+    from zlayer_native.cluster import SecretChange as SecretChange
+    from zlayer_native.cluster import ServiceChange as ServiceChange
+    from zlayer_native.cluster import ServiceState as ServiceState
+    from zlayer_native.cluster import ServiceSummary as ServiceSummary
+    from zlayer_native.cluster import ServiceVersion as ServiceVersion
+    from zlayer_native.cluster import ServiceView as ServiceView
+    from zlayer_native.cluster import TaskFailure as TaskFailure
+    from zlayer_native.cluster import ValueChange as ValueChange
+    from zlayer_native.cluster import Verdict as Verdict
+    from zlayer_native.cluster.compat import Entry as Entry
+    from zlayer_native.cluster.compat import EventsLost as EventsLost
+    from zlayer_native.cluster.compat import Term as Term
+    from zlayer_native.config import CaConfig as CaConfig
+    from zlayer_native.config import ClusterMode as ClusterMode
+    from zlayer_native.config import Config as Config
+    from zlayer_native.config import DnsConfig as DnsConfig
+    from zlayer_native.config import HttpConfig as HttpConfig
+    from zlayer_native.config import LogConfig as LogConfig
+    from zlayer_native.config import Raft as Raft
+    from zlayer_native.config import RaftPeer as RaftPeer
+    from zlayer_native.config import ServicesConfig as ServicesConfig
+    from zlayer_native.config import SingleNode as SingleNode
+    from zlayer_native.config import Static as Static
+    from zlayer_native.config import StaticPeer as StaticPeer
+    from zlayer_native.config import WorkerLimits as WorkerLimits
+    from zlayer_native.config import WorkerTier as WorkerTier
+    from zlayer_native.config import WorkerTierRole as WorkerTierRole
+    from zlayer_native.config import WorkerTierServer as WorkerTierServer
+    from zlayer_native.config import WorkerTierWorker as WorkerTierWorker
+    from zlayer_native.config import load_config as load_config
+    from zlayer_native.config.compat import ClusterConfig as ClusterConfig
+    from zlayer_native.errors import ApiError as ApiError
+    from zlayer_native.errors import ArtifactError as ArtifactError
+    from zlayer_native.errors import BindingEnded as BindingEnded
+    from zlayer_native.errors import Closed as Closed
+    from zlayer_native.errors import ConfigError as ConfigError
+    from zlayer_native.errors import CoreError as CoreError
+    from zlayer_native.errors import CoreStopped as CoreStopped
+    from zlayer_native.errors import DrainTimeout as DrainTimeout
+    from zlayer_native.errors import EnrollmentError as EnrollmentError
+    from zlayer_native.errors import FeatureLevelHeld as FeatureLevelHeld
+    from zlayer_native.errors import FeatureLevelNotSpoken as FeatureLevelNotSpoken
+    from zlayer_native.errors import FeatureLevelTooLow as FeatureLevelTooLow
+    from zlayer_native.errors import FolderInUse as FolderInUse
+    from zlayer_native.errors import ForkedProcess as ForkedProcess
+    from zlayer_native.errors import IdentityError as IdentityError
+    from zlayer_native.errors import IdentityInUse as IdentityInUse
+    from zlayer_native.errors import InvalidRequest as InvalidRequest
+    from zlayer_native.errors import JobFailed as JobFailed
+    from zlayer_native.errors import JobNotFound as JobNotFound
+    from zlayer_native.errors import JobTimeout as JobTimeout
+    from zlayer_native.errors import KeyInUse as KeyInUse
+    from zlayer_native.errors import KeyUnknown as KeyUnknown
+    from zlayer_native.errors import LabelNotPermitted as LabelNotPermitted
+    from zlayer_native.errors import LeaseError as LeaseError
+    from zlayer_native.errors import LeaseTableFull as LeaseTableFull
+    from zlayer_native.errors import LimitReached as LimitReached
+    from zlayer_native.errors import LoadError as LoadError
+    from zlayer_native.errors import LockHeld as LockHeld
+    from zlayer_native.errors import LockLost as LockLost
+    from zlayer_native.errors import LockTimeout as LockTimeout
+    from zlayer_native.errors import MembershipChangeRefused as MembershipChangeRefused
+    from zlayer_native.errors import NodeNotFound as NodeNotFound
+    from zlayer_native.errors import NoLeader as NoLeader
+    from zlayer_native.errors import NoQuorum as NoQuorum
+    from zlayer_native.errors import NotAssigned as NotAssigned
+    from zlayer_native.errors import NotGranted as NotGranted
+    from zlayer_native.errors import NotLeader as NotLeader
+    from zlayer_native.errors import NotSupported as NotSupported
+    from zlayer_native.errors import OutcomeUnknown as OutcomeUnknown
+    from zlayer_native.errors import Overloaded as Overloaded
+    from zlayer_native.errors import ProofRefused as ProofRefused
+    from zlayer_native.errors import Refused as Refused
+    from zlayer_native.errors import RemovedFromCluster as RemovedFromCluster
+    from zlayer_native.errors import RevisionMismatch as RevisionMismatch
+    from zlayer_native.errors import RolloutFailed as RolloutFailed
+    from zlayer_native.errors import RolloutTimeout as RolloutTimeout
+    from zlayer_native.errors import SecretInUse as SecretInUse
+    from zlayer_native.errors import SecretNotFound as SecretNotFound
+    from zlayer_native.errors import ServerIdTaken as ServerIdTaken
+    from zlayer_native.errors import ServerNotFound as ServerNotFound
+    from zlayer_native.errors import ServerRemoved as ServerRemoved
+    from zlayer_native.errors import ServiceBusy as ServiceBusy
+    from zlayer_native.errors import ServiceNotFound as ServiceNotFound
+    from zlayer_native.errors import StaleLease as StaleLease
+    from zlayer_native.errors import TokenExists as TokenExists
+    from zlayer_native.errors import TokenInvalid as TokenInvalid
+    from zlayer_native.errors import TokenNotFound as TokenNotFound
+    from zlayer_native.errors import TokenUsedUp as TokenUsedUp
+    from zlayer_native.errors import Unreachable as Unreachable
+    from zlayer_native.errors import VersionNotFound as VersionNotFound
+    from zlayer_native.errors import WatchCompacted as WatchCompacted
+    from zlayer_native.errors import WorkerRemoved as WorkerRemoved
+    from zlayer_native.errors import ZLayerError as ZLayerError
+    from zlayer_native.jobs.declaration import Job as Job
+    from zlayer_native.jobs.reading import read_jobs as read_jobs
+    from zlayer_native.replicas.assignment import Assignment as Assignment
+    from zlayer_native.services import Service as Service
+    from zlayer_native.services import read_services as read_services
+    from zlayer_native.testing import ManualClock as ManualClock
+    from zlayer_native.worker.client import Client as Client
+    from zlayer_native.worker.state import WorkerState as WorkerState
+    from zlayer_native.worker.worker import Worker as Worker
 
-    # See `compat`.
-    ClusterConfig = ClusterMode
-    Entry = KeyValue
-    EventsLost = EventsCompacted
-    Term = Leadership
-
-#: Public name, and the module that gives it. The errors are added below.
-_HOMES = {
-    "AdaptiveTtlConfig": "zlayer_native._bridge.lease",
-    "Assignment": "zlayer_native.replicas.assignment",
-    "CaConfig": "zlayer_native.config",
-    "Client": "zlayer_native.worker.client",
-    "Cluster": "zlayer_native.cluster",
-    "ClusterAccess": "zlayer_native.cluster",
-    "ClusterMode": "zlayer_native.config",
-    "ClusterHealth": "zlayer_native.cluster",
-    "Finding": "zlayer_native.cluster",
-    "Verdict": "zlayer_native.cluster",
-    "ClusterJobs": "zlayer_native.cluster",
-    "ClusterSecrets": "zlayer_native.cluster",
-    "ClusterServices": "zlayer_native.cluster",
-    "Config": "zlayer_native.config",
-    "Endpoint": "zlayer_native.cluster",
-    "EventsCompacted": "zlayer_native.cluster",
-    "ExpiredLease": "zlayer_native._bridge.lease",
-    "DnsConfig": "zlayer_native.config",
-    "HttpConfig": "zlayer_native.config",
-    "Job": "zlayer_native.jobs.declaration",
-    "JobChange": "zlayer_native.cluster",
-    "JobRun": "zlayer_native.cluster",
-    "JobSummary": "zlayer_native.cluster",
-    "JobView": "zlayer_native.cluster",
-    "TaskFailure": "zlayer_native.cluster",
-    "KV": "zlayer_native.cluster",
-    "KeyValue": "zlayer_native.cluster",
-    "LeaderInfo": "zlayer_native.cluster",
-    "Leadership": "zlayer_native.cluster",
-    "LeaseTable": "zlayer_native._bridge.lease",
-    "Lock": "zlayer_native.cluster",
-    "LogConfig": "zlayer_native.config",
-    "ManualClock": "zlayer_native.testing",
-    "Node": "zlayer_native.cluster",
-    "NodeChanged": "zlayer_native.cluster",
-    "NodeEvent": "zlayer_native.cluster",
-    "NodeJoined": "zlayer_native.cluster",
-    "NodeLeft": "zlayer_native.cluster",
-    "NodeRecovered": "zlayer_native.cluster",
-    "NodeRemoved": "zlayer_native.cluster",
-    "NodeSuspect": "zlayer_native.cluster",
-    "NodeUnreachable": "zlayer_native.cluster",
-    "OutputLine": "zlayer_native.cluster",
-    "PlacementReason": "zlayer_native.cluster",
-    "Raft": "zlayer_native.config",
-    "RaftPeer": "zlayer_native.config",
-    "Replica": "zlayer_native.cluster",
-    "Secret": "zlayer_native.cluster",
-    "SecretChange": "zlayer_native.cluster",
-    "Service": "zlayer_native.services",
-    "ServiceChange": "zlayer_native.cluster",
-    "ServiceState": "zlayer_native.cluster",
-    "ServiceSummary": "zlayer_native.cluster",
-    "ServiceVersion": "zlayer_native.cluster",
-    "ServiceView": "zlayer_native.cluster",
-    "ServicesConfig": "zlayer_native.config",
-    "SingleNode": "zlayer_native.config",
-    "Static": "zlayer_native.config",
-    "StaticPeer": "zlayer_native.config",
-    "ValueChange": "zlayer_native.cluster",
-    "Worker": "zlayer_native.worker.worker",
-    "WorkerLimits": "zlayer_native.config",
-    "WorkerState": "zlayer_native.worker.state",
-    "WorkerTier": "zlayer_native.config",
-    "WorkerTierRole": "zlayer_native.config",
-    "WorkerTierServer": "zlayer_native.config",
-    "WorkerTierWorker": "zlayer_native.config",
-    "enable_core_logging": "zlayer_native._bridge.logs",
-    "load_config": "zlayer_native.config",
-    "read_jobs": "zlayer_native.jobs.reading",
-    "read_services": "zlayer_native.services",
-}
-
-# The names of `compat` are among them, for `import *`.
-__all__ = [
-    "KV",
-    "AdaptiveTtlConfig",
-    "ApiError",
-    "ArtifactError",
-    "Assignment",
-    "BindingEnded",
-    "CaConfig",
-    "Client",
-    "Closed",
-    "Cluster",
-    "ClusterAccess",
-    "ClusterConfig",
-    "ClusterHealth",
-    "ClusterJobs",
-    "ClusterMode",
-    "ClusterSecrets",
-    "ClusterServices",
-    "Config",
-    "ConfigError",
-    "CoreError",
-    "CoreStopped",
-    "DnsConfig",
-    "DrainTimeout",
-    "Endpoint",
-    "EnrollmentError",
-    "Entry",
-    "EventsCompacted",
-    "EventsLost",
-    "ExpiredLease",
-    "FeatureLevelHeld",
-    "FeatureLevelNotSpoken",
-    "FeatureLevelTooLow",
-    "Finding",
-    "FolderInUse",
-    "ForkedProcess",
-    "HttpConfig",
-    "IdentityError",
-    "IdentityInUse",
-    "InvalidRequest",
-    "Job",
-    "JobChange",
-    "JobFailed",
-    "JobNotFound",
-    "JobRun",
-    "JobSummary",
-    "JobTimeout",
-    "JobView",
-    "KeyInUse",
-    "KeyUnknown",
-    "KeyValue",
-    "LabelNotPermitted",
-    "LeaderInfo",
-    "Leadership",
-    "LeaseError",
-    "LeaseTable",
-    "LeaseTableFull",
-    "LimitReached",
-    "LoadError",
-    "Lock",
-    "LockHeld",
-    "LockLost",
-    "LockTimeout",
-    "LogConfig",
-    "ManualClock",
-    "MembershipChangeRefused",
-    "NoLeader",
-    "NoQuorum",
-    "Node",
-    "NodeChanged",
-    "NodeEvent",
-    "NodeJoined",
-    "NodeLeft",
-    "NodeNotFound",
-    "NodeRecovered",
-    "NodeRemoved",
-    "NodeSuspect",
-    "NodeUnreachable",
-    "NotAssigned",
-    "NotGranted",
-    "NotLeader",
-    "NotSupported",
-    "OutcomeUnknown",
-    "OutputLine",
-    "Overloaded",
-    "PlacementReason",
-    "ProofRefused",
-    "Raft",
-    "RaftPeer",
-    "Refused",
-    "RemovedFromCluster",
-    "Replica",
-    "RevisionMismatch",
-    "RolloutFailed",
-    "RolloutTimeout",
-    "Secret",
-    "SecretChange",
-    "SecretInUse",
-    "SecretNotFound",
-    "ServerIdTaken",
-    "ServerNotFound",
-    "ServerRemoved",
-    "Service",
-    "ServiceBusy",
-    "ServiceChange",
-    "ServiceNotFound",
-    "ServiceState",
-    "ServiceSummary",
-    "ServiceVersion",
-    "ServiceView",
-    "ServicesConfig",
-    "SingleNode",
-    "StaleLease",
-    "Static",
-    "StaticPeer",
-    "TaskFailure",
-    "Term",
-    "TokenExists",
-    "TokenInvalid",
-    "TokenNotFound",
-    "TokenUsedUp",
-    "Unreachable",
-    "ValueChange",
-    "Verdict",
-    "VersionNotFound",
-    "WatchCompacted",
-    "Worker",
-    "WorkerLimits",
-    "WorkerRemoved",
-    "WorkerState",
-    "WorkerTier",
-    "WorkerTierRole",
-    "WorkerTierServer",
-    "WorkerTierWorker",
-    "ZLayerError",
-    "__version__",
-    "blocking",
-    "enable_core_logging",
-    "load_config",
-    "read_jobs",
-    "read_services",
-]
-
-_WITHOUT_HOME = {"ClusterConfig", "Entry", "EventsLost", "Term", "__version__", "blocking"}
-_HOMES |= dict.fromkeys({*__all__} - {*_HOMES} - _WITHOUT_HOME, "zlayer_native.errors")
-
-
-def __getattr__(name: str) -> object:
-    value: object
-    if name == "__version__":
-        value = importlib.import_module("zlayer_native._bridge.version").VERSION
-    elif name == "blocking":
-        value = importlib.import_module("zlayer_native.blocking")
-    elif name in _HOMES:
-        value = getattr(importlib.import_module(_HOMES[name]), name)
-    elif name in __all__:
-        value = __getattr__(importlib.import_module("zlayer_native.compat").RENAMED[name])
-    else:
-        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    globals()[name] = value
-    return value
-
-
-def __dir__() -> list[str]:
-    return sorted([*_HOMES, "__version__", "blocking"])
+_EXPORTS = LazyExports(globals())

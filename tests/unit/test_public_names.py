@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import ast
 import importlib
+import inspect
 import pkgutil
 import subprocess
 import sys
@@ -10,18 +12,29 @@ import sys
 import pytest
 
 import zlayer_native
-from zlayer_native import compat, errors
+from zlayer_native import errors
 
 HEAVY = ("grpc", "pydantic", "rich", "typer", "cryptography", "starlette", "uvicorn", "yaml")
 
 #: Packages whose code runs in the programs that embed the library.
 IN_PROGRAMS = ("blocking", "cluster", "worker")
 
+#: Names of earlier releases, and the current ones.
+RENAMED = {
+    "ClusterConfig": "ClusterMode",
+    "Entry": "KeyValue",
+    "EventsLost": "EventsCompacted",
+    "Term": "Leadership",
+}
+
 
 def test_every_public_name_is_there():
     for name in zlayer_native.__all__:
         assert getattr(zlayer_native, name) is not None, name
-    assert set(zlayer_native.__all__) == {*dir(zlayer_native), *compat.RENAMED}
+    assert set(zlayer_native.__all__) == {*dir(zlayer_native), *RENAMED}
+    for old, new in RENAMED.items():
+        assert getattr(zlayer_native, old) is getattr(zlayer_native, new)
+        assert old not in dir(zlayer_native)
 
 
 CONTRACT = (
@@ -67,12 +80,27 @@ def test_every_public_class_names_the_package():
     """Asked of the defining module, in a process that has not used the package's name for it."""
     code = (
         "import importlib, pickle, zlayer_native\n"
-        "for name, home in zlayer_native._HOMES.items():\n"
-        "    value = getattr(importlib.import_module(home), name)\n"
+        "for name, (home, original) in zlayer_native._EXPORTS.homes().items():\n"
+        "    value = getattr(importlib.import_module(home), original)\n"
         "    if isinstance(value, type):\n"
         "        assert value.__module__ == 'zlayer_native', (name, value.__module__)\n"
         "        assert pickle.loads(pickle.dumps(value)) is value, name\n"
     )
+    subprocess.run([sys.executable, "-c", code], check=True)
+
+
+@pytest.mark.parametrize("below", ["", ".blocking", ".cluster", ".config", ".services", ".worker"])
+def test_a_package_exports_what_type_checkers_see(below):
+    package = importlib.import_module(f"zlayer_native{below}")
+    (block,) = (one for one in ast.parse(inspect.getsource(package)).body if type(one) is ast.If)
+    seen = [alias.asname for line in block.body for alias in line.names]
+    assert sorted(seen) == package.__all__
+    for name in seen:
+        assert getattr(package, name) is not None, name
+
+
+def test_an_old_name_works_as_the_first_one_used():
+    code = "from zlayer_native import ClusterConfig; ClusterConfig.load(env={})"
     subprocess.run([sys.executable, "-c", code], check=True)
 
 

@@ -34,11 +34,12 @@ def page() -> str:
     """Return the page."""
     about = (inspect.getdoc(zlayer_native) or "").partition("\n\nPYTEST_DONT_REWRITE")[0]
     parts = [f"# Python API\n\n{docstring(about)}"]
-    names = [name for name in zlayer_native.__all__ if name in zlayer_native._HOMES]
+    homes = zlayer_native._EXPORTS.homes()
+    names = [name for name in dir(zlayer_native) if name not in ("__version__", "blocking")]
     for title, packages in _GROUPS.items():
         parts.append(f"## {title}\n\n")
         for name in names:
-            if zlayer_native._HOMES[name].split(".")[1] in packages:
+            if homes[name][0].split(".")[1] in packages:
                 parts += _of(name, getattr(zlayer_native, name))
     parts.append(f"## Without asyncio\n\n{docstring(inspect.getdoc(zlayer_native.blocking) or '')}")
     for name in dir(zlayer_native.blocking):

@@ -5,53 +5,19 @@ answers. A `with` block can't be cancelled from another thread, so check the loc
 leaving the block raises `LockLost` if the lock was lost.
 """
 
-import importlib
 from typing import TYPE_CHECKING
 
+from zlayer_native._lazy_exports import LazyExports
+
 if TYPE_CHECKING:
-    from zlayer_native.blocking.access import Client, ClusterAccess
-    from zlayer_native.blocking.cluster import Cluster
-    from zlayer_native.blocking.compat import Values
-    from zlayer_native.blocking.jobs import ClusterJobs
-    from zlayer_native.blocking.kv import KV
-    from zlayer_native.blocking.locks import Lock
-    from zlayer_native.blocking.secrets import ClusterSecrets
-    from zlayer_native.blocking.services import ClusterServices
+    from zlayer_native.blocking.access import Client as Client
+    from zlayer_native.blocking.access import ClusterAccess as ClusterAccess
+    from zlayer_native.blocking.cluster import Cluster as Cluster
+    from zlayer_native.blocking.compat import Values as Values
+    from zlayer_native.blocking.jobs import ClusterJobs as ClusterJobs
+    from zlayer_native.blocking.kv import KV as KV
+    from zlayer_native.blocking.locks import Lock as Lock
+    from zlayer_native.blocking.secrets import ClusterSecrets as ClusterSecrets
+    from zlayer_native.blocking.services import ClusterServices as ClusterServices
 
-# Those that have no home below are names of `compat`.
-__all__ = [
-    "KV",
-    "Client",
-    "Cluster",
-    "ClusterAccess",
-    "ClusterJobs",
-    "ClusterSecrets",
-    "ClusterServices",
-    "Lock",
-    "Values",
-]
-
-#: Module of each name, imported when the name is first used: a worker needs no `Cluster`.
-_HOMES = {
-    "Client": "access",
-    "ClusterAccess": "access",
-    "Cluster": "cluster",
-    "KV": "kv",
-    "Lock": "locks",
-    "ClusterJobs": "jobs",
-    "ClusterSecrets": "secrets",
-    "ClusterServices": "services",
-}
-
-
-def __getattr__(name: str) -> object:
-    if name not in __all__:
-        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    home = _HOMES.get(name, "compat")
-    value: object = getattr(importlib.import_module(f"{__name__}.{home}"), name)
-    globals()[name] = value
-    return value
-
-
-def __dir__() -> list[str]:
-    return sorted(_HOMES)
+LazyExports(globals())

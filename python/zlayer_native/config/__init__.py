@@ -7,128 +7,45 @@ once, and every problem is in one report. Public names load what they need when 
 used, because `labels` and `addresses` are also read by parts that need no pydantic.
 """
 
-from __future__ import annotations
-
-import importlib
 from typing import TYPE_CHECKING
 
+from zlayer_native._lazy_exports import LazyExports
+
 if TYPE_CHECKING:
-    from zlayer_native.config.advice import advise
-    from zlayer_native.config.ca import CaConfig
-    from zlayer_native.config.cluster_mode import ClusterMode
-    from zlayer_native.config.compat import (
-        ClusterConfig,
-        RaftConfig,
-        ServerPeer,
-        SingleNodeConfig,
-        StaticConfig,
-        WorkerTierConfig,
-        WorkerTierServerConfig,
-        WorkerTierWorkerConfig,
-    )
-    from zlayer_native.config.display.rendering import render
-    from zlayer_native.config.display.show import show_resolved
-    from zlayer_native.config.document import (
-        Config,
-        DnsConfig,
-        HttpConfig,
-        LogConfig,
-        ServicesConfig,
-    )
-    from zlayer_native.config.flags import Flag
-    from zlayer_native.config.load import Resolved, load_config, resolve
-    from zlayer_native.config.peers import RaftPeer, StaticPeer
-    from zlayer_native.config.raft import Raft
-    from zlayer_native.config.reporting.origins import Origin
-    from zlayer_native.config.reporting.problems import Advice
-    from zlayer_native.config.single_node import SingleNode
-    from zlayer_native.config.static import Static
-    from zlayer_native.config.worker_limits import WorkerLimits
-    from zlayer_native.config.worker_tier import (
-        WorkerTier,
-        WorkerTierRole,
-        WorkerTierServer,
-        WorkerTierWorker,
-    )
+    from zlayer_native.config.advice import advise as advise
+    from zlayer_native.config.ca import CaConfig as CaConfig
+    from zlayer_native.config.cluster_mode import ClusterMode as ClusterMode
+    from zlayer_native.config.compat import ClusterConfig as ClusterConfig
+    from zlayer_native.config.compat import RaftConfig as RaftConfig
+    from zlayer_native.config.compat import ServerPeer as ServerPeer
+    from zlayer_native.config.compat import SingleNodeConfig as SingleNodeConfig
+    from zlayer_native.config.compat import StaticConfig as StaticConfig
+    from zlayer_native.config.compat import WorkerTierConfig as WorkerTierConfig
+    from zlayer_native.config.compat import WorkerTierServerConfig as WorkerTierServerConfig
+    from zlayer_native.config.compat import WorkerTierWorkerConfig as WorkerTierWorkerConfig
+    from zlayer_native.config.display.rendering import render as render
+    from zlayer_native.config.display.show import show_resolved as show_resolved
+    from zlayer_native.config.document import Config as Config
+    from zlayer_native.config.document import DnsConfig as DnsConfig
+    from zlayer_native.config.document import HttpConfig as HttpConfig
+    from zlayer_native.config.document import LogConfig as LogConfig
+    from zlayer_native.config.document import ServicesConfig as ServicesConfig
+    from zlayer_native.config.flags import Flag as Flag
+    from zlayer_native.config.load import Resolved as Resolved
+    from zlayer_native.config.load import load_config as load_config
+    from zlayer_native.config.load import resolve as resolve
+    from zlayer_native.config.peers import RaftPeer as RaftPeer
+    from zlayer_native.config.peers import StaticPeer as StaticPeer
+    from zlayer_native.config.raft import Raft as Raft
+    from zlayer_native.config.reporting.origins import Origin as Origin
+    from zlayer_native.config.reporting.problems import Advice as Advice
+    from zlayer_native.config.single_node import SingleNode as SingleNode
+    from zlayer_native.config.static import Static as Static
+    from zlayer_native.config.worker_limits import WorkerLimits as WorkerLimits
+    from zlayer_native.config.worker_tier import WorkerTier as WorkerTier
+    from zlayer_native.config.worker_tier import WorkerTierRole as WorkerTierRole
+    from zlayer_native.config.worker_tier import WorkerTierServer as WorkerTierServer
+    from zlayer_native.config.worker_tier import WorkerTierWorker as WorkerTierWorker
 
-#: Public name, and the module of this package that defines it.
-_HOMES = {
-    "Advice": "reporting.problems",
-    "CaConfig": "ca",
-    "ClusterMode": "cluster_mode",
-    "Config": "document",
-    "Flag": "flags",
-    "DnsConfig": "document",
-    "HttpConfig": "document",
-    "LogConfig": "document",
-    "Origin": "reporting.origins",
-    "Raft": "raft",
-    "RaftPeer": "peers",
-    "Resolved": "load",
-    "ServicesConfig": "document",
-    "SingleNode": "single_node",
-    "Static": "static",
-    "StaticPeer": "peers",
-    "WorkerLimits": "worker_limits",
-    "WorkerTier": "worker_tier",
-    "WorkerTierRole": "worker_tier",
-    "WorkerTierServer": "worker_tier",
-    "WorkerTierWorker": "worker_tier",
-    "advise": "advice",
-    "load_config": "load",
-    "render": "display.rendering",
-    "resolve": "load",
-    "show_resolved": "display.show",
-}
-
-# Those that have no home above are names of `compat`.
-__all__ = [
-    "Advice",
-    "CaConfig",
-    "ClusterConfig",
-    "ClusterMode",
-    "Config",
-    "DnsConfig",
-    "Flag",
-    "HttpConfig",
-    "LogConfig",
-    "Origin",
-    "Raft",
-    "RaftConfig",
-    "RaftPeer",
-    "Resolved",
-    "ServerPeer",
-    "ServicesConfig",
-    "SingleNode",
-    "SingleNodeConfig",
-    "Static",
-    "StaticConfig",
-    "StaticPeer",
-    "WorkerLimits",
-    "WorkerTier",
-    "WorkerTierConfig",
-    "WorkerTierRole",
-    "WorkerTierServer",
-    "WorkerTierServerConfig",
-    "WorkerTierWorker",
-    "WorkerTierWorkerConfig",
-    "advise",
-    "load_config",
-    "render",
-    "resolve",
-    "show_resolved",
-]
-
-
-def __getattr__(name: str) -> object:
-    if name not in __all__:
-        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    home = _HOMES.get(name, "compat")
-    importlib.import_module(f"{__name__}.load")  # All modes and blocks are registered by then.
-    value: object = getattr(importlib.import_module(f"{__name__}.{home}"), name)
-    globals()[name] = value
-    return value
-
-
-def __dir__() -> list[str]:
-    return sorted(_HOMES)
+# All modes and blocks are registered once `load` is imported.
+LazyExports(globals(), first="zlayer_native.config.load")

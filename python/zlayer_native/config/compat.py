@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from zlayer_native.config import load as _modes  # noqa: F401 - completes the classes below.
 from zlayer_native.config.cluster_mode import ClusterMode
 from zlayer_native.config.peers import RaftPeer
 from zlayer_native.config.raft import Raft

@@ -3,44 +3,16 @@
 Public names load what they need when they are first used.
 """
 
-from __future__ import annotations
-
-import importlib
 from typing import TYPE_CHECKING
 
+from zlayer_native._lazy_exports import LazyExports
+
 if TYPE_CHECKING:
-    from zlayer_native.services.declaration import Service
-    from zlayer_native.services.reading import parse_service, read_services
-    from zlayer_native.services.spec import declaration_of, normalized, to_spec
+    from zlayer_native.services.declaration import Service as Service
+    from zlayer_native.services.reading import parse_service as parse_service
+    from zlayer_native.services.reading import read_services as read_services
+    from zlayer_native.services.spec import declaration_of as declaration_of
+    from zlayer_native.services.spec import normalized as normalized
+    from zlayer_native.services.spec import to_spec as to_spec
 
-#: Public name, and the module of this package that has it.
-_HOMES = {
-    "Service": "declaration",
-    "declaration_of": "spec",
-    "normalized": "spec",
-    "parse_service": "reading",
-    "read_services": "reading",
-    "to_spec": "spec",
-}
-
-__all__ = [
-    "Service",
-    "declaration_of",
-    "normalized",
-    "parse_service",
-    "read_services",
-    "to_spec",
-]
-
-
-def __getattr__(name: str) -> object:
-    home = _HOMES.get(name)
-    if home is None:
-        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    value: object = getattr(importlib.import_module(f"{__name__}.{home}"), name)
-    globals()[name] = value
-    return value
-
-
-def __dir__() -> list[str]:
-    return sorted(__all__)
+LazyExports(globals())

@@ -6,19 +6,14 @@
 Heartbeats are sent by the Rust session; grpc is never imported into the process of the worker.
 """
 
-from __future__ import annotations
-
-import importlib
 from typing import TYPE_CHECKING
 
+from zlayer_native._lazy_exports import LazyExports
+
 if TYPE_CHECKING:
-    from zlayer_native.worker.compat import NodeRemoved, Phase, Worker, WorkerState
+    from zlayer_native.worker.compat import NodeRemoved as NodeRemoved
+    from zlayer_native.worker.compat import Phase as Phase
+    from zlayer_native.worker.compat import Worker as Worker
+    from zlayer_native.worker.compat import WorkerState as WorkerState
 
-# Names of `compat`, which is loaded when one of them is first used.
-__all__ = ["NodeRemoved", "Phase", "Worker", "WorkerState"]
-
-
-def __getattr__(name: str) -> object:
-    if name not in __all__:
-        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    return getattr(importlib.import_module(f"{__name__}.compat"), name)
+LazyExports(globals())

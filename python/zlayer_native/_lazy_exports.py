@@ -1,0 +1,70 @@
+"""Names that a package exports, each imported when it is first used.
+
+A package lists each name once, as an import that type checkers and editors follow:
+
+    if TYPE_CHECKING:
+        from zlayer_native.cluster.lock import Lock as Lock
+
+    LazyExports(globals())
+
+The same imports are read from the package's compiled code, so no source file is needed.
+This module imports nothing but `sys`: `import zlayer_native` has to stay quick.
+"""
+
+import sys
+
+
+class LazyExports:
+    """Gives the calling package `__getattr__`, `__dir__` and `__all__` for the imports it skipped.
+
+    Names from a module `compat` are in `__all__`, but not in `dir`.
+
+    Args:
+        namespace: the package's `globals()`.
+        first: a module to import before any of the names.
+    """
+
+    def __init__(self, namespace: dict[str, object], *, first: str = "") -> None:
+        self._namespace, self._first = namespace, first
+        self._package = str(namespace["__name__"])
+        self._code = sys._getframe(1).f_code
+        self._own = set(namespace)
+        self._homes: dict[str, tuple[str, str]] = {}
+        namespace.update(__getattr__=self._get, __dir__=self._current)
+
+    def homes(self) -> dict[str, tuple[str, str]]:
+        """Return the module of each name, and what it is called there."""
+        if not self._homes:
+            import dis
+
+            homes, module, original = {}, "", ""
+            for step in dis.get_instructions(self._code):
+                if step.opname == "IMPORT_NAME":
+                    module = step.argval
+                elif step.opname == "STORE_NAME" and original and step.argval not in self._own:
+                    homes[step.argval] = module, original
+                original = step.argval if step.opname == "IMPORT_FROM" else ""
+            self._homes = homes
+        return self._homes
+
+    def _current(self) -> list[str]:
+        return [name for name, (home, _) in self.homes().items() if not home.endswith(".compat")]
+
+    def _get(self, name: str) -> object:
+        value: object
+        if name == "__all__":
+            value = sorted(self.homes())
+        # Python asks for each submodule before it imports it; `co_names` answers that at once.
+        elif name in self._code.co_names and name in self.homes():
+            from importlib import import_module
+
+            import_module(self._first or self._package)
+            home, original = self.homes()[name]
+            if home == self._package:
+                value = import_module(f"{home}.{original}")
+            else:
+                value = getattr(import_module(home), original)
+        else:
+            raise AttributeError(f"module {self._package!r} has no attribute {name!r}")
+        self._namespace[name] = value
+        return value
