@@ -14,9 +14,9 @@ from zlayer_native.process.addresses import Addresses
 WITHIN = 60
 #: Libraries that a server on loopback does without until somebody asks for them.
 UNUSED = {"grpc_reflection.v1alpha", "prometheus_client", "psutil", "uvicorn.main"}
-#: What only a deferred module, a search for pydantic's plugins, or a join would import.
+#: What only a deferred module or a join would import.
 UNUSED |= {"google.protobuf.text_format", "html.entities", "logging.handlers", "email.parser"}
-UNUSED |= {"importlib.metadata", "zlayer_native.enroll.client"}
+UNUSED |= {"zlayer_native.enroll.client"}
 
 
 def imported(log: Path) -> set[str]:

@@ -9,7 +9,6 @@ from typer.core import TyperCommand, TyperGroup
 
 from zlayer_native.cli.command_tree import KEEP_LINES, check_repeats, load, name_variables
 from zlayer_native.cli.verb_table import HELP_OPTIONS, PROGRAM, SUMMARY, VERBS, exit_codes
-from zlayer_native.process.lean_imports import skip_pydantic_plugins
 
 #: Set by completion scripts that ask for words instead of running a verb.
 COMPLETE_VARIABLE = "_ZLAYERD_COMPLETE"
@@ -56,7 +55,6 @@ def register_shells() -> None:
 
 def run_verb() -> Any:
     """Run the verb of `sys.argv`, or answer a shell that asks for words; return the exit code."""
-    skip_pydantic_plugins()
     if COMPLETE_VARIABLE in os.environ:
         register_shells()
     return command().main(prog_name=PROGRAM)

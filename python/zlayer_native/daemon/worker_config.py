@@ -22,7 +22,6 @@ from zlayer_native.errors import ConfigError, IdentityError, NotSupported, ZLaye
 from zlayer_native.machine.interpreter import find_interpreter
 from zlayer_native.process import collector
 from zlayer_native.process.child_process import as_child, die_with_parent
-from zlayer_native.process.lean_imports import skip_pydantic_plugins
 
 if TYPE_CHECKING:
     from argparse import Namespace
@@ -122,7 +121,6 @@ def main() -> NoReturn:
         options = parse_options(arguments)
         output.write(_PARSED)
         output.flush()
-        skip_pydantic_plugins()
         answer: WorkerConfig | Exception
         try:
             answer = _read(options, is_start=is_start == "1")

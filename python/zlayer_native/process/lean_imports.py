@@ -65,14 +65,3 @@ def defer_init(name: str, **homes: str) -> None:
     parent, _, child = name.rpartition(".")
     if parent:
         setattr(sys.modules[parent], child, module)
-
-
-def skip_pydantic_plugins() -> None:
-    """Keep pydantic from searching all installed packages for plugins; for our own programs only.
-
-    `PYDANTIC_DISABLE_PLUGINS` would not save the imports for that search, and children inherit it.
-    """
-    name = "pydantic.plugin._loader"
-    defer_init(name)
-    if name in sys.modules:
-        vars(sys.modules[name]).setdefault("get_plugins", tuple)

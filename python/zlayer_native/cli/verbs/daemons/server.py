@@ -139,7 +139,7 @@ def server(
         zlayerd server --data-dir /var/lib/zlayerd
         zlayerd server --join servers.token --server 10.0.0.1:3670 --raft 10.0.0.2:3671
     """
-    defer_init("uvicorn", Config="config")  # It imports a command line, with click.
+    defer_init("uvicorn", Config="config")  # It imports a command line, with click; 2 MB.
     for module in _RARELY_USED:
         defer_init(module)
 
