@@ -24,7 +24,7 @@ def advise(config: Config, origin_of: Callable[[Path], Origin] = lambda _: DEFAU
         config: a valid configuration.
         origin_of: returns the origin of a value, as `Resolved.origin_of`.
     """
-    found = _cluster(config.cluster)
+    found = [(("cluster", key), text) for key, text in _cluster(config.cluster)]
     return [Advice(dotted(path), text, origin_of(path)) for path, text in found]
 
 
@@ -67,7 +67,8 @@ def failover_limit(cluster: WorkerTier) -> tuple[int, int] | None:
     return longest * rate + 1, longest + 1 + grace
 
 
-def _cluster(cluster: ClusterMode) -> Iterator[tuple[Path, str]]:
+def _cluster(cluster: ClusterMode) -> Iterator[tuple[str, str]]:
+    """Yield each piece of advice after its key in the block."""
     if isinstance(cluster, Raft | WorkerTierServer):
         yield from _voters(len(cluster.peers))
     if isinstance(cluster, WorkerTierServer):
@@ -76,56 +77,56 @@ def _cluster(cluster: ClusterMode) -> Iterator[tuple[Path, str]]:
         yield from _probes(cluster)
 
 
-def _voters(count: int) -> Iterator[tuple[Path, str]]:
+def _voters(count: int) -> Iterator[tuple[str, str]]:
     if count > VOTERS_ADVISED_MAX:
         yield (
-            ("cluster", "peers"),
+            "peers",
             f"{count} voters make every write wait for {count // 2 + 1} disks, and no server can be"
             f" added to them: use at most {VOTERS_ADVISED_MAX}",
         )
     if count % 2 == 0:
         lost = count // 2 - 1
         yield (
-            ("cluster", "peers"),
+            "peers",
             f"{count} voters survive the loss of {lost}, as {count - 1} do: use an odd number",
         )
 
 
-def _leases(cluster: WorkerTierServer) -> Iterator[tuple[Path, str]]:
+def _leases(cluster: WorkerTierServer) -> Iterator[tuple[str, str]]:
     limit = failover_limit(cluster)
     if limit is not None:
         workers, held = limit
         count = "1 worker" if workers == 1 else f"{workers:,} workers"
         yield (
-            ("cluster", "failover_heartbeat_ttl"),
+            "failover_heartbeat_ttl",
             f"{cluster.failover_heartbeat_ttl} s is too short from {count} on: each may hold its "
             f"lease for {held} s (TTL and grace), and a new leader will wait that long instead",
         )
     if cluster.max_heartbeats_per_second == 0:
         silent = cluster.heartbeat_max_ttl + cluster.heartbeat_grace
         yield (
-            ("cluster", "max_heartbeats_per_second"),
+            "max_heartbeats_per_second",
             f"0 gives every worker the longest TTL: a silent one is noticed after {silent} s",
         )
     if cluster.heartbeat_grace <= _ACK_TIMEOUT_SECS:
         yield (
-            ("cluster", "heartbeat_grace"),
+            "heartbeat_grace",
             f"{cluster.heartbeat_grace} s: a beat whose ack is lost is repeated after"
             f" {_ACK_TIMEOUT_SECS} s, which is too late for its lease",
         )
 
 
-def _probes(cluster: Static) -> Iterator[tuple[Path, str]]:
+def _probes(cluster: Static) -> Iterator[tuple[str, str]]:
     count = len(cluster.peers)
     if count > 1 and count % 2 == 0 and cluster.quorum <= count // 2:
         yield (
-            ("cluster", "peers"),
+            "peers",
             f"{count} nodes can be partitioned into equal halves, each with a leader of its own: "
             "use an odd number, act_with: majority, or mode raft",
         )
     if cluster.failure_threshold < 2 * cluster.heartbeat_interval:
         yield (
-            ("cluster", "failure_threshold"),
+            "failure_threshold",
             f"{cluster.failure_threshold} s: one lost probe makes a healthy peer fail; use at least"
             f" {2 * cluster.heartbeat_interval} s",
         )

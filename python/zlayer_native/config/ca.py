@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from typing import Any, Self
+from typing import Self
 
-from pydantic import ModelWrapValidatorHandler, ValidationError, model_validator
+from pydantic import model_validator
 
 from zlayer_native.config.fields import CommandOrNull, FilePathOrNull
 from zlayer_native.config.model import Model
 from zlayer_native.config.reporting import registry
-from zlayer_native.config.reporting.field_errors import errors_of, field_error, field_errors
+from zlayer_native.config.reporting.field_errors import field_error, field_errors
 
 
 @registry.block("the block ca")
@@ -27,16 +27,11 @@ class CaConfig(Model):
     passphrase_file: FilePathOrNull = None
     passphrase_command: CommandOrNull = None
 
-    @model_validator(mode="wrap")
-    @classmethod
-    def _check_source(cls, value: Any, handler: ModelWrapValidatorHandler[Self]) -> Self:
-        try:
-            ca = handler(value)
-        except ValidationError as error:
-            raise field_errors(errors_of(error)) from None
-        if ca.passphrase_file is not None and ca.passphrase_command is not None:
+    @model_validator(mode="after")
+    def _check_source(self) -> Self:
+        if self.passphrase_file is not None and self.passphrase_command is not None:
             problem = field_error(
                 "there are two passphrases", "one of the two keys", sibling="passphrase_file"
             )
             raise field_errors([(("passphrase_command",), problem)])
-        return ca
+        return self

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import pathlib
-from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any, ClassVar, Protocol, Self, cast
+from collections.abc import Callable, Mapping
+from typing import TYPE_CHECKING, Any, ClassVar, Self, cast
 
 from pydantic import ModelWrapValidatorHandler, ValidationError, model_validator
 
@@ -15,19 +15,6 @@ from zlayer_native.config.reporting.error_messages import as_config_error
 
 if TYPE_CHECKING:
     from zlayer_native._bridge.lease import AdaptiveTtlConfig
-
-
-class Loader(Protocol):
-    """Read the `cluster` block of a document; see `ClusterMode.load`."""
-
-    def __call__(
-        self,
-        path: pathlib.Path | str | None,
-        *,
-        env: Mapping[str, str] | None,
-        flags: Mapping[str, Any] | None,
-    ) -> ClusterMode:
-        """Return the block."""
 
 
 @registry.union
@@ -41,8 +28,8 @@ class ClusterMode(Model):
     if TYPE_CHECKING:
         mode: str  # A field of each mode's class.
 
-    #: Set by the module `load`: a document is made of these classes, so they can't import it.
-    loader: ClassVar[Loader]
+    #: `load_config`, set by its module: a document is made of these classes, so they can't import it.
+    loader: ClassVar[Callable[..., Any]]
 
     @classmethod
     def load(
@@ -62,7 +49,7 @@ class ClusterMode(Model):
         Raises:
             ConfigError: the block is invalid; the message has a line for each problem.
         """
-        return ClusterMode.loader(path, env=env, flags=flags)
+        return cast("ClusterMode", ClusterMode.loader(path, env=env, flags=flags).cluster)
 
     @classmethod
     def parse(cls, data: Mapping[str, Any]) -> ClusterMode:

@@ -5,18 +5,17 @@ from __future__ import annotations
 import pathlib
 import re
 import socket
+from collections.abc import Iterator
 from typing import Annotated, Any, Literal, Self
 
 from pydantic import (
     Field,
     ModelWrapValidatorHandler,
     SerializeAsAny,
-    ValidationError,
     ValidationInfo,
     field_validator,
     model_validator,
 )
-from pydantic_core import PydanticCustomError
 
 from zlayer_native.config.artifacts import ArtifactsConfig
 from zlayer_native.config.ca import CaConfig
@@ -45,8 +44,7 @@ from zlayer_native.config.fields import (
 from zlayer_native.config.labels import is_name
 from zlayer_native.config.model import Model
 from zlayer_native.config.reporting import registry
-from zlayer_native.config.reporting.field_errors import errors_of, field_error, field_errors
-from zlayer_native.config.reporting.origins import Path
+from zlayer_native.config.reporting.field_errors import FieldError, field_error, validated
 from zlayer_native.config.reporting.problems import is_null
 from zlayer_native.config.single_node import SingleNode
 
@@ -108,28 +106,15 @@ class HttpConfig(Model):
     @model_validator(mode="wrap")
     @classmethod
     def _check_tls(cls, value: Any, handler: ModelWrapValidatorHandler[Self]) -> Self:
-        errors: list[tuple[Path, PydanticCustomError]] = []
-        http: Self | None = None
-        try:
-            http = handler(value)
-        except ValidationError as error:
-            errors = errors_of(error)
-        if isinstance(value, dict):
-            errors += _tls_errors(value)
-        if errors or http is None:
-            raise field_errors(errors)
-        return http
+        return validated(handler, value, _tls_errors(value) if isinstance(value, dict) else ())
 
 
-def _tls_errors(raw: dict[str, Any]) -> list[tuple[Path, PydanticCustomError]]:
-    """Return the contradictions between the keys, whether or not each is right itself."""
-    files = ("cert_file", "key_file")
-    absent = [key for key in files if is_null(raw.get(key))]
-    if len(absent) == 1:
-        given = files[1 - files.index(absent[0])]
-        problem = field_error(f"missing, and {given} is set", "both or neither", sibling=given)
-        return [((absent[0],), problem)]
-    return []
+def _tls_errors(raw: dict[str, Any]) -> Iterator[FieldError]:
+    """Yield the contradictions between the keys, whether or not each is right itself."""
+    for key, other in (("cert_file", "key_file"), ("key_file", "cert_file")):
+        if is_null(raw.get(key)) and not is_null(raw.get(other)):
+            problem = field_error(f"missing, and {other} is set", "both or neither", sibling=other)
+            yield (key,), problem
 
 
 @registry.block("the block log")

@@ -22,13 +22,8 @@ from collections.abc import Mapping
 
 from zlayer_native.config.keys import kinds
 from zlayer_native.config.reporting.origins import Layer, Origin
-from zlayer_native.config.reporting.problems import (
-    PROBLEMS_MAX,
-    ConfigProblem,
-    SyntaxProblem,
-    nearest,
-)
-from zlayer_native.config.texts import read_text
+from zlayer_native.config.reporting.problems import PROBLEMS_MAX, ConfigProblem, nearest
+from zlayer_native.config.texts import put_text
 
 PREFIX = "ZLAYER_"
 #: Variables with which the command line finds a server, and a daemon its guard; they are no keys of
@@ -88,14 +83,7 @@ def read_environment(env: Mapping[str, str]) -> tuple[Layer, list[ConfigProblem]
             hint = f", did you mean {PREFIX}{near}?" if near else ""
             problems.append(ConfigProblem((), f"unknown variable{hint}", _EXPECTED, origin=origin))
             continue
-        try:
-            value, found = read_text(env[name], path, origin)
-        except SyntaxProblem as problem:
-            told = ConfigProblem(path, problem.text, problem.expected, origin=origin, unread=True)
-            problems.append(told)
-            continue
-        problems += found
-        layer.put(path, value, origin)
+        problems += put_text(layer, path, env[name], origin)
     return layer, problems
 
 

@@ -6,8 +6,8 @@ import pathlib
 import re
 import shlex
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
-from typing import Annotated, Literal, NamedTuple, TypeVar
+from dataclasses import dataclass, replace
+from typing import Annotated, Literal, NamedTuple, cast
 
 from pydantic import BeforeValidator, PlainSerializer, PlainValidator
 from pydantic_core import PydanticCustomError
@@ -19,8 +19,6 @@ from zlayer_native.config.reporting.field_errors import field_error, field_error
 from zlayer_native.config.reporting.origins import Path, UntypedText
 from zlayer_native.config.reporting.problems import is_null, nearest, shown
 from zlayer_native.config.reporting.redaction import holds_secret, looks_secret
-
-T = TypeVar("T")
 
 #: Largest id of a server, and of a node of mode `static`: workers' ids begin above it. The core has
 #: the same limit.
@@ -69,17 +67,25 @@ def _integer(low: int, high: int) -> Callable[[object], int]:
     return parse
 
 
-def _duration(low: int, high: int = _DURATION_MAX) -> Callable[[object], int]:
+def whole(low: int, high: int) -> Takes:
+    """Return a validator of whole numbers in `low..=high`."""
+    return Takes(_integer(low, high), kind="integer", values=f"{low}..{high}")
+
+
+def duration(low: int, high: int = _DURATION_MAX) -> Takes:
+    """Return a validator of durations in `low..=high` seconds."""
+    expected = f"{low}..{high} seconds"
+
     def parse(value: object) -> int:
         try:
             seconds = durations.parse_duration(value)
         except ValueError as error:
             raise field_error(f"{error}: {shown(value)}", durations.EXPECTED) from None
         if not low <= seconds <= high:
-            raise field_error(f"{shown(value)} is out of range", f"{low}..{high} seconds")
+            raise field_error(f"{shown(value)} is out of range", expected)
         return seconds
 
-    return parse
+    return Takes(parse, kind="duration", values=expected)
 
 
 def _bytes(value: object) -> int:
@@ -107,7 +113,7 @@ def _name(value: object) -> str:
     return name
 
 
-def _address(parser: Callable[[str], str], expected: str) -> Callable[[object], str]:
+def _address(parser: Callable[[str], str], expected: str) -> Takes:
     def parse(value: object) -> str:
         text = _text(value, expected)
         try:
@@ -117,7 +123,7 @@ def _address(parser: Callable[[str], str], expected: str) -> Callable[[object], 
             said = "it" if "@" in text else shown(text)
             raise field_error(f"{said} is not an address: {error}", expected) from None
 
-    return parse
+    return Takes(parse, kind="address", values=expected)
 
 
 def _path(value: object) -> pathlib.Path:
@@ -151,8 +157,9 @@ def _command(value: object) -> str:
     return text
 
 
-def _or_null(parse: Callable[[object], T]) -> Callable[[object], T | None]:
-    return lambda value: None if is_null(value) else parse(value)
+def _or_null(takes: Takes) -> Takes:
+    parse = cast("Callable[[object], object]", takes.func)
+    return replace(takes, func=lambda value: None if is_null(value) else parse(value))
 
 
 def choice(*options: str) -> Takes:
@@ -266,23 +273,12 @@ def _act_with(value: object) -> int | str:
         raise field_error(f"got {shown(value)}", expected) from None
 
 
-def whole(low: int, high: int) -> Takes:
-    """Return a validator of whole numbers in `low..=high`."""
-    return Takes(_integer(low, high), kind="integer", values=f"{low}..{high}")
-
-
-def duration(low: int, high: int = _DURATION_MAX) -> Takes:
-    """Return a validator of durations in `low..=high` seconds."""
-    return Takes(_duration(low, high), kind="duration", values=f"{low}..{high} seconds")
-
-
-def _addresses(parser: Callable[[str], str], expected: str) -> Takes:
-    return Takes(_address(parser, expected), kind="address", values=expected)
-
-
-def _addresses_or_null(parser: Callable[[str], str], expected: str) -> Takes:
-    return Takes(_or_null(_address(parser, expected)), kind="address", values=expected)
-
+_NAME = Takes(_name, kind="name", values=labels.NAME_EXPECTED)
+_PATH = Takes(_path, kind="path")
+_COMMAND = Takes(_command, kind="text", values="a program and its arguments")
+_BIND = _address(addresses.parse_bind, addresses.EXPECTED_BIND)
+_DIAL = _address(addresses.parse_dial, addresses.EXPECTED_DIAL)
+_IP_BIND = _address(addresses.parse_ip_bind, addresses.EXPECTED_IP_BIND)
 
 ServerId = Annotated[int, whole(1, SERVER_ID_MAX)]
 ActWith = Annotated[
@@ -296,25 +292,17 @@ Seconds = Annotated[int, duration(1)]
 SecondsOrZero = Annotated[int, duration(0)]
 Switch = Annotated[bool, Takes(_switch, kind="switch", values="true, false")]
 PortsText = Annotated[str, Takes(_ports, kind="ports", values=_PORTS_EXPECTED)]
-Name = Annotated[str, Takes(_name, kind="name", values=labels.NAME_EXPECTED)]
-NameOrNull = Annotated[str | None, Takes(_or_null(_name), kind="name", values=labels.NAME_EXPECTED)]
-FilePath = Annotated[pathlib.Path, Takes(_path, kind="path")]
-FilePathOrNull = Annotated[pathlib.Path | None, Takes(_or_null(_path), kind="path")]
-CommandOrNull = Annotated[
-    str | None, Takes(_or_null(_command), kind="text", values="a program and its arguments")
-]
-BindAddress = Annotated[str, _addresses(addresses.parse_bind, addresses.EXPECTED_BIND)]
-BindAddressOrNull = Annotated[
-    str | None, _addresses_or_null(addresses.parse_bind, addresses.EXPECTED_BIND)
-]
-DialAddress = Annotated[str, _addresses(addresses.parse_dial, addresses.EXPECTED_DIAL)]
-DialAddressOrNull = Annotated[
-    str | None, _addresses_or_null(addresses.parse_dial, addresses.EXPECTED_DIAL)
-]
-IpOrNull = Annotated[str | None, _addresses_or_null(addresses.parse_ip, addresses.EXPECTED_IP)]
-IpBindOrNull = Annotated[
-    str | None, _addresses_or_null(addresses.parse_ip_bind, addresses.EXPECTED_IP_BIND)
-]
-ServerAddress = Annotated[str, _addresses(addresses.parse_server, addresses.EXPECTED_SERVER)]
-Host = Annotated[str, _addresses(addresses.parse_host, addresses.EXPECTED_HOST)]
+Name = Annotated[str, _NAME]
+NameOrNull = Annotated[str | None, _or_null(_NAME)]
+FilePath = Annotated[pathlib.Path, _PATH]
+FilePathOrNull = Annotated[pathlib.Path | None, _or_null(_PATH)]
+CommandOrNull = Annotated[str | None, _or_null(_COMMAND)]
+BindAddress = Annotated[str, _BIND]
+BindAddressOrNull = Annotated[str | None, _or_null(_BIND)]
+DialAddress = Annotated[str, _DIAL]
+DialAddressOrNull = Annotated[str | None, _or_null(_DIAL)]
+IpOrNull = Annotated[str | None, _or_null(_address(addresses.parse_ip, addresses.EXPECTED_IP))]
+IpBindOrNull = Annotated[str | None, _or_null(_IP_BIND)]
+ServerAddress = Annotated[str, _address(addresses.parse_server, addresses.EXPECTED_SERVER)]
+Host = Annotated[str, _address(addresses.parse_host, addresses.EXPECTED_HOST)]
 LabelMap = Annotated[Labels, PlainValidator(_labels), PlainSerializer(dict, return_type=dict)]

@@ -8,8 +8,8 @@ from dataclasses import dataclass
 from typing import Any, Literal
 
 from zlayer_native.config.reporting.origins import Layer, Origin, Path, UntypedText
-from zlayer_native.config.reporting.problems import ConfigProblem, SyntaxProblem
-from zlayer_native.config.texts import read_text
+from zlayer_native.config.reporting.problems import ConfigProblem
+from zlayer_native.config.texts import put_text
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,22 +39,13 @@ def dotted_layer(
             continue
         origin = Origin(kind, flag.name if kind == "flag" else "")
         path: Path = tuple(key.split("."))
-        one = Layer()
-        try:
-            value, found = _value(flag.value, path, origin)
-        except SyntaxProblem as problem:
-            told = ConfigProblem(path, problem.text, problem.expected, origin=origin, unread=True)
-            problems.append(told)
-            continue
-        problems += found
-        one.put(path, value, origin)
+        one, value = Layer(), _plain(flag.value)
+        if isinstance(value, UntypedText):
+            problems += put_text(one, path, value, origin)
+        else:
+            one.put(path, value, origin)
         layer = one.over(layer)
     return layer, problems
-
-
-def _value(given: Any, path: Path, origin: Origin) -> tuple[Any, list[ConfigProblem]]:
-    value = _plain(given)
-    return read_text(value, path, origin) if isinstance(value, UntypedText) else (value, [])
 
 
 def _plain(value: Any) -> Any:

@@ -20,15 +20,13 @@ Kind: TypeAlias = Literal["text", "list", "blocks", "map"]
 @functools.cache
 def kinds() -> dict[Path, Kind]:
     """Return every key that a text can set, and how the text is read. Blocks are set by key."""
-    return {
-        path: _kind(annotation) for path, annotation in _keys(Config, ()) if not _is(annotation)
-    }
+    return {path: _kind(type_) for path, type_ in _keys(Config, ()) if not registry.is_block(type_)}
 
 
 @functools.cache
 def blocks() -> dict[Path, type[BaseModel]]:
     """Return every block of keys that is no item of a list, outer ones first."""
-    return {path: annotation for path, annotation in _keys(Config, ()) if _is(annotation)}
+    return {path: type_ for path, type_ in _keys(Config, ()) if registry.is_block(type_)}
 
 
 def _keys(model: type[BaseModel], above: Path) -> Iterator[tuple[Path, typing.Any]]:
@@ -36,13 +34,8 @@ def _keys(model: type[BaseModel], above: Path) -> Iterator[tuple[Path, typing.An
         for key, field in cls.model_fields.items():
             path = (*above, key)
             yield path, field.annotation
-            if _is(field.annotation):
-                yield from _keys(typing.cast("type[BaseModel]", field.annotation), path)
-
-
-def _is(annotation: object) -> bool:
-    """Whether the annotation is that of a block."""
-    return isinstance(annotation, type) and issubclass(annotation, BaseModel)
+            if registry.is_block(field.annotation):
+                yield from _keys(field.annotation, path)
 
 
 def _kind(annotation: object) -> Kind:
@@ -50,4 +43,4 @@ def _kind(annotation: object) -> Kind:
         return "map"
     if typing.get_origin(annotation) is not tuple:
         return "text"
-    return "blocks" if _is(typing.get_args(annotation)[0]) else "list"
+    return "blocks" if registry.is_block(typing.get_args(annotation)[0]) else "list"

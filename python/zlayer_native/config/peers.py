@@ -7,15 +7,14 @@ from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
-from pydantic import ValidationError, ValidationInfo, ValidatorFunctionWrapHandler
-from pydantic_core import PydanticCustomError
+from pydantic import ValidationInfo, ValidatorFunctionWrapHandler, WrapValidator
 
 from zlayer_native.config.addresses import parse_dial
-from zlayer_native.config.fields import DialAddress, LabelMap, Name, ServerId
+from zlayer_native.config.fields import DialAddress, Items, LabelMap, Name, ServerId
 from zlayer_native.config.labels import Labels
 from zlayer_native.config.model import Model
-from zlayer_native.config.reporting.field_errors import errors_of, field_error, field_errors
-from zlayer_native.config.reporting.origins import Path, UntypedText
+from zlayer_native.config.reporting.field_errors import FieldError, field_error, validated
+from zlayer_native.config.reporting.origins import UntypedText
 from zlayer_native.config.reporting.problems import shown
 
 
@@ -49,46 +48,21 @@ class StaticPeer(Model):
     labels: LabelMap = Labels()
 
 
-def check_peers(
-    value: Any,
-    handler: ValidatorFunctionWrapHandler,
-    info: ValidationInfo,
-    *,
-    limits: tuple[int, int],
-) -> Any:
-    """Validate `peers` and check them against each other, also when one is wrong itself.
+def peer_checks(limits: Items) -> WrapValidator:
+    """Return the validator of `peers`: their number, each peer, and each against the others.
 
-    Args:
-        value: the value of `peers`.
-        handler: validates each peer.
-        info: holds `node_id`, if that is valid.
-        limits: the smallest and the largest number of peers.
-
-    Raises:
-        ValidationError: with an error for each problem.
+    The last check is made also when a peer is wrong itself.
     """
-    low, high = limits
-    if isinstance(value, list | tuple) and not low <= len(value) <= high:
-        raise field_error(f"got {len(value)} peers", f"{low}..{high}")
-    errors: list[tuple[Path, PydanticCustomError]] = []
-    peers: Any = None
-    try:
-        peers = handler(value)
-    except ValidationError as error:
-        errors = errors_of(error)
-    if isinstance(value, list | tuple):
-        raw = [_fields_of(peer) for peer in value]
-        errors += _duplicates(raw)
-        own = info.data.get("node_id")
-        ids = [peer["id"] for peer in raw if "id" in peer]
-        if ids and own is not None and own not in ids:
-            told = ", ".join(shown(each) for each in ids[:10])
-            errors.append(
-                ((), field_error(f"no peer has this node's id {own}", f"{own} among {told}"))
-            )
-    if errors:
-        raise field_errors(errors)
-    return peers
+
+    def check(value: Any, handler: ValidatorFunctionWrapHandler, info: ValidationInfo) -> Any:
+        if not isinstance(value, list | tuple):
+            return handler(value)
+        if not limits.low <= len(value) <= limits.high:
+            raise field_error(f"got {len(value)} peers", f"{limits.low}..{limits.high}")
+        peers = [_fields_of(peer) for peer in value]
+        return validated(handler, value, _contradictions(peers, info.data.get("node_id")))
+
+    return WrapValidator(check)
 
 
 def _fields_of(peer: object) -> dict[str, int | str]:
@@ -108,9 +82,8 @@ def _fields_of(peer: object) -> dict[str, int | str]:
     return fields
 
 
-def _duplicates(
-    peers: Sequence[dict[str, int | str]],
-) -> Iterator[tuple[Path, PydanticCustomError]]:
+def _contradictions(peers: Sequence[dict[str, int | str]], own: int | None) -> Iterator[FieldError]:
+    """Yield what is wrong between the peers; `own` is this node's id, if that is valid."""
     for key in ("id", "raft_addr", "api_addr"):
         seen: Counter[int | str] = Counter()
         for index, peer in enumerate(peers):
@@ -118,13 +91,13 @@ def _duplicates(
                 continue
             seen[peer[key]] += 1
             if seen[peer[key]] == 2:
-                yield (
-                    (index, key),
-                    field_error(f"two peers have the {key} {shown(peer[key])}", "one each"),
-                )
+                told = f"two peers have the {key} {shown(peer[key])}"
+                yield (index, key), field_error(told, "one each")
     for index, peer in enumerate(peers):
         if "raft_addr" in peer and peer["raft_addr"] == peer.get("api_addr"):
-            yield (
-                (index, "api_addr"),
-                field_error("the same address as raft_addr", "a port for each"),
-            )
+            told = "the same address as raft_addr"
+            yield (index, "api_addr"), field_error(told, "a port for each")
+    ids = [peer["id"] for peer in peers if "id" in peer]
+    if ids and own is not None and own not in ids:
+        told = ", ".join(shown(each) for each in ids[:10])
+        yield (), field_error(f"no peer has this node's id {own}", f"{own} among {told}")

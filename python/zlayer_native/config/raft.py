@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Any, Literal
-
-from pydantic import ValidationInfo, ValidatorFunctionWrapHandler, field_validator
+from typing import Annotated, Literal
 
 from zlayer_native.config.cluster_mode import ClusterMode
 from zlayer_native.config.fields import BindAddressOrNull, Items, ServerId
-from zlayer_native.config.peers import RaftPeer, check_peers
+from zlayer_native.config.peers import RaftPeer, peer_checks
 from zlayer_native.config.reporting import registry
 
 #: Most voters that are advised: every write waits for a majority of their disks. The core adds no
@@ -31,12 +29,5 @@ class Raft(ClusterMode):
 
     mode: Literal["raft"] = "raft"
     node_id: ServerId
-    peers: Annotated[tuple[RaftPeer, ...], _VOTERS]
+    peers: Annotated[tuple[RaftPeer, ...], _VOTERS, peer_checks(_VOTERS)]
     raft_bind: BindAddressOrNull = None
-
-    @field_validator("peers", mode="wrap")
-    @classmethod
-    def _check_peers(
-        cls, value: Any, handler: ValidatorFunctionWrapHandler, info: ValidationInfo
-    ) -> Any:
-        return check_peers(value, handler, info, limits=_VOTERS)

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Any, Literal
+from typing import Annotated, Literal
 
-from pydantic import ValidationInfo, ValidatorFunctionWrapHandler, field_validator
+from pydantic import ValidationInfo, field_validator
 
 from zlayer_native.config.cluster_mode import ClusterMode
 from zlayer_native.config.fields import SERVER_ID_MAX, ActWith, Items, Seconds, ServerId
-from zlayer_native.config.peers import StaticPeer, check_peers
+from zlayer_native.config.peers import StaticPeer, peer_checks
 from zlayer_native.config.reporting import registry
 from zlayer_native.config.reporting.field_errors import field_error
 
@@ -31,17 +31,10 @@ class Static(ClusterMode):
 
     mode: Literal["static"] = "static"
     node_id: ServerId
-    peers: Annotated[tuple[StaticPeer, ...], _NODES]
+    peers: Annotated[tuple[StaticPeer, ...], _NODES, peer_checks(_NODES)]
     heartbeat_interval: Seconds = 5
     failure_threshold: Seconds = 15
     act_with: ActWith = 1
-
-    @field_validator("peers", mode="wrap")
-    @classmethod
-    def _check_peers(
-        cls, value: Any, handler: ValidatorFunctionWrapHandler, info: ValidationInfo
-    ) -> Any:
-        return check_peers(value, handler, info, limits=_NODES)
 
     @field_validator("act_with")
     @classmethod

@@ -13,16 +13,21 @@ from __future__ import annotations
 from zlayer_native.config.keys import kinds
 from zlayer_native.config.readers.builder import SOURCE_BYTES_MAX, Builder
 from zlayer_native.config.readers.json_source import read_json
-from zlayer_native.config.reporting.origins import Origin, Path, UntypedText
+from zlayer_native.config.reporting.origins import Layer, Origin, Path, UntypedText
 from zlayer_native.config.reporting.problems import ConfigProblem, SyntaxProblem
 
 
-def read_text(text: str, path: Path, origin: Origin) -> tuple[object, list[ConfigProblem]]:
-    """Read the text of the value at this path; return plain data, and the problems in it.
+def put_text(layer: Layer, path: Path, text: str, origin: Origin) -> list[ConfigProblem]:
+    """Put the value that a text stands for at `path`, if it can be read; return its problems."""
+    try:
+        value, problems = _read(text, path, origin)
+    except SyntaxProblem as problem:
+        return [ConfigProblem(path, problem.text, problem.expected, origin=origin, unread=True)]
+    layer.put(path, value, origin)
+    return problems
 
-    Raises:
-        SyntaxProblem: the text can't be read.
-    """
+
+def _read(text: str, path: Path, origin: Origin) -> tuple[object, list[ConfigProblem]]:
     if len(text) > SOURCE_BYTES_MAX:
         raise SyntaxProblem("too long", expected=f"at most {SOURCE_BYTES_MAX} bytes")
     kind = kinds().get(path, "text")

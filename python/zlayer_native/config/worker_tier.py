@@ -32,7 +32,7 @@ from zlayer_native.config.fields import (
     duration,
 )
 from zlayer_native.config.labels import Labels
-from zlayer_native.config.peers import RaftPeer, check_peers
+from zlayer_native.config.peers import RaftPeer, peer_checks
 from zlayer_native.config.reporting import registry
 from zlayer_native.config.reporting.error_messages import as_config_error
 from zlayer_native.config.reporting.field_errors import field_error, field_errors
@@ -158,7 +158,7 @@ class WorkerTierServer(WorkerTier):
 
     role: Literal[WorkerTierRole.SERVER] = WorkerTierRole.SERVER
     node_id: ServerId
-    peers: Annotated[tuple[RaftPeer, ...], _SERVERS]
+    peers: Annotated[tuple[RaftPeer, ...], _SERVERS, peer_checks(_SERVERS)]
     raft_bind: BindAddressOrNull = None
     worker_grpc_addr: BindAddress = "0.0.0.0:3670"
     worker_advertise: DialAddressOrNull = None
@@ -175,12 +175,9 @@ class WorkerTierServer(WorkerTier):
         token_file: ClassVar[pathlib.Path | None] = None
         identity_dir: ClassVar[pathlib.Path | None] = None
 
-    @field_validator("peers", mode="wrap")
+    @field_validator("peers")
     @classmethod
-    def _check_peers(
-        cls, value: Any, handler: ValidatorFunctionWrapHandler, info: ValidationInfo
-    ) -> Any:
-        peers = check_peers(value, handler, info, limits=_SERVERS)
+    def _check_count(cls, peers: tuple[RaftPeer, ...]) -> tuple[RaftPeer, ...]:
         if 1 < len(peers) < _SERVERS_MIN:
             raise field_error(
                 f"{len(peers)} servers can't tolerate the loss of one",

@@ -20,9 +20,7 @@ def to_data(value: object) -> Data:
         return {str(key): to_data(item) for key, item in value.items()}
     if isinstance(value, tuple):
         return [to_data(item) for item in value]
-    if isinstance(value, pathlib.Path):
-        return str(value)
-    if isinstance(value, str):
+    if isinstance(value, pathlib.Path | str):
         return str(value)  # Also of an enumeration, whose class a reader need not know.
     if value is None or isinstance(value, int):
         return value

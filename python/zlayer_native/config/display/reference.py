@@ -69,16 +69,14 @@ def _keys(model: type[BaseModel], above: str, mode: tuple[str, ...] = ()) -> Ite
     texts = attributes(model)
     for name, field in model.model_fields.items():
         dotted = f"{above}{name}"
-        block = _block(field.annotation)
-        if block is not None and registry.is_union(block):
+        if registry.is_union(field.annotation):
             for (title, role), cls in registry.modes().items():
                 yield from _keys(cls, f"{dotted}.", (f"{title}/{role}" if role else title,))
-        elif block is not None:
-            yield from _keys(block, f"{dotted}.", mode)
+        elif registry.is_block(field.annotation):
+            yield from _keys(field.annotation, f"{dotted}.", mode)
         else:
             yield _key(dotted, field, mode, texts.get(name, ""))
-            item = _item(field.annotation)
-            if isinstance(item, type) and issubclass(item, BaseModel):
+            if registry.is_block(item := _item(field.annotation)):
                 yield from _keys(item, f"{dotted}[].", mode)
 
 
@@ -116,11 +114,6 @@ def _default(field: FieldInfo) -> Data:
     if field.default_factory is not None and isinstance(field.json_schema_extra, dict):
         return str(field.json_schema_extra["default"])
     return None if field.is_required() else to_data(field.default)
-
-
-def _block(annotation: object) -> type[BaseModel] | None:
-    is_block = isinstance(annotation, type) and issubclass(annotation, BaseModel)
-    return typing.cast("type[BaseModel]", annotation) if is_block else None
 
 
 def _item(annotation: object) -> object:

@@ -11,7 +11,6 @@ from zlayer_native.config.display.plain import Data, to_data
 from zlayer_native.config.document import Config
 from zlayer_native.config.reporting.origins import Path
 
-Format: TypeAlias = Literal["yaml", "toml", "json"]
 #: The comment behind a value, given its path; "" for none.
 Comment: TypeAlias = Callable[[Path], str]
 
@@ -63,14 +62,10 @@ def _yaml_block(data: Data, path: Path, comment: Comment) -> Iterator[str]:
 
 
 def _yaml_scalar(value: Data) -> str:
-    if value is None:
-        return "null"
-    if isinstance(value, str):
-        plain = _YAML_PLAIN.fullmatch(value) and value.lower() not in _YAML_WORDS
-        return value if plain else _quoted(value)
-    return (
-        json.dumps(value) if isinstance(value, int) else "{}" if isinstance(value, dict) else "[]"
-    )
+    if not isinstance(value, str):
+        return json.dumps(value)  # A map or a list is empty here.
+    plain = _YAML_PLAIN.fullmatch(value) and value.lower() not in _YAML_WORDS
+    return value if plain else _quoted(value)
 
 
 def toml_text(data: Data, comment: Comment = lambda _: "") -> str:
@@ -117,9 +112,7 @@ def _toml_key(key: str) -> str:
 
 
 def _toml_scalar(value: Data) -> str:
-    if isinstance(value, str):
-        return _quoted(value)
-    return "{}" if isinstance(value, dict) else json.dumps(value)
+    return _quoted(value) if isinstance(value, str) else json.dumps(value)
 
 
 def _quoted(text: str) -> str:

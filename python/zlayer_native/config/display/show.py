@@ -31,10 +31,9 @@ def show_resolved(
         origins: False leaves the origins out of a table.
     """
     data = to_data(resolved.config)
-    if format == "yaml":
-        return yaml_text(data, lambda path: f"  # {resolved.origin_of(path)}")
-    if format == "toml":
-        return toml_text(data, lambda path: f"  # {resolved.origin_of(path)}")
+    if format in ("yaml", "toml"):
+        text = yaml_text if format == "yaml" else toml_text
+        return text(data, lambda path: f"  # {resolved.origin_of(path)}")
     rows = [(path, value, str(resolved.origin_of(path))) for path, value in leaves(data)]
     if format == "json":
         told = {dotted(path): {"value": value, "origin": origin} for path, value, origin in rows}

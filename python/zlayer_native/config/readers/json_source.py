@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Callable
 from json import JSONDecodeError
 from json import decoder as _json
 from typing import Any
@@ -51,9 +52,9 @@ class _Reader:
         # As deep as the builder lets it go.
         first = self._next()
         if first == "{":
-            self._block()
+            self._container({}, "}", self._member)
         elif first == "[":
-            self._list()
+            self._container([], "]", self._value)
         elif first == '"':
             line = self._here()
             self._builder.scalar(self._string(), line)
@@ -63,34 +64,26 @@ class _Reader:
             written = "" if value is None else self._text[start : self._at]
             self._builder.scalar(value, self._here(), written=written)
 
-    def _block(self) -> None:
-        self._builder.open({}, self._here())
+    def _container(self, empty: Any, end: str, read_item: Callable[[], None]) -> None:
+        self._builder.open(empty, self._here())
         self._at += 1
-        if self._next() == "}":
+        if self._next() == end:
             self._at += 1
-            return self._builder.close()
-        while True:
-            if self._next() != '"':
-                raise self._wrong(self._said(), "a key in double quotes")
-            line = self._here()
-            self._builder.key(self._string(), line)
-            if self._next() != ":":
-                raise self._wrong(self._said(), "a colon after the key")
-            self._at += 1
-            self._value()
-            if self._ends("}"):
-                return self._builder.close()
+        else:
+            read_item()
+            while not self._ends(end):
+                read_item()
+        self._builder.close()
 
-    def _list(self) -> None:
-        self._builder.open([], self._here())
+    def _member(self) -> None:
+        if self._next() != '"':
+            raise self._wrong(self._said(), "a key in double quotes")
+        line = self._here()
+        self._builder.key(self._string(), line)
+        if self._next() != ":":
+            raise self._wrong(self._said(), "a colon after the key")
         self._at += 1
-        if self._next() == "]":
-            self._at += 1
-            return self._builder.close()
-        while True:
-            self._value()
-            if self._ends("]"):
-                return self._builder.close()
+        self._value()
 
     def _ends(self, end: str) -> bool:
         character = self._next()

@@ -184,9 +184,12 @@ class _Scan:
         if depth > DEPTH_MAX:
             raise SyntaxProblem(f"nested deeper than {DEPTH_MAX}", line=self.line)
         if self._is("["):
-            self._list(path, depth)
+            for index, _ in enumerate(self._items_until("]")):
+                self.lines[(*path, index)] = self.line
+                self._value((*path, index), depth + 1)
         elif self._is("{"):
-            self._table(path, depth)
+            for _ in self._items_until("}"):
+                self._assignment(path, depth)
         else:
             self._scalar(path)
 
@@ -195,27 +198,14 @@ class _Scan:
         if self._values > VALUES_MAX:
             raise SyntaxProblem(f"more than {VALUES_MAX} values", line=self.line)
 
-    def _list(self, path: Path, depth: int) -> None:
-        self._next()
-        index = 0
-        while True:
-            self._skip_newlines()
-            if self._is("]"):
-                return self._next()
-            self.lines[(*path, index)] = self.line
-            self._value((*path, index), depth + 1)
-            index += 1
-            self._skip_newlines()
-            if self._is(","):
-                self._next()
-
-    def _table(self, path: Path, depth: int) -> None:
+    def _items_until(self, end: str) -> Iterator[None]:
+        """Stop at each item of a list or an inline table; the caller reads it."""
         self._next()
         while True:
             self._skip_newlines()
-            if self._is("}"):
+            if self._is(end):
                 return self._next()
-            self._assignment(path, depth)
+            yield
             self._skip_newlines()
             if self._is(","):
                 self._next()

@@ -7,10 +7,11 @@ from collections.abc import Mapping
 from typing import Any
 
 from pydantic import BaseModel, ValidationError
+from pydantic_core import ErrorDetails
 
 from zlayer_native.config.reporting import registry
 from zlayer_native.config.reporting.field_errors import ERROR_TYPE
-from zlayer_native.config.reporting.origins import Layer, Path, look_up
+from zlayer_native.config.reporting.origins import Layer, look_up
 from zlayer_native.config.reporting.problems import (
     PROBLEMS_MAX,
     ConfigProblem,
@@ -52,29 +53,15 @@ def problems_of(
     details = error.errors(include_url=False, include_input=False)
     # Sorted before they are explained: a hostile file has thousands, and a near miss costs time.
     details.sort(key=lambda detail: place_of(ConfigProblem(detail["loc"], ""), layer).sort_key())
-    return [
-        _problem(detail["loc"], detail["type"], detail["msg"], detail.get("ctx", {}), root, data)
-        for detail in details[: PROBLEMS_MAX + 1]
-    ]
+    return [_problem(detail, root, data) for detail in details[: PROBLEMS_MAX + 1]]
 
 
-def _problem(
-    path: Path,
-    kind: str,
-    message: str,
-    context: Mapping[str, Any],
-    root: type[BaseModel],
-    data: Mapping[str, Any],
-) -> ConfigProblem:
-    if kind == ERROR_TYPE:
-        sibling = context["sibling"]
-        return ConfigProblem(
-            path,
-            context["problem"],
-            context["expected"],
-            sibling=(*path[:-1], sibling) if sibling else None,
-        )
-    kind, message = context.get("native", kind), context.get("message", message)
+def _problem(detail: ErrorDetails, root: type[BaseModel], data: Mapping[str, Any]) -> ConfigProblem:
+    path, context = detail["loc"], detail.get("ctx", {})
+    if detail["type"] == ERROR_TYPE:
+        sibling = (*path[:-1], context["sibling"]) if context["sibling"] else None
+        return ConfigProblem(path, context["problem"], context["expected"], sibling=sibling)
+    kind, message = context.get("native", detail["type"]), context.get("message", detail["msg"])
     block = registry.model_at(root, path[:-1], data) if path else None
     if kind == "extra_forbidden" and block is not None:
         known = tuple(block.model_fields)

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable, Iterator
+from typing import Final, TypeAlias, TypeVar
 
 from pydantic import ValidationError
 from pydantic_core import InitErrorDetails, PydanticCustomError
@@ -12,6 +13,11 @@ from zlayer_native.config.reporting.problems import PROBLEMS_MAX
 
 #: The type of errors that carry `problem`, `expected` and perhaps `sibling` in their context.
 ERROR_TYPE = "zlayer"
+_MESSAGE: Final = "{problem} (expected {expected})"
+
+#: An error, and its path below the field that is validated.
+FieldError: TypeAlias = tuple[Path, PydanticCustomError]
+_Value = TypeVar("_Value")
 
 
 def field_error(problem: str, expected: str, *, sibling: str = "") -> PydanticCustomError:
@@ -23,26 +29,40 @@ def field_error(problem: str, expected: str, *, sibling: str = "") -> PydanticCu
         sibling: the other key of a contradiction, in the same block.
     """
     context = {"problem": problem, "expected": expected, "sibling": sibling}
-    return PydanticCustomError(ERROR_TYPE, "{problem} (expected {expected})", context)
+    return PydanticCustomError(ERROR_TYPE, _MESSAGE, context)
 
 
-def field_errors(errors: Iterable[tuple[Path, PydanticCustomError]]) -> ValidationError:
+def field_errors(errors: Iterable[FieldError]) -> ValidationError:
     """Build the error that a validator raises for several problems below its field."""
     details = [InitErrorDetails(type=error, loc=path, input=None) for path, error in errors]
     return ValidationError.from_exception_data("config", details)
 
 
-def errors_of(error: ValidationError) -> list[tuple[Path, PydanticCustomError]]:
-    """Return the errors inside, in the form that `field_errors` takes, so that others can be added.
+def validated(
+    handler: Callable[[object], _Value], value: object, more: Iterable[FieldError]
+) -> _Value:
+    """Validate a value in a wrapping validator, and report `more` together with its own errors.
+
+    Raises:
+        ValidationError: there is an error of either kind.
+    """
+    try:
+        result = handler(value)
+    except ValidationError as error:
+        raise field_errors([*_errors_of(error), *more]) from None
+    if errors := list(more):
+        raise field_errors(errors)
+    return result
+
+
+def _errors_of(error: ValidationError) -> Iterator[FieldError]:
+    """Yield the errors inside, in the form that `field_errors` takes.
 
     At most one more than a report shows: a hostile list may hold tens of thousands.
     """
-    found: list[tuple[Path, PydanticCustomError]] = []
     for detail in error.errors(include_url=False, include_input=False)[: PROBLEMS_MAX + 1]:
         context = {**detail.get("ctx", {}), "native": detail["type"], "message": detail["msg"]}
-        if detail["type"] != ERROR_TYPE:
-            found.append((detail["loc"], PydanticCustomError("native", "{message}", context)))
+        if detail["type"] == ERROR_TYPE:
+            yield detail["loc"], PydanticCustomError(ERROR_TYPE, _MESSAGE, context)
         else:
-            again = PydanticCustomError(ERROR_TYPE, "{problem} (expected {expected})", context)
-            found.append((detail["loc"], again))
-    return found
+            yield detail["loc"], PydanticCustomError("native", "{message}", context)

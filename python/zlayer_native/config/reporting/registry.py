@@ -106,6 +106,11 @@ def owners(key: str, *, of_mode: type[BaseModel] | None = None) -> str:
     return " and to ".join(mode_phrase(cls) for cls in found if key in cls.model_fields)
 
 
+def is_block(annotation: object) -> typing.TypeGuard[type[BaseModel]]:
+    """Whether a field with this annotation is a block of keys."""
+    return isinstance(annotation, type) and issubclass(annotation, BaseModel)
+
+
 def is_mode(cls: type[BaseModel]) -> bool:
     """Whether the class reads blocks of one mode (and role)."""
     return cls in _modes.values()
@@ -182,7 +187,4 @@ def _mode_class_or_none(data: object) -> type[BaseModel] | None:
 
 
 def _model_in(annotation: object) -> type[BaseModel] | None:
-    for inner in (annotation, *typing.get_args(annotation)):
-        if isinstance(inner, type) and issubclass(inner, BaseModel):
-            return inner
-    return None
+    return next(filter(is_block, (annotation, *typing.get_args(annotation))), None)
