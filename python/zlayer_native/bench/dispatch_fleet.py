@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Any
 
@@ -11,7 +10,7 @@ import psutil
 
 from zlayer_native._bridge.load import run_load
 from zlayer_native.bench.local_cluster import LocalCluster
-from zlayer_native.errors import CoreError
+from zlayer_native.bench.waiting import wait_for
 
 _SERVICE = "/api/v1/services/bench"
 #: Seconds for all workers to be there, and for all to acknowledge. Chosen: far beyond both.
@@ -41,7 +40,9 @@ def measure_fleet(workers: int, assignments: int) -> dict[str, Any]:
     }
     with ThreadPoolExecutor(1) as pool, LocalCluster(_SETTINGS) as cluster:
         over = cluster.folder / "over"
-        swarm = pool.submit(run_load, _load(cluster, workers, str(over)))
+        load = {"phase": "paced", "replicas": True, "until_file": str(over)}
+        load |= {"seconds": _READY_SECS + _ACKNOWLEDGE_SECS}
+        swarm = pool.submit(run_load, cluster.load_options(workers) | load)
         try:
             _wait_room(cluster, swarm, workers)
             server = psutil.Process(cluster.server.pid)
@@ -73,58 +74,35 @@ def measure_fleet(workers: int, assignments: int) -> dict[str, Any]:
     }
 
 
-def _load(cluster: LocalCluster, workers: int, until_file: str) -> dict[str, Any]:
-    return {
-        **cluster.load_options(workers),
-        "phase": "paced",
-        "replicas": True,
-        "seconds": _READY_SECS + _ACKNOWLEDGE_SECS,
-        "until_file": until_file,
-    }
-
-
 def _cpu_seconds(process: psutil.Process) -> float:
     times = process.cpu_times()
     return float(times.user + times.system)
 
 
-def _wait_room(cluster: LocalCluster, swarm: Future[dict[str, Any]], workers: int) -> None:
+def _wait_room(cluster: LocalCluster, swarm: Future[Any], workers: int) -> None:
     """Wait until the log has what each worker said that it has for replicas."""
     # All that keeps this one from a worker is the label, once the worker runs services.
     nowhere = {"name": "bench", "exec": ["true"], "select": "nowhere"}
 
     def have_room() -> bool:
+        _check_load(swarm)
         reasons = cluster.change("PUT", _SERVICE, nowhere, dry_run=True)["reasons"]
         return any(one["reason"] == "label" and one["nodes"] == workers for one in reasons)
 
-    problem = "not every worker has room for replicas"
-    _wait(have_room, swarm, _READY_SECS, _READY_LOOK_SECS, problem)
+    wait_for(have_room, "not every worker has room for replicas", _READY_SECS, _READY_LOOK_SECS)
 
 
-def _wait_acknowledged(
-    cluster: LocalCluster, swarm: Future[dict[str, Any]], assignments: int
-) -> None:
+def _wait_acknowledged(cluster: LocalCluster, swarm: Future[Any], assignments: int) -> None:
     """Wait until the leader has been told by the workers that all replicas are healthy."""
-    _wait(
-        lambda: cluster.get("/api/v1/services")["items"][0]["ready"] == assignments,
-        swarm,
-        _ACKNOWLEDGE_SECS,
-        _ACKNOWLEDGE_LOOK_SECS,
-        "not every assignment is acknowledged",
-    )
+
+    def are_ready() -> bool:
+        _check_load(swarm)
+        return bool(cluster.get("/api/v1/services")["items"][0]["ready"] == assignments)
+
+    problem = "not every assignment is acknowledged"
+    wait_for(are_ready, problem, _ACKNOWLEDGE_SECS, _ACKNOWLEDGE_LOOK_SECS)
 
 
-def _wait(
-    check: Callable[[], bool],
-    swarm: Future[dict[str, Any]],
-    secs: float,
-    look_secs: float,
-    problem: str,
-) -> None:
-    deadline = time.monotonic() + secs
-    while not check():
-        if swarm.done():
-            swarm.result()  # It ends by itself with an error alone.
-        if time.monotonic() > deadline:
-            raise CoreError(f"{problem} within {secs:g} s")
-        time.sleep(look_secs)
+def _check_load(swarm: Future[Any]) -> None:
+    if swarm.done():
+        swarm.result()  # It ends by itself with an error alone.

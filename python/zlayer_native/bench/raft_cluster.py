@@ -6,20 +6,19 @@ import json
 import shutil
 import tempfile
 import time
-from collections.abc import Callable
+from functools import partial
 from pathlib import Path
-from typing import Any, Self, TypeVar
+from typing import Any, Self
 
 from zlayer_native.bench.server_options import server_options
-from zlayer_native.errors import CoreError, LoadError
+from zlayer_native.bench.waiting import wait_for
+from zlayer_native.errors import LoadError
 from zlayer_native.process.child_process import ChildProcess
 from zlayer_native.process.free_ports import free_ports
 
-T = TypeVar("T")
-
 #: Seconds for the servers to agree on something. Chosen: far beyond every election.
 _AGREE_SECS = 60.0
-_POLL_SECS = 0.005
+_wait = partial(wait_for, secs=_AGREE_SECS, pause_secs=0.005)
 
 
 class RaftServer:
@@ -102,9 +101,9 @@ class RaftCluster:
         Raises:
             CoreError: the servers don't agree in time.
         """
-        leader = self._wait(self._agreed, "the servers do not agree on a leader")
+        leader = _wait(self._agreed, "the servers do not agree on a leader")
         committed = leader.request("status")["log"]["commit_index"]
-        self._wait(lambda: self._all_have(committed), "a server does not catch up")
+        _wait(lambda: self._all_have(committed), "a server does not catch up")
         return leader
 
     def _agreed(self) -> RaftServer | None:
@@ -133,20 +132,11 @@ class RaftCluster:
             stamps = (stamp for s in survivors for stamp in s.request("status")["took_over_ns"])
             return min((stamp for stamp in stamps if stamp > killed_ns), default=None)
 
-        took_ns = self._wait(taken, "no survivor commits") - killed_ns
+        took_ns = _wait(taken, "no survivor commits") - killed_ns
         leader.stop()
         leader.start()
         leader.request("write")
         return took_ns / 1e9
-
-    @staticmethod
-    def _wait(check: Callable[[], T | None], problem: str) -> T:
-        deadline = time.monotonic() + _AGREE_SECS
-        while not (value := check()):
-            if time.monotonic() > deadline:
-                raise CoreError(f"{problem} within {_AGREE_SECS:g} s")
-            time.sleep(_POLL_SECS)
-        return value
 
     def close(self) -> None:
         """Stop every server and remove the folder."""

@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import time
 from typing import Any
 
 from zlayer_native._bridge.load import run_load
 from zlayer_native.bench.local_cluster import LocalCluster
-from zlayer_native.errors import CoreError
+from zlayer_native.bench.waiting import wait_for
 from zlayer_native.text_table import aligned
 
 _SERVERS = 3
@@ -39,7 +38,8 @@ def measure(
     changes = changes_of(rate, seconds)
     joining = int(changes["nodes_per_second"] * seconds)
     with LocalCluster({"log.level": "warning"}, servers=_SERVERS) as cluster:
-        _wait_grants(cluster)
+        problem = "the servers did not accept grants"
+        wait_for(lambda: _takes_grants(cluster), problem, _LEVEL_SECS, _LOOK_SECS)
         pids = [server.pid for server in (cluster.server, *cluster.joined)]
         swarm = {
             "server": cluster.worker_ports(),
@@ -75,12 +75,8 @@ def changes_of(rate: float, seconds: float) -> dict[str, float]:
     return {"values_per_second": rate, "nodes_per_second": nodes_per_second, "seconds": seconds}
 
 
-def _wait_grants(cluster: LocalCluster) -> None:
-    deadline = time.monotonic() + _LEVEL_SECS
-    while cluster.get("/api/v1/status")["feature_level"]["level"] < _GRANTS_LEVEL:
-        if time.monotonic() > deadline:
-            raise CoreError(f"the servers did not accept grants within {_LEVEL_SECS:g} s")
-        time.sleep(_LOOK_SECS)
+def _takes_grants(cluster: LocalCluster) -> bool:
+    return bool(cluster.get("/api/v1/status")["feature_level"]["level"] >= _GRANTS_LEVEL)
 
 
 def text(report: dict[str, Any]) -> str:
