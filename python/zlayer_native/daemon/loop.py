@@ -16,13 +16,9 @@ _Result = TypeVar("_Result")
 _log = get_logger("zlayer.daemon")
 
 
-def _nothing() -> None:
-    return
-
-
 def run(
     work: Callable[[asyncio.Event], Awaitable[_Result]],
-    reload: Callable[[], object] = _nothing,
+    reload: Callable[[], object] = lambda: None,
     *,
     keep: Callable[[], None] | None = None,
     is_busy: bool = True,
@@ -59,11 +55,9 @@ def run(
             except Exception as error:
                 _log.error("the reload failed", exc_info=error)
 
-        numbers = [signal.SIGTERM]
+        loop.add_signal_handler(signal.SIGTERM, on_stop)
         if signal.getsignal(signal.SIGINT) is not signal.SIG_IGN:
-            numbers.append(signal.SIGINT)
-        for number in numbers:
-            loop.add_signal_handler(number, on_stop)
+            loop.add_signal_handler(signal.SIGINT, on_stop)
         loop.add_signal_handler(signal.SIGHUP, on_hangup)
         if keep is not None:
             loop.add_signal_handler(signal.SIGUSR2, on_keep)

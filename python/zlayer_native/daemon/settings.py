@@ -12,29 +12,7 @@ from zlayer_native.errors import ConfigError
 from zlayer_native.process.repeated_options import warn_of_repeats
 
 if TYPE_CHECKING:
-    from zlayer_native.config import Config
     from zlayer_native.config.load import Resolved
-
-
-def load(
-    path: Path | None,
-    flags: Mapping[str, Any],
-    settings: Sequence[str] | None = None,
-    *,
-    implied: Mapping[str, Any],
-) -> Config:
-    """Load and check the configuration; print advice to standard error.
-
-    Args:
-        path: the file, if any.
-        flags: values by dotted key; None stands for a flag that was not given.
-        settings: texts of `--set KEY=VALUE`; they win over the other flags.
-        implied: the verb's defaults when no source has `cluster.mode`.
-
-    Raises:
-        ConfigError: with a line for each problem.
-    """
-    return resolved(path, flags, settings, implied=implied).config
 
 
 def resolved(
@@ -45,14 +23,17 @@ def resolved(
     implied: Mapping[str, Any],
     env: Mapping[str, str] | None = None,
 ) -> Resolved:
-    """As `load`, with the origin of each value.
+    """Load and check the configuration; print advice to standard error.
 
     Args:
-        path: as `load`.
-        flags: as `load`.
-        settings: as `load`.
-        implied: as `load`.
+        path: the file, if any.
+        flags: values by dotted key; None stands for a flag that was not given.
+        settings: texts of `--set KEY=VALUE`; they win over the other flags.
+        implied: the verb's defaults when no source has `cluster.mode`.
         env: the environment; None takes this process's own.
+
+    Raises:
+        ConfigError: with a line for each problem.
     """
     from zlayer_native.config import advise
     from zlayer_native.config.load import resolve

@@ -17,7 +17,7 @@ from zlayer_native.config.reporting.origins import Path as KeyPath
 from zlayer_native.daemon.admin_token import check_api_tokens
 from zlayer_native.errors import ConfigError, IdentityError, TokenInvalid, ZLayerError
 from zlayer_native.identity import files
-from zlayer_native.identity.passphrase import Passphrase, read_passphrase
+from zlayer_native.identity.passphrase import read_passphrase
 from zlayer_native.identity.store import IdentityStore
 from zlayer_native.identity.token import decode
 from zlayer_native.identity.token_file import read_token_file
@@ -63,7 +63,17 @@ def _checks(config: Config) -> Iterator[_Check]:
     passphrase = functools.cache(lambda: read_passphrase(config.ca))  # A command may take long.
     source = "passphrase_file" if config.ca.passphrase_file else "passphrase_command"
     yield ("ca", source), passphrase
-    yield key, lambda: _check_authority(config, folder, servers, node_id, passphrase)
+
+    def check_ca() -> None:
+        if folder.is_relative_to(config.data_dir) and not _is_usable(config.data_dir):
+            return
+        try:
+            found = passphrase()
+        except IdentityError:
+            return  # Reported by itself.
+        check_authority(folder, servers, node_id, found)
+
+    yield key, check_ca
 
 
 def _check_user(name: str | None) -> None:
@@ -84,22 +94,6 @@ def _is_usable(folder: Path) -> bool:
 def _check_api_tokens(config: Config) -> None:
     if _is_usable(config.data_dir):
         check_api_tokens(config.data_dir)
-
-
-def _check_authority(
-    config: Config,
-    folder: Path,
-    servers: int,
-    node_id: int,
-    passphrase: Callable[[], Passphrase | None],
-) -> None:
-    if folder.is_relative_to(config.data_dir) and not _is_usable(config.data_dir):
-        return
-    try:
-        found = passphrase()
-    except IdentityError:
-        return  # Reported by itself.
-    check_authority(folder, servers, node_id, found)
 
 
 def _worker(cluster: WorkerTierWorker) -> Iterator[_Check]:

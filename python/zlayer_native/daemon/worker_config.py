@@ -26,7 +26,7 @@ from zlayer_native.process.child_process import as_child, die_with_parent
 if TYPE_CHECKING:
     from argparse import Namespace
 
-    from zlayer_native.config import Config, WorkerTierWorker
+    from zlayer_native.config import Config
     from zlayer_native.identity.store import Identity
     from zlayer_native.worker.agent import Settings
 
@@ -135,7 +135,7 @@ def main() -> NoReturn:
 
 def _read(options: Namespace, *, is_start: bool) -> WorkerConfig:
     from zlayer_native.config.display.plain import to_values
-    from zlayer_native.daemon.settings import load
+    from zlayer_native.daemon.settings import resolved
     from zlayer_native.identity import files
     from zlayer_native.identity.store import IdentityStore
 
@@ -149,7 +149,7 @@ def _read(options: Namespace, *, is_start: bool) -> WorkerConfig:
         "cluster.labels": labels_of(options.labels or ()) or None,
     }
     file = Path(options.config) if options.config else None
-    config = load(file, flags, options.settings, implied=WORKER_DEFAULTS)
+    config = resolved(file, flags, options.settings, implied=WORKER_DEFAULTS).config
     settings = settings_of(config)
     identity = None
     if is_start:
@@ -181,11 +181,16 @@ def settings_of(config: Config) -> Settings:
     Raises:
         NotSupported: the mode has no workers, or the role is a server's.
     """
+    from zlayer_native.config import WorkerTierWorker
     from zlayer_native.replicas.settings import ServiceSettings
     from zlayer_native.worker.agent import Settings
     from zlayer_native.worker.token_source import TokenSource
 
-    cluster = _supported(config)
+    cluster = config.cluster
+    if cluster.is_worker_tier_server():
+        raise NotSupported("this configuration is for a server: run `zlayerd server`")
+    if not isinstance(cluster, WorkerTierWorker):
+        raise NotSupported(f"mode {cluster.mode} has no workers; use mode worker-tier")
     return Settings(
         servers=cluster.servers,
         identity_dir=cluster.identity_dir,
@@ -199,18 +204,6 @@ def settings_of(config: Config) -> Settings:
     )
 
 
-def _supported(config: Config) -> WorkerTierWorker:
-    from zlayer_native.config import WorkerTierWorker
-
-    cluster = config.cluster
-    if cluster.is_worker_tier_server():
-        raise NotSupported("this configuration is for a server: run `zlayerd server`")
-    if not isinstance(cluster, WorkerTierWorker):
-        mode = getattr(cluster, "mode", "")  # Of the modes, not of their base.
-        raise NotSupported(f"mode {mode} has no workers; use mode worker-tier")
-    return cluster
-
-
 def _with_piped_token(settings: Settings) -> Settings:
     """Read a token that comes through a pipe, if one is needed.
 
@@ -222,8 +215,7 @@ def _with_piped_token(settings: Settings) -> Settings:
     from zlayer_native.worker.token_source import TokenSource
 
     file = settings.token.file
-    is_piped = file is not None and (str(file) == "-" or (file.exists() and not file.is_file()))
-    if file is None or not is_piped:
+    if file is None or not (str(file) == "-" or (file.exists() and not file.is_file())):
         return settings
     with files.judged_as_after_start():
         if IdentityStore(settings.identity_dir).check():

@@ -6,6 +6,7 @@ import json
 from typing import Any, Protocol, cast
 
 from zlayer_native._bridge.calls import Proposes
+from zlayer_native._bridge.server import Server
 
 
 class ControlState(Proposes, Protocol):
@@ -33,35 +34,10 @@ class ControlState(Proposes, Protocol):
         """Return the cluster's feature level, which may be stale."""
 
 
-class Core(Proposes, Protocol):
-    """The used part of the bridge's `Server`; records are JSON."""
-
-    async def read_barrier(self) -> None:
-        """Wait until the records here include all that was acknowledged before the call."""
-
-    def token(self, jti: str) -> bytes | None:
-        """Return a token's record."""
-
-    def token_node(self, jti: str, key_hash: str) -> int | None:
-        """Return the id that a token gave to the machine with this key."""
-
-    def token_origin(self, jti: str) -> tuple[bool, bool]:
-        """Return whether release 2d6d296 wrote a token's record, and if a CA rotation began."""
-
-    def node(self, node_id: int) -> bytes | None:
-        """Return a node's record."""
-
-    def clients(self, after: int, limit: int) -> bytes:
-        """Return a page of the clients with ids above `after`."""
-
-    def status(self) -> bytes:
-        """Return the state of the server and of the cluster."""
-
-
 class CoreControlState:
     """A `ControlState` backed by the server's core."""
 
-    def __init__(self, core: Core) -> None:
+    def __init__(self, core: Server) -> None:
         self._core = core
 
     async def propose(self, command: Any) -> Any:

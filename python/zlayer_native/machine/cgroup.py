@@ -78,10 +78,7 @@ def cpu_limit(process: Path = _SELF) -> CpuLimit | None:
 
 
 def _usage_reader(file: Path, key: str | None, unit: float) -> Callable[[], float]:
-    def read() -> float:
-        return (_stat(file, key) if key else _number(file) or 0) / unit
-
-    return read
+    return lambda: (_stat(file, key) if key else _number(file) or 0) / unit
 
 
 def _groups(process: Path, controller: str) -> Iterator[Path]:
@@ -91,14 +88,8 @@ def _groups(process: Path, controller: str) -> Iterator[Path]:
     if path is None or mount is None:
         return
     root, mount_point = mount
-    folder = mount_point
-    if path.is_relative_to(root):
-        folder = mount_point / path.relative_to(root)
-    while True:
-        yield folder
-        if folder == mount_point:
-            return
-        folder = folder.parent
+    below = path.relative_to(root) if path.is_relative_to(root) else Path()
+    yield from (mount_point / group for group in (below, *below.parents))
 
 
 def _group_path(process: Path, controller: str) -> Path | None:
@@ -114,12 +105,8 @@ def _group_path(process: Path, controller: str) -> Path | None:
 def _mount(process: Path, controller: str) -> tuple[Path, Path] | None:
     """Return which part of a controller's tree is mounted, and where."""
     for mount in read_mounts(process / "mountinfo"):
-        is_wanted = (
-            mount.kind == "cgroup" and controller in mount.options
-            if controller
-            else mount.kind == "cgroup2"
-        )
-        if is_wanted:
+        is_of_controller = mount.kind == "cgroup" and controller in mount.options
+        if is_of_controller if controller else mount.kind == "cgroup2":
             return mount.root, mount.point
     return None
 

@@ -6,7 +6,6 @@ import math
 import os
 import platform
 import socket
-import sys
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Any
@@ -61,12 +60,10 @@ def inventory(
         attached: services that this program runs itself; none if the node starts processes.
         address: IP address of the replicas; None for the one that the connection comes from.
     """
-    limit = cgroup.cpu_limit()
-    cores = min(cpu_cores(), limit.cores) if limit else cpu_cores()
     return {
         "os": platform.system().lower(),
         "arch": platform.machine(),
-        "cpu_millicores": int(cores * 1000),
+        "cpu_millicores": int(usable_cores() * 1000),
         "memory_bytes": memory_bytes(),
         "devices": [{"kind": "gpu", "id": name} for name in gpus],
         "ports": {"first": ports[0], "last": ports[1]},
@@ -75,11 +72,16 @@ def inventory(
     }
 
 
-def cpu_cores() -> int:
-    """Count the cores that this process may use; a part of one counts whole."""
+def usable_cores() -> float:
+    """Return the cores that this process may use; a cgroup may allow a part of one."""
     cores = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count()
     limit = cgroup.cpu_limit()
-    return max(1, min(cores or 1, math.ceil(limit.cores) if limit else sys.maxsize))
+    return min(cores or 1, limit.cores if limit else math.inf)
+
+
+def cpu_cores() -> int:
+    """Count the cores that this process may use; a part of one counts whole."""
+    return max(1, math.ceil(usable_cores()))
 
 
 def memory_bytes() -> int:

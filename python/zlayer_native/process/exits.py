@@ -56,16 +56,16 @@ def code_of(error: errors.ZLayerError) -> int:
     """Return the exit code of an error that ended the command."""
     if isinstance(error, errors.ApiError) and error.code == UNKNOWN_CODE:
         return OUTCOME_UNKNOWN
-    code = _code_of_class(type(error))
-    if code is None and isinstance(error, errors.ApiError):
-        refusal = errors.REFUSALS.get(error.code)  # What a server refused, we would refuse alike.
-        code = _BY_API_CODE.get(error.code)
-        if code is None and refusal is not None:
-            code = _code_of_class(refusal)
-        return _BY_HTTP_STATUS.get(error.status, ERROR) if code is None else code
-    if code is None and isinstance(error, errors.EnrollmentError):
+    if code := _code_of_class(type(error)):
+        return code
+    if isinstance(error, errors.ApiError):
+        # What a server refused, we would refuse alike.
+        of_refusal = _code_of_class(errors.REFUSALS.get(error.code, errors.Refused))
+        of_status = _BY_HTTP_STATUS.get(error.status, ERROR)
+        return _BY_API_CODE.get(error.code) or of_refusal or of_status
+    if isinstance(error, errors.EnrollmentError):
         return UNREACHABLE if error.retryable else NOT_ALLOWED
-    return ERROR if code is None else code
+    return ERROR
 
 
 def _code_of_class(kind: type[errors.ZLayerError]) -> int | None:

@@ -8,7 +8,6 @@ import os
 import secrets
 from collections.abc import Iterator
 from pathlib import Path
-from types import TracebackType
 from typing import Self
 
 from zlayer_native.errors import ConfigError
@@ -46,12 +45,7 @@ class NewFile:
             while piece:
                 piece = piece[os.write(self._descriptor, piece) :]
 
-    def __exit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        trace: TracebackType | None,
-    ) -> None:
+    def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:
         try:
             if error is None:
                 with self._mapped_errors():

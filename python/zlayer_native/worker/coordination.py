@@ -7,7 +7,7 @@ import contextlib
 import weakref
 from abc import ABC, abstractmethod
 from collections.abc import Iterator
-from types import TracebackType
+from typing import Any
 
 from zlayer_native import blocking
 from zlayer_native._process_bound import ProcessBound
@@ -42,19 +42,14 @@ class WorkerLock(ProcessBound):
             self._blocking = self._worker.in_threads().lock(*self._wanted)
         return self._blocking.__enter__()
 
-    def __exit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        trace: TracebackType | None,
-    ) -> None:
+    def __exit__(self, *outcome: Any) -> None:
         """Release the lock.
 
         Raises:
             LockLost: it was lost meanwhile.
         """
         if self._blocking is not None:
-            self._blocking.__exit__(kind, error, trace)
+            self._blocking.__exit__(*outcome)
 
     async def __aenter__(self) -> Lock:
         """Acquire the lock; its loss cancels the body. Raises as `Lock.__aenter__`."""
@@ -62,15 +57,10 @@ class WorkerLock(ProcessBound):
             self._lock = self._worker.client().lock(*self._wanted)
         return await self._lock.__aenter__()
 
-    async def __aexit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        trace: TracebackType | None,
-    ) -> None:
+    async def __aexit__(self, *outcome: Any) -> None:
         """Release the lock; raises as `Lock.__aexit__`."""
         if self._lock is not None:
-            await self._lock.__aexit__(kind, error, trace)
+            await self._lock.__aexit__(*outcome)
 
 
 class WorkerCoordination(ProcessBound, ABC):

@@ -15,13 +15,12 @@ from collections.abc import Callable, Coroutine
 from pathlib import Path
 from typing import Any, NoReturn
 
+from zlayer_native.enroll.retry import OnFailure, RetryPolicy
 from zlayer_native.errors import ZLayerError
 from zlayer_native.identity.hardening import forbid_core_dumps
 from zlayer_native.identity.store import Identity, IdentityStore
 from zlayer_native.machine.profile import profile
 from zlayer_native.worker.error_codec import encode_error
-
-_Report = Callable[[dict[str, Any]], None]
 
 
 def main() -> NoReturn:
@@ -39,8 +38,10 @@ def main() -> NoReturn:
             content = content[os.write(answers, content) :]
 
     try:
-        done = asyncio.run(_WORK[request["verb"]](request, report))
-        report({"done": done})
+        work = _WORK[request["verb"]](
+            request, lambda error: report({"failed": encode_error(error)})
+        )
+        report({"done": asyncio.run(work)})
     except ZLayerError as error:
         report({"error": encode_error(error)})
     # Nothing is left to clean up, and grpc's own clean-up is slow.
@@ -52,16 +53,15 @@ def _exit_with_parent() -> None:
     os._exit(1)
 
 
-async def _load(request: dict[str, Any], _report: _Report) -> dict[str, Any]:
+async def _load(request: dict[str, Any], _: OnFailure) -> dict[str, Any]:
     identity = IdentityStore(Path(request["identity_dir"])).load()
     return {"identity": None if identity is None else identity.to_json()}
 
 
-async def _enrol(request: dict[str, Any], report: _Report) -> dict[str, Any]:
+async def _enrol(request: dict[str, Any], on_failure: OnFailure) -> dict[str, Any]:
     # Loaded here and below, as nothing else needs grpc.
     from zlayer_native._bridge.version import VERSION
     from zlayer_native.enroll.client import Expectation, Machine, enroll
-    from zlayer_native.enroll.retry import RetryPolicy
 
     enrolled = await enroll(
         request["servers"],
@@ -70,27 +70,25 @@ async def _enrol(request: dict[str, Any], report: _Report) -> dict[str, Any]:
         Machine(version=VERSION, **profile(request["machine"])),
         expect=Expectation(role=request["role"]),
         retry=RetryPolicy(total_secs=request["total_secs"]),
-        on_failure=lambda error: report({"failed": encode_error(error)}),
+        on_failure=on_failure,
     )
     return {"labels": dict(enrolled.labels), "identity": enrolled.identity.to_json()}
 
 
-async def _renew(request: dict[str, Any], report: _Report) -> dict[str, Any]:
+async def _renew(request: dict[str, Any], on_failure: OnFailure) -> dict[str, Any]:
     from zlayer_native.enroll.client import renew
-    from zlayer_native.enroll.retry import RetryPolicy
 
     await renew(
         request["servers"],
         IdentityStore(Path(request["identity_dir"])),
         retry=RetryPolicy(total_secs=request["total_secs"]),
-        on_failure=lambda error: report({"failed": encode_error(error)}),
+        on_failure=on_failure,
     )
     return {}
 
 
-async def _change_labels(request: dict[str, Any], report: _Report) -> dict[str, Any]:
+async def _change_labels(request: dict[str, Any], on_failure: OnFailure) -> dict[str, Any]:
     from zlayer_native.enroll.member_client import change_labels
-    from zlayer_native.enroll.retry import RetryPolicy
 
     labels = await change_labels(
         request["servers"],
@@ -98,14 +96,13 @@ async def _change_labels(request: dict[str, Any], report: _Report) -> dict[str, 
         request["new"],
         request["unset"],
         retry=RetryPolicy(total_secs=None),
-        on_failure=lambda error: report({"failed": encode_error(error)}),
+        on_failure=on_failure,
     )
     return {"labels": labels}
 
 
-async def _change_name(request: dict[str, Any], report: _Report) -> dict[str, Any]:
+async def _change_name(request: dict[str, Any], on_failure: OnFailure) -> dict[str, Any]:
     from zlayer_native.enroll.member_client import change_name
-    from zlayer_native.enroll.retry import RetryPolicy
 
     await change_name(
         request["servers"],
@@ -113,12 +110,12 @@ async def _change_name(request: dict[str, Any], report: _Report) -> dict[str, An
         request["name"],
         # Not for ever: a feature level without renames may be held for days.
         retry=RetryPolicy(total_secs=60),
-        on_failure=lambda error: report({"failed": encode_error(error)}),
+        on_failure=on_failure,
     )
     return {}
 
 
-_WORK: dict[str, Callable[[dict[str, Any], _Report], Coroutine[Any, Any, dict[str, Any]]]] = {
+_WORK: dict[str, Callable[[dict[str, Any], OnFailure], Coroutine[Any, Any, dict[str, Any]]]] = {
     "load": _load,
     "enrol": _enrol,
     "renew": _renew,

@@ -79,10 +79,11 @@ class SubprocessRegistrar:
         self._identity_dir = identity_dir.absolute()
         self.enrolled: Identity | None = None
 
-    def _common(self) -> dict[str, Any]:
-        """What every request has: the servers that are configured, and those known by now."""
+    async def _call(self, verb: str, on_failure: FailureCallback, **fields: Any) -> dict[str, Any]:
+        """Make a call at the servers that are configured, and those known by now."""
         servers = ServerList(self._identity_dir).with_configured(self._servers)
-        return {"servers": servers, "identity_dir": str(self._identity_dir)}
+        request = {"verb": verb, "servers": servers, "identity_dir": str(self._identity_dir)}
+        return await run_enroll_subprocess(request | fields, on_failure)
 
     async def enrol(
         self,
@@ -92,23 +93,15 @@ class SubprocessRegistrar:
         on_failure: FailureCallback,
     ) -> dict[str, str]:
         """Implement `Registrar`."""
-        asked = {
-            "verb": "enrol",
-            "role": self._role,
-            "token": token,
-            "machine": dict(machine),
-            "total_secs": secs,
-        }
-        done = await run_enroll_subprocess({**self._common(), **asked}, on_failure)
+        done = await self._call(
+            "enrol", on_failure, role=self._role, token=token, machine={**machine}, total_secs=secs
+        )
         self.enrolled = Identity.of_json(done["identity"])
-        labels: dict[str, str] = done["labels"]
-        return labels
+        return dict(done["labels"])
 
     async def renew(self, secs: float | None, on_failure: FailureCallback) -> None:
         """Implement `Registrar`."""
-        await run_enroll_subprocess(
-            {**self._common(), "verb": "renew", "total_secs": secs}, on_failure
-        )
+        await self._call("renew", on_failure, total_secs=secs)
 
     async def change_labels(
         self,
@@ -118,18 +111,15 @@ class SubprocessRegistrar:
         on_failure: FailureCallback,
     ) -> dict[str, str]:
         """Implement `Registrar`. The identity is passed on: the folder has one user at a time."""
-        asked = {
-            "verb": "change_labels",
-            "identity": [identity.cert_pem, identity.key_pem, identity.ca_pem],
-            "new": dict(new),
-            "unset": list(unset),
-        }
-        done = await run_enroll_subprocess({**self._common(), **asked}, on_failure)
-        labels: dict[str, str] = done["labels"]
-        return labels
+        done = await self._call(
+            "change_labels", on_failure, identity=_pems(identity), new=dict(new), unset=list(unset)
+        )
+        return dict(done["labels"])
 
     async def change_name(self, identity: Identity, name: str, on_failure: FailureCallback) -> None:
         """Implement `Registrar`."""
-        pems = [identity.cert_pem, identity.key_pem, identity.ca_pem]
-        asked = {"verb": "change_name", "identity": pems, "name": name}
-        await run_enroll_subprocess({**self._common(), **asked}, on_failure)
+        await self._call("change_name", on_failure, identity=_pems(identity), name=name)
+
+
+def _pems(identity: Identity) -> list[str]:
+    return [identity.cert_pem, identity.key_pem, identity.ca_pem]

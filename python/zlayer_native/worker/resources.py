@@ -12,7 +12,7 @@ from typing import Protocol
 import psutil
 
 from zlayer_native.machine import cgroup
-from zlayer_native.machine.profile import cpu_cores, disk_bytes
+from zlayer_native.machine.profile import disk_bytes, usable_cores
 
 #: Seconds to the second sample. It comes soon: the use of the CPU needs two samples.
 _SECOND_SECS = 1.0
@@ -93,7 +93,7 @@ class ResourceSampler:
         self._cpu = cpu or _cpu_reader()
         self._memory = memory or _memory_reader()
         self._disk = _BackgroundReading(disk or (lambda: disk_bytes(data_dir)[1:]))
-        self._cores = cores or _cores()
+        self._cores = cores or usable_cores()
         self._last = self._cpu()
 
     def sample(self) -> ResourceUsage:
@@ -121,16 +121,10 @@ def set_resources(sink: ResourceSink, usage: ResourceUsage) -> None:
     )
 
 
-def _cores() -> float:
-    limit = cgroup.cpu_limit()
-    return min(cpu_cores(), limit.cores) if limit else cpu_cores()
-
-
 def _cpu_reader() -> Callable[[], tuple[float, float]]:
     """Return what reads the use of the CPU: of the machine, or of the cgroup that limits it."""
     limit = cgroup.cpu_limit()
-    is_limited = limit is not None and limit.cores < (psutil.cpu_count() or 1)
-    return limit.seconds if limit is not None and is_limited else _cpu_seconds
+    return limit.seconds if limit and limit.cores < (psutil.cpu_count() or 1) else _cpu_seconds
 
 
 def _cpu_seconds() -> tuple[float, float]:

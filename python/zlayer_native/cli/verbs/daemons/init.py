@@ -62,7 +62,7 @@ def init(
     from zlayer_native.cli.verbs.daemons.server import single_server_defaults
     from zlayer_native.daemon.admin_token import api_tokens
     from zlayer_native.daemon.server_process import supported
-    from zlayer_native.daemon.settings import load
+    from zlayer_native.daemon.settings import resolved
     from zlayer_native.identity import files
     from zlayer_native.identity.authority import Authority
     from zlayer_native.identity.authority_files import is_there
@@ -80,7 +80,7 @@ def init(
         )
     content = b"" if keys is None else _read_keys(keys)
     flags = {"data_dir": None if data_dir is None else str(data_dir)}
-    loaded = load(config, flags, implied=single_server_defaults())
+    loaded = resolved(config, flags, implied=single_server_defaults()).config
     cluster = supported(loaded)
     files.make_private_dir(loaded.data_dir)
     folder: Path = getattr(cluster, "worker_ca_dir", loaded.data_dir / "cluster")
