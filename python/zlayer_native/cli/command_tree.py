@@ -40,7 +40,7 @@ def load(module: str) -> Command:
         found = importlib.import_module(f"{found.__name__}.command")
     _add_connection_options(found.app)
     command = cast("Command", typer.main.get_command(found.app))
-    _prepare(command)
+    _prepare_help(command)
     return command
 
 
@@ -110,20 +110,15 @@ def _add_connection_options(app: typer.Typer) -> None:
             _add_connection_options(group.typer_instance)
 
 
-def _prepare(command: Command) -> None:
-    """Complete the help of a command and those below it."""
-    _prepare_help(command)
-    if isinstance(command, TyperGroup):
-        for below in _below(command).values():
-            _prepare(below)
-
-
 def _prepare_help(command: Command) -> None:
     """Let each example keep its line, and a list of commands have whole sentences."""
     if command.help:
         command.help = _EXAMPLES.sub(f"{KEEP_LINES}Examples:\n", command.help)
         first, *_ = command.help.split("\n\n")
         command.short_help = _SENTENCE_END.split(" ".join(first.split()))[0]
+    if isinstance(command, TyperGroup):
+        for below in _below(command).values():
+            _prepare_help(below)
 
 
 def _below(group: TyperGroup) -> dict[str, Command]:

@@ -39,6 +39,7 @@ Watch = Annotated[
         " place.",
     ),
 ]
+Yes = Annotated[bool, typer.Option("--yes", "-y", help="Do not ask for confirmation.")]
 
 
 def new_app(help_text: str = "", *, group: bool = False) -> typer.Typer:

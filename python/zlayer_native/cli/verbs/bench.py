@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-import enum
 from collections.abc import Callable
 from pathlib import Path
-from typing import Annotated, Any
+from typing import Annotated, Any, Literal
 
 import typer
 
@@ -24,21 +23,6 @@ _IN_FLIGHT_MAX = 4_096
 _QUORUM_SERVERS = 3
 
 _Json = Annotated[bool, typer.Option("--json", help="Print JSON on one line; overrides --output.")]
-
-
-class Phase(enum.StrEnum):
-    """Phases to run."""
-
-    PACED = "paced"
-    IN_TURN = "in-turn"
-    BOTH = "both"
-
-
-class Transport(enum.StrEnum):
-    """Transports of the workers' sessions."""
-
-    COMPACT = "compact"
-    GRPC = "grpc"
 
 
 @app.callback()
@@ -65,12 +49,12 @@ def heartbeats(
         float, typer.Option(metavar="SECONDS", min=0.1, help="Duration of each phase.")
     ] = 10,
     phase: Annotated[
-        Phase,
+        Literal["paced", "in-turn", "both"],
         typer.Option(
             help="paced: workers send heartbeats on the server's schedule; in-turn: workers send"
             " heartbeats as fast as the server answers."
         ),
-    ] = Phase.BOTH,
+    ] = "both",
     in_flight: Annotated[
         int,
         typer.Option(
@@ -82,12 +66,12 @@ def heartbeats(
         typer.Option(metavar="N", min=1, help="The server's max_heartbeats_per_second setting."),
     ] = 50,
     transport: Annotated[
-        Transport,
+        Literal["compact", "grpc"],
         typer.Option(
             help="compact: what workers use; grpc: what earlier releases and clients in other"
             " languages use."
         ),
-    ] = Transport.COMPACT,
+    ] = "compact",
     form: options.Output = Format.TABLE,
     as_json: _Json = False,
 ) -> None:
@@ -114,8 +98,8 @@ def heartbeats(
                 **cluster.load_options(workers),
                 "seconds": seconds,
                 "in_turn_seconds": seconds,
-                "phase": phase.value,
-                "transport": transport.value,
+                "phase": phase,
+                "transport": transport,
                 "in_flight": in_flight,
             }
         )

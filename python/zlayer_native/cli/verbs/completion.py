@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-import enum
-from typing import Annotated
+from typing import Annotated, Literal
 
 import typer
 
@@ -12,16 +11,10 @@ from zlayer_native.cli import options
 app = options.new_app()
 
 
-class Shell(enum.StrEnum):
-    """Shells with a completion script."""
-
-    BASH = "bash"
-    ZSH = "zsh"
-    FISH = "fish"
-
-
 @app.command()
-def completion(shell: Annotated[Shell, typer.Argument(metavar="bash|zsh|fish")]) -> None:
+def completion(
+    shell: Annotated[Literal["bash", "zsh", "fish"], typer.Argument(metavar="bash|zsh|fish")],
+) -> None:
     """Print a shell completion script for commands, options and names in the cluster.
 
     Add the first example to ~/.bashrc. For zsh, replace `bash` with `zsh` and add the line to
@@ -37,5 +30,5 @@ def completion(shell: Annotated[Shell, typer.Argument(metavar="bash|zsh|fish")])
     from zlayer_native.cli.verb_table import PROGRAM
 
     register_shells()
-    code = shell_complete(command(), {}, PROGRAM, COMPLETE_VARIABLE, f"source_{shell.value}")
+    code = shell_complete(command(), {}, PROGRAM, COMPLETE_VARIABLE, f"source_{shell}")
     raise typer.Exit(code)

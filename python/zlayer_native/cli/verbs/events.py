@@ -244,17 +244,19 @@ def oldest(api: Api, after: int, wanted: EventFilter, most: int) -> dict[str, An
 
     `lost` is that of the first page: what a reader at `after` can't be given any more.
     """
-    first = page = api.get(EVENTS, {"after": after, "limit": _PAGE_MAX, "class": [*wanted.classes]})
+
+    def read(after: int) -> dict[str, Any]:
+        return api.get(EVENTS, {"after": after, "limit": _PAGE_MAX, "class": [*wanted.classes]})
+
+    first = page = read(after)
     if first["lost"] is not None and int(first["lost"]["resumes_after"]) < after:
-        after = int(first["lost"]["resumes_after"])
-        page = api.get(EVENTS, {"after": after, "limit": _PAGE_MAX, "class": [*wanted.classes]})
+        page = read(int(first["lost"]["resumes_after"]))
     items: list[dict[str, Any]] = []
     while True:
         items += [item for item in page["items"] if wanted.takes(item)]
         if not page["items"] or len(items) >= most:
             return {**page, "items": items[:most], "lost": first["lost"]}
-        after = int(page["items"][-1]["revision"])
-        page = api.get(EVENTS, {"after": after, "limit": _PAGE_MAX, "class": [*wanted.classes]})
+        page = read(int(page["items"][-1]["revision"]))
 
 
 def _follow(

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import enum
 import shlex
 import sys
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
-from typing import Annotated, Any
+from typing import Annotated, Any, Literal
 
 import typer
 
@@ -25,16 +24,8 @@ from zlayer_native.process import text
 app = options.new_app("Create, list, rotate and revoke tokens for the HTTP API.", group=True)
 
 
-class Scope(enum.StrEnum):
-    """What an API token may do; each includes those before it."""
-
-    NONE = "none"
-    MONITOR = "monitor"
-    READ = "read"
-    OPERATE = "operate"
-    ADMIN = "admin"
-
-
+#: What an API token may do; each includes those before it.
+_Scope = Literal["none", "monitor", "read", "operate", "admin"]
 _Name = Annotated[
     str,
     typer.Argument(
@@ -66,14 +57,14 @@ def create(
         str | None, typer.Option("--name", metavar="NAME", help="Alternative to the NAME argument.")
     ] = None,
     scope: Annotated[
-        Scope,
+        _Scope,
         typer.Option(
             help="monitor: read metrics, health and discovery; read: read everything except stored"
             " values and secrets, including the variables of services; operate: also change"
             " services, nodes, values and locks; admin: full access; none: only what --allow"
             " grants."
         ),
-    ] = Scope.NONE,
+    ] = "none",
     allow: Annotated[
         list[str] | None,
         typer.Option(
@@ -100,12 +91,12 @@ def create(
         raise typer.BadParameter("expected NAME or --name, but not both")
     if not (name := name or name_option):
         raise typer.BadParameter("the token has no name: expected NAME or --name")
-    if scope is Scope.NONE and not allow:
+    if scope == "none" and not allow:
         raise typer.BadParameter(
             "a token needs a scope or --allow: expected monitor, read, operate or admin",
             param_hint="--scope",
         )
-    wanted = {"name": name, "scope": scope.value, "grants": allow or [], **_ttl(ttl)}
+    wanted = {"name": name, "scope": scope, "grants": allow or [], **_ttl(ttl)}
     with secret_sink(out) as sink, remote.connect() as api:
         made = api.post(API_TOKENS, wanted)
         _hand_over(made, sink, form, is_printed=out is None)

@@ -112,7 +112,7 @@ def _signing(answer: dict[str, Any]) -> list[str]:
 @app.command()
 def advance(
     remote: Remote,
-    yes: Annotated[bool, typer.Option("--yes", "-y", help="Do not ask for confirmation.")] = False,
+    yes: options.Yes = False,
     form: options.Output = Format.TABLE,
 ) -> None:
     """Continue a rotation without the nodes and tokens that it is waiting for.

@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import enum
 import shlex
 import time
 from functools import partial
 from pathlib import Path
-from typing import Annotated, Any
+from typing import Annotated, Any, Literal
 
 import typer
 
@@ -38,24 +37,16 @@ _Jti = Annotated[
 ]
 
 
-class Role(enum.StrEnum):
-    """Roles of machines that join."""
-
-    WORKER = "worker"
-    SERVER = "server"
-    CLIENT = "client"
-
-
 @app.command()
 def create(
     remote: Remote,
     role: Annotated[
-        Role,
+        Literal["worker", "server", "client"],
         typer.Option(
             help="Role of the machines that join with the token. Anyone who has a server token can"
             " obtain the CA's key."
         ),
-    ] = Role.WORKER,
+    ] = "worker",
     ttl: Annotated[
         str,
         typer.Option(
@@ -117,7 +108,7 @@ def create(
         zlayerd token create --role server -q > servers.token
     """
     wanted = {
-        "role": role.value,
+        "role": role,
         "uses": _USES_MAX[role] if reusable else uses,
         "name": name,
         "labels": options.labels(label, "--label"),
@@ -129,7 +120,7 @@ def create(
     wanted |= {"ttl_secs": secs} if secs else {"longest": True}
     if allow:  # Left out without any: a server of an earlier version does not know it.
         wanted["grants"] = allow
-    elif role is Role.CLIENT:
+    elif role == "client":
         raise typer.BadParameter(
             "a client without a grant can do nothing: expected --allow, such as"
             " --allow kv:rw:app/ --allow lock:app/",
@@ -146,7 +137,7 @@ def create(
 
 
 #: As many machines of a role as a cluster takes, or as are replaced in its life.
-_USES_MAX = {Role.WORKER: 100_000, Role.CLIENT: 100_000, Role.SERVER: 16}
+_USES_MAX = {"worker": 100_000, "client": 100_000, "server": 16}
 
 
 def _warn(made: dict[str, Any]) -> None:
@@ -160,17 +151,17 @@ def _warn(made: dict[str, Any]) -> None:
 
 #: How a machine joins; `--raft` is where the other servers will dial a new one.
 _JOINS = {
-    Role.WORKER: "worker {servers} --token-file -",
-    Role.SERVER: "server {servers} --join - --raft HOST:3671",
+    "worker": "worker {servers} --token-file -",
+    "server": "server {servers} --join - --raft HOST:3671",
 }
 _CLIENT = "zlayer_native.Client(servers={servers!r}, token_file='FILE')"
 
 
 def _print_new(made: dict[str, Any]) -> None:
     # Quoted: what a server answers is pasted into shells.
-    addresses, role = [str(each) for each in made["join_addresses"]], Role(made["role"])
+    addresses, role = [str(each) for each in made["join_addresses"]], made["role"]
     dialled = " ".join(f"--server {shlex.quote(address)}" for address in addresses)
-    if role is Role.CLIENT:
+    if role == "client":
         how = [
             "Put the token into a file of mode 0600, and name that in the program:",
             "",

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, Literal
+from typing import Annotated, Any, Literal
 
 import typer
 
@@ -12,9 +12,6 @@ from zlayer_native.cli.output import Cell, Format
 from zlayer_native.cli.output.listing import Listing
 from zlayer_native.cli.verbs.daemons.server import resolve_as_server
 from zlayer_native.errors import ConfigError
-
-if TYPE_CHECKING:
-    from zlayer_native.config.display.reference import Key
 
 app = options.new_app(
     "Validate a configuration, show the source of each value, or list all keys.", group=True
@@ -142,15 +139,11 @@ def reference(
             f"there is no key {key!r}; `zlayerd config reference -o name` lists all configuration"
             " keys"
         )
-    _KEYS.show(form, {"items": [_document(one) for one in wanted]})
+    _KEYS.show(form, {"items": [{**vars(one), "modes": list(one.modes)} for one in wanted]})
 
 
 def _is_below(key: str, block: str) -> bool:
     return not block or key.startswith((f"{block}.", f"{block}[]"))
-
-
-def _document(key: Key) -> dict[str, Any]:
-    return {**vars(key), "modes": list(key.modes)}
 
 
 def _row(key: dict[str, Any], wide: bool) -> list[Cell]:

@@ -2,21 +2,23 @@
 
 from __future__ import annotations
 
+import math
 import signal
 import sys
 import time
-from typing import TYPE_CHECKING, Annotated, Any
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, Annotated, Any, NamedTuple
 
 import typer
 
-from zlayer_native.cli import output
+from zlayer_native.cli import options, output
 
 if TYPE_CHECKING:
     from rich.table import Table
 
     from zlayer_native.bench.local_cluster import LocalCluster
 
-app = typer.Typer(add_completion=False, rich_markup_mode=None, pretty_exceptions_enable=False)
+app = options.new_app()
 
 #: Short enough to watch a whole lease, long enough that one lost heartbeat does not end it.
 _SETTINGS = {"cluster.heartbeat_min_ttl": 5, "cluster.heartbeat_grace": 5}
@@ -56,9 +58,9 @@ def dev(
             cluster.start_workers(names)
             _print_intro(cluster)
             if output.on_terminal():
-                _watch_live(cluster, seconds)
+                _watch_live(cluster, _views(cluster, seconds))
             else:
-                _watch_plain(cluster, seconds)
+                _watch_plain(_views(cluster, seconds))
     except KeyboardInterrupt:
         pass
     print("all stopped, nothing left behind")
@@ -76,114 +78,82 @@ def _print_intro(cluster: LocalCluster) -> None:
     print("  zlayerd events -f; kill -9 <pid of a worker>", flush=True)
 
 
-class _Demo:
-    """The demo service: declared once the workers are there, then looked at."""
+class _View(NamedTuple):
+    """The nodes, the demo's replicas and the server's status at one time."""
 
-    def __init__(self, cluster: LocalCluster) -> None:
-        self._cluster = cluster
-        self._is_declared = False
+    nodes: list[dict[str, Any]]
+    replicas: list[dict[str, Any]]
+    status: dict[str, Any]
 
-    def replicas(self, nodes: list[dict[str, Any]]) -> list[dict[str, Any]]:
-        """Return the replicas; declare the service first if all workers are Ready."""
-        if not self._is_declared:
-            if sum(node["state"] == "Ready" for node in nodes) < len(self._cluster.workers):
-                return []
-            self._is_declared = self._cluster.put(_DEMO, self._declaration())
-        replicas: list[dict[str, Any]] = (
-            self._cluster.get(_DEMO)["replicas"] if self._is_declared else []
-        )
-        return replicas
 
-    def _declaration(self) -> dict[str, Any]:
-        serve = [sys.executable, "-m", "http.server", "--bind", "127.0.0.1", "${PORT_HTTP}"]
-        return {
-            "name": "demo",
-            "replicas": len(self._cluster.workers),
-            "exec": serve,
-            "ports": {"http": "auto"},
-            "health": {"http": "/", "port": "http", "every": "1s"},
-            "update": {"healthy_for": "1s"},
-            "disconnect": {"lost_after": "0s"},
-        }
+def _views(cluster: LocalCluster, seconds: float | None) -> Iterator[_View]:
+    """Poll the cluster. Once all workers are Ready, declare the demo, and end after `seconds`."""
+    is_declared, end = False, math.inf
+    while True:
+        nodes = cluster.get("/api/v1/cluster/nodes", limit=_WORKERS_MAX)["items"]
+        status = cluster.get("/api/v1/status")
+        if sum(node["state"] == "Ready" for node in nodes) >= len(cluster.workers):
+            is_declared = is_declared or cluster.put(_DEMO, _demo(len(cluster.workers)))
+            end = end if seconds is None else min(end, time.monotonic() + seconds)
+        yield _View(nodes, cluster.get(_DEMO)["replicas"] if is_declared else [], status)
+        if time.monotonic() >= end:
+            return
+        time.sleep(_REFRESH_SECS)
+
+
+def _demo(replicas: int) -> dict[str, Any]:
+    return {
+        "name": "demo",
+        "replicas": replicas,
+        "exec": [sys.executable, "-m", "http.server", "--bind", "127.0.0.1", "${PORT_HTTP}"],
+        "ports": {"http": "auto"},
+        "health": {"http": "/", "port": "http", "every": "1s"},
+        "update": {"healthy_for": "1s"},
+        "disconnect": {"lost_after": "0s"},
+    }
 
 
 def _address(replica: dict[str, Any]) -> str:
     return f"http://127.0.0.1:{replica['ports']['http']}/"
 
 
-class _Countdown:
-    """Timer that ends `seconds` after all workers were Ready, or never."""
-
-    def __init__(self, seconds: float | None) -> None:
-        self._seconds = seconds
-        self._ready_at: float | None = None
-
-    def is_over(self, nodes: list[dict[str, Any]], workers: int) -> bool:
-        if sum(node["state"] == "Ready" for node in nodes) == workers:
-            self._ready_at = self._ready_at or time.monotonic()
-        if self._seconds is None or self._ready_at is None:
-            return False
-        return time.monotonic() - self._ready_at >= self._seconds
-
-
-def _fetch(cluster: LocalCluster) -> tuple[list[dict[str, Any]], dict[str, Any]]:
-    nodes = cluster.get("/api/v1/cluster/nodes", limit=_WORKERS_MAX)["items"]
-    return nodes, cluster.get("/api/v1/status")
-
-
-def _watch_plain(cluster: LocalCluster, seconds: float | None) -> None:
+def _watch_plain(views: Iterator[_View]) -> None:
     """Print a line for each change of a state, for logs and pipes."""
-    countdown, demo = _Countdown(seconds), _Demo(cluster)
     seen: dict[str, str] = {}
-    while True:
-        nodes, status = _fetch(cluster)
-        for replica in demo.replicas(nodes):
-            name = replica["name"]
-            if seen.get(name) != replica["state"]:
-                seen[name] = replica["state"]
-                where = f"{replica['node_name']}, {_address(replica)}"
-                print(f"{name}: {replica['state']} on {where}", flush=True)
-        for node in nodes:
-            if seen.get(node["name"]) != node["state"]:
-                seen[node["name"]] = node["state"]
-                print(f"{node['name']}: {node['state']} ({node['reason']})", flush=True)
-        if countdown.is_over(nodes, len(cluster.workers)):
-            print(_summary(status), flush=True)
-            return
-        time.sleep(_REFRESH_SECS)
+
+    def tell(item: dict[str, Any], more: str) -> None:
+        if seen.get(item["name"]) != item["state"]:
+            seen[item["name"]] = item["state"]
+            print(f"{item['name']}: {item['state']} {more}", flush=True)
+
+    for view in views:
+        for replica in view.replicas:
+            tell(replica, f"on {replica['node_name']}, {_address(replica)}")
+        for node in view.nodes:
+            tell(node, f"({node['reason']})")
+    print(_summary(view.status), flush=True)
 
 
-def _watch_live(cluster: LocalCluster, seconds: float | None) -> None:
+def _watch_live(cluster: LocalCluster, views: Iterator[_View]) -> None:
     from rich.live import Live
 
-    countdown, demo = _Countdown(seconds), _Demo(cluster)
     with Live(auto_refresh=False) as live:
-        while True:
-            nodes, status = _fetch(cluster)
-            replicas = demo.replicas(nodes)
-            live.update(_table(cluster, nodes, replicas, status), refresh=True)
-            if countdown.is_over(nodes, len(cluster.workers)):
-                return
-            time.sleep(_REFRESH_SECS)
+        for view in views:
+            live.update(_table(cluster, view), refresh=True)
 
 
 _COLORS = {"Ready": "green", "Suspect": "yellow", "Unreachable": "red", "Draining": "cyan"}
 
 
-def _table(
-    cluster: LocalCluster,
-    nodes: list[dict[str, Any]],
-    replicas: list[dict[str, Any]],
-    status: dict[str, Any],
-) -> Table:
+def _table(cluster: LocalCluster, view: _View) -> Table:
     from rich.table import Table
 
-    table = Table(caption=_summary(status), caption_justify="left")
+    table = Table(caption=_summary(view.status), caption_justify="left")
     for column in ("worker", "pid", "id", "state", "TTL", "next beat in", "lease ends in", "runs"):
         is_text = column in ("worker", "state", "runs")
         # Folded and not cut: a name that is not whole is of no use to any command.
         table.add_column(column, justify="left" if is_text else "right", overflow="fold")
-    for node in nodes:
+    for node in view.nodes:
         child = cluster.workers.get(node["name"])
         color = _COLORS.get(node["state"], "white")
         table.add_row(
@@ -196,7 +166,7 @@ def _table(
             _secs(node["lease_remaining_ms"]),
             "\n".join(
                 f"{replica['name']} {replica['state']} {_address(replica)}"
-                for replica in replicas
+                for replica in view.replicas
                 if replica["node_id"] == node["id"]
             ),
         )

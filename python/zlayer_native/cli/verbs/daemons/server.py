@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from zlayer_native.cli import options
+from zlayer_native.errors import ConfigError, NotSupported
 from zlayer_native.process import collector
 from zlayer_native.process.lean_imports import defer_init
 
@@ -148,7 +149,6 @@ def server(
     from zlayer_native.daemon.live_config import LiveConfig
     from zlayer_native.daemon.server_process import supported
     from zlayer_native.daemon.settings import is_chosen, resolved
-    from zlayer_native.errors import NotSupported
 
     flags: dict[str, Any] = {
         "name": name,
@@ -187,7 +187,6 @@ def server(
 
 def check_join(servers: list[str] | None, *, is_joining: bool) -> None:
     """Refuse `--server` without `--join`: a first start would make a cluster of its own."""
-    from zlayer_native.errors import ConfigError
 
     if servers and not is_joining:
         raise ConfigError(
@@ -205,7 +204,6 @@ def check_raft(config: Config, raft: str | None, *, knows_id: bool) -> None:
         knows_id: whether `cluster.node_id` is final; a server that has joined may have another.
     """
     from zlayer_native.config.addresses import parse_bind
-    from zlayer_native.errors import ConfigError
 
     if raft is None:
         return

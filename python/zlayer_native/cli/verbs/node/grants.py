@@ -6,7 +6,6 @@ from typing import Annotated, Any
 
 import typer
 
-from zlayer_native.api_client.client import Api
 from zlayer_native.api_client.connection import Remote
 from zlayer_native.api_client.node_lookup import NODES, Directory
 from zlayer_native.cli import options, suggestions
@@ -46,12 +45,7 @@ def grant(
         zlayerd node grant worker-1 reporter lock:jobs/ kv:rw:conf/
         zlayerd node grant --selector pool=batch lock:jobs/
     """
-    names, grants = split(words, ":")
-    if not grants:
-        raise typer.BadParameter("expected grants after the nodes, such as lock:jobs/")
-    choice = NodeChoice(names, selector, state)
-    with remote.connect() as api:
-        _change(api, choice, {"add": grants}, form)
+    _change(remote, "add", words, selector, state, form)
 
 
 def ungrant(
@@ -66,20 +60,23 @@ def ungrant(
     Example:
         zlayerd node ungrant worker-1 kv:rw:conf/
     """
+    _change(remote, "remove", words, selector, state, form)
+
+
+def _change(
+    remote: Remote, how: str, words: _Words, selector: Selector, state: States, form: Format
+) -> None:
     names, grants = split(words, ":")
     if not grants:
         raise typer.BadParameter("expected grants after the nodes, such as lock:jobs/")
     choice = NodeChoice(names, selector, state)
-    with remote.connect() as api:
-        _change(api, choice, {"remove": grants}, form)
 
-
-def _change(api: Api, choice: NodeChoice, change: dict[str, Any], form: Format) -> None:
     def change_one(identity: Node) -> tuple[Any, str]:
         path = f"{NODES}/{int(identity['id'])}"
-        answer = api.put(f"{path}/grants", change)
+        answer = api.put(f"{path}/grants", {how: grants})
         is_node = "state" in identity
         changed = api.get(path) if is_node else Directory(api).client(str(identity["id"]))
         return answer, f"grants of {named([identity])}: {' '.join(changed['grants']) or 'none'}"
 
-    change_each(choice.find(api, Directory.identity), form, change_one).check()
+    with remote.connect() as api:
+        change_each(choice.find(api, Directory.identity), form, change_one).check()

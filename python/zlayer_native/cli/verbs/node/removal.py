@@ -26,7 +26,6 @@ from zlayer_native.cli.verbs.node.choice import (
 from zlayer_native.errors import ApiError
 from zlayer_native.process import text
 
-_Yes = Annotated[bool, typer.Option("--yes", "-y", help="Do not ask for confirmation.")]
 _DryRun = Annotated[
     bool,
     typer.Option("--dry-run", help="List the nodes that would be removed, without removing them."),
@@ -49,7 +48,7 @@ def remove(
     nodes: Nodes = None,
     selector: Selector = None,
     state: States = None,
-    yes: _Yes = False,
+    yes: options.Yes = False,
     dry_run: _DryRun = False,
     form: options.Output = Format.TABLE,
     force: _Force = False,
@@ -87,7 +86,7 @@ def prune(
     ],
     selector: Selector = None,
     state: States = None,
-    yes: _Yes = False,
+    yes: options.Yes = False,
     dry_run: _DryRun = False,
     form: options.Output = Format.TABLE,
 ) -> None:

@@ -82,13 +82,10 @@ def _print(seen: dict[str, Any]) -> None:
 _HEADERS = ("ID", "ROLE", "NAME", "RAFT", "API", "HEARD", "LAG", "VERSION", "HEALTH", "NOTE")
 
 
-def _old_role(item: dict[str, Any]) -> str:
-    """Return the role of a server where the answer is of an earlier release, and names none."""
-    return "voter" if item["voter"] else "learner"
-
-
 def _row(item: dict[str, Any], leader: int | None) -> list[Cell]:
-    role = "leader" if item["id"] == leader else item.get("role", _old_role(item))
+    # An earlier release names no role.
+    role = item.get("role", "voter" if item["voter"] else "learner")
+    role = "leader" if item["id"] == leader else role
     return [
         Cell(item["id"]),
         Cell(role, "green" if role == "leader" else ""),
@@ -150,7 +147,7 @@ def add(
 def remove(
     remote: Annotated[Remote, DefaultTimeout(_CHANGE_SECS)],
     server: _Id,
-    yes: Annotated[bool, typer.Option("--yes", "-y", help="Do not ask for confirmation.")] = False,
+    yes: options.Yes = False,
     even_without_quorum: Annotated[
         bool,
         typer.Option(
