@@ -2,13 +2,29 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Any
 
 import typer
 
 from zlayer_native.cli.output import Format
+
+
+def _taking(metavar: str) -> Callable[..., Any]:
+    """Return what declares an option with such a value: its help, any flags, typer's keywords."""
+
+    def option(help_text: str, *flags: str, **more: Any) -> Any:
+        return typer.Option(*flags, metavar=metavar, help=help_text, **more)
+
+    return option
+
+
+address = _taking("HOST:PORT")
+duration = _taking("DURATION")
+file = _taking("FILE")
+folder = _taking("DIR")
+number = _taking("N")
 
 Output = Annotated[
     Format,
@@ -22,12 +38,11 @@ Output = Annotated[
 ]
 ConfigFile = Annotated[
     Path | None,
-    typer.Option(
+    file(
+        "The daemon's configuration file (YAML, TOML or JSON).",
         "--config",
         "-c",
         envvar="ZLAYER_CONFIG",
-        metavar="FILE",
-        help="The daemon's configuration file (YAML, TOML or JSON).",
     ),
 ]
 Watch = Annotated[
@@ -38,6 +53,18 @@ Watch = Annotated[
         help="Refresh the output whenever it changes, until Ctrl-C. A terminal is updated in"
         " place.",
     ),
+]
+ClusterId = Annotated[
+    str | None, typer.Option(metavar="ID", help="ID of the new cluster; random by default.")
+]
+DataDir = Annotated[Path | None, folder("Directory for the server's state.")]
+RaftAddress = Annotated[
+    str | None,
+    address("host:port that the other servers connect to; used when no peers are configured."),
+]
+Settings = Annotated[
+    list[str] | None,
+    typer.Option("--set", metavar="KEY=VALUE", help="Set any configuration key; repeatable."),
 ]
 Yes = Annotated[bool, typer.Option("--yes", "-y", help="Do not ask for confirmation.")]
 

@@ -28,7 +28,7 @@ class ClusterMode(Model):
     if TYPE_CHECKING:
         mode: str  # A field of each mode's class.
 
-    #: `load_config`, set by its module: a document is made of these classes, so they can't import it.
+    #: `load_config`, set by its module, which imports these classes.
     loader: ClassVar[Callable[..., Any]]
 
     @classmethod

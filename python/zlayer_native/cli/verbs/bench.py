@@ -37,13 +37,7 @@ def bench() -> None:
 @app.command()
 def heartbeats(
     workers: Annotated[
-        int,
-        typer.Option(
-            metavar="N",
-            min=1,
-            max=_WORKERS_MAX,
-            help="Number of workers, each connected over mTLS.",
-        ),
+        int, options.number("Number of workers, each connected over mTLS.", min=1, max=_WORKERS_MAX)
     ] = 1000,
     seconds: Annotated[
         float, typer.Option(metavar="SECONDS", min=0.1, help="Duration of each phase.")
@@ -56,14 +50,10 @@ def heartbeats(
         ),
     ] = "both",
     in_flight: Annotated[
-        int,
-        typer.Option(
-            metavar="N", min=1, help="Number of concurrent heartbeats in the in-turn phase."
-        ),
+        int, options.number("Number of concurrent heartbeats in the in-turn phase.", min=1)
     ] = 64,
     cap: Annotated[
-        int,
-        typer.Option(metavar="N", min=1, help="The server's max_heartbeats_per_second setting."),
+        int, options.number("The server's max_heartbeats_per_second setting.", min=1)
     ] = 50,
     transport: Annotated[
         Literal["compact", "grpc"],
@@ -109,9 +99,7 @@ def heartbeats(
 
 @app.command()
 def raft(
-    servers: Annotated[
-        int, typer.Option(metavar="N", min=1, max=7, help="Number of server processes.")
-    ] = 3,
+    servers: Annotated[int, options.number("Number of server processes.", min=1, max=7)] = 3,
     in_flight: Annotated[
         str,
         typer.Option(
@@ -120,16 +108,13 @@ def raft(
         ),
     ] = "1,64,512",
     value_bytes: Annotated[
-        int, typer.Option(metavar="N", min=1, max=4096, help="Size of each value, in bytes.")
+        int, options.number("Size of each value, in bytes.", min=1, max=4096)
     ] = 100,
     seconds: Annotated[
         float, typer.Option(metavar="SECONDS", min=0.1, help="Duration of each measurement.")
     ] = 10,
     kills: Annotated[
-        int,
-        typer.Option(
-            metavar="N", min=0, help="Afterwards, kill the leader this many times under write load."
-        ),
+        int, options.number("Afterwards, kill the leader this many times under write load.", min=0)
     ] = 0,
     breakdown: Annotated[
         bool,
@@ -166,11 +151,9 @@ def raft(
 
 @app.command()
 def placement(
-    nodes: Annotated[
-        int, typer.Option(metavar="N", min=1, max=100_000, help="Number of nodes.")
-    ] = 10_000,
+    nodes: Annotated[int, options.number("Number of nodes.", min=1, max=100_000)] = 10_000,
     repeats: Annotated[
-        int, typer.Option(metavar="N", min=1, max=1000, help="Number of runs of each scenario.")
+        int, options.number("Number of runs of each scenario.", min=1, max=1000)
     ] = 5,
     form: options.Output = Format.TABLE,
     as_json: _Json = False,
@@ -192,38 +175,26 @@ def placement(
 def dispatch(
     workers: Annotated[
         int,
-        typer.Option(
-            metavar="N",
-            min=1,
-            max=_WORKERS_MAX,
-            help="Number of workers that watch for assignments over mTLS.",
+        options.number(
+            "Number of workers that watch for assignments over mTLS.", min=1, max=_WORKERS_MAX
         ),
     ] = 10_000,
     assignments: Annotated[
         int,
-        typer.Option(
-            metavar="N",
-            min=1,
-            max=_REPLICAS_MAX,
-            help="Number of replicas assigned to those workers at once.",
+        options.number(
+            "Number of replicas assigned to those workers at once.", min=1, max=_REPLICAS_MAX
         ),
     ] = 100_000,
     scales: Annotated[
         int,
-        typer.Option(
-            metavar="N",
-            min=1,
-            max=1000,
-            help="Number of times to scale a service of real processes by one replica.",
+        options.number(
+            "Number of times to scale a service of real processes by one replica.", min=1, max=1000
         ),
     ] = 100,
     replicas: Annotated[
         int,
-        typer.Option(
-            metavar="N",
-            min=1,
-            max=10_000,
-            help="Number of real processes to start at once on one worker.",
+        options.number(
+            "Number of real processes to start at once on one worker.", min=1, max=10_000
         ),
     ] = 1000,
     form: options.Output = Format.TABLE,

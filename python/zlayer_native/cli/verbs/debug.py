@@ -34,9 +34,7 @@ def bundle(
     config: options.ConfigFile = None,
     logs: Annotated[
         list[str] | None,
-        typer.Option(
-            "--log", metavar="FILE", help="Log file to include, - for standard input; repeatable."
-        ),
+        options.file("Log file to include, - for standard input; repeatable.", "--log"),
     ] = None,
     form: options.Output = Format.TABLE,
 ) -> None:

@@ -179,11 +179,10 @@ def events(
     ] = None,
     limit: Annotated[
         int | None,
-        typer.Option(
-            metavar="N",
-            min=0,
-            help=f"Maximum number of past events. [default: {_LIMIT}; {_LIMIT_FOLLOW} with -f, and"
+        options.number(
+            f"Maximum number of past events. [default: {_LIMIT}; {_LIMIT_FOLLOW} with -f, and"
             " all with -f and --after]",
+            min=0,
         ),
     ] = None,
     form: options.Output = Format.TABLE,

@@ -26,10 +26,7 @@ def man(
         ),
     ] = "",
     folder: Annotated[
-        Path | None,
-        typer.Option(
-            "--dir", metavar="DIR", help="Write all pages to man1 and man5 in this directory."
-        ),
+        Path | None, options.folder("Write all pages to man1 and man5 in this directory.", "--dir")
     ] = None,
 ) -> None:
     """Print a manual page, or write all of them.

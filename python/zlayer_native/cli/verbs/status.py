@@ -47,11 +47,7 @@ def status(
     ] = False,
     wait: Annotated[
         str | None,
-        typer.Option(
-            "--wait",
-            metavar="DURATION",
-            help="First wait up to this long for the server to be running and ready.",
-        ),
+        options.duration("First wait up to this long for the server to be running and ready."),
     ] = None,
     watch: options.Watch = False,
     form: options.Output = Format.TABLE,

@@ -28,10 +28,7 @@ def ui(
         bool, typer.Option("--read-only", help="Sign in without the right to change anything.")
     ] = False,
     ttl: Annotated[
-        str,
-        typer.Option(
-            "--ttl", metavar="DURATION", help="How long the browser stays signed in; at most 30d."
-        ),
+        str, options.duration("How long the browser stays signed in; at most 30d.")
     ] = "12h",
     form: options.Output = Format.TABLE,
 ) -> None:

@@ -32,16 +32,10 @@ _Name = Annotated[
         metavar="NAME", autocompletion=suggestions.api_tokens, help="Name of the API token."
     ),
 ]
-_Ttl = Annotated[
-    str, typer.Option("--ttl", metavar="DURATION", help="How long the secret is valid.")
-]
+_Ttl = Annotated[str, options.duration("How long the secret is valid.", "--ttl")]
 _Out = Annotated[
     Path | None,
-    typer.Option(
-        "--out",
-        metavar="FILE",
-        help="Write the secret to a new file with mode 0600 instead of printing it.",
-    ),
+    options.file("Write the secret to a new file with mode 0600 instead of printing it.", "--out"),
 ]
 
 
@@ -159,10 +153,7 @@ def rotate(
     remote: Remote,
     name: _Name,
     keep: Annotated[
-        str,
-        typer.Option(
-            metavar="DURATION", help="How long the previous secret stays valid, at most 30 days."
-        ),
+        str, options.duration("How long the previous secret stays valid, at most 30 days.")
     ] = "0",
     ttl: _Ttl = "",
     out: _Out = None,

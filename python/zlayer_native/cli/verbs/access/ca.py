@@ -47,18 +47,15 @@ def rotate(
     remote: Remote,
     spread: Annotated[
         str,
-        typer.Option(
-            metavar="DURATION",
-            help="In each of the rotation's two stages, workers renew their certificates at a"
-            " random moment within this period. This spreads the load.",
+        options.duration(
+            "In each of the rotation's two stages, workers renew their certificates at a"
+            " random moment within this period. This spreads the load."
         ),
     ] = "10m",
     wait: Annotated[
         str | None,
-        typer.Option(
-            "--wait",
-            metavar="DURATION",
-            help="Wait up to this long for the old CA to be retired; exit with code 3 on timeout.",
+        options.duration(
+            "Wait up to this long for the old CA to be retired; exit with code 3 on timeout."
         ),
     ] = None,
     form: options.Output = Format.TABLE,

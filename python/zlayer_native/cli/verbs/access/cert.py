@@ -6,8 +6,6 @@ import time
 from functools import partial
 from typing import Annotated, Any
 
-import typer
-
 from zlayer_native.api_client.connection import Remote
 from zlayer_native.cli import options, output
 from zlayer_native.cli.output import Cell, Format, watching
@@ -27,11 +25,8 @@ def list_certificates(
     remote: Remote,
     limit: Annotated[
         int,
-        typer.Option(
-            metavar="N",
-            min=1,
-            max=1000,
-            help="Maximum number of nodes and clients to list, earliest expiry first.",
+        options.number(
+            "Maximum number of nodes and clients to list, earliest expiry first.", min=1, max=1000
         ),
     ] = 20,
     watch: options.Watch = False,

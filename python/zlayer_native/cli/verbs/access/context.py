@@ -37,18 +37,13 @@ def add(
     ],
     token_file: Annotated[
         Path | None,
-        typer.Option(
-            "--token-file",
-            metavar="FILE",
-            help="File with the API secret, read on every use. `-` reads the secret from standard"
-            " input and stores it in the contexts file.",
+        options.file(
+            "File with the API secret, read on every use. `-` reads the secret from standard"
+            " input and stores it in the contexts file."
         ),
     ] = None,
     ca: Annotated[
-        Path | None,
-        typer.Option(
-            "--ca", metavar="FILE", help="Trust only this CA certificate (PEM) for HTTPS."
-        ),
+        Path | None, options.file("Trust only this CA certificate (PEM) for HTTPS.")
     ] = None,
     ca_data: Annotated[
         str | None,

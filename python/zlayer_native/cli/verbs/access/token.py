@@ -49,14 +49,12 @@ def create(
     ] = "worker",
     ttl: Annotated[
         str,
-        typer.Option(
-            metavar="DURATION",
-            help="How long the token is valid; 0 means the longest time that the server allows.",
+        options.duration(
+            "How long the token is valid; 0 means the longest time that the server allows."
         ),
     ] = "1h",
     uses: Annotated[
-        int,
-        typer.Option(metavar="N", min=1, help="Number of machines that can join with the token."),
+        int, options.number("Number of machines that can join with the token.", min=1)
     ] = 1,
     reusable: Annotated[
         bool,
@@ -92,10 +90,7 @@ def create(
     ] = None,
     quiet: Annotated[bool, typer.Option("--quiet", "-q", help="Print only the token.")] = False,
     out: Annotated[
-        Path | None,
-        typer.Option(
-            "--out", metavar="FILE", help="Write only the token to a new file with mode 0600."
-        ),
+        Path | None, options.file("Write only the token to a new file with mode 0600.")
     ] = None,
     form: options.Output = Format.TABLE,
 ) -> None:

@@ -30,9 +30,7 @@ _DEMO = "/api/v1/services/demo"
 
 @app.command()
 def dev(
-    workers: Annotated[
-        int, typer.Option(metavar="N", min=1, max=_WORKERS_MAX, help="Number of workers.")
-    ] = 3,
+    workers: Annotated[int, options.number("Number of workers.", min=1, max=_WORKERS_MAX)] = 3,
     seconds: Annotated[
         float | None,
         typer.Option(

@@ -6,8 +6,6 @@ import contextlib
 from pathlib import Path
 from typing import Annotated, Any
 
-import typer
-
 from zlayer_native.cli import options, output
 from zlayer_native.cli.output import Format
 from zlayer_native.errors import ConfigError, IdentityError
@@ -20,27 +18,20 @@ app = options.new_app()
 @app.command()
 def init(
     config: options.ConfigFile = None,
-    data_dir: Annotated[
-        Path | None, typer.Option(metavar="DIR", help="Directory for the server's state.")
-    ] = None,
-    cluster_id: Annotated[
-        str | None,
-        typer.Option(metavar="ID", help="ID of the new cluster; random by default."),
-    ] = None,
+    data_dir: options.DataDir = None,
+    cluster_id: options.ClusterId = None,
     save_keys: Annotated[
         Path | None,
-        typer.Option(
-            metavar="FILE",
-            help="Also write the cluster's keys to this new file, for --keys on other machines."
-            " This works for an existing cluster too, even while its server runs.",
+        options.file(
+            "Also write the cluster's keys to this new file, for --keys on other machines."
+            " This works for an existing cluster too, even while its server runs."
         ),
     ] = None,
     keys: Annotated[
         Path | None,
-        typer.Option(
-            metavar="FILE",
-            help="Use the keys that --save-keys wrote instead of creating a cluster; - for standard"
-            " input.",
+        options.file(
+            "Use the keys that --save-keys wrote instead of creating a cluster; - for standard"
+            " input."
         ),
     ] = None,
     form: options.Output = Format.TABLE,

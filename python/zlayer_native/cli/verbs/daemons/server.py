@@ -67,22 +67,10 @@ def resolve_as_server(path: Path | None) -> Resolved:
 def server(
     config: options.ConfigFile = None,
     name: Annotated[str | None, typer.Option(metavar="NAME", help="Name of this server.")] = None,
-    data_dir: Annotated[
-        Path | None, typer.Option(metavar="DIR", help="Directory for the server's state.")
-    ] = None,
-    http: Annotated[
-        str | None, typer.Option(metavar="HOST:PORT", help="host:port of the HTTP API.")
-    ] = None,
-    workers: Annotated[
-        str | None, typer.Option(metavar="HOST:PORT", help="host:port that workers connect to.")
-    ] = None,
-    raft: Annotated[
-        str | None,
-        typer.Option(
-            metavar="HOST:PORT",
-            help="host:port that the other servers connect to; used when no peers are configured.",
-        ),
-    ] = None,
+    data_dir: options.DataDir = None,
+    http: Annotated[str | None, options.address("host:port of the HTTP API.")] = None,
+    workers: Annotated[str | None, options.address("host:port that workers connect to.")] = None,
+    raft: options.RaftAddress = None,
     dns: Annotated[
         str | None,
         typer.Option(metavar="IP:PORT", help="Answer DNS queries for services at this address."),
@@ -97,24 +85,18 @@ def server(
     ] = None,
     join: Annotated[
         str | None,
-        typer.Option(
-            metavar="FILE",
-            help="Join a cluster with the server token in this file, - for standard input; first"
-            " start only.",
+        options.file(
+            "Join a cluster with the server token in this file, - for standard input; first"
+            " start only."
         ),
     ] = None,
     servers: Annotated[
         list[str] | None,
-        typer.Option(
-            "--server",
-            metavar="HOST:PORT",
-            help="With --join: address of an existing server's worker port; repeatable.",
+        options.address(
+            "With --join: address of an existing server's worker port; repeatable.", "--server"
         ),
     ] = None,
-    settings: Annotated[
-        list[str] | None,
-        typer.Option("--set", metavar="KEY=VALUE", help="Set any configuration key; repeatable."),
-    ] = None,
+    settings: options.Settings = None,
     log_level: Annotated[
         str | None,
         typer.Option(
@@ -187,7 +169,6 @@ def server(
 
 def check_join(servers: list[str] | None, *, is_joining: bool) -> None:
     """Refuse `--server` without `--join`: a first start would make a cluster of its own."""
-
     if servers and not is_joining:
         raise ConfigError(
             "--server needs --join FILE, with a token for servers; a server that has joined"

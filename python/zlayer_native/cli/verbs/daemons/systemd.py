@@ -28,18 +28,11 @@ _GUARD_IDLE_MS = 10**12
 
 _Config = Annotated[
     Path | None,
-    typer.Option(
-        "--config",
-        "-c",
-        metavar="FILE",
-        help="The daemon's configuration file (YAML, TOML or JSON).",
-    ),
+    options.file("The daemon's configuration file (YAML, TOML or JSON).", "--config", "-c"),
 ]
 _DataDir = Annotated[
     Path | None,
-    typer.Option(
-        metavar="DIR", help="Directory for the daemon's state; /var/lib/zlayerd unless configured."
-    ),
+    options.folder("Directory for the daemon's state; /var/lib/zlayerd unless configured."),
 ]
 _User = Annotated[
     str | None,
@@ -49,14 +42,7 @@ _User = Annotated[
     ),
 ]
 _Servers = Annotated[
-    list[str] | None,
-    typer.Option(
-        "--server", metavar="HOST:PORT", help="Address of a server's worker port; repeatable."
-    ),
-]
-_Settings = Annotated[
-    list[str] | None,
-    typer.Option("--set", metavar="KEY=VALUE", help="Set any configuration key; repeatable."),
+    list[str] | None, options.address("Address of a server's worker port; repeatable.", "--server")
 ]
 _Guard = Annotated[
     bool,
@@ -71,13 +57,7 @@ _Guard = Annotated[
 @_print.command()
 def server(
     config: _Config = None,
-    raft: Annotated[
-        str | None,
-        typer.Option(
-            metavar="HOST:PORT",
-            help="host:port that the other servers connect to; used when no peers are configured.",
-        ),
-    ] = None,
+    raft: options.RaftAddress = None,
     join: Annotated[
         Path | None,
         typer.Option(
@@ -89,7 +69,7 @@ def server(
     servers: _Servers = None,
     data_dir: _DataDir = None,
     user: _User = None,
-    settings: _Settings = None,
+    settings: options.Settings = None,
     guard: _Guard = False,
 ) -> None:
     """Print the unit of a server, for /etc/systemd/system/zlayerd.service.
@@ -122,15 +102,11 @@ def worker(
     config: _Config = None,
     servers: _Servers = None,
     token_file: Annotated[
-        Path | None,
-        typer.Option(
-            metavar="FILE",
-            help="File with the join token. Only root needs read access.",
-        ),
+        Path | None, options.file("File with the join token. Only root needs read access.")
     ] = None,
     data_dir: _DataDir = None,
     user: _User = None,
-    settings: _Settings = None,
+    settings: options.Settings = None,
     guard: _Guard = False,
 ) -> None:
     """Print the unit of a worker, for /etc/systemd/system/zlayerd-worker.service.

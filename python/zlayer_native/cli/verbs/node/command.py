@@ -6,8 +6,6 @@ import time
 from functools import partial
 from typing import Annotated, Any
 
-import typer
-
 from zlayer_native.api_client.connection import Remote
 from zlayer_native.api_client.node_lookup import cluster_time_ms, list_nodes
 from zlayer_native.cli import compat, options, output
@@ -38,8 +36,7 @@ def list_command(
     state: States = None,
     old_labels: compat.Label = None,
     limit: Annotated[
-        int | None,
-        typer.Option(metavar="N", min=1, help="Maximum number of nodes to list; all by default."),
+        int | None, options.number("Maximum number of nodes to list; all by default.", min=1)
     ] = None,
     watch: options.Watch = False,
     form: options.Output = Format.TABLE,

@@ -78,10 +78,8 @@ def prune(
     remote: Remote,
     older_than: Annotated[
         str,
-        typer.Option(
-            "--older-than",
-            metavar="DURATION",
-            help="Remove only workers that have been Left or Unreachable for at least this long.",
+        options.duration(
+            "Remove only workers that have been Left or Unreachable for at least this long."
         ),
     ],
     selector: Selector = None,

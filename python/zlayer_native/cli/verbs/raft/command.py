@@ -112,12 +112,8 @@ def add(
             help="ID of the new server; it must not have been used before.",
         ),
     ],
-    raft: Annotated[
-        str, typer.Option("--raft", metavar="HOST:PORT", help="Raft address of the new server.")
-    ],
-    api_addr: Annotated[
-        str, typer.Option("--api", metavar="HOST:PORT", help="HTTP API address of the new server.")
-    ],
+    raft: Annotated[str, options.address("Raft address of the new server.")],
+    api_addr: Annotated[str, options.address("HTTP API address of the new server.", "--api")],
     learner: Annotated[
         bool,
         typer.Option(
@@ -182,10 +178,7 @@ def remove(
 @app.command()
 def recover(
     data_dir: Annotated[
-        Path,
-        typer.Option(
-            metavar="DIR", help="Data directory of this server. The server must be stopped."
-        ),
+        Path, options.folder("Data directory of this server. The server must be stopped.")
     ],
     insists: Annotated[
         bool,
@@ -197,12 +190,11 @@ def recover(
     ] = False,
     node_id: Annotated[
         int | None,
-        typer.Option(
-            metavar="N",
+        options.number(
+            "ID of this server. Defaults to the ID that it got when it joined with a token,"
+            " or else to 1.",
             min=1,
             max=999,
-            help="ID of this server. Defaults to the ID that it got when it joined with a token,"
-            " or else to 1.",
         ),
     ] = None,
     config: options.ConfigFile = None,
@@ -257,12 +249,8 @@ def transfer_leadership(
     remote: Remote,
     to: Annotated[
         int | None,
-        typer.Option(
-            "--to",
-            metavar="N",
-            min=1,
-            max=999,
-            help="ID of the new leader; defaults to the most up-to-date voter.",
+        options.number(
+            "ID of the new leader; defaults to the most up-to-date voter.", min=1, max=999
         ),
     ] = None,
     form: options.Output = Format.TABLE,

@@ -54,9 +54,8 @@ def save(
     ],
     artifacts: Annotated[
         Path | None,
-        typer.Option(
-            metavar="DIR",
-            help="Also save the services' artifacts in this directory; backups can share one.",
+        options.folder(
+            "Also save the services' artifacts in this directory; backups can share one."
         ),
     ] = None,
     form: options.Output = Format.TABLE,
@@ -177,11 +176,10 @@ def restore(
     file: _File,
     data_dir: Annotated[
         Path,
-        typer.Option(
-            metavar="DIR",
-            help="Data directory for the first server of the new cluster; it must be empty or not"
+        options.folder(
+            "Data directory for the first server of the new cluster; it must be empty or not"
             " exist yet. With --same-cluster, it must contain the cluster/ directory of one of"
-            " the old servers.",
+            " the old servers."
         ),
     ],
     same_cluster: Annotated[
@@ -216,22 +214,17 @@ def restore(
             " with `zlayerd secret put`.",
         ),
     ] = False,
-    cluster_id: Annotated[
-        str | None,
-        typer.Option(metavar="ID", help="ID of the new cluster; random by default."),
-    ] = None,
+    cluster_id: options.ClusterId = None,
     node_id: Annotated[
         int | None,
-        typer.Option(
-            metavar="N",
+        options.number(
+            "ID of the first server. Defaults to the ID recorded in cluster/, or else to 1.",
             min=1,
             max=999,
-            help="ID of the first server. Defaults to the ID recorded in cluster/, or else to 1.",
         ),
     ] = None,
     artifacts: Annotated[
-        Path | None,
-        typer.Option(metavar="DIR", help="Directory that `save --artifacts` wrote."),
+        Path | None, options.folder("Directory that `save --artifacts` wrote.")
     ] = None,
     allow_missing_artifacts: Annotated[
         bool,

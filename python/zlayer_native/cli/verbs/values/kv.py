@@ -34,12 +34,10 @@ _Key = Annotated[
 ]
 _IfRevision = Annotated[
     int | None,
-    typer.Option(
+    options.number(
+        "Make the change only if the key has this revision; 0 means that the key must not exist.",
         "--if-revision",
-        metavar="N",
         min=0,
-        help="Make the change only if the key has this revision; 0 means that the key must not"
-        " exist.",
     ),
 ]
 
@@ -76,12 +74,7 @@ def put(
     ] = None,
     file: Annotated[
         Path | None,
-        typer.Option(
-            "--file",
-            "-f",
-            metavar="FILE",
-            help="Read the value from this file; - for standard input.",
-        ),
+        options.file("Read the value from this file; - for standard input.", "--file", "-f"),
     ] = None,
     if_revision: _IfRevision = None,
     form: options.Output = Format.TABLE,
@@ -179,7 +172,7 @@ def watch(
         str, typer.Argument(metavar="PREFIX", help="Watch only keys with this prefix.")
     ] = "",
     after: Annotated[
-        int, typer.Option(metavar="N", min=0, help="Print only changes made after this revision.")
+        int, options.number("Print only changes made after this revision.", min=0)
     ] = 0,
     form: options.Output = Format.TABLE,
 ) -> None:

@@ -29,15 +29,9 @@ _Command = Annotated[
 ]
 _Ttl = Annotated[
     str,
-    typer.Option(
-        metavar="DURATION",
-        help="How long the lock or leadership stays held if this machine dies: 1s to 1h.",
-    ),
+    options.duration("How long the lock or leadership stays held if this machine dies: 1s to 1h."),
 ]
-_StopTimeout = Annotated[
-    str,
-    typer.Option(metavar="DURATION", help="Time that CMD has to stop before it is killed."),
-]
+_StopTimeout = Annotated[str, options.duration("Time that CMD has to stop before it is killed.")]
 
 app = options.new_app()
 elect_app = options.new_app()
@@ -49,10 +43,7 @@ def lock(
     name: _Name,
     command: _Command,
     wait: Annotated[
-        str | None,
-        typer.Option(
-            metavar="DURATION", help="Maximum time to wait while another process holds the lock."
-        ),
+        str | None, options.duration("Maximum time to wait while another process holds the lock.")
     ] = None,
     ttl: _Ttl = "30s",
     stop_timeout: _StopTimeout = "1m",
