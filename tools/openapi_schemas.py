@@ -78,7 +78,7 @@ def _fields(cls: type) -> dict[str, str]:
     if not cls.__module__.startswith("zlayer_native"):
         return {}
     found: dict[str, str] = {}
-    for base in typing_extensions.get_original_bases(cls):
+    for base in reversed(typing_extensions.get_original_bases(cls)):  # The first base wins.
         found |= _fields(base)
     with contextlib.suppress(OSError):  # A TypedDict that a call made has no source.
         source = textwrap.dedent(inspect.getsource(cls))

@@ -7,8 +7,8 @@ import pytest
 
 from tests.contract.golden import load, rust_names
 from zlayer_native._bridge.errors import error_of
+from zlayer_native.api.dashboard import node_index
 from zlayer_native.api.problem import problem_of
-from zlayer_native.api.routes import nodes
 from zlayer_native.enroll.rpc_status import status_for
 from zlayer_native.errors import REFUSALS, CoreStopped, Overloaded, Refused
 
@@ -57,7 +57,7 @@ def test_rust_has_the_names_that_are_written_down(path: str, enum: str, names: s
 def test_states_are_livenesses_and_draining() -> None:
     livenesses = [name.capitalize() for name in rust_names(RECORD, "Liveness")]
     assert set(NAMES["states"]) == {*livenesses, "Draining"}
-    assert list(nodes.STATES) == NAMES["states"]
+    assert list(node_index.STATES) == NAMES["states"]
 
 
 def test_every_refusal_has_a_class_of_its_own() -> None:

@@ -97,7 +97,7 @@ def test_the_stream_alone_turns_a_killed_worker_suspect(fleet, tab):
     fleet.add_workers(["doomed"])
     row = tab.row("Nodes", "doomed")
     expect(row).to_contain_text("Ready")
-    with tab.intercepting("**/dashboard/nodes?*", lambda route: route.abort()):
+    with tab.intercepting("**/cluster/nodes?*", lambda route: route.abort()):
         fleet.workers["doomed"].kill()
         expect(row).to_contain_text("Suspect")
         expect(tab.main.locator("figcaption")).to_contain_text("1 suspect")
@@ -240,9 +240,9 @@ def test_markup_in_a_label_a_log_line_and_the_url_stays_text(fleet, tab):
     expect(lines.first).to_have_text("plain")
 
     # The servers refuse such a label, so it is put into their answer.
-    nodes = fleet.get("dashboard/nodes")
+    nodes = fleet.get("cluster/nodes?sort=id")
     nodes["items"][0]["labels"] = {"note": MARKUP}
-    with tab.intercepting("**/dashboard/nodes?*", lambda route: route.fulfill(json=nodes)):
+    with tab.intercepting("**/cluster/nodes?*", lambda route: route.fulfill(json=nodes)):
         tab.show("nodes")
         expect(tab.main.locator(".chip").first).to_have_text(f"note={MARKUP}")
         expect(injected).to_have_count(0)

@@ -6,8 +6,9 @@ The OpenAPI document is made from those types (`tools/gen_openapi.py`).
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any, ClassVar, Generic, TypeVar
+from typing import Any, ClassVar, Generic, TypeVar, cast
 
+from pydantic_core import to_json
 from starlette.responses import JSONResponse
 
 from zlayer_native._bridge.documents import Document
@@ -25,7 +26,7 @@ class Json(JSONResponse, Generic[T]):
 
     def render(self, content: Any) -> bytes:
         """Write the JSON; the core's is handed on as it is."""
-        return content if isinstance(content, bytes) else super().render(content)
+        return content if isinstance(content, bytes) else to_json(content)
 
 
 class Created(Json[T]):
@@ -38,3 +39,8 @@ class Unavailable(Json[T]):
     """Answer 503 with a document that is no problem: probes look at the status alone."""
 
     status = 503
+
+
+def narrowed(kind: type[T], document: Mapping[str, Any]) -> T:
+    """Return those fields of a document that the `TypedDict` `kind` has."""
+    return cast("T", {key: value for key, value in document.items() if key in kind.__annotations__})

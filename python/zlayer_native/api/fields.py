@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any, TypeVar, get_args
 
 from pydantic import (
     AfterValidator,
@@ -27,6 +27,8 @@ if TYPE_CHECKING:  # Loading it takes a start of the server 20 ms.
 
 #: Largest id of a node, and largest revision.
 ID_MAX = (1 << 63) - 1
+
+_Words = TypeVar("_Words")
 
 
 @dataclass(frozen=True)
@@ -67,6 +69,15 @@ class Whole:
         """Make the schema. None stands for a field that is left out; a request can't say it."""
         number = core_schema.int_schema(strict=True, ge=self.low, le=self.high)
         return Expected(f"a whole number from {self.low} to {self.high}").wrapped(number)
+
+
+class _OneOf:
+    """Annotation of a `Literal`: the refusal of another value lists its words."""
+
+    def __get_pydantic_core_schema__(
+        self, source: Any, handler: GetCoreSchemaHandler
+    ) -> core_schema.CoreSchema:
+        return Expected(f"one of {', '.join(get_args(source))}").wrapped(handler(source))
 
 
 @dataclass(frozen=True)
@@ -117,6 +128,8 @@ def _address(text: str) -> str:
         raise expected(addresses.EXPECTED_DIAL, f"{error}: ") from None
 
 
+#: Any number of the words of a `Literal`, as in `SomeOf[NodeState]`.
+SomeOf = list[Annotated[_Words, _OneOf()]]
 Switch = Annotated[bool, Strict(), Expected("true or false")]
 Name = Annotated[
     str,

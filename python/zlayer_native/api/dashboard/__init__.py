@@ -1,5 +1,6 @@
-"""What the dashboard shows, prepared once for all open pages.
+"""The indexes behind the dashboard and the searches of lists, kept once for all callers.
 
-While a page is open, `Dashboard` keeps an index of the nodes and of the services, and encodes one
-update for all streams. A minute after the last request it stops, and only `History` is left.
+While they are in use, `Dashboard` keeps indexes of the nodes, services, jobs and replicas, and
+encodes one update for all streams. A minute after the last request it stops, and only `History`
+is left.
 """

@@ -8,8 +8,8 @@ from collections import deque
 from typing import TypedDict, cast
 
 from zlayer_native._bridge.server import Server
-from zlayer_native.api.dashboard.service_health import ServiceCounts, counts_of, list_services
-from zlayer_native.api.dashboard.service_index import LIST_SECS
+from zlayer_native.api.dashboard.leader_list import LIST_SECS, pages_of
+from zlayer_native.api.dashboard.service_health import ServiceCounts, counts_of
 from zlayer_native.api.status import shown_status
 from zlayer_native.errors import ZLayerError
 from zlayer_native.supervision import restarted
@@ -57,7 +57,8 @@ class History:
         services: ServiceCounts | None = None
         with contextlib.suppress(ZLayerError, TimeoutError):  # Without a leader there is a gap.
             async with asyncio.timeout(LIST_SECS):
-                services = counts_of((await list_services(self._core)).values())
+                pages = pages_of(self._core, "services")
+                services = counts_of([one async for page in pages for one in page["items"]])
         status = shown_status(self._core)
         nodes, log = status["workers"], status["log"]
         point = {

@@ -5,16 +5,18 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import time
-from collections.abc import AsyncGenerator, Callable
+from collections.abc import AsyncGenerator
 
 from pydantic_core import to_json
+from starlette.requests import Request
 
 from zlayer_native._bridge.generated.admin import ClusterHealth
 from zlayer_native._bridge.server import Server
 from zlayer_native.api.dashboard.history import History
-from zlayer_native.api.dashboard.job_index import JobIndex
+from zlayer_native.api.dashboard.leader_list import JobList, ServiceList, wait_for
 from zlayer_native.api.dashboard.node_index import NodeIndex
-from zlayer_native.api.dashboard.service_index import ServiceIndex
+from zlayer_native.api.dashboard.replica_index import ReplicaIndex
+from zlayer_native.api.dashboard.shared_reads import SharedReads
 from zlayer_native.api.dashboard.updates import Changes, DashboardUpdate, FleetSummary, is_news
 from zlayer_native.api.protocol import ApiOptions
 from zlayer_native.api.server_origins import ServerOrigins
@@ -36,16 +38,20 @@ class LiveView:
     """The indexes, and the updates that are made from them, while they are in use.
 
     Attributes:
+        core: the running core.
         nodes: index of the nodes; `refresh` it before use.
         services: index of the services.
         jobs: index of the jobs.
+        replicas: index of the replicas on each node.
+        reads: answers that many pages ask for at the same moment.
+        task: keeps all this current, until `is_over`.
         is_over: whether it has ended; it does not start again.
     """
 
     def __init__(self, core: Server, options: ApiOptions, origins: ServerOrigins) -> None:
-        self._core, self._options, self._origins = core, options, origins
-        self.nodes, self.services = NodeIndex(core), ServiceIndex(core)
-        self.jobs = JobIndex(core)
+        self.core, self._options, self._origins = core, options, origins
+        self.nodes, self.services, self.jobs = NodeIndex(core), ServiceList(core), JobList(core)
+        self.replicas, self.reads = ReplicaIndex(core, self.services), SharedReads()
         self._changes = Changes(core, self.nodes, self.services)
         self._health: ClusterHealth | None = None
         self._was_judged = asyncio.Event()
@@ -53,7 +59,7 @@ class LiveView:
         self._used_at = time.monotonic()
         #: The newest update, encoded, with its number; and an event that is set at the next one.
         self._update, self._number, self._next = b"", 0, asyncio.Event()
-        self._task = spawn(self._run(), "zlayer-dashboard")
+        self.task = spawn(self._run(), "zlayer-dashboard")
 
     def keep(self) -> None:
         """Note that it is in use."""
@@ -63,16 +69,16 @@ class LiveView:
         """Wait a moment for the first listing of the services, and the first verdict."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(_SERVICES_SECS):
-                await self.services.wait_listed()
+                await self.services.was_tried.wait()
                 await self._was_judged.wait()
 
     def summary(self) -> FleetSummary:
         """Return the cluster at a glance."""
-        members = self._core.members()["items"]
+        members = self.core.members()["items"]
         return {
-            "now_ms": int(self._core.cluster_time_s() * 1000),
+            "now_ms": int(self.core.cluster_time_s() * 1000),
             "mode": self._options.mode,
-            "status": shown_status(self._core),
+            "status": shown_status(self.core),
             "health": self._health,
             "servers": {
                 "total": len(members) or 1,
@@ -103,7 +109,7 @@ class LiveView:
             yield update
 
     async def _run(self) -> None:
-        works = self.services.list_forever(), self.services.follow(), self.jobs.list_forever()
+        works = self.services.list_forever(), self.replicas.follow(), self.jobs.list_forever()
         try:
             async with background_tasks(*works, self._ask_health()):
                 try:
@@ -118,7 +124,7 @@ class LiveView:
     async def _ask_health(self) -> None:
         while True:
             try:
-                self._health = await self._core.admin_request({"health": {}})
+                self._health = await self.core.admin_request({"health": {}})
             except ZLayerError:  # The core stops, or has too many requests.
                 self._health = None
             self._was_judged.set()
@@ -130,18 +136,13 @@ class LiveView:
         stopping, sent_at = self._options.stopping, 0.0
         while not stopping.is_set() and time.monotonic() - self._used_at < IDLE_SECS:
             await self.nodes.refresh()
-            update = self._changes.take(self.summary(), jobs=self.jobs.take_changed())
+            update = self._changes.take(self.summary(), jobs=bool(self.jobs.take_changed()))
             if is_news(update) or time.monotonic() - sent_at >= _QUIET_SECS:
                 self._update, sent_at = to_json(update), time.monotonic()
                 self._number += 1
                 waiting, self._next = self._next, asyncio.Event()
                 waiting.set()
-            with contextlib.suppress(TimeoutError):
-                await asyncio.wait_for(stopping.wait(), _TICK_SECS)
-
-    def on_end(self, callback: Callable[[], None]) -> None:
-        """Have a function called when it has ended."""
-        self._task.add_done_callback(lambda _: callback())
+            await wait_for(stopping, _TICK_SECS)
 
 
 class Dashboard:
@@ -160,10 +161,16 @@ class Dashboard:
         """Return the running view, and keep it running for another while."""
         if self._view is None or self._view.is_over:
             self._view = LiveView(self._core, self._options, self._origins)
-            self._view.on_end(self._forget)
+            self._view.task.add_done_callback(self._forget)
         self._view.keep()
         return self._view
 
-    def _forget(self) -> None:
+    def _forget(self, _: object) -> None:
         if self._view is not None and self._view.is_over:
             self._view = None
+
+
+def view_of(request: Request) -> LiveView:
+    """Return the running view of the server that got a request."""
+    dashboard: Dashboard = request.app.state.dashboard
+    return dashboard.view()

@@ -3,19 +3,20 @@
 from __future__ import annotations
 
 import asyncio
+import re
 import time
 from collections import Counter
 from collections.abc import Callable, Collection, Mapping, Sequence
 from operator import attrgetter
-from typing import Literal, NamedTuple, TypeAlias, TypedDict
+from typing import Literal, NamedTuple, TypeAlias, TypedDict, get_args
 
 from zlayer_native._bridge.documents import parse
 from zlayer_native._bridge.generated.views import Node, NodeState
 from zlayer_native._bridge.selector import Selector
 from zlayer_native._bridge.server import Server
-from zlayer_native.api.dashboard.paging import natural
 
 NodeSort: TypeAlias = Literal["id", "name", "state", "since", "replicas", "version"]
+STATES: tuple[NodeState, ...] = get_args(NodeState)
 
 #: Nodes or events that are read at once. Chosen: some milliseconds of the event loop.
 _BATCH = 250
@@ -26,6 +27,8 @@ _SEARCHES_MAX = 32
 
 #: The letters of the map, worst first.
 _LETTERS = "USDCLR"
+
+_DIGITS = re.compile(r"[0-9]+")
 
 
 class FleetMap(TypedDict):
@@ -58,11 +61,17 @@ class NodeRow(NamedTuple):
         """Make the row of a node."""
         state, cordoned, name = node["state"], node["cordoned"], node["name"]
         letter = "C" if state == "Ready" and cordoned else state[0]
-        keys = natural(name), natural(node["profile"].get("version", "")), _LETTERS.index(letter)
+        version = node["profile"].get("version", "")
+        keys = _natural(name), _natural(version), _LETTERS.index(letter)
         since_ms, drain = node["since_ms"], node["drain"]
         if drain and state == "Draining":
             since_ms = max(since_ms, drain["since_ms"])
         return cls(node["id"], state, letter, since_ms, cordoned, name, node["labels"], *keys)
+
+
+def _natural(name: str) -> str:
+    """Return a sort key that puts `w2` before `w10`."""
+    return _DIGITS.sub(lambda digits: digits[0].zfill(20), name.lower())
 
 
 _description = attrgetter("name", "labels", "version_key")
@@ -112,6 +121,7 @@ class NodeIndex:
         *,
         text: str,
         selector: str,
+        labels: Mapping[str, str],
         cordoned: bool | None,
         states: Collection[NodeState],
         sort: NodeSort,
@@ -122,6 +132,8 @@ class NodeIndex:
         if text or selector:
             matching = self._search(text.lower(), selector)
             rows = [row for row in rows if row.id in matching]
+        if labels:
+            rows = [row for row in rows if labels.items() <= row.labels.items()]
         if cordoned is not None:
             rows = [row for row in rows if row.cordoned == cordoned]
         is_all = len(rows) == len(self._rows)

@@ -8,9 +8,9 @@ from zlayer_native._bridge.documents import parse
 from zlayer_native._bridge.generated.admin import ClusterHealth
 from zlayer_native._bridge.generated.views import Event, Status
 from zlayer_native._bridge.server import Server
+from zlayer_native.api.dashboard.leader_list import ServiceList
 from zlayer_native.api.dashboard.node_index import FleetMap, NodeIndex, fleet_map
 from zlayer_native.api.dashboard.service_health import ServiceCounts
-from zlayer_native.api.dashboard.service_index import ServiceIndex
 
 #: Most nodes, services and events that an update names. Chosen: some 10 kB each.
 NODES_MAX, SERVICES_MAX, EVENTS_MAX = 500, 200, 25
@@ -67,7 +67,7 @@ class DashboardUpdate(TypedDict):
 class Changes:
     """Compares the indexes and the event log with what the last update told."""
 
-    def __init__(self, core: Server, nodes: NodeIndex, services: ServiceIndex) -> None:
+    def __init__(self, core: Server, nodes: NodeIndex, services: ServiceList) -> None:
         self._core, self._nodes, self._services = core, nodes, services
         self._revision = parse(core.status())["revision"]
         self._letters: dict[int, str] = {}

@@ -18,15 +18,13 @@ from zlayer_native.api.dashboard.live_view import Dashboard
 from zlayer_native.api.middleware import SIGN_IN_PATH, SecurityMiddleware
 from zlayer_native.api.problem import Problem
 from zlayer_native.api.protocol import ApiOptions, TokenIssuer
+from zlayer_native.api.routes import dashboard_jobs, dashboard_nodes, dashboard_services
 from zlayer_native.api.routes.api_tokens import ApiTokenHandlers
 from zlayer_native.api.routes.artifacts import Artifacts
 from zlayer_native.api.routes.ca import Ca
 from zlayer_native.api.routes.certificates import Certificates
 from zlayer_native.api.routes.dashboard import DashboardHandlers
 from zlayer_native.api.routes.dashboard_events import DashboardEvents
-from zlayer_native.api.routes.dashboard_jobs import DashboardJobs
-from zlayer_native.api.routes.dashboard_nodes import DashboardNodes
-from zlayer_native.api.routes.dashboard_services import DashboardServices
 from zlayer_native.api.routes.discovery import Discovery
 from zlayer_native.api.routes.events import Events
 from zlayer_native.api.routes.jobs import Jobs
@@ -206,13 +204,13 @@ def create_app(
         exception_handlers={HTTPException: _http_error},
     )
     app.router.redirect_slashes = False  # One path for one thing.
-    app.state.history = dashboard.history
+    app.state.dashboard, app.state.history = dashboard, dashboard.history
     return app
 
 
 def _dashboard_routes(core: Server, dashboard: Dashboard, options: ApiOptions) -> list[ApiRoute]:
     whole = DashboardHandlers(core, dashboard, options.stopping)
-    nodes, services = DashboardNodes(core, dashboard), DashboardServices(core, dashboard)
+    nodes, services = dashboard_nodes, dashboard_services
     base = "/api/v1/dashboard"
     return [
         ApiRoute("GET", f"{base}/summary", Scope.READ, whole.summary),
@@ -225,7 +223,7 @@ def _dashboard_routes(core: Server, dashboard: Dashboard, options: ApiOptions) -
         ApiRoute("GET", f"{base}/services", Scope.READ, services.index),
         ApiRoute("GET", f"{base}/services/{{name}}", Scope.READ, services.show),
         ApiRoute("GET", f"{base}/services/{{name}}/why", Scope.READ, services.why),
-        ApiRoute("GET", f"{base}/jobs", Scope.READ, DashboardJobs(dashboard).index),
+        ApiRoute("GET", f"{base}/jobs", Scope.READ, dashboard_jobs.index),
     ]
 
 

@@ -10,7 +10,6 @@ from starlette.types import Send
 
 from zlayer_native._bridge.server import Server
 from zlayer_native.api.answers import Json
-from zlayer_native.api.dashboard import paging
 from zlayer_native.api.dashboard.history import HistoryColumns
 from zlayer_native.api.dashboard.live_view import Dashboard
 from zlayer_native.api.dashboard.updates import DashboardUpdate, FleetSummary
@@ -29,7 +28,7 @@ class DashboardHandlers:
         """Get the cluster status and the service counts by health."""
         view = self._dashboard.view()
         await view.wait_for_services()
-        return paging.answer(view.summary())
+        return Json(view.summary())
 
     async def stream(self, request: Request) -> Json[DashboardUpdate] | EventStream:
         """Get cluster updates, as a stream if the caller accepts one.
@@ -40,7 +39,7 @@ class DashboardHandlers:
         """
         if accepts_stream(request):
             return self._streams.new_stream(self._send_updates)
-        return paging.answer(await self._dashboard.view().first_update())
+        return Json(await self._dashboard.view().first_update())
 
     async def _send_updates(self, send: Send) -> None:
         async with contextlib.aclosing(self._dashboard.view().updates()) as updates:
@@ -49,4 +48,4 @@ class DashboardHandlers:
 
     async def history(self, request: Request) -> Json[HistoryColumns]:
         """Get key metrics for the last hour, or since this server started if that is shorter."""
-        return paging.answer(self._dashboard.history.columns())
+        return Json(self._dashboard.history.columns())

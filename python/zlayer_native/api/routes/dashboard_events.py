@@ -31,9 +31,7 @@ class EventSearch(parsing.Parameters):
     #: Maximum number of events per page.
     limit: Annotated[int, fields.Whole(1, paging.LIMIT_MAX)] = paging.LIMIT_DEFAULT
     #: Only events in one of these classes.
-    classes: list[Annotated[EventClass, fields.Expected(f"one of {', '.join(CLASSES)}")]] = Field(
-        alias="class", default_factory=list
-    )
+    classes: fields.SomeOf[EventClass] = Field(alias="class", default_factory=list)
     #: Only events of one of these kinds.
     kind: list[Annotated[EventKind, fields.Expected("a kind of event, such as suspect")]] = Field(
         default_factory=list
@@ -43,7 +41,7 @@ class EventSearch(parsing.Parameters):
     #: Only events about this service.
     service: fields.NameOrEmpty = ""
     #: Only events with this text in a name, the detail or the actor (case-insensitive).
-    q: paging.Search = ""
+    q: paging.Text = ""
 
     def matches(self, event: Event) -> bool:
         """Return whether an event of the wanted classes passes the other filters."""
@@ -85,7 +83,7 @@ class DashboardEvents:
         self._kept[request.url.query] = newest, page
         if len(self._kept) > _KEPT_MAX:
             del self._kept[next(iter(self._kept))]
-        return paging.answer(page)
+        return Json(page)
 
     async def _search(self, query: EventSearch, before: int | None) -> EventsFound:
         found: list[Event] = []

@@ -61,9 +61,7 @@ class EventsParameters(parsing.Page, Consistency, Marks):
         Literal["0", "1", "false", "true"] | None, fields.Expected("true or false")
     ] = None
     #: Only events in one of these classes.
-    classes: list[Annotated[EventClass, fields.Expected(f"one of {', '.join(CLASSES)}")]] = Field(
-        alias="class", default_factory=list
-    )
+    classes: fields.SomeOf[EventClass] = Field(alias="class", default_factory=list)
 
 
 class Lost(TypedDict):

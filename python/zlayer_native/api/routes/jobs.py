@@ -15,6 +15,7 @@ from zlayer_native._bridge.generated.jobs import JobDetails, JobsPage
 from zlayer_native._bridge.server import Server
 from zlayer_native.api import actor, fields, parsing
 from zlayer_native.api.answers import Created, Json
+from zlayer_native.api.dashboard.search import JobSearch, SearchedCopy, next_link
 from zlayer_native.api.fields import DocumentedAs
 from zlayer_native.api.links import next_page
 from zlayer_native.api.problem import Problem
@@ -38,11 +39,15 @@ JobDocument: TypeAlias = Annotated[dict[str, Any], DocumentedAs(Job)]
 _LANES_MAX = 10_000
 
 
-class JobsParameters(parsing.Page):
+class JobsParameters(parsing.Page, JobSearch):
     """Which jobs to list."""
 
     #: Only names after this one; pass the last name of the previous page.
     after: fields.NameOrEmpty = ""
+
+
+class JobsListed(JobsPage, SearchedCopy):
+    """A page of jobs, sorted by name unless `sort` says otherwise."""
 
 
 class RunParameters(parsing.Parameters):
@@ -114,12 +119,20 @@ class Jobs:
     def __init__(self, core: Server) -> None:
         self._core = core
 
-    async def index(self, request: Request, query: JobsParameters) -> Json[JobsPage]:
-        """List jobs, sorted by name, each with its newest run."""
+    async def index(self, request: Request, query: JobsParameters) -> Json[JobsListed]:
+        """List jobs by name, or search and sort them; each has its newest run.
+
+        `q`, `sort`, `order`, `offset` or `state` make the request a search, which is paged with
+        `offset` instead of `after`, and may be a second or two behind.
+        """
+        if query.is_search():
+            found = await query.find(request)
+            return Json(found, next_link(request, found))
         page = await self._core.admin_request(
             {"jobs": {"after": query.after, "limit": query.limit}}
         )
-        return Json(page, next_page(request, query.limit, [job["name"] for job in page["items"]]))
+        names = [job["name"] for job in page["items"]]
+        return Json(cast("JobsListed", page), next_page(request, query.limit, names))
 
     async def show(self, request: Request, query: JobParameters) -> Json[JobShown]:
         """Get a job: its declaration, its runs, and the failures and lanes of one run.

@@ -3,24 +3,19 @@
 from __future__ import annotations
 
 import re
-from typing import Annotated, TypedDict, get_args
+from typing import Annotated, TypedDict, cast
 
 from pydantic import Field
 from starlette.requests import Request
 
 from zlayer_native._bridge.documents import parse
-from zlayer_native._bridge.generated.views import (
-    ClientsPage,
-    Node,
-    NodesPage,
-    NodesQuery,
-    NodeState,
-)
+from zlayer_native._bridge.generated.views import ClientsPage, Node, NodesQuery
 from zlayer_native._bridge.selector import Selector
 from zlayer_native._bridge.server import Server
 from zlayer_native.api import actor, fields, parsing
 from zlayer_native.api.answers import Json
 from zlayer_native.api.consistency import Consistency, wait_until_fresh
+from zlayer_native.api.dashboard.search import NodeSearch, NodesListed, next_link
 from zlayer_native.api.links import next_page
 from zlayer_native.api.problem import Problem
 from zlayer_native.config.labels import (
@@ -34,13 +29,11 @@ from zlayer_native.errors import ConfigError
 from zlayer_native.operations.nodes import NodeOperations
 from zlayer_native.operations.observing import observe
 
-STATES: tuple[NodeState, ...] = get_args(NodeState)
-
 #: One spelling for one node: no sign, no leading zero.
 _ID = re.compile(r"[1-9][0-9]{0,17}")
 
 
-class NodesParameters(parsing.Page, Consistency):
+class NodesParameters(parsing.Page, Consistency, NodeSearch):
     """Which nodes to list."""
 
     #: Only ids above this one; pass the last id of the previous page.
@@ -49,10 +42,6 @@ class NodesParameters(parsing.Page, Consistency):
     selector: str | None = None
     #: Only nodes with all of these labels, each as `key=value`.
     label: list[str] = Field(default_factory=list)
-    #: Only nodes in one of these states.
-    state: list[Annotated[NodeState, fields.Expected(f"one of {', '.join(STATES)}")]] = Field(
-        default_factory=list
-    )
 
 
 class RemovalParameters(parsing.Parameters):
@@ -163,23 +152,30 @@ class Nodes:
     def _as_caller(self, request: Request) -> NodeOperations:
         return NodeOperations(self._core, actor.name(request))
 
-    async def index(self, request: Request, query: NodesParameters) -> Json[NodesPage]:
-        """List nodes, sorted by id.
+    async def index(self, request: Request, query: NodesParameters) -> Json[NodesListed]:
+        """List nodes, sorted by id, or search and sort them.
 
-        A follower gets what it cannot observe itself, such as heartbeats, from the leader.
+        `q` (part of a name, or an id), `sort`, `order`, `offset` or `cordoned` make the request a
+        search, which is paged with `offset` instead of `after`. A follower gets what it cannot
+        observe itself, such as heartbeats, from the leader.
         """
-        found: NodesQuery = {"after_id": query.after, "limit": query.limit}
+        wanted: NodesQuery = {"after_id": query.after, "limit": query.limit}
         if query.state:
-            found["states"] = query.state
-        found["labels"] = _labels(query.label)
+            wanted["states"] = query.state
+        wanted["labels"] = _labels(query.label)
         if query.selector is not None:
-            found["selector"] = checked_selector(query.selector)
+            wanted["selector"] = checked_selector(query.selector)
+        is_search = query.is_search("consistency", "selector", "label", "state")
         headers = await wait_until_fresh(query, self._core)
-        document = self._core.nodes(found)
+        if is_search:
+            selector, may_lag = wanted.get("selector", ""), query.consistency == "stale"
+            found = await query.find(request, selector, wanted["labels"], is_shared=may_lag)
+            return Json(found, headers | next_link(request, found))
+        document = self._core.nodes(wanted)
         page = parse(document)
         ids = [node["id"] for node in page["items"]]
         is_completed = await observe(self._core, page["items"])
-        content = page if is_completed else document
+        content = cast("NodesListed", page if is_completed else document)
         return Json(content, headers | next_page(request, query.limit, ids))
 
     async def show(self, request: Request, query: Consistency) -> Json[Node]:

@@ -6,7 +6,7 @@ A service is written and read in the service file's form, as JSON; the core's ow
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Sequence
-from typing import Annotated, Any, TypeAlias, TypedDict
+from typing import Annotated, Any, TypeAlias, TypedDict, cast
 
 from pydantic import ConfigDict
 from starlette.requests import Request
@@ -26,6 +26,7 @@ from zlayer_native._bridge.server import Server
 from zlayer_native.api import actor, fields, parsing
 from zlayer_native.api.answers import Created, Json
 from zlayer_native.api.auth import Scope
+from zlayer_native.api.dashboard.search import SearchedCopy, ServiceSearch, next_link
 from zlayer_native.api.fields import DocumentedAs
 from zlayer_native.api.links import next_page
 from zlayer_native.api.problem import Problem
@@ -43,11 +44,15 @@ from zlayer_native.services.private_parts import without_private_parts
 ServiceDocument: TypeAlias = Annotated[dict[str, Any], DocumentedAs(Service)]
 
 
-class ServicesParameters(parsing.Page):
+class ServicesParameters(parsing.Page, ServiceSearch):
     """Which services to list."""
 
     #: Only names after this one; pass the last name of the previous page.
     after: fields.NameOrEmpty = ""
+
+
+class ServicesListed(ServicesPage, SearchedCopy):
+    """A page of services, sorted by name unless `sort` says otherwise."""
 
 
 class ServiceParameters(parsing.Parameters):
@@ -140,20 +145,28 @@ class Services:
 
     async def index(
         self, request: Request, query: ServicesParameters
-    ) -> Json[ServicesPage] | EventStream:
-        """List services, sorted by name; as a stream if the caller accepts one.
+    ) -> Json[ServicesListed] | EventStream:
+        """List services by name, or search and sort them; as a stream if the caller accepts one.
+
+        `q`, `sort`, `order`, `offset` or `health` make the request a search, which is paged with
+        `offset` instead of `after`, and may be a second or two behind.
 
         A stream sends each service with its replicas at the start, and again whenever they change.
         Each message has `event` (`service` or `removed`) and `data` (a `ServiceState`). A client
         that reconnects with `Last-Event-ID` receives `reset`, all services, then `listed`; any
         service not among them has been removed.
         """
+        if query.is_search():
+            if accepts_stream(request):
+                raise parsing.invalid_field("Accept", "a stream can't be searched or sorted")
+            found = await query.find(request)
+            return Json(found, next_link(request, found))
         if accepts_stream(request):
             return self._events.new_stream(lambda send: self._watch(request, (), send))
         wanted: ServicesQuery = {"after": query.after, "limit": query.limit}
         page = await self._core.admin_request({"services": wanted})
         names = [service["name"] for service in page["items"]]
-        return Json(page, next_page(request, query.limit, names))
+        return Json(cast("ServicesListed", page), next_page(request, query.limit, names))
 
     async def _watch(self, request: Request, names: Sequence[str], send: Send) -> None:
         parts: AsyncIterator[ServicesNews] = services_of_core(self._core, names)

@@ -105,7 +105,7 @@ def test_lists_can_be_narrowed(zlayerd: Zlayerd) -> None:
 
 
 def test_every_state_of_the_api_can_be_asked_for() -> None:
-    from zlayer_native.api.routes.nodes import STATES
+    from zlayer_native.api.dashboard.node_index import STATES
 
     assert tuple(state.value for state in State) == STATES
 

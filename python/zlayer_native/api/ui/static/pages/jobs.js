@@ -26,7 +26,7 @@ export function runTime({ started_ms, ended_ms }) {
 const COLUMNS = [
   { name: "Name", sort: "name", isName: true, cell: ({ name }) => html`<a href=${link(["jobs", name])}>${name}</a>` },
   { name: "Health", cell: (job) => html`<${Health} health=${verdictOf(job).health} />` },
-  { name: "Newest run", sort: "state", cell: ({ state }) => html`<${State} state=${state} />` },
+  { name: "Newest run", sort: "state", cell: ({ run }) => html`<${State} state=${run?.state ?? "scheduled"} />` },
   { name: "Tasks done", cell: ({ run }) => (run ? html`<${Progress} run=${run} />` : "–") },
   { name: "Started", kind: "muted wide", cell: ({ run }) => html`<${When} ms=${run?.started_ms} />` },
   { name: "Took", kind: "number muted wide", cell: ({ run }) => runTime(run ?? {}) },
@@ -35,7 +35,7 @@ const COLUMNS = [
 ];
 
 export function JobsPage({ query: { q, state, sort = "state" } }) {
-  const jobs = useResource("dashboard/jobs", {
+  const jobs = useResource("jobs", {
     query: { q, state, ...sorting(sort), offset: pageOffset(), limit: PAGE_ROWS },
     changed: jobsChanged,
   });

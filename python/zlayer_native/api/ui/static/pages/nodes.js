@@ -70,7 +70,7 @@ function selection(rows, chosen, setIds) {
 }
 
 export function NodesPage({ query: { q, state, selector, sort = "state" } }) {
-  const nodes = useResource("dashboard/nodes", {
+  const nodes = useResource("cluster/nodes", {
     query: { q, state, selector, ...sorting(sort), offset: pageOffset(), limit: PAGE_ROWS },
     changed: nodesChanged,
   });

@@ -99,7 +99,8 @@ function Charts({ children }) {
 
 export function OverviewPage() {
   const events = useEvents({ limit: EVENTS });
-  const { data: jobs } = useResource("dashboard/jobs", { query: { limit: 1 }, changed: jobsChanged });
+  // Only a search has counts.
+  const { data: jobs } = useResource("jobs", { query: { sort: "name", limit: 1 }, changed: jobsChanged });
   const isSmall = fleet.value.ids.length <= SMALL_FLEET;
   const map = html`<${Card} title="Fleet" aside=${html`<a href=${link(["nodes"])}>All nodes</a>`}><${FleetMap} height=${isSmall ? 100 : 180} /><//>`;
   return html`

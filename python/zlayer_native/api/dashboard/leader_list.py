@@ -1,0 +1,169 @@
+"""Copies of the leader's lists of services and of jobs, renewed again and again."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import math
+from collections.abc import AsyncIterator, Iterable
+from typing import Any, ClassVar, Generic, Literal, TypeVar, cast
+
+from zlayer_native._bridge.documents import parse
+from zlayer_native._bridge.generated.jobs import JobSummary
+from zlayer_native._bridge.generated.services import ServiceSummary
+from zlayer_native._bridge.server import Server
+from zlayer_native.api.dashboard.service_health import ServiceCounts, counts_of
+from zlayer_native.api.problem import Problem
+from zlayer_native.errors import PASSING, ZLayerError
+from zlayer_native.supervision import restarted
+from zlayer_native.verdicts import unknown
+
+#: Seconds that the leader has for a listing before the last one counts as stale.
+LIST_SECS = 5.0
+#: The verdict on what was listed before the leader stopped answering.
+_STALE = unknown("no leader answers")
+#: Feature level from which there are jobs.
+_JOBS_LEVEL = 4
+_PAGE = 1000
+
+Kind = Literal["services", "jobs"]
+Row = TypeVar("Row", bound=ServiceSummary | JobSummary)
+
+
+class LeaderList(Generic[Row]):
+    """A list as the leader last gave it; current while `list_forever` runs.
+
+    Attributes:
+        rows: the items, in order of name.
+        revision: the revision at which they were read.
+        is_stale: whether the last listing failed.
+        listings: number of listings that succeeded.
+        was_tried: set once the first listing has succeeded or failed.
+    """
+
+    kind: ClassVar[Kind]
+    #: Seconds between two listings: at least, and more for each row, which bounds their cost.
+    _GAP_SECS: ClassVar[float]
+    _GAP_SECS_PER_ROW: ClassVar[float]
+    #: Further seconds that the next listing waits for a `note`.
+    _NEWS_SECS: ClassVar[float]
+    #: Errors that make the list stale; others are logged.
+    _EXPECTED: ClassVar[tuple[type[Exception], ...]]
+
+    def __init__(self, core: Server) -> None:
+        self._core = core
+        self.rows: dict[str, Row] = {}
+        self.revision = self.listings = 0
+        self.is_stale = False
+        self.was_tried, self._has_news = asyncio.Event(), asyncio.Event()
+        #: Names of rows that changed: since the last listing began, and until it.
+        self._noted: set[str] = set()
+        self._changed: set[str] = set()
+
+    def note(self, names: Iterable[str]) -> None:
+        """Have the list renewed soon, since these rows have changed."""
+        self._noted.update(names)
+        if self._noted:
+            self._has_news.set()
+
+    def take_changed(self) -> set[str]:
+        """Return the names that have changed since the last call; `rows` has the changes."""
+        changed, self._changed = self._changed, set()
+        return changed
+
+    @restarted("the index of services or jobs")
+    async def list_forever(self) -> None:
+        """Renew the list whenever it may have changed, but not too often."""
+        while True:
+            self._has_news.clear()
+            await self._list()
+            self.was_tried.set()
+            await asyncio.sleep(self._GAP_SECS + self._GAP_SECS_PER_ROW * len(self.rows))
+            if not self.is_stale:
+                await wait_for(self._has_news, self._NEWS_SECS)
+
+    async def _list(self) -> None:
+        noted, self._noted = self._noted, set()
+        try:
+            async with asyncio.timeout(LIST_SECS):
+                pages = await self._read()
+        except self._EXPECTED:
+            self._noted |= noted
+            self.is_stale = True
+            if self.listings:
+                self._put(cast("Row", {**row, "verdict": _STALE}) for row in self.rows.values())
+            return
+        self._changed |= noted
+        self._put(row for page in pages for row in page["items"])
+        self.revision, self.is_stale = pages[0]["revision"] if pages else 0, False
+        self.listings += 1
+
+    async def _read(self) -> list[Any]:
+        return [page async for page in pages_of(self._core, self.kind)]
+
+    def _put(self, listed: Iterable[Row]) -> None:
+        rows = {row["name"]: row for row in listed}
+        self._changed |= self.rows.keys() - rows.keys()
+        self._changed.update(name for name, row in rows.items() if self.rows.get(name) != row)
+        self.rows = rows
+
+
+class ServiceList(LeaderList[ServiceSummary]):
+    """The services. Without news they are listed all the same: their messages name deadlines.
+
+    Attributes:
+        counts: their sums; None before the first listing.
+    """
+
+    kind = "services"
+    _GAP_SECS, _GAP_SECS_PER_ROW, _NEWS_SECS = 0.25, 0.0015, 5.0
+    _EXPECTED = (*PASSING, TimeoutError)
+    counts: ServiceCounts | None = None
+
+    def _put(self, listed: Iterable[ServiceSummary]) -> None:
+        super()._put(listed)
+        self.counts = counts_of(self.rows.values())
+
+
+class JobList(LeaderList[JobSummary]):
+    """The jobs. They do not wait for news: the progress of their tasks has no events."""
+
+    kind = "jobs"
+    _GAP_SECS, _GAP_SECS_PER_ROW, _NEWS_SECS = 1.0, 0.003, 0.0
+    _EXPECTED = (ZLayerError, TimeoutError)
+    _level = 0
+
+    async def _read(self) -> list[Any]:
+        if self._level < _JOBS_LEVEL:
+            self._level = parse(self._core.status())["feature_level"]["level"]
+        # Below that level the leader may be of a release that refuses the question.
+        return await super()._read() if self._level >= _JOBS_LEVEL else []
+
+
+async def pages_of(core: Server, kind: Kind, most: float = math.inf) -> AsyncIterator[Any]:
+    """Yield the leader's pages of services or jobs, until they have more than `most` items.
+
+    Raises:
+        NoLeader: no server leads.
+    """
+    after = ""
+    while most >= 0:
+        request: Any = {kind: {"after": after, "limit": _PAGE}}
+        page: Any = await core.admin_request(request)
+        yield page
+        if len(page["items"]) < _PAGE:
+            return
+        after, most = page["items"][-1]["name"], most - _PAGE
+
+
+async def wait_for(event: asyncio.Event, secs: float) -> bool:
+    """Wait for an event, at most `secs` seconds; return whether it is set."""
+    with contextlib.suppress(TimeoutError):
+        async with asyncio.timeout(secs):
+            await event.wait()
+    return event.is_set()
+
+
+def not_listed(what: str) -> Problem:
+    """Make the problem of a list that no leader has given yet."""
+    return Problem(503, "no_leader", f"no leader answered, so {what} can't be listed", "try again")

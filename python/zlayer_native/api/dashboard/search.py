@@ -1,0 +1,201 @@
+"""Search and sorting of nodes, services and jobs: the parameters, and what they find.
+
+The ordinary lists and their aliases below `/api/v1/dashboard` both answer with this.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Collection, Mapping, Sequence
+from operator import itemgetter
+from typing import Annotated, Generic, Literal, TypeAlias, TypedDict, TypeVar, get_args
+
+from pydantic import Field
+from starlette.requests import Request
+
+from zlayer_native._bridge.documents import parse
+from zlayer_native._bridge.generated.jobs import JobSummary
+from zlayer_native._bridge.generated.services import HealthState, ServiceSummary
+from zlayer_native._bridge.generated.views import NodesPage, NodeState
+from zlayer_native.api import fields, parsing
+from zlayer_native.api.dashboard import paging
+from zlayer_native.api.dashboard.leader_list import LIST_SECS, LeaderList, Row, not_listed, wait_for
+from zlayer_native.api.dashboard.live_view import LiveView, view_of
+from zlayer_native.api.dashboard.node_index import STATES, NodeSort
+from zlayer_native.api.dashboard.service_health import HEALTHS, health_of
+from zlayer_native.api.links import next_page
+from zlayer_native.operations.observing import observe
+
+T = TypeVar("T")
+
+#: Those that need attention first.
+JobState: TypeAlias = Literal[
+    "failed", "running", "cancelling", "queued", "scheduled", "succeeded", "cancelled"
+]
+
+
+class Searched(TypedDict, total=False):
+    """What the answer to a search has besides the fields of a plain page."""
+
+    #: In a search: number of items that match all filters.
+    total: int
+    #: In a search: offset of the next page; null on the last page.
+    next_offset: int | None
+    #: In a search: number of items in each state (for services, with each health) that match the
+    #: other filters.
+    counts: dict[str, int]
+
+
+class SearchedCopy(Searched, total=False):
+    """What a search of services or jobs has, which reads a copy of the leader's list."""
+
+    #: In a search: whether the items are stale because no leader responds.
+    stale: bool
+
+
+class NodesListed(NodesPage, Searched):
+    """A page of nodes, sorted by id unless `sort` says otherwise."""
+
+
+class _Found(SearchedCopy, Generic[T]):
+    items: list[T]
+    revision: int
+
+
+class Search(paging.Window):
+    """Which part of a list that can be searched and sorted."""
+
+    #: Only items whose name contains this text (case-insensitive).
+    q: paging.Text = ""
+    #: Sort direction.
+    order: Annotated[Literal["asc", "desc"], fields.Expected("asc or desc")] = "asc"
+
+    def of(self, items: Sequence[T]) -> Sequence[T]:
+        """Return this part of a list that is in ascending order."""
+        return super().of(items if self.order == "asc" else items[::-1])
+
+    def is_search(self, *plain: str) -> bool:
+        """Whether a parameter is given besides `after`, `limit` and those that are `plain`.
+
+        Raises:
+            Problem: so is `after`, which needs the plain order.
+        """
+        given = self.model_fields_set - {"after", "limit", *plain}
+        if given and "after" in self.model_fields_set:
+            why = f"can't be combined with {min(given)}; a search is paged with offset"
+            raise parsing.invalid_field("after", why)
+        return bool(given)
+
+    async def _find_in(
+        self,
+        listed: LeaderList[Row],
+        state_of: Callable[[Row], str],
+        states: Sequence[str],
+        wanted: Collection[str],
+        sort: str,
+    ) -> _Found[Row]:
+        """Search services or jobs. Each is in one of `states`, which have the worst first."""
+        await wait_for(listed.was_tried, LIST_SECS)
+        if not listed.listings:
+            raise not_listed(listed.kind)
+        text = self.q.lower()
+        rows = [row for name, row in listed.rows.items() if text in name.lower()]
+        counts = Counter(map(state_of, rows))
+        if wanted:
+            rows = [row for row in rows if state_of(row) in wanted]
+        if sort in ("health", "state"):
+            rows.sort(key=lambda row: states.index(state_of(row)))
+        else:
+            rows.sort(key=itemgetter(sort))
+        return {
+            **self.page(rows),
+            "revision": listed.revision,
+            "counts": {state: counts[state] for state in states},
+            "stale": listed.is_stale,
+        }
+
+
+class NodeSearch(Search):
+    """Which nodes to list, and in which order."""
+
+    #: What to sort by; `state` puts the worst first.
+    sort: Annotated[NodeSort, fields.Expected("id, name, state, since, replicas or version")] = "id"
+    #: Only nodes in one of these states.
+    state: fields.SomeOf[NodeState] = Field(default_factory=list)
+    #: Only nodes that are cordoned, or only those that are not.
+    cordoned: Annotated[bool | None, Field(strict=True), fields.Expected("true or false")] = None
+
+    async def find(
+        self, request: Request, selector: str, labels: Mapping[str, str], *, is_shared: bool = True
+    ) -> NodesListed:
+        """Search the nodes that match a selector and have these labels; `q` also finds an id.
+
+        With `is_shared`, the answer may be the one to the same request a second ago.
+        """
+        view = view_of(request)
+        if self.sort == "replicas":
+            await view.replicas.wait_until_whole()
+        await view.nodes.refresh()
+        if not is_shared:
+            return await self._read(view, selector, labels)
+        key = (request.url.path, request.url.query, view.nodes.changes, view.services.listings)
+        return await view.reads.get(key, lambda: self._read(view, selector, labels))
+
+    async def _read(self, view: LiveView, selector: str, labels: Mapping[str, str]) -> NodesListed:
+        rows, counts = view.nodes.find(
+            text=self.q,
+            selector=selector,
+            labels=labels,
+            cordoned=self.cordoned,
+            states=self.state,
+            sort=self.sort,
+            replicas_on=view.replicas.count_on,
+        )
+        # A page without nodes, for its revision and its consistency.
+        empty = parse(view.core.nodes({"after_id": fields.ID_MAX}))
+        nodes = [parse(document) for row in self.of(rows) if (document := view.core.node(row.id))]
+        await observe(view.core, nodes)
+        by_state: dict[str, int] = {state: counts[state] for state in STATES}
+        return {**empty, **self.page_with(nodes, len(rows)), "counts": by_state}
+
+
+class ServiceSearch(Search):
+    """Which services to list, and in which order."""
+
+    #: What to sort by; `health` puts the worst first.
+    sort: Annotated[
+        Literal["name", "health", "wanted", "ready", "version"],
+        fields.Expected("name, health, wanted, ready or version"),
+    ] = "name"
+    #: Only services with one of these health values.
+    health: fields.SomeOf[HealthState] = Field(default_factory=list)
+
+    async def find(self, request: Request) -> _Found[ServiceSummary]:
+        """Search the services as they were a second or two ago."""
+        services = view_of(request).services
+        return await self._find_in(services, health_of, HEALTHS, self.health, self.sort)
+
+
+class JobSearch(Search):
+    """Which jobs to list, and in which order."""
+
+    #: What to sort by; `state` puts failed and running jobs first.
+    sort: Annotated[Literal["name", "state"], fields.Expected("name or state")] = "name"
+    #: Only jobs in one of these states.
+    state: fields.SomeOf[JobState] = Field(default_factory=list)
+
+    async def find(self, request: Request) -> _Found[JobSummary]:
+        """Search the jobs as they were a second or two ago."""
+        jobs = view_of(request).jobs
+        return await self._find_in(jobs, job_state, get_args(JobState), self.state, self.sort)
+
+
+def job_state(job: JobSummary) -> JobState:
+    """Return the state of a job's newest run; `scheduled` if it has none."""
+    return job["run"]["state"] if job["run"] else "scheduled"
+
+
+def next_link(request: Request, found: Searched) -> dict[str, str]:
+    """Return the header that leads to the next page of a search; none on the last page."""
+    offset = found["next_offset"]
+    return {} if offset is None else next_page(request, 1, [offset], "offset")
