@@ -57,13 +57,7 @@ def old_metrics(metrics: Mapping[str, float], status: Status) -> Iterator[promet
     values: dict[str, Any] = {**status.get("log", {}), **metrics}
     values["fsync_count"] = metrics.get("fsync_us_count")
     for name, successor in _METRICS.items():
-        if (value := values.get(name)) is not None:
-            kind = (
-                prometheus.CounterMetricFamily
-                if name.endswith("_total")
-                else prometheus.GaugeMetricFamily
-            )
-            yield kind(f"zlayer_{name}", f"{DEPRECATED} use zlayer_{successor}", value=value)
+        yield from prometheus.single(name, f"{DEPRECATED} use zlayer_{successor}", values.get(name))
 
 
 def prints_ids(request: Request) -> bool:

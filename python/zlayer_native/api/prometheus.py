@@ -1,41 +1,50 @@
-"""The names of prometheus_client, which is imported when the first of them is used.
+"""Families of metrics, and their text. prometheus_client is imported at the first use.
 
-It takes 2 MB, and many servers are never scraped.
+It takes 2 MB, and many servers are never scraped. Names are given without the prefix `zlayer_`.
 """
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Iterable, Sequence
+from types import SimpleNamespace
+from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
+    from prometheus_client.core import Metric as Metric
+
+
+def family(name: str, text: str, labels: Sequence[str], series: Iterable[Sequence[Any]]) -> Metric:
+    """Make a counter if the name ends with `_total`, and otherwise a gauge.
+
+    Each of `series` has the values of the labels, and then its number. One without a number, which
+    is None, is left out.
+    """
+    from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
+
+    kind = CounterMetricFamily if name.endswith("_total") else GaugeMetricFamily
+    made = kind(f"zlayer_{name}", text, labels=labels)
+    for *values, number in series:
+        if number is not None:
+            made.add_metric(values, number)
+    return made
+
+
+def single(name: str, text: str, number: float | None) -> list[Metric]:
+    """Make a family of one series without labels; none if the number is None."""
+    return [] if number is None else [family(name, text, (), [(number,)])]
+
+
+def histogram(name: str, text: str, buckets: Sequence[tuple[str, float]], total: float) -> Metric:
+    """Make a histogram of its cumulative buckets, and the sum of what was observed."""
+    from prometheus_client.core import HistogramMetricFamily
+
+    return HistogramMetricFamily(f"zlayer_{name}", text, buckets, total)
+
+
+def exposition(families: Iterable[Metric]) -> bytes:
+    """Write the families, and those of this process, in the text format."""
     from prometheus_client import ProcessCollector, generate_latest
-    from prometheus_client.core import (
-        CounterMetricFamily,
-        GaugeMetricFamily,
-        HistogramMetricFamily,
-        Metric,
-    )
-    from prometheus_client.registry import Collector
 
-__all__ = [
-    "Collector",
-    "CounterMetricFamily",
-    "GaugeMetricFamily",
-    "HistogramMetricFamily",
-    "Metric",
-    "ProcessCollector",
-    "generate_latest",
-]
-
-
-if not TYPE_CHECKING:
-
-    def __getattr__(name: str) -> object:
-        if name not in __all__:
-            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-        import prometheus_client
-        from prometheus_client import core, registry
-
-        homes = (core, prometheus_client, registry)
-        found = globals()[name] = next(getattr(one, name) for one in homes if hasattr(one, name))
-        return found
+    of_process = ProcessCollector(registry=None).collect()
+    collector: Any = SimpleNamespace(collect=lambda: [*families, *of_process])
+    return generate_latest(collector)

@@ -16,31 +16,19 @@ def of_each(
 ) -> prometheus.Metric:
     """Convert the verdicts of one kind. `label` gets the field `key` of each."""
     text = f"1 for the present health of a {kind}"
-    family = prometheus.GaugeMetricFamily(
-        f"zlayer_{kind}_health", text, labels=[label, "health", "alarm"]
-    )
-    for one in judged:
-        family.add_metric([str(one[key]), *_labels(one)], 1)
-    return family
+    series = ((str(one[key]), *_labels(one), 1) for one in judged)
+    return prometheus.family(f"{kind}_health", text, [label, "health", "alarm"], series)
 
 
 def of_cluster(health: ClusterHealth | None, *, is_leader: bool) -> Iterator[prometheus.Metric]:
     """Convert the cluster's health, and on the leader that of its servers and nodes."""
-    cluster = prometheus.GaugeMetricFamily(
-        "zlayer_cluster_health",
-        "1 for the present health of the cluster",
-        labels=["health", "alarm"],
-    )
-    nodes = prometheus.GaugeMetricFamily(
-        "zlayer_nodes_by_health", "nodes by health", labels=["health"]
-    )
-    if health is not None:
-        cluster.add_metric(_labels(health), 1)
-    own = health if health is not None and is_leader and health["by_leader"] else None
-    if own is not None:
-        for state in get_args(HealthState):
-            nodes.add_metric([state], own["nodes"].get(state, 0))
-    yield from (cluster, nodes, of_each("server", "server", own["servers"] if own else (), "id"))
+    text = "1 for the present health of the cluster"
+    series = [(*_labels(health), 1)] if health else []
+    yield prometheus.family("cluster_health", text, ["health", "alarm"], series)
+    own = health if health and is_leader and health["by_leader"] else None
+    nodes = [(state, own["nodes"].get(state, 0)) for state in get_args(HealthState)] if own else []
+    yield prometheus.family("nodes_by_health", "nodes by health", ["health"], nodes)
+    yield of_each("server", "server", own["servers"] if own else (), "id")
 
 
 def _labels(judged: Mapping[str, Any]) -> list[str]:

@@ -5,20 +5,21 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Iterable
-from typing import Literal, TypedDict, cast
+from typing import Literal, TypedDict
 
 from starlette.requests import Request
 from starlette.responses import Response
 
 from zlayer_native._bridge.documents import parse
 from zlayer_native._bridge.generated.admin import ClusterHealth
-from zlayer_native._bridge.generated.services import ServicesQuery, ServiceSummary
+from zlayer_native._bridge.generated.services import ServiceSummary
 from zlayer_native._bridge.generated.views import Status
 from zlayer_native._bridge.server import Server
 from zlayer_native.api import compat, prometheus
 from zlayer_native.api.answers import Json, Unavailable
 from zlayer_native.api.auth import Scope
 from zlayer_native.api.consistency import Consistency, wait_until_fresh
+from zlayer_native.api.dashboard.leader_list import pages_of
 from zlayer_native.api.protocol import ApiOptions
 from zlayer_native.api.routes import health_metrics, metric_families
 from zlayer_native.api.routes.certificates import NodeCertificates
@@ -28,7 +29,6 @@ from zlayer_native.errors import ZLayerError
 
 #: Services whose replicas are counted. Chosen: each has four series, and a scrape has 10 s.
 SERVICES_MAX = 20_000
-_PAGE = 1000
 
 #: Gauges of the core that are true at the leader alone.
 _OF_LEADER = frozenset(
@@ -109,14 +109,15 @@ class Overview:
         """
         status = parse(self._core.status())
         metrics = {**self._core.metrics(), **self._options.metrics()}
-        if _is_leader(status) and (end := await self._nodes.first_end()) is not None:
+        # The leader alone tells what all servers know.
+        is_leader = "leader" in status and status["leader"] == status["node_id"]
+        if is_leader and (end := await self._nodes.first_end()) is not None:
             metrics["certificate_node_expires_seconds"] = end
         if not follows_heartbeats(status):
             metrics = {name: value for name, value in metrics.items() if name not in _OF_LEADER}
         # Together: on a leader that has lost its quorum each waits 5 s, and a scrape has 10 s.
-        is_leader = _is_leader(status)
         of_services, of_jobs, health = await asyncio.gather(
-            self._of_services(status),
+            self._of_services(is_leader=is_leader),
             read_job_metrics(self._core, is_leader=is_leader),
             self._health(),
         )
@@ -127,44 +128,23 @@ class Overview:
             *of_services,
             *of_jobs,
             *compat.old_metrics(metrics, status),
-            *prometheus.ProcessCollector(registry=None).collect(),
         ]
-        collector = cast("prometheus.Collector", _Families(families))
-        return Metrics(await asyncio.to_thread(prometheus.generate_latest, collector))
+        return Metrics(await asyncio.to_thread(prometheus.exposition, families))
 
     async def _health(self) -> ClusterHealth | None:
         with contextlib.suppress(ZLayerError):  # The core stops.
             return await self._core.admin_request({"health": {}})
         return None
 
-    async def _of_services(self, status: Status) -> Iterable[prometheus.Metric]:
+    async def _of_services(self, *, is_leader: bool) -> Iterable[prometheus.Metric]:
         """Describe the services if this server leads: the others would only repeat its numbers."""
-        if not _is_leader(status):
+        if not is_leader:
             return metric_families.of_services([], is_complete=None)
         services: list[ServiceSummary] = []
         is_complete = False
         # It may just have lost the leadership, or stop: the other metrics are given all the same.
         with contextlib.suppress(ZLayerError):
-            while not is_complete and len(services) <= SERVICES_MAX:
-                after = services[-1]["name"] if services else ""
-                wanted: ServicesQuery = {"after": after, "limit": _PAGE}
-                page = (await self._core.admin_request({"services": wanted}))["items"]
-                services += page
-                is_complete = len(page) < _PAGE
-        is_complete = is_complete and len(services) <= SERVICES_MAX
+            async for page in pages_of(self._core, "services", SERVICES_MAX):
+                services += page["items"]
+            is_complete = len(services) <= SERVICES_MAX
         return metric_families.of_services(services[:SERVICES_MAX], is_complete=is_complete)
-
-
-def _is_leader(status: Status) -> bool:
-    """Whether this server leads, so that it alone tells what all servers know."""
-    return "leader" in status and status["leader"] == status["node_id"]
-
-
-class _Families:
-    """Families that are collected already."""
-
-    def __init__(self, families: Iterable[prometheus.Metric]) -> None:
-        self._families = families
-
-    def collect(self) -> Iterable[prometheus.Metric]:
-        return self._families
