@@ -116,7 +116,7 @@ def is_mode(cls: type[BaseModel]) -> bool:
     return cls in _modes.values()
 
 
-def is_union(cls: type[BaseModel] | None) -> bool:
+def is_union(cls: object) -> bool:
     """Whether the class is a base of several modes."""
     return cls in _unions
 
