@@ -28,8 +28,8 @@ class ClusterMode(Model):
     if TYPE_CHECKING:
         mode: str  # A field of each mode's class.
 
-    #: `load_config`, set by its module, which imports these classes.
-    loader: ClassVar[Callable[..., Any]]
+    #: Set by the module `load`: a document is made of these classes, so they can't import it.
+    loader: ClassVar[Callable[..., ClusterMode]]
 
     @classmethod
     def load(
@@ -49,7 +49,7 @@ class ClusterMode(Model):
         Raises:
             ConfigError: the block is invalid; the message has a line for each problem.
         """
-        return cast("ClusterMode", ClusterMode.loader(path, env=env, flags=flags).cluster)
+        return ClusterMode.loader(path, env=env, flags=flags)
 
     @classmethod
     def parse(cls, data: Mapping[str, Any]) -> ClusterMode:

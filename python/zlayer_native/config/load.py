@@ -103,7 +103,16 @@ def load_config(
     return resolve(path, env=env, flags=flags, implied=implied).config
 
 
-ClusterMode.loader = load_config
+def _load_cluster(
+    path: pathlib.Path | str | None,
+    *,
+    env: Mapping[str, str] | None,
+    flags: Mapping[str, Any] | None,
+) -> ClusterMode:
+    return load_config(path, env=env, flags=flags).cluster
+
+
+ClusterMode.loader = _load_cluster
 
 # After the last class is made: pydantic looks up their annotations in the module that they name.
 for _class in (
