@@ -2,22 +2,10 @@
 
 from __future__ import annotations
 
-from typing import Protocol
-
-from zlayer_native._bridge.documents import Document, parse
-from zlayer_native._bridge.generated.views import SecretHolder
+from zlayer_native._bridge.documents import parse
+from zlayer_native._bridge.server import Server
 from zlayer_native.api.auth import ApiToken, Scope, TokenFile, is_secret, secret_hash
 from zlayer_native.api.problem import Problem
-
-
-class HoldsSecrets(Protocol):
-    """The part of a core that knows the cluster's API tokens."""
-
-    def secret_holder(self, sha256: str) -> Document[SecretHolder] | None:
-        """The token whose secret has this hash, or None."""
-
-    def cluster_time_s(self) -> float:
-        """The cluster's time, Unix seconds."""
 
 
 class Callers:
@@ -32,7 +20,7 @@ class Callers:
         own_id: id of this server.
     """
 
-    def __init__(self, own: TokenFile, cluster: HoldsSecrets, own_id: int) -> None:
+    def __init__(self, own: TokenFile, cluster: Server, own_id: int) -> None:
         self._own = own
         self._cluster = cluster
         self._own_id = own_id

@@ -40,14 +40,6 @@ class TokenIssuer(Protocol):
         """Return the id of a token that `issue` returned."""
 
 
-def _no_notes(members: MembersView) -> list[str]:
-    return []
-
-
-def _always() -> bool:
-    return True
-
-
 def _no_levels(level: str) -> None:
     raise ValueError("this server's log level can't be changed")
 
@@ -73,7 +65,7 @@ class ApiOptions:
     #: Folder of temporary files of downloads; private to the server's user.
     scratch: Path = Path()
     #: False while the server is still starting or already stopping.
-    is_ready: Callable[[], bool] = _always
+    is_ready: Callable[[], bool] = lambda: True
     #: More metrics by name, beside the core's.
     metrics: Callable[[], Mapping[str, float]] = dict
     #: Changes the log level; raises ValueError if the text is no level.
@@ -85,7 +77,7 @@ class ApiOptions:
     #: Encrypts the secrets of services.
     secret_key: SecretKey | None = None
     #: Says how `cluster.peers` differs from these members.
-    peer_notes: Callable[[MembersView], list[str]] = _no_notes
+    peer_notes: Callable[[MembersView], list[str]] = lambda _: []
     #: Mode of the cluster, such as `static`.
     mode: str = "single-node"
     #: Id of this server.

@@ -2,21 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from contextlib import contextmanager
 from typing import Annotated, TypedDict
 
 from pydantic import Field
 from starlette.requests import Request
 
-from zlayer_native._bridge.generated.commands import ApiScope, ApiSecret, CreateApiToken
+from zlayer_native._bridge.generated.commands import ApiScope, ApiSecret, Command, CreateApiToken
 from zlayer_native._bridge.generated.views import ApiTokensPage
 from zlayer_native._bridge.server import Server
 from zlayer_native.api import fields, parsing
-from zlayer_native.api.actor import by_caller
 from zlayer_native.api.answers import Created, Json
 from zlayer_native.api.auth import new_secret, secret_hash
 from zlayer_native.api.consistency import Consistency, wait_until_fresh
+from zlayer_native.api.handlers import Handlers
 from zlayer_native.api.problem import Problem
 from zlayer_native.api.protocol import ApiOptions
 from zlayer_native.errors import TokenNotFound
@@ -82,12 +80,11 @@ class ApiTokenRevoked(TypedDict):
     revoked: bool
 
 
-class ApiTokenHandlers:
+class ApiTokenHandlers(Handlers):
     """Handlers that make, list, rotate and revoke API tokens."""
 
     def __init__(self, core: Server, options: ApiOptions, cluster_id: str) -> None:
-        self._core = core
-        self._options = options
+        super().__init__(core, options)
         self._cluster_id = cluster_id
 
     async def index(self, request: Request, query: Consistency) -> Json[ApiTokensPage]:
@@ -102,9 +99,8 @@ class ApiTokenHandlers:
     async def create(self, request: Request, body: NewApiToken) -> Created[ApiTokenCreated]:
         """Create an API token. Its secret is returned only in this response."""
         if body.name == "admin":
-            raise parsing.invalid_field(
-                "name", "the name admin is reserved for the servers' own secrets"
-            )
+            why = "the name admin is reserved for the servers' own secrets"
+            raise parsing.invalid_field("name", why)
         if body.scope == "none" and not body.grants:
             raise parsing.invalid_field("scope", "a token with scope none needs at least one grant")
         secret = new_secret()
@@ -116,34 +112,35 @@ class ApiTokenHandlers:
             "secret": self._hashed(secret, body.ttl_secs),
         }
         access = self._access()
-        await self._core.propose(by_caller(request, command))
+        await self._propose(request, command)
         return Created({**_made(body.name, secret, command["secret"]), "access": access})
 
     async def rotate(self, request: Request, body: Rotation) -> Json[ApiTokenMade]:
         """Rotate an API token's secret. The new secret is returned only in this response."""
         name, secret = request.path_params["name"], new_secret()
         hashed = self._hashed(secret, body.ttl_secs)
-        keep_until_ms = self._after(body.keep_secs)
-        with _named():
-            await self._core.propose(
-                by_caller(
-                    request,
-                    {
-                        "type": "rotate_api_token",
-                        "name": name,
-                        "secret": hashed,
-                        "keep_until_ms": keep_until_ms,
-                    },
-                )
-            )
+        command: Command = {
+            "type": "rotate_api_token",
+            "name": name,
+            "secret": hashed,
+            "keep_until_ms": self._after(body.keep_secs),
+        }
+        await self._change(request, command)
         return Json(_made(name, secret, hashed))
 
     async def revoke(self, request: Request) -> Json[ApiTokenRevoked]:
         """Revoke an API token. Each server rejects its secrets once the change reaches it."""
         name = request.path_params["name"]
-        with _named():
-            await self._core.propose(by_caller(request, {"type": "revoke_api_token", "name": name}))
+        await self._change(request, {"type": "revoke_api_token", "name": name})
         return Json({"name": name, "revoked": True})
+
+    async def _change(self, request: Request, command: Command) -> None:
+        try:
+            await self._propose(request, command)
+        except TokenNotFound as error:
+            # The usual hint points to the list of the tokens that let machines in.
+            hint = "list them with `zlayerd api-token ls`"
+            raise Problem(404, "token_not_found", f"{error}", hint) from None
 
     def _access(self) -> RemoteAccess | None:
         if not (urls := list(self._options.remote_urls())):
@@ -160,13 +157,3 @@ class ApiTokenHandlers:
 
 def _made(name: str, secret: str, hashed: ApiSecret) -> ApiTokenMade:
     return {"name": name, "secret": secret, "expires_ms": hashed.get("expires_ms")}
-
-
-@contextmanager
-def _named() -> Iterator[None]:
-    """Point to the list of API tokens, not to that of the tokens that let machines in."""
-    try:
-        yield
-    except TokenNotFound as error:
-        hint = "list them with `zlayerd api-token ls`"
-        raise Problem(404, "token_not_found", f"{error}", hint) from None

@@ -61,29 +61,24 @@ def create_app(
     """
     key = options.secret_key.session_key if options.secret_key else os.urandom(32)
     sessions = Sessions(tokens, key, core.cluster_time_s)
-    sign_in = SignIn(core, options.node_id, sessions)
+    sign_in = SignIn(core, options, sessions)
     origins = ServerOrigins(core.members, options.node_id, is_tls=options.is_tls)
     dashboard = Dashboard(core, options, origins)
     overview = Overview(core, options)
-    nodes = Nodes(core)
+    nodes = Nodes(core, options)
     events = Events(core, options.stopping)
-    bootstrap = Tokens(
-        core,
-        issuer,
-        options.join_address,
-        core.cluster_time_s,
-        ttl_max=options.token_max_ttl,
-    )
+    bootstrap = Tokens(core, options, issuer)
     api_tokens, authority = ApiTokenHandlers(core, options, issuer.cluster_id), Ca(core, options)
     certificates = Certificates(core, options)
     servers = Servers(core, options)
-    levels = LogLevels(options)
+    levels = LogLevels(core, options)
     values, locks = Values(core, events), Locks(core)
     services = Services(core, events)
     logs = ServiceLogs(core)
     jobs, job = Jobs(core), "/api/v1/jobs/{name}"
     secrets = Secrets(core, options)
     discovery, read_services = Discovery(core, events), needed_grants.read_services
+    read_nodes, read_events = needed_grants.read_nodes, needed_grants.read_events
     artifacts, artifact = Artifacts(core), "/api/v1/artifacts/{sha256}"
     cluster, raft, service = "/api/v1/cluster", "/api/v1/raft", "/api/v1/services/{name}"
     node = f"{cluster}/nodes/{{node_id}}"
@@ -96,10 +91,8 @@ def create_app(
         ApiRoute("GET", "/api/v1/openapi.json", Scope.READ, document.openapi),
         ApiRoute("GET", "/api/v1/status", Scope.MONITOR, overview.status),
         ApiRoute("GET", f"{cluster}/health", Scope.MONITOR, overview.cluster_health),
-        ApiRoute(
-            "GET", f"{cluster}/nodes", Scope.READ, nodes.index, grant=needed_grants.read_nodes
-        ),
-        ApiRoute("GET", node, Scope.READ, nodes.show, grant=needed_grants.read_nodes),
+        ApiRoute("GET", f"{cluster}/nodes", Scope.READ, nodes.index, grant=read_nodes),
+        ApiRoute("GET", node, Scope.READ, nodes.show, grant=read_nodes),
         ApiRoute("DELETE", node, Scope.OPERATE, nodes.remove),
         ApiRoute("PUT", f"{node}/drain", Scope.OPERATE, nodes.drain),
         ApiRoute("PUT", f"{node}/cordon", Scope.OPERATE, nodes.cordon),
@@ -107,9 +100,7 @@ def create_app(
         ApiRoute("PUT", f"{node}/name", Scope.OPERATE, nodes.rename),
         ApiRoute("PUT", f"{node}/grants", Scope.ADMIN, nodes.grant),
         ApiRoute("GET", f"{cluster}/clients", Scope.READ, nodes.clients),
-        ApiRoute(
-            "GET", f"{cluster}/events", Scope.READ, events.index, grant=needed_grants.read_events
-        ),
+        ApiRoute("GET", f"{cluster}/events", Scope.READ, events.index, grant=read_events),
         ApiRoute("GET", f"{cluster}/tokens", Scope.OPERATE, bootstrap.index),
         ApiRoute("POST", f"{cluster}/tokens", Scope.ADMIN, bootstrap.create),
         ApiRoute("GET", f"{cluster}/tokens/{{jti}}", Scope.OPERATE, bootstrap.show),
@@ -141,10 +132,8 @@ def create_app(
         ApiRoute("POST", lock, Scope.OPERATE, locks.acquire, grant=needed_grants.take_lock),
         ApiRoute("PUT", lock, Scope.OPERATE, locks.renew, grant=needed_grants.take_lock),
         ApiRoute("DELETE", lock, Scope.OPERATE, locks.release, grant=needed_grants.take_lock),
-        ApiRoute(
-            "GET", "/api/v1/services", Scope.READ, services.index, grant=needed_grants.read_services
-        ),
-        ApiRoute("GET", service, Scope.READ, services.show, grant=needed_grants.read_services),
+        ApiRoute("GET", "/api/v1/services", Scope.READ, services.index, grant=read_services),
+        ApiRoute("GET", service, Scope.READ, services.show, grant=read_services),
         ApiRoute(
             "GET", f"{service}/endpoints", Scope.MONITOR, discovery.endpoints, grant=read_services
         ),

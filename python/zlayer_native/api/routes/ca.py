@@ -8,14 +8,12 @@ from typing import Annotated, TypedDict
 from cryptography.hazmat.primitives import hashes
 from starlette.requests import Request
 
-from zlayer_native._bridge.generated.commands import CaStage
-from zlayer_native._bridge.server import Server
+from zlayer_native._bridge.generated.commands import CaStage, StartCaRotation
 from zlayer_native.api import fields, parsing
-from zlayer_native.api.actor import by_caller
-from zlayer_native.api.answers import Json
+from zlayer_native.api.answers import Json, narrowed
 from zlayer_native.api.consistency import Consistency, wait_until_fresh
+from zlayer_native.api.handlers import Handlers
 from zlayer_native.api.problem import Problem
-from zlayer_native.api.protocol import ApiOptions
 from zlayer_native.identity.authority import Authority
 
 #: Ids of nodes in an answer; their number is always there.
@@ -74,12 +72,8 @@ class CaAnswer(TypedDict):
     rotation: RotationAnswer | None
 
 
-class Ca:
+class Ca(Handlers):
     """Handlers of the CA."""
-
-    def __init__(self, core: Server, options: ApiOptions) -> None:
-        self._core = core
-        self._authority = options.authority
 
     async def show(self, request: Request, query: Consistency) -> Json[CaAnswer]:
         """Get the trusted CAs, and what a rotation in progress is waiting for."""
@@ -94,35 +88,30 @@ class Ca:
         """
         authority = self._present()
         ca = await asyncio.to_thread(authority.make_next_ca)
-        await self._core.propose(
-            by_caller(
-                request,
-                {
-                    "type": "start_ca_rotation",
-                    "previous": ca.previous,
-                    "next": ca.next,
-                    "sealed_key": ca.sealed_key,
-                    "spread_ms": body.spread_secs * 1000,
-                },
-            )
-        )
+        command: StartCaRotation = {
+            "type": "start_ca_rotation",
+            "previous": ca.previous,
+            "next": ca.next,
+            "sealed_key": ca.sealed_key,
+            "spread_ms": body.spread_secs * 1000,
+        }
+        await self._propose(request, command)
         return Json(self._answer(authority))
 
     async def advance(self, request: Request, body: Advance) -> Json[CaAnswer]:
         """Advance the rotation without the missing nodes and tokens; those nodes must re-enrol."""
         authority = self._present()
-        command = by_caller(request, {"type": "advance_ca_rotation", "stage": body.stage})
-        await self._core.propose(command)
+        await self._propose(request, {"type": "advance_ca_rotation", "stage": body.stage})
         return Json(self._answer(authority))
 
     async def cancel(self, request: Request) -> Json[CaAnswer]:
         """Cancel the rotation and keep the current CA, if the new CA has not signed anything."""
         authority = self._present()
-        await self._core.propose(by_caller(request, {"type": "cancel_ca_rotation"}))
+        await self._propose(request, {"type": "cancel_ca_rotation"})
         return Json(self._answer(authority))
 
     def _present(self) -> Authority:
-        if self._authority is None:
+        if self._options.authority is None:
             raise Problem(
                 409,
                 "no_workers",
@@ -130,10 +119,9 @@ class Ca:
                 "restore a backup as a new cluster, which has a new CA: `zlayerd raft snapshot"
                 " restore`, with --keys if it has secrets",
             )
-        return self._authority
+        return self._options.authority
 
     def _answer(self, authority: Authority) -> CaAnswer:
-        rotation = self._core.ca()["rotation"]
         certificates: list[CaCertificate] = [
             {
                 "fingerprint": certificate.fingerprint(hashes.SHA256()).hex(),
@@ -142,8 +130,11 @@ class Ca:
             }
             for number, certificate in enumerate(authority.certificates)
         ]
-        if rotation is None:
-            return {"certificates": certificates, "rotation": None}
+        return {"certificates": certificates, "rotation": self._rotation()}
+
+    def _rotation(self) -> RotationAnswer | None:
+        if (rotation := self._core.ca()["rotation"]) is None:
+            return None
         waiting = self._core.ca_waiting()
         missing: RotationMissing = {
             "servers": waiting["servers"],
@@ -151,11 +142,4 @@ class Ca:
             "node_count": len(waiting["nodes"]),
             "tokens": waiting["tokens"],
         }
-        return {
-            "certificates": certificates,
-            "rotation": {
-                "stage": rotation["stage"],
-                "started_ms": rotation["started_ms"],
-                "missing": missing,
-            },
-        }
+        return narrowed(RotationAnswer, {**rotation, "missing": missing})

@@ -6,20 +6,22 @@ import asyncio
 import heapq
 import math
 import time
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from datetime import datetime, timedelta
-from typing import Literal, TypeAlias, TypedDict
+from typing import Literal, TypeAlias, TypedDict, TypeVar
 
 from starlette.requests import Request
 
 from zlayer_native._bridge.documents import parse
-from zlayer_native._bridge.generated.views import ClientView, Node, NodeState
+from zlayer_native._bridge.generated.views import ClientView, Node, NodesQuery, NodeState
 from zlayer_native._bridge.server import Server
 from zlayer_native.api.answers import Json
+from zlayer_native.api.handlers import Handlers
 from zlayer_native.api.parsing import PAGE_MAX, Page
-from zlayer_native.api.protocol import ApiOptions
 from zlayer_native.cluster.certificates import ShownCertificate
 from zlayer_native.identity import profiles
+
+_Member = TypeVar("_Member", Node, ClientView)
 
 RenewedBy: TypeAlias = Literal["itself", "ca_rotate", "operator"]
 
@@ -56,12 +58,8 @@ class CertificatesAnswer(TypedDict):
     left_out: int
 
 
-class Certificates:
+class Certificates(Handlers):
     """Handler of the list of certificates."""
-
-    def __init__(self, core: Server, options: ApiOptions) -> None:
-        self._core = core
-        self._options = options
 
     async def index(self, request: Request, query: Page) -> Json[CertificatesAnswer]:
         """List the certificates of the CA, of all servers, and of up to `limit` other members.
@@ -70,7 +68,10 @@ class Certificates:
         certificates that expire first are listed.
         """
         shown = await self._options.certificates()
-        members = [*await self._nodes(), *await self._clients()]
+        nodes = _nodes(self._core, [])
+        clients = _members(lambda after: parse(self._core.clients(after, PAGE_MAX))["items"])
+        members = [_view("node", one, end) async for one, end in nodes if one["state"] != "Left"]
+        members += [_view("client", one, end) async for one, end in clients]
         first = heapq.nsmallest(query.limit, members, key=lambda each: each["not_after_ms"] or 0)
         items = [*map(self._of_server, shown), *first]
         return Json({"items": items, "left_out": len(members) - len(first)})
@@ -82,36 +83,16 @@ class Certificates:
             renewed_by = "itself"
         elif shown.kind == "ca" and self._options.authority is not None:
             renewed_by = "ca_rotate"
+        renewed = end - profiles.SERVER_LIFE / 2 if end and renewed_by == "itself" else None
         return {
             "kind": shown.kind,
             "id": shown.server_id,
             "name": shown.name,
-            "not_after_ms": None if end is None else _ms(end),
+            "not_after_ms": _ms(end),
             "renewed_by": renewed_by,
-            "renewed_ms": _ms(end - profiles.SERVER_LIFE / 2)
-            if end and renewed_by == "itself"
-            else None,
+            "renewed_ms": _ms(renewed),
             "error": shown.error,
         }
-
-    async def _nodes(self) -> list[CertificateView]:
-        found: list[CertificateView] = []
-        async for page in _pages(self._core, []):
-            found += [
-                view for node in page if node["state"] != "Left" and (view := _view("node", node))
-            ]
-        return found
-
-    async def _clients(self) -> list[CertificateView]:
-        found: list[CertificateView] = []
-        after = 0
-        while True:
-            page = parse(self._core.clients(after, PAGE_MAX))["items"]
-            found += [view for client in page if (view := _view("client", client))]
-            if len(page) < PAGE_MAX:
-                return found
-            after = page[-1]["id"]
-            await asyncio.sleep(0)
 
 
 class NodeCertificates:
@@ -126,30 +107,32 @@ class NodeCertificates:
         """Return it in Unix seconds, as it was some minutes ago at most; None without nodes."""
         if time.monotonic() > self._looked + _LOOK_SECS:
             self._looked = time.monotonic()
-            ends: list[int] = []
-            async for page in _pages(self._core, ["Ready", "Draining"]):
-                ends += [end for node in page if (end := node["certificate_not_after_ms"])]
+            ends = [end async for _, end in _nodes(self._core, ["Ready", "Draining"])]
             self._first_ms = min(ends, default=None)
         return None if self._first_ms is None else self._first_ms / 1000
 
 
-async def _pages(core: Server, states: list[NodeState]) -> AsyncIterator[list[Node]]:
-    """Go through the nodes in these states, or in all; others have their turn between pages."""
+def _nodes(core: Server, states: list[NodeState]) -> AsyncIterator[tuple[Node, int]]:
+    """Yield as `_members` does the nodes in these states, or in all."""
+    wanted: NodesQuery = {"limit": PAGE_MAX, "states": states}
+    return _members(lambda after: parse(core.nodes({**wanted, "after_id": after}))["items"])
+
+
+async def _members(read: Callable[[int], list[_Member]]) -> AsyncIterator[tuple[_Member, int]]:
+    """Yield each member that has a certificate, and its end; `read` gives the page after an id."""
     after = 0
     while True:
-        page = parse(core.nodes({"after_id": after, "limit": PAGE_MAX, "states": states}))["items"]
-        yield page
+        page = read(after)
+        for member in page:
+            if (end_ms := member["certificate_not_after_ms"]) is not None:
+                yield member, end_ms
         if len(page) < PAGE_MAX:
             return
         after = page[-1]["id"]
-        await asyncio.sleep(0)  # Reading a page takes milliseconds.
+        await asyncio.sleep(0)  # Reading a page takes milliseconds: others have their turn.
 
 
-def _view(kind: Literal["node", "client"], member: Node | ClientView) -> CertificateView | None:
-    """Return the view of a member's certificate; None where it never had one."""
-    end_ms = member["certificate_not_after_ms"]
-    if end_ms is None:
-        return None
+def _view(kind: Literal["node", "client"], member: _Member, end_ms: int) -> CertificateView:
     return {
         "kind": kind,
         "id": member["id"],
@@ -161,5 +144,5 @@ def _view(kind: Literal["node", "client"], member: Node | ClientView) -> Certifi
     }
 
 
-def _ms(end: datetime) -> int:
-    return int(end.timestamp() * 1000)
+def _ms(end: datetime | None) -> int | None:
+    return None if end is None else int(end.timestamp() * 1000)

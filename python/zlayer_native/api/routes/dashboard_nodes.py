@@ -11,7 +11,8 @@ from zlayer_native.api.dashboard.live_view import view_of
 from zlayer_native.api.dashboard.node_index import FleetMap, fleet_map
 from zlayer_native.api.dashboard.replica_index import ReplicaOnNode
 from zlayer_native.api.dashboard.search import NodeSearch
-from zlayer_native.api.routes.nodes import checked_selector, no_node, node_id_of
+from zlayer_native.api.routes.nodes import checked_selector, node_id_of
+from zlayer_native.errors import NodeNotFound
 
 
 class SelectedNodes(NodeSearch):
@@ -55,6 +56,6 @@ async def replicas(request: Request, query: paging.Window) -> Json[NodeReplicas]
     """List the replicas assigned to a node."""
     node_id, view = node_id_of(request), view_of(request)
     if view.core.node(node_id) is None:
-        raise no_node(node_id)
+        raise NodeNotFound(f"there is no node {node_id}")
     await view.replicas.wait_until_whole()
     return Json(query.page(view.replicas.replicas_on(node_id)))

@@ -11,7 +11,7 @@ from starlette.types import Send
 
 from zlayer_native._bridge.server import Server
 from zlayer_native.api import fields, parsing
-from zlayer_native.api.answers import Json
+from zlayer_native.api.answers import Json, narrowed
 from zlayer_native.api.routes.events import Events, EventStream, accepts_stream, frame, send_chunk
 from zlayer_native.api.routes.services import service_name
 from zlayer_native.cluster import endpoints
@@ -126,28 +126,11 @@ class Discovery:
 
 
 def _shown(name: str, port: str | None, found: Sequence[endpoints.Endpoint]) -> EndpointsShown:
-    items: list[EndpointShown] = [
-        {
-            "endpoint": str(one),
-            "address": one.address,
-            "port": one.port,
-            "replica": one.replica,
-            "version": one.version,
-            "node": one.node,
-            "node_id": one.node_id,
-        }
-        for one in found
-    ]
+    items = [narrowed(EndpointShown, {"endpoint": str(one), **vars(one)}) for one in found]
     return {"service": name, "port": port, "items": items}
 
 
 def _labels(service: str, port: str, one: endpoints.Endpoint) -> dict[str, str]:
-    labels = {
-        "service": service,
-        "replica": one.replica,
-        "version": one.version,
-        "node": one.node,
-        "node_id": one.node_id,
-        "port": port,
-    }
+    labels = {name: getattr(one, name) for name in ("replica", "version", "node", "node_id")}
+    labels = {"service": service, **labels, "port": port}
     return {f"__meta_zlayer_{name}": str(value) for name, value in labels.items()}

@@ -134,13 +134,9 @@ class Events:
             Problem: too many streams are open.
         """
         if self._streams >= STREAMS_MAX:
+            why = f"the limit of {STREAMS_MAX} open streams has been reached"
             hint = "close another stream, or page with ?after="
-            raise Problem(
-                503,
-                "too_many_streams",
-                f"the limit of {STREAMS_MAX} open streams has been reached",
-                hint,
-            )
+            raise Problem(503, "too_many_streams", why, hint)
         return EventStream(self, run)
 
     async def until_stop(
@@ -251,14 +247,11 @@ class Events:
             elif len(page["items"]) < _BATCH:
                 if page["revision"] > after:  # What is between is of other classes.
                     after, mark = page["revision"], self._mark_of(page["revision"], reader)
-                await self._wait(after, comment_at - loop.time())
+                timeout = max(comment_at - loop.time(), 0.0)
+                await self.until_stop(self._core.wait_revision(after, timeout))
             else:
                 after = page["items"][-1]["revision"]
                 await asyncio.sleep(0)  # A long log must not keep the loop from everybody else.
-
-    async def _wait(self, after: int, timeout: float) -> None:
-        """Wait for the next event, the timeout, or the server's stop."""
-        await self.until_stop(self._core.wait_revision(after, max(timeout, 0.0)))
 
 
 class EventStream(Response):

@@ -10,7 +10,7 @@ from starlette.requests import Request
 from zlayer_native.api import parsing
 from zlayer_native.api.answers import Json
 from zlayer_native.api.fields import Expected
-from zlayer_native.api.protocol import ApiOptions
+from zlayer_native.api.handlers import Handlers
 from zlayer_native.log_level import EXPECTED
 
 #: Characters of a level.
@@ -29,16 +29,13 @@ class LevelChanged(TypedDict):
     level: str
 
 
-class LogLevels:
+class LogLevels(Handlers):
     """Handler of changes of the log level."""
-
-    def __init__(self, options: ApiOptions) -> None:
-        self._set_level = options.set_log_level
 
     async def put(self, request: Request, body: Level) -> Json[LevelChanged]:
         """Set the log level until the server restarts or reloads its configuration."""
         try:
-            self._set_level(body.level)
+            self._options.set_log_level(body.level)
         except ValueError as error:
             raise parsing.invalid_field("level", f"{error}; expected {EXPECTED}") from None
         return Json({"level": body.level})

@@ -11,21 +11,15 @@ from starlette.requests import Request
 from zlayer_native._bridge.documents import parse
 from zlayer_native._bridge.generated.views import ClientsPage, Node, NodesQuery
 from zlayer_native._bridge.selector import Selector
-from zlayer_native._bridge.server import Server
 from zlayer_native.api import actor, fields, parsing
 from zlayer_native.api.answers import Json
 from zlayer_native.api.consistency import Consistency, wait_until_fresh
 from zlayer_native.api.dashboard.search import NodeSearch, NodesListed, next_link
+from zlayer_native.api.handlers import Handlers
 from zlayer_native.api.links import next_page
 from zlayer_native.api.problem import Problem
-from zlayer_native.config.labels import (
-    KEY_EXPECTED,
-    LABELS_MAX,
-    VALUE_EXPECTED,
-    is_label_key,
-    is_label_value,
-)
-from zlayer_native.errors import ConfigError
+from zlayer_native.config import labels
+from zlayer_native.errors import ConfigError, NodeNotFound
 from zlayer_native.operations.nodes import NodeOperations
 from zlayer_native.operations.observing import observe
 
@@ -143,11 +137,8 @@ class GrantsChanged(TypedDict):
     remove: list[str]
 
 
-class Nodes:
+class Nodes(Handlers):
     """Handlers of the cluster's nodes."""
-
-    def __init__(self, core: Server) -> None:
-        self._core = core
 
     def _as_caller(self, request: Request) -> NodeOperations:
         return NodeOperations(self._core, actor.name(request))
@@ -184,7 +175,7 @@ class Nodes:
         headers = await wait_until_fresh(query, self._core)
         document = self._core.node(node_id)
         if document is None:
-            raise no_node(node_id)
+            raise NodeNotFound(f"there is no node {node_id}")
         node = parse(document)
         is_completed = await observe(self._core, [node])
         return Json(node if is_completed else document, headers)
@@ -199,9 +190,8 @@ class Nodes:
         """Start or stop draining a node: its replicas move, and no new ones are placed on it."""
         node_id, draining = node_id_of(request), body.draining
         if not draining and (body.force or body.reason):
-            raise parsing.invalid_field(
-                "draining", "force and reason apply only when starting a drain"
-            )
+            why = "force and reason apply only when starting a drain"
+            raise parsing.invalid_field("draining", why)
         await self._as_caller(request).drain(
             node_id, on=draining, force=body.force, reason=body.reason
         )
@@ -253,14 +243,14 @@ def _labels(values: list[str]) -> dict[str, str]:
         key, equals, wanted = value.partition("=")
         if not equals:
             raise parsing.invalid_field("label", "expected key=value")
-        if not is_label_key(key):
-            raise parsing.invalid_field("label", f"expected {KEY_EXPECTED}")
-        if not is_label_value(wanted):
-            raise parsing.invalid_field("label", f"expected {VALUE_EXPECTED}")
+        if not labels.is_label_key(key):
+            raise parsing.invalid_field("label", f"expected {labels.KEY_EXPECTED}")
+        if not labels.is_label_value(wanted):
+            raise parsing.invalid_field("label", f"expected {labels.VALUE_EXPECTED}")
         if found.setdefault(key, wanted) != wanted:
             raise parsing.invalid_field("label", f"{key} is given with two different values")
-    if len(found) > LABELS_MAX:
-        raise parsing.invalid_field("label", f"at most {LABELS_MAX} labels are allowed")
+    if len(found) > labels.LABELS_MAX:
+        raise parsing.invalid_field("label", f"at most {labels.LABELS_MAX} labels are allowed")
     return found
 
 
@@ -270,9 +260,3 @@ def node_id_of(request: Request) -> int:
     if not _ID.fullmatch(text):
         raise Problem(404, "node_not_found", "there is no such node: a node id must be a number")
     return int(text)
-
-
-def no_node(node_id: int) -> Problem:
-    """Make the problem of a node that is not there."""
-    hint = "list the nodes with `zlayerd node ls`"
-    return Problem(404, "node_not_found", f"there is no node {node_id}", hint)

@@ -20,6 +20,7 @@ from zlayer_native.api.answers import Json, Unavailable
 from zlayer_native.api.auth import Scope
 from zlayer_native.api.consistency import Consistency, wait_until_fresh
 from zlayer_native.api.dashboard.leader_list import pages_of
+from zlayer_native.api.handlers import Handlers
 from zlayer_native.api.protocol import ApiOptions
 from zlayer_native.api.routes import health_metrics, metric_families
 from zlayer_native.api.routes.certificates import NodeCertificates
@@ -63,12 +64,11 @@ class Metrics(Response):
     media_type = "text/plain; version=0.0.4; charset=utf-8"
 
 
-class Overview:
+class Overview(Handlers):
     """Handlers of the health checks, the status and the metrics."""
 
     def __init__(self, core: Server, options: ApiOptions) -> None:
-        self._core = core
-        self._options = options
+        super().__init__(core, options)
         self._nodes = NodeCertificates(core)
 
     async def health(self, request: Request) -> Json[CoreHealth] | Unavailable[CoreHealth]:

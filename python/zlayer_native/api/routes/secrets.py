@@ -7,11 +7,10 @@ from typing import TypedDict
 
 from starlette.requests import Request
 
-from zlayer_native._bridge.server import Server
 from zlayer_native.api import actor, parsing
 from zlayer_native.api.answers import Json
+from zlayer_native.api.handlers import Handlers
 from zlayer_native.api.problem import Problem
-from zlayer_native.api.protocol import ApiOptions
 from zlayer_native.operations.secrets import SecretOperations, SecretStored, SecretSummary
 
 
@@ -35,12 +34,8 @@ class SecretRemoved(TypedDict):
     removed: bool
 
 
-class Secrets:
+class Secrets(Handlers):
     """Handlers that put, list and remove the secrets of services."""
-
-    def __init__(self, core: Server, options: ApiOptions) -> None:
-        self._core = core
-        self._key = options.secret_key
 
     async def index(self, request: Request) -> Json[SecretsAnswer]:
         """List the secrets, with the services that use them."""
@@ -61,10 +56,7 @@ class Secrets:
         return Json({"name": name, "removed": True})
 
     def _operations(self, request: Request) -> SecretOperations:
-        if self._key is None:
-            raise Problem(
-                409,
-                "refused",
-                "secrets are unavailable: this API was started without the cluster's keys",
-            )
-        return SecretOperations(self._core, self._key, actor.name(request))
+        if self._options.secret_key is None:
+            why = "secrets are unavailable: this API was started without the cluster's keys"
+            raise Problem(409, "refused", why)
+        return SecretOperations(self._core, self._options.secret_key, actor.name(request))

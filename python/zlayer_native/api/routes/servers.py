@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
-import os
 import secrets
 from pathlib import Path
 from typing import Annotated, NotRequired, TypedDict, cast
@@ -14,20 +12,13 @@ from starlette.responses import FileResponse
 from starlette.types import Receive, Scope, Send
 
 from zlayer_native._bridge.documents import parse
-from zlayer_native._bridge.generated.admin import (
-    AdminRequestRemoveFields,
-    BackupHeader,
-    MembersView,
-    Transferred,
-)
-from zlayer_native._bridge.generated.commands import HoldFeatureLevel
+from zlayer_native._bridge.generated import admin
 from zlayer_native._bridge.generated.server_options import MemberOptions
 from zlayer_native._bridge.generated.views import FeatureLevel
-from zlayer_native._bridge.server import Server
 from zlayer_native.api import actor, fields, parsing
 from zlayer_native.api.answers import Created, Json
 from zlayer_native.api.consistency import Consistency, wait_until_fresh
-from zlayer_native.api.protocol import ApiOptions
+from zlayer_native.api.handlers import Handlers
 from zlayer_native.config.fields import SERVER_ID_MAX
 from zlayer_native.errors import NoLeader, OutcomeUnknown, ZLayerError
 from zlayer_native.supervision import start
@@ -68,7 +59,7 @@ class Held(parsing.Body):
     held: fields.Switch
 
 
-class ServerList(MembersView):
+class ServerList(admin.MembersView):
     """The servers of the cluster, sorted by id."""
 
     #: How the responding server's `cluster.peers` differs from this list, and how to fix that.
@@ -88,13 +79,8 @@ class ServerRemoved(TypedDict):
     removed: bool
 
 
-class Servers:
+class Servers(Handlers):
     """Handlers of the Raft members and of the leadership."""
-
-    def __init__(self, core: Server, options: ApiOptions) -> None:
-        self._core = core
-        self._scratch = options.scratch
-        self._peer_notes = options.peer_notes
 
     async def index(self, request: Request) -> Json[ServerList]:
         """List the servers as seen by the leader, or by this server if there is no leader."""
@@ -103,17 +89,13 @@ class Servers:
         except NoLeader:
             members = {**self._core.members(), "leader": None}
         answer = cast("ServerList", dict(members))
-        if notes := self._peer_notes(members):
+        if notes := self._options.peer_notes(members):
             answer["notes"] = notes
         return Json(answer)
 
     async def add(self, request: Request, body: NewServer) -> Created[ServerAdded]:
         """Add a server as a learner, then promote it to voter once it has caught up."""
-        member: MemberOptions = {
-            "id": body.id,
-            "raft_addr": body.raft_addr,
-            "api_addr": body.api_addr,
-        }
+        member = MemberOptions(id=body.id, raft_addr=body.raft_addr, api_addr=body.api_addr)
         await self._core.admin_request({"add": member})
         if not body.learner:
             await self._core.admin_request({"promote": {"ids": [body.id]}})
@@ -125,10 +107,10 @@ class Servers:
         Fails if too few reachable servers would remain, unless `even_without_quorum=true`.
         """
         server_id = parsing.whole_number("id", request.path_params["server_id"], 1, SERVER_ID_MAX)
-        removal: AdminRequestRemoveFields = {"id": server_id, "actor": actor.name(request)}
+        removal: admin.AdminRequestRemoveFields = {"id": server_id, "actor": actor.name(request)}
         if query.even_without_quorum:
             removal["even_without_quorum"] = True
-        was_member = self._is_member(server_id)
+        was_member = _has(self._core.members(), server_id)
         try:
             await self._core.admin_request({"remove": removal})
         except OutcomeUnknown:
@@ -137,9 +119,6 @@ class Servers:
                 raise
         return Json({"id": server_id, "removed": True})
 
-    def _is_member(self, server_id: int) -> bool:
-        return any(each["id"] == server_id for each in self._core.members()["items"])
-
     async def _is_gone(self, server_id: int) -> bool:
         """Whether a membership without this server is known to be committed."""
         try:
@@ -147,10 +126,9 @@ class Servers:
         except ZLayerError:
             return False
         members = self._core.members()
-        ids = [each["id"] for each in members["items"]]
-        return not members["is_changing"] and server_id not in ids
+        return not members["is_changing"] and not _has(members, server_id)
 
-    async def transfer(self, request: Request, body: Successor) -> Json[Transferred]:
+    async def transfer(self, request: Request, body: Successor) -> Json[admin.Transferred]:
         """Transfer leadership to a given server, or to the most up-to-date voter."""
         return Json(await self._core.admin_request({"transfer": {"to": body.to or None}}))
 
@@ -161,15 +139,14 @@ class Servers:
 
     async def hold_feature_level(self, request: Request, body: Held) -> Json[FeatureLevel]:
         """Hold the feature level at its current value, or release it; return the new state."""
-        command: HoldFeatureLevel = {"type": "hold_feature_level", "held": body.held}
-        await self._core.propose(actor.by_caller(request, command))
+        await self._propose(request, {"type": "hold_feature_level", "held": body.held})
         # The leader has applied it; this server may be behind.
         await self._core.read_barrier()
         return Json(parse(self._core.status())["feature_level"])
 
     async def snapshot(self, request: Request) -> Backup:
         """Download a backup of the control state. It contains no private keys or token strings."""
-        path = self._scratch / f"{BACKUP_PREFIX}{secrets.token_hex(8)}"
+        path = self._options.scratch / f"{BACKUP_PREFIX}{secrets.token_hex(8)}"
         saving = start(self._core.admin_request({"snapshot": {"path": str(path)}}))
         try:
             await asyncio.shield(saving)
@@ -193,11 +170,14 @@ class Backup(FileResponse):
         try:
             await super().__call__(scope, receive, send)
         finally:
-            with contextlib.suppress(FileNotFoundError):
-                os.unlink(self.path)  # noqa: PTH108 - a quick call, wherever it is made
+            Path(self.path).unlink(missing_ok=True)  # noqa: ASYNC240 - a quick call
 
 
-def _discard(saving: asyncio.Future[BackupHeader], path: Path) -> None:
+def _has(members: admin.MembersView, server_id: int) -> bool:
+    return any(each["id"] == server_id for each in members["items"])
+
+
+def _discard(saving: asyncio.Future[admin.BackupHeader], path: Path) -> None:
     if not saving.cancelled():
         saving.exception()  # Nobody else looks at it.
     path.unlink(missing_ok=True)

@@ -6,13 +6,16 @@ from typing import Annotated, Literal, TypedDict, cast
 
 from starlette.requests import Request
 
+from zlayer_native._bridge.generated.admin import KeptCode
 from zlayer_native._bridge.generated.commands import ApiScope
 from zlayer_native._bridge.server import Server
 from zlayer_native.api import fields, parsing
-from zlayer_native.api.answers import Created, Json
+from zlayer_native.api.answers import Created, Json, narrowed
 from zlayer_native.api.auth import ApiToken, Scope, secret_hash
+from zlayer_native.api.handlers import Handlers
 from zlayer_native.api.middleware import bearer_secret
 from zlayer_native.api.problem import Problem
+from zlayer_native.api.protocol import ApiOptions
 from zlayer_native.api.sessions import CODE_SECS, SIGN_IN_HINT, Sessions
 from zlayer_native.errors import NoLeader, OutcomeUnknown
 
@@ -68,37 +71,29 @@ class Identity(TypedDict):
     expires_ms: int | None
 
 
-class SignIn:
+class SignIn(Handlers):
     """Handlers that turn an API token into a browser's session."""
 
-    def __init__(self, core: Server, node_id: int, sessions: Sessions) -> None:
-        self._core = core
-        self._node_id = node_id
+    def __init__(self, core: Server, options: ApiOptions, sessions: Sessions) -> None:
+        super().__init__(core, options)
         self._sessions = sessions
 
     async def new_code(self, request: Request, body: NewSignInCode) -> Created[SignInCode]:
         """Create a one-time code for signing in with a browser at `/ui/#code=CODE`."""
         token: ApiToken = request.scope["state"]["token"]
         if token.is_session:
-            raise Problem(
-                403,
-                "not_allowed",
-                "a browser session can't create sign-in links; use an API token",
-                SIGN_IN_HINT,
-            )
+            why = "a browser session can't create sign-in links; use an API token"
+            raise Problem(403, "not_allowed", why, SIGN_IN_HINT)
         scope = Scope[body.scope.upper()]
         session = self._sessions.issue(bearer_secret(request.headers), scope, body.ttl_secs)
-        code = self._sessions.new_code(self._node_id)
-        await self._core.admin_request(
-            {
-                "keep_code": {
-                    "hash": secret_hash(code),
-                    "owner": token.sha256,
-                    "session": session,
-                    "ttl_ms": CODE_SECS * 1000,
-                }
-            }
-        )
+        code = self._sessions.new_code(self._options.node_id)
+        kept: KeptCode = {
+            "hash": secret_hash(code),
+            "owner": token.sha256,
+            "session": session,
+            "ttl_ms": CODE_SECS * 1000,
+        }
+        await self._core.admin_request({"keep_code": kept})
         expires_s = self._core.cluster_time_s() + CODE_SECS
         return Created({"code": code, "expires_ms": int(expires_s * 1000)})
 
@@ -110,15 +105,7 @@ class SignIn:
             why = "this link has been used or has expired, or its server has restarted"
             raise Problem(401, "invalid_code", why, SIGN_IN_HINT)
         request.scope["state"]["token"] = token  # For the audit line.
-        who = _identity(token)
-        return Json(
-            {
-                "secret": secret,
-                "name": who["name"],
-                "scope": who["scope"],
-                "expires_ms": who["expires_ms"],
-            }
-        )
+        return Json(narrowed(SignedIn, {"secret": secret, **_identity(token)}))
 
     async def _take(self, code: str) -> str | None:
         """Use a code up at the server that keeps it; return its session's secret, if it has one."""

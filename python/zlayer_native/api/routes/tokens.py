@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import re
-import time
-from collections.abc import Callable
 from typing import Annotated, TypedDict
 
 from pydantic import Field
@@ -15,13 +13,14 @@ from zlayer_native._bridge.generated.commands import CreateToken, Role
 from zlayer_native._bridge.generated.views import Token, TokenNodesPage, TokensPage, TokensQuery
 from zlayer_native._bridge.server import Server
 from zlayer_native.api import fields, parsing
-from zlayer_native.api.actor import by_caller
-from zlayer_native.api.answers import Created, Json
+from zlayer_native.api.answers import Created, Json, narrowed
 from zlayer_native.api.compat import OldTokenFields
 from zlayer_native.api.consistency import Consistency, wait_until_fresh
+from zlayer_native.api.handlers import Handlers
 from zlayer_native.api.links import next_page
 from zlayer_native.api.problem import Problem
-from zlayer_native.api.protocol import TokenClaims, TokenIssuer
+from zlayer_native.api.protocol import ApiOptions, TokenClaims, TokenIssuer
+from zlayer_native.errors import TokenNotFound
 
 #: Validity of a token in seconds: default, shortest (chosen) and longest; a server allows less.
 TTL_DEFAULT, TTL_MIN, TTL_MAX = 3600, 10, 365 * 24 * 3600
@@ -34,6 +33,11 @@ _JTI = re.compile(r"[0-9a-f]{32}")
 #: Most uses of a token for servers: as many servers as a cluster has, and some that are replaced.
 SERVER_USES_MAX = 16
 
+_NO_LABELS = {
+    "client": "a client can't have labels: labels are for placing replicas on nodes",
+    "server": "a token for servers can't have labels: they apply to workers",
+}
+
 _WITHOUT_TOKENS = (
     "to add a machine, list it in cluster.peers (mode raft or static), give it the keys with"
     " `zlayerd init --keys FILE`, and start it; in mode raft, then run `zlayerd raft add`"
@@ -41,9 +45,7 @@ _WITHOUT_TOKENS = (
 
 
 _IdBeginning = Annotated[
-    str,
-    Field(pattern="^[0-9a-f]{0,32}$"),
-    fields.Expected("an id or id prefix in hex digits"),
+    str, Field(pattern="^[0-9a-f]{0,32}$"), fields.Expected("an id or id prefix in hex digits")
 ]
 
 
@@ -109,23 +111,12 @@ class TokenRevoked(TypedDict):
     revoked: bool
 
 
-class Tokens:
+class Tokens(Handlers):
     """Handlers that create, list and revoke bootstrap tokens."""
 
-    def __init__(
-        self,
-        core: Server,
-        issuer: TokenIssuer,
-        join_address: str,
-        now: Callable[[], float] = time.time,
-        *,
-        ttl_max: int = TTL_MAX,
-    ) -> None:
-        self._core = core
+    def __init__(self, core: Server, options: ApiOptions, issuer: TokenIssuer) -> None:
+        super().__init__(core, options)
         self._issuer = issuer
-        self._join_address = join_address
-        self._now = now
-        self._ttl_max = ttl_max
 
     async def index(self, request: Request, query: TokensParameters) -> Json[TokensPage]:
         """List bootstrap tokens, sorted by id, without their secrets."""
@@ -141,7 +132,7 @@ class Tokens:
         headers = await wait_until_fresh(query, self._core)
         found = parse(self._core.tokens({"prefix": jti}))["items"]  # A page alone has `uses`.
         if not found:
-            raise _no_token(jti)
+            raise TokenNotFound(f"there is no token {jti}")
         return Json(found[0], headers)
 
     async def nodes(self, request: Request, query: TokenNodesParameters) -> Json[TokenNodesPage]:
@@ -150,51 +141,24 @@ class Tokens:
         headers = await wait_until_fresh(query, self._core)
         page = self._core.token_nodes(jti, query.after, query.limit)
         if page is None:
-            raise _no_token(jti)
+            raise TokenNotFound(f"there is no token {jti}")
         return Json(page, headers | next_page(request, query.limit, parse(page)["items"]))
 
     async def revoke(self, request: Request) -> Json[TokenRevoked]:
         """Revoke a bootstrap token. Once this returns, no machine can enrol with it."""
         jti = _jti(request)
-        await self._core.propose(by_caller(request, {"type": "revoke_token", "jti": jti}))
+        await self._propose(request, {"type": "revoke_token", "jti": jti})
         return Json({"jti": jti, "revoked": True})
 
     async def create(self, request: Request, body: NewToken) -> Created[TokenMade]:
         """Create a bootstrap token. The token string is returned only in this response."""
-        if not self._join_address:
+        if not (address := self._options.join_address):
             told = "this cluster's mode has no workers"
             if body.role == "server":
                 told = "this cluster's mode does not admit servers by token"
             raise Problem(409, "no_workers", told, _WITHOUT_TOKENS)
-        if body.role == "client" and (body.labels or body.labels_allowed):
-            raise parsing.invalid_field(
-                "labels", "a client can't have labels: labels are for placing replicas on nodes"
-            )
-        if body.role == "server":
-            if body.grants:
-                raise parsing.invalid_field(
-                    "grants", "a server needs no grants: it has full access"
-                )
-            if body.labels or body.labels_allowed:
-                raise parsing.invalid_field(
-                    "labels", "a token for servers can't have labels: they apply to workers"
-                )
-            if body.uses > SERVER_USES_MAX:
-                told = f"expected a whole number from 1 to {SERVER_USES_MAX}"
-                raise parsing.invalid_field("uses", told)
-        if body.longest and "ttl_secs" in body.model_fields_set:
-            raise parsing.invalid_field("longest", "can't be combined with ttl_secs")
-        ttl_secs = self._ttl_max if body.longest else body.ttl_secs
-        if ttl_secs > self._ttl_max:
-            raise Problem(
-                400,
-                "invalid_request",
-                f"ttl_secs: {ttl_secs} s; tokens from this server are valid for "
-                f"{_hours(self._ttl_max)} at most",
-                "create the token when the machines are ready to join, or raise"
-                " cluster.token_max_ttl in the server's configuration (up to 365d)",
-            )
-        created_s = int(self._now())
+        _check_role(body)
+        ttl_secs, created_s = self._ttl_of(body), int(self._core.cluster_time_s())
         claims = TokenClaims(
             created_s=created_s,
             expires_s=created_s + ttl_secs,
@@ -218,40 +182,50 @@ class Tokens:
         }
         if body.grants:  # Left out without any: they are of feature level 3.
             command["grants"] = body.grants
-        await self._core.propose(by_caller(request, command))
-        answer: TokenMade = {
-            "jti": jti,
-            "name": body.name,
+        await self._propose(request, command)
+        others = (server["worker_addr"] for server in self._core.members()["items"])
+        shown = {
             "token": line,
             "cluster_id": self._issuer.cluster_id,
-            "expires_ms": claims.expires_s * 1000,
-            "role": body.role,
-            "uses_max": body.uses,
-            "labels": body.labels,
-            "labels_allowed": body.labels_allowed,
             "grants": body.grants,
-            "join_addresses": self._join_addresses(),
-            "join_address": self._join_address,
+            "join_addresses": list(dict.fromkeys([address, *filter(None, others)])),
+            "join_address": address,
         }
-        return Created(answer)
+        return Created(narrowed(TokenMade, {**command, **shown}))
 
-    def _join_addresses(self) -> list[str]:
-        others = (server["worker_addr"] for server in self._core.members()["items"])
-        return list(dict.fromkeys([self._join_address, *filter(None, others)]))
+    def _ttl_of(self, body: NewToken) -> int:
+        ttl_max = self._options.token_max_ttl
+        if body.longest and "ttl_secs" in body.model_fields_set:
+            raise parsing.invalid_field("longest", "can't be combined with ttl_secs")
+        ttl_secs = ttl_max if body.longest else body.ttl_secs
+        if ttl_secs > ttl_max:
+            raise Problem(
+                400,
+                "invalid_request",
+                f"ttl_secs: {ttl_secs} s; tokens from this server are valid for "
+                f"{_hours(ttl_max)} at most",
+                "create the token when the machines are ready to join, or raise"
+                " cluster.token_max_ttl in the server's configuration (up to 365d)",
+            )
+        return ttl_secs
+
+
+def _check_role(body: NewToken) -> None:
+    """Refuse what a token of this role can't have."""
+    if body.role == "server" and body.grants:
+        raise parsing.invalid_field("grants", "a server needs no grants: it has full access")
+    if body.role in _NO_LABELS and (body.labels or body.labels_allowed):
+        raise parsing.invalid_field("labels", _NO_LABELS[body.role])
+    if body.role == "server" and body.uses > SERVER_USES_MAX:
+        raise parsing.invalid_field("uses", f"expected a whole number from 1 to {SERVER_USES_MAX}")
 
 
 def _jti(request: Request) -> str:
     text: str = request.path_params["jti"]
     if not _JTI.fullmatch(text):
-        raise Problem(
-            404, "token_not_found", "there is no such token: a token id must be 32 hex digits"
-        )
+        why = "there is no such token: a token id must be 32 hex digits"
+        raise Problem(404, "token_not_found", why)
     return text
-
-
-def _no_token(jti: str) -> Problem:
-    hint = "list the tokens with `zlayerd token ls`"
-    return Problem(404, "token_not_found", f"there is no token {jti}", hint)
 
 
 def _hours(secs: int) -> str:

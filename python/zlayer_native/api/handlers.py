@@ -1,0 +1,22 @@
+"""The base of the classes whose methods answer routes."""
+
+from __future__ import annotations
+
+from starlette.requests import Request
+
+from zlayer_native._bridge.generated.commands import Command
+from zlayer_native._bridge.server import Server
+from zlayer_native.api import actor
+from zlayer_native.api.protocol import ApiOptions
+
+
+class Handlers:
+    """Handlers that need the running core and this server's options."""
+
+    def __init__(self, core: Server, options: ApiOptions) -> None:
+        self._core = core
+        self._options = options
+
+    async def _propose(self, request: Request, command: Command) -> None:
+        """Propose a command in the name of the caller."""
+        await self._core.propose(actor.by_caller(request, command))
