@@ -10,7 +10,7 @@ import psutil
 
 from zlayer_native._bridge.load import run_load
 from zlayer_native.bench.local_cluster import LocalCluster
-from zlayer_native.bench.waiting import wait_for
+from zlayer_native.bench.waiting import wait_until
 
 _SERVICE = "/api/v1/services/bench"
 #: Seconds for all workers to be there, and for all to acknowledge. Chosen: far beyond both.
@@ -89,7 +89,7 @@ def _wait_room(cluster: LocalCluster, swarm: Future[Any], workers: int) -> None:
         reasons = cluster.change("PUT", _SERVICE, nowhere, dry_run=True)["reasons"]
         return any(one["reason"] == "label" and one["nodes"] == workers for one in reasons)
 
-    wait_for(have_room, "not every worker has room for replicas", _READY_SECS, _READY_LOOK_SECS)
+    wait_until(have_room, _READY_SECS, "every worker to have room for replicas", _READY_LOOK_SECS)
 
 
 def _wait_acknowledged(cluster: LocalCluster, swarm: Future[Any], assignments: int) -> None:
@@ -99,8 +99,7 @@ def _wait_acknowledged(cluster: LocalCluster, swarm: Future[Any], assignments: i
         _check_load(swarm)
         return bool(cluster.get("/api/v1/services")["items"][0]["ready"] == assignments)
 
-    problem = "not every assignment is acknowledged"
-    wait_for(are_ready, problem, _ACKNOWLEDGE_SECS, _ACKNOWLEDGE_LOOK_SECS)
+    wait_until(are_ready, _ACKNOWLEDGE_SECS, "every acknowledgement", _ACKNOWLEDGE_LOOK_SECS)
 
 
 def _check_load(swarm: Future[Any]) -> None:

@@ -2,9 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
-import ssl
-import time
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Self
@@ -12,29 +9,44 @@ from typing import Any, Self
 import httpx
 
 from zlayer_native.bench.leftovers import OwnedFolder
+from zlayer_native.bench.local_daemons import Daemon, LocalServer, LocalWorker
+from zlayer_native.bench.settling import wait_settled
 from zlayer_native.errors import CoreError
 from zlayer_native.process.addresses import Addresses
-from zlayer_native.process.child_process import ChildProcess
 from zlayer_native.process.reserved_ports import ReservedPorts, shared_block
 
-#: Seconds for the server to answer. Chosen: some ten times what it takes on a slow machine.
+#: Seconds for each step of the start: some ten times what it takes on a slow machine.
 _START_SECS = 30.0
-_POLL_SECS = 0.02
-#: Chosen: far beyond what a change of 100,000 replicas takes.
-_REQUEST_SECS = 60.0
 #: Name of the first server. The others are `server-2` and so on.
 _FIRST = "server"
 
 
+class _Server(LocalServer):
+    """A server whose settings may move its API: it writes into a file where that is."""
+
+    addresses: Addresses
+
+    @property
+    def url(self) -> str:
+        return self.addresses.api
+
+    def answers(self) -> bool:
+        self.check_up()
+        if (found := Addresses.read(self.data)) is None or found.pid != self.pid:
+            return False
+        self.addresses = found
+        return True
+
+
 class LocalCluster:
-    """Context manager that ends the processes and removes their folder.
+    """Context manager that starts servers, waits until they have settled, and leaves nothing.
 
     Each daemon has the data directory `folder/NAME` and the log `folder/NAME.log`.
 
     Args:
         settings: configuration by dotted key, over the defaults of `zlayerd server`.
         servers: how many; all but the first join it.
-        start_secs: how long a server may take to start.
+        start_secs: how long a server may take to start, and the cluster to settle.
     """
 
     def __init__(
@@ -49,13 +61,9 @@ class LocalCluster:
         self._start_secs = start_secs
         self._owned = OwnedFolder()
         self.folder = self._owned.path
-        self.servers: dict[str, ChildProcess] = {}
-        self.workers: dict[str, ChildProcess] = {}
-        #: What each daemon was started with.
-        self._args: dict[str, list[str]] = {}
-        self._worker_ports: list[str] = []
+        self.servers: dict[str, _Server] = {}
+        self.workers: dict[str, LocalWorker] = {}
         self._ports = ReservedPorts()
-        self._exit = contextlib.ExitStack()
 
     def __enter__(self) -> Self:
         try:
@@ -70,90 +78,50 @@ class LocalCluster:
 
     def _start(self) -> None:
         self._start_server(_FIRST)
-        self.addresses = self.wait_addresses(_FIRST)
-        headers = {"Authorization": f"Bearer {self.token_file.read_text().strip()}"}
-        self._client = self._exit.enter_context(
-            httpx.Client(
-                base_url=self.addresses.api,
-                headers=headers,
-                timeout=_REQUEST_SECS,
-                trust_env=False,  # A proxy has no business with the loopback.
-                verify=ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT),  # Loading unused CAs takes 50 ms.
-            )
-        )
+        self.server.wait_answering(self._start_secs)
         if self._count > 1:
-            self._join_others()
+            token = self.write_token("servers", self.new_token(self._count - 1, role="server"))
+            join = ["--join", str(token), "--server", self.addresses.workers]
+            for number in range(2, self._count + 1):
+                self._start_server(f"server-{number}", *join)
+        wait_settled(list(self.servers.values()), [], self._start_secs)
 
     def _start_server(self, name: str, *join: str) -> None:
-        http, workers, raft = (f"127.0.0.1:{self._ports.port()}" for _ in range(3))
-        args = ["server", "--http", http, "--workers", workers, "--raft", raft, *join]
-        args += [f"--set={key}={value}" for key, value in self._settings.items()]
-        self._worker_ports.append(workers)
-        self._args[name] = args
-        self.run(name)
+        addresses = (f"127.0.0.1:{self._ports.port()}" for _ in range(3))
+        server = _Server(name, self.folder / name, self.folder / f"{name}.log", addresses)
+        server.args = server.flags(*join, *_as_flags(self._settings))
+        self.run(server)
+        self.servers[name] = server
 
-    def _join_others(self) -> None:
-        token = self.write_token("servers", self.new_token(self._count - 1, role="server"))
-        join = ["--join", str(token), "--server", self.addresses.workers]
-        for number in range(2, self._count + 1):
-            self._start_server(f"server-{number}", *join)
-        deadline = time.monotonic() + self._start_secs
-        while self._voters() < self._count:
-            for server in self.joined:
-                if not server.is_running:
-                    raise CoreError(f"a server did not join:\n{server.log_tail()}")
-            if time.monotonic() > deadline:
-                raise CoreError(
-                    f"not all {self._count} servers became voters within {self._start_secs:g} s"
-                )
-            time.sleep(_POLL_SECS)
-        for name in self.servers:
-            self.wait_addresses(name)
-
-    def _voters(self) -> int:
-        return sum(peer["voter"] for peer in self.get("/api/v1/raft/peers")["items"])
-
-    def run(self, name: str) -> None:
+    def run(self, daemon: Daemon) -> None:
         """Start the process of a server or worker; after its end, again with its data and ports."""
-        args = [*self._args[name], "--data-dir", str(self.folder / name)]
-        child = ChildProcess(args, self.folder / f"{name}.log")
-        (self.servers if args[0] == "server" else self.workers)[name] = child
-        self._owned.adopt(child.pid)
-
-    def wait_addresses(self, name: str) -> Addresses:
-        """Wait until a server listens.
-
-        Raises:
-            CoreError: it has ended, or takes too long.
-        """
-        server, deadline = self.servers[name], time.monotonic() + self._start_secs
-        while (found := Addresses.read(self.folder / name)) is None or found.pid != server.pid:
-            if not server.is_running:
-                raise CoreError(f"the server did not start:\n{server.log_tail()}")
-            if time.monotonic() > deadline:
-                raise CoreError(f"the server did not answer within {self._start_secs:g} s")
-            time.sleep(_POLL_SECS)
-        return found
+        daemon.start()
+        self._owned.adopt(daemon.pid)
 
     @property
-    def server(self) -> ChildProcess:
+    def server(self) -> _Server:
         """The first server, which gets the requests of this class."""
         return self.servers[_FIRST]
 
     @property
-    def joined(self) -> list[ChildProcess]:
+    def joined(self) -> list[_Server]:
         """The servers that have joined the first one."""
         return list(self.servers.values())[1:]
 
     @property
+    def addresses(self) -> Addresses:
+        """Addresses of the first server."""
+        return self.server.addresses
+
+    @property
     def data_dir(self) -> Path:
         """Data directory of the first server."""
-        return self.folder / _FIRST
+        return self.server.data
 
     @property
     def token_file(self) -> Path:
         """File with the local operator's API secret."""
-        return self.data_dir / "admin.token"
+        return self.server.admin_token
 
     def get(self, path: str, **query: Any) -> Any:
         """Get a document of the API."""
@@ -166,7 +134,7 @@ class LocalCluster:
 
     def worker_ports(self) -> list[str]:
         """Return the `host:port` for workers of each server."""
-        return list(self._worker_ports)
+        return [server.workers for server in self.servers.values()]
 
     def new_token(self, uses: int, *, role: str = "worker", grants: Sequence[str] = ()) -> str:
         """Create a bootstrap token; return its line."""
@@ -212,27 +180,27 @@ class LocalCluster:
             CoreError: the server does not answer; it says why, if it has ended.
         """
         try:
-            return self._client.request(method, path, **options).raise_for_status()
+            return self.server.client.request(method, path, **options).raise_for_status()
         except httpx.TransportError as error:
-            if self.server.is_running:
+            if self.server.is_up:
                 raise CoreError(f"the server does not answer: {error}") from error
             raise CoreError(f"the server exited:\n{self.server.log_tail()}") from error
 
     def start_workers(self, names: list[str]) -> None:
-        """Start a worker for each name; they enrol by themselves."""
+        """Start a worker for each name; they enrol by themselves, and are not waited for."""
         token = self.write_token("workers", self.new_token(len(names)))
         for name in names:
             self.start_worker(name, token)
 
     def start_worker(self, name: str, token: Path, settings: Mapping[str, object] = {}) -> None:
         """Start a worker with the token in a file, and with configuration by dotted key."""
-        args = ["worker", "--name", name, "--token-file", str(token)]
-        args += [f"--server={address}" for address in self._worker_ports]
         # They share a machine, and all of them end together.
         ports = self._ports.block() or shared_block()
         chosen = {"services.ports": ports, "services.stop_timeout": 0, **settings}
-        self._args[name] = args + [f"--set={key}={value}" for key, value in chosen.items()]
-        self.run(name)
+        worker = LocalWorker(self.folder, name, self.worker_ports(), token, _as_flags(chosen))
+        worker.runs_services = str(chosen.get("services.enabled", True)).lower() == "true"
+        self.run(worker)
+        self.workers[name] = worker
 
     def write_token(self, name: str, line: str) -> Path:
         """Write a token into a private file of the folder."""
@@ -243,12 +211,18 @@ class LocalCluster:
 
     def close(self) -> None:
         """Stop the workers, then the servers, and remove the folder."""
-        self._exit.close()
         servers = list(self.servers.values())
+        for server in servers:
+            server.forget_client()
         for group in (self.workers.values(), servers[1:], servers[:1]):
-            for child in group:
+            children = [daemon.process for daemon in group if daemon.process is not None]
+            for child in children:
                 child.ask_to_stop()
-            for child in group:
+            for child in children:
                 child.stop()
         self._owned.remove()
         self._ports.release()
+
+
+def _as_flags(settings: Mapping[str, object]) -> list[str]:
+    return [f"--set={key}={value}" for key, value in settings.items()]

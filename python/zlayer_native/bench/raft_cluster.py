@@ -11,14 +11,14 @@ from pathlib import Path
 from typing import Any, Self
 
 from zlayer_native.bench.server_options import server_options
-from zlayer_native.bench.waiting import wait_for
+from zlayer_native.bench.waiting import wait_until
 from zlayer_native.errors import LoadError
 from zlayer_native.process.child_process import ChildProcess
 from zlayer_native.process.free_ports import free_ports
 
 #: Seconds for the servers to agree on something. Chosen: far beyond every election.
 _AGREE_SECS = 60.0
-_wait = partial(wait_for, secs=_AGREE_SECS, pause_secs=0.005)
+_wait = partial(wait_until, timeout=_AGREE_SECS, pause=0.005)
 
 
 class RaftServer:
@@ -101,9 +101,9 @@ class RaftCluster:
         Raises:
             CoreError: the servers don't agree in time.
         """
-        leader = _wait(self._agreed, "the servers do not agree on a leader")
+        leader = _wait(self._agreed, what="the servers to agree on a leader")
         committed = leader.request("status")["log"]["commit_index"]
-        _wait(lambda: self._all_have(committed), "a server does not catch up")
+        _wait(lambda: self._all_have(committed), what="all servers to catch up")
         return leader
 
     def _agreed(self) -> RaftServer | None:
@@ -132,7 +132,7 @@ class RaftCluster:
             stamps = (stamp for s in survivors for stamp in s.request("status")["took_over_ns"])
             return min((stamp for stamp in stamps if stamp > killed_ns), default=None)
 
-        took_ns = _wait(taken, "no survivor commits") - killed_ns
+        took_ns = _wait(taken, what="a survivor to commit") - killed_ns
         leader.stop()
         leader.start()
         leader.request("write")

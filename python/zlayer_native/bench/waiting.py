@@ -1,9 +1,9 @@
-"""Polling with a time limit, for benchmarks."""
+"""Waiting for a condition by polling it."""
 
 from __future__ import annotations
 
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import TypeVar
 
 from zlayer_native.errors import CoreError
@@ -11,17 +11,32 @@ from zlayer_native.errors import CoreError
 _Found = TypeVar("_Found")
 
 
-def wait_for(
-    check: Callable[[], _Found | None], problem: str, secs: float, pause_secs: float
-) -> _Found:
-    """Call `check` until it returns something true, and return that.
+class WaitTimeout(CoreError, TimeoutError):
+    """A cluster on this machine did not do in time what was waited for."""
 
-    Raises:
-        CoreError: it does not within `secs` seconds; the message begins with `problem`.
+    @classmethod
+    def after(cls, timeout: float, what: str) -> WaitTimeout:
+        """Make the error of a wait of `timeout` seconds for `what`."""
+        return cls(f"waited {timeout:g} s for {what}")
+
+
+def polls(timeout: float, pause: float = 0) -> Iterator[None]:
+    """Yield at once, and then after each pause, until `timeout` seconds have passed.
+
+    By default the pause grows from 20 to 100 ms, and so leaves the processor to what is awaited.
     """
-    deadline = time.monotonic() + secs
-    while not (found := check()):
-        if time.monotonic() > deadline:
-            raise CoreError(f"{problem} within {secs:g} s")
-        time.sleep(pause_secs)
-    return found
+    began = time.monotonic()
+    yield
+    while (waited := time.monotonic() - began) <= timeout:
+        time.sleep(pause or min(max(waited / 25, 0.02), 0.1))
+        yield
+
+
+def wait_until(
+    check: Callable[[], _Found | None], timeout: float, what: str, pause: float = 0
+) -> _Found:
+    """Return the first true result of `check`, or raise `WaitTimeout` after `timeout` seconds."""
+    for _ in polls(timeout, pause):
+        if found := check():
+            return found
+    raise WaitTimeout.after(timeout, what)

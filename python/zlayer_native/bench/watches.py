@@ -6,16 +6,10 @@ from typing import Any
 
 from zlayer_native._bridge.load import run_load
 from zlayer_native.bench.local_cluster import LocalCluster
-from zlayer_native.bench.waiting import wait_for
 from zlayer_native.text_table import aligned
 
 _SERVERS = 3
 _GRANTS = ["nodes:read", "kv:rw:bench/"]
-#: Feature level from which on workers have grants.
-_GRANTS_LEVEL = 3
-#: Seconds until all servers speak that level. Chosen: far beyond what it takes.
-_LEVEL_SECS = 30.0
-_LOOK_SECS = 0.05
 #: For each change of a value, so many of nodes.
 _NODES_PER_VALUE = 0.1
 
@@ -38,8 +32,6 @@ def measure(
     changes = changes_of(rate, seconds)
     joining = int(changes["nodes_per_second"] * seconds)
     with LocalCluster({"log.level": "warning"}, servers=_SERVERS) as cluster:
-        problem = "the servers did not accept grants"
-        wait_for(lambda: _takes_grants(cluster), problem, _LEVEL_SECS, _LOOK_SECS)
         pids = [server.pid for server in (cluster.server, *cluster.joined)]
         swarm = {
             "server": cluster.worker_ports(),
@@ -73,10 +65,6 @@ def changes_of(rate: float, seconds: float) -> dict[str, float]:
     """Return the pace of the changes as the load takes it."""
     nodes_per_second = rate * _NODES_PER_VALUE
     return {"values_per_second": rate, "nodes_per_second": nodes_per_second, "seconds": seconds}
-
-
-def _takes_grants(cluster: LocalCluster) -> bool:
-    return bool(cluster.get("/api/v1/status")["feature_level"]["level"] >= _GRANTS_LEVEL)
 
 
 def text(report: dict[str, Any]) -> str:

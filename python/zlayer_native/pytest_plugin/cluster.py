@@ -12,7 +12,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self
 
 from zlayer_native.api_client.paths import LOCKS, SERVICES, lock_path
+from zlayer_native.bench.leftovers import end_guards
 from zlayer_native.bench.local_cluster import LocalCluster
+from zlayer_native.bench.settling import wait_leader, wait_settled
 from zlayer_native.config.labels import NAME_EXPECTED, is_name
 from zlayer_native.errors import ApiError, Closed, ConfigError
 from zlayer_native.process.child_process import ZLAYERD, plain_environment
@@ -41,8 +43,9 @@ _LOG_LINES, _LOG_SERVICES, _LOG_SECS = 100, 20, 20.0
 class TemporaryCluster:
     """Real servers and workers on loopback, for the length of a `with` block.
 
-    The servers are named `server`, `server-2` and so on. Methods block until their effect has
-    happened, and raise `TimeoutError` if that takes longer than `timeout`.
+    The servers are named `server`, `server-2` and so on. The block begins once the cluster has
+    settled, as `settle` describes. Methods block until their effect has happened, and raise
+    `TimeoutError` if that takes longer than `timeout`.
 
     Args:
         servers: number of servers.
@@ -83,10 +86,9 @@ class TemporaryCluster:
         if self._running is not None:
             raise ConfigError("this cluster is already running")
         local = LocalCluster(self._settings, servers=self._servers, start_secs=self._timeout)
-        daemons = self._running = Daemons(local.__enter__(), self._timeout)
+        self._running = Daemons(local.__enter__(), self._timeout)
         try:
-            for name in [self._start_worker(None, {}, {}) for _ in range(self._workers)]:
-                daemons.wait_ready(name)
+            self._settle(*(self._start_worker(None, {}, {}) for _ in range(self._workers)))
         except BaseException:
             self.__exit__()
             raise
@@ -96,8 +98,8 @@ class TemporaryCluster:
         daemons, self._running = self._running, None
         self._clients.clear()
         if daemons is not None:
-            for name in daemons.all:  # Nothing is kept, so nothing needs an orderly stop.
-                daemons.kill(name)
+            for daemon in daemons.all.values():  # Nothing is kept, so no stop has to be orderly.
+                daemon.kill()
             daemons.local.close()
 
     def __repr__(self) -> str:
@@ -124,10 +126,24 @@ class TemporaryCluster:
     def env(self) -> dict[str, str]:
         """`ZLAYER_ADDR` and `ZLAYER_TOKEN_FILE` of a server that answers, with the admin secret."""
         server = self._daemons.any_server()
-        return {
-            "ZLAYER_ADDR": self._daemons.local.wait_addresses(server).api,
-            "ZLAYER_TOKEN_FILE": str(self.folder / server / "admin.token"),
-        }
+        return {"ZLAYER_ADDR": server.url, "ZLAYER_TOKEN_FILE": str(server.admin_token)}
+
+    def settle(self) -> None:
+        """Wait until the cluster has settled, for example after a fault.
+
+        All servers that are neither down nor paused then vote and agree on a leader. Each has the
+        highest feature level, unless that is held, and shows every worker that is neither down
+        nor paused as Ready, with its inventory.
+
+        Raises:
+            CoreError: half the servers are down, or a daemon ends meanwhile.
+        """
+        self._settle(*(name for name in self.workers if self._daemons.named(name).is_active))
+
+    def _settle(self, *workers: str) -> None:
+        daemons = self._daemons
+        awaited = [daemons.local.workers[name] for name in workers]
+        wait_settled(daemons.majority(), awaited, self._timeout)
 
     # --- Clients ----------------------------------------------------------------------------------
 
@@ -178,7 +194,7 @@ class TemporaryCluster:
         labels: Mapping[str, str] | None = None,
         settings: Mapping[str, object] | None = None,
     ) -> str:
-        """Start a worker daemon, wait until it is Ready, and return its name.
+        """Start a worker daemon, wait until it is Ready with its inventory, and return its name.
 
         Args:
             name: its name; by default `worker-1`, `worker-2` and so on.
@@ -191,7 +207,7 @@ class TemporaryCluster:
             CoreError: the worker has ended; the message has its last lines.
         """
         name = self._start_worker(name, labels or {}, settings or {})
-        self._daemons.wait_ready(name)
+        self._settle(name)
         return name
 
     def _start_worker(
@@ -264,7 +280,7 @@ class TemporaryCluster:
 
     def leader(self) -> str:
         """Return the name of the leader; raises `CoreError` while half the servers are down."""
-        return self._daemons.leader()
+        return wait_leader(self._daemons.majority(), self._timeout).name
 
     def kill_leader(self) -> str:
         """Kill the leader and return its name. If a majority is left, wait for its successor."""
@@ -274,9 +290,16 @@ class TemporaryCluster:
 
     def lose_worker(self, name: str) -> None:
         """Kill a worker and its replicas, as a power cut does; wait until it is Unreachable."""
-        self._daemons.kill_machine(name)
-        if self._daemons.has_majority():
-            self._daemons.wait_unreachable(name)
+        daemons = self._daemons
+        worker = daemons.named(name, is_worker=True)
+        worker.kill()
+        end_guards([worker.data])
+
+        def is_unreachable() -> bool:
+            return any(n["name"] == name and n["state"] == "Unreachable" for n in daemons.nodes())
+
+        if daemons.has_majority():
+            daemons.wait(is_unreachable, f"{name} to be Unreachable")
 
     def revoke_lock(self, name: str) -> int:
         """Take a lock from its holder, who finds out at its next renewal; return its fence.
@@ -296,36 +319,35 @@ class TemporaryCluster:
 
     def kill(self, name: str) -> None:
         """Kill a server, or the daemon of a worker, whose replicas keep running."""
-        self._daemons.kill(name)
-        self._settle()
+        self._daemons.named(name).kill()
+        self._wait_leader()
 
     def restart(self, name: str) -> None:
         """Start a server or worker again with its data; one that still runs is killed first."""
         daemons = self._daemons
-        daemons.kill(name)
-        is_awaited = name in self.workers and daemons.has_majority()
-        former = daemons.incarnation(name) if is_awaited else 0
-        daemons.local.run(name)
-        self._settle()
-        if is_awaited:
-            daemons.wait_ready(name, former=former)
+        daemon, worker = daemons.named(name), daemons.local.workers.get(name)
+        daemon.kill()
+        if worker is not None and daemons.has_majority():
+            worker.former = daemons.incarnation(name)
+        daemons.local.run(daemon)
+        if worker is None:
+            daemons.local.servers[name].wait_answering(self._timeout)
+        if daemons.has_majority():
+            self._settle(*([] if worker is None else [name]))
 
     def pause(self, name: str) -> None:
         """Freeze a server or a worker's daemon; its connections stay open."""
-        self._daemons.pause(name)
-        self._settle()
+        self._daemons.named(name).pause()
+        self._wait_leader()
 
     def resume(self, name: str) -> None:
         """Let a paused server or worker continue."""
-        self._daemons.resume(name)
-        self._settle()
+        self._daemons.named(name).resume()
+        self._wait_leader()
 
-    def _settle(self) -> None:
-        """Wait until the servers listen, and have a leader if they can."""
-        for name in self._daemons.answering():
-            self._daemons.local.wait_addresses(name)
+    def _wait_leader(self) -> None:
         if self._daemons.has_majority():
-            self._daemons.leader()
+            self.leader()
 
     def logs(self) -> dict[str, str]:
         """Return the last 100 lines of each daemon by its name, and of each `service NAME`."""
@@ -335,9 +357,9 @@ class TemporaryCluster:
             return {}
         found = {}
         # A report must not fail because the cluster did.
-        for name, child in daemons.all.items():
+        for name, daemon in daemons.all.items():
             with contextlib.suppress(OSError):
-                found[name] = child.log_tail(_LOG_LINES)
+                found[name] = daemon.log_tail(_LOG_LINES)
         with contextlib.suppress(ApiError, OSError):
             if daemons.has_majority():
                 with daemons.api(timeout=_LOG_SECS) as api:

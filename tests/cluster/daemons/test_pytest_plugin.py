@@ -9,12 +9,14 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+import httpx
 import psutil
 import pytest
 
 import zlayer_native as zl
-from tests.harness import eventually, guards
+from tests.harness import NO_CAS, eventually, guards
 from tests.user_project import UserProject
+from zlayer_native._bridge.levels import feature_levels
 from zlayer_native.pytest_plugin import TemporaryCluster
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300)]
@@ -27,6 +29,44 @@ PATIENT = {"cluster.heartbeat_grace": 600}
 def cluster() -> Iterator[TemporaryCluster]:
     with TemporaryCluster(settings=PATIENT, timeout=120) as running:
         yield running
+
+
+def read(cluster: TemporaryCluster, server: str, path: str) -> dict:
+    """Asks one server once, so that nothing waits for what the cluster should have waited for."""
+    data = cluster.folder / server
+    url = json.loads((data / "run/server.json").read_text())["api"]
+    headers = {"Authorization": f"Bearer {(data / 'admin.token').read_text().strip()}"}
+    answer = httpx.get(f"{url}/api/v1/{path}", headers=headers, timeout=120, verify=NO_CAS)
+    return answer.raise_for_status().json()
+
+
+@pytest.mark.parametrize(("servers", "workers"), [(1, 0), (3, 1)])
+def test_a_cluster_has_settled_when_the_test_begins(servers: int, workers: int):
+    with TemporaryCluster(servers=servers, workers=workers, settings=PATIENT, timeout=120) as one:
+        for name in ["server", "server-2", "server-3"][:servers]:
+            status = read(one, name, "status")
+            assert status["leader"] is not None
+            assert status["feature_level"]["level"] == feature_levels()[1]
+            nodes = read(one, name, "cluster/nodes")["items"]
+            assert [(n["state"], bool(n["inventory"])) for n in nodes] == [
+                ("Ready", True)
+            ] * workers
+        peers = read(one, one.leader(), "raft/peers")["items"]
+        assert [peer["voter"] for peer in peers] == [True] * servers
+
+
+def test_a_restarted_worker_is_waited_for_also_if_it_runs_no_services():
+    with TemporaryCluster(settings=PATIENT, timeout=120) as cluster:
+        name = cluster.add_worker(settings={"services.enabled": False})
+        (before,) = read(cluster, "server", "cluster/nodes")["items"]
+        cluster.restart(name)
+        (after,) = read(cluster, "server", "cluster/nodes")["items"]
+        assert after["incarnation"] != before["incarnation"]
+        cluster.kill(name)
+        cluster.settle()  # It does not wait for a worker that is down.
+        cluster.pause("server")
+        with pytest.raises(zl.CoreError, match="0 of 1 servers"):
+            cluster.settle()
 
 
 def test_a_revoked_lock_is_lost_to_its_holder(cluster: TemporaryCluster):
