@@ -1,8 +1,13 @@
-"""Real `zlayerd` processes for cluster tests: free ports, temporary folders, ended by id."""
+"""Real `zlayerd` processes for cluster tests: free ports, temporary folders, ended by id.
+
+Daemons are started, signalled and waited for by `zlayer_native.bench`, as the pytest plugin's are.
+This adds configuration files, other programs than today's `zlayerd`, and views for assertions.
+"""
 
 from __future__ import annotations
 
 import contextlib
+import functools
 import json
 import os
 import re
@@ -11,15 +16,17 @@ import ssl
 import subprocess
 import sys
 import tempfile
-import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Any, TypeVar
 
-import httpx
 import psutil
 
+from tests.patience import LONG_PATIENCE, PATIENCE
 from tests.ports import free_port
+from zlayer_native.bench.local_daemons import Daemon, LocalServer, LocalWorker
+from zlayer_native.bench.settling import LEVEL_MAX, wait_settled
+from zlayer_native.bench.waiting import polls
 from zlayer_native.process.child_process import LoggedProcess
 
 T = TypeVar("T")
@@ -33,17 +40,13 @@ NO_CAS = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
 def eventually(check: Callable[[], T], *, within: float, what: str | Callable[[], str]) -> T:
     """Polls `check` until it is true; fails with `what` after `within` seconds.
 
-    Where `what` is a function, it says then how things are. The pause between two polls grows
-    from 20 to 100 ms, and so leaves the processor to what is awaited.
+    Where `what` is a function, it says then how things are.
     """
-    began = time.monotonic()
-    while not (value := check()):
-        waited = time.monotonic() - began
-        if waited > within:
-            said = what if isinstance(what, str) else what()
-            raise AssertionError(f"not within {within} s: {said} (last: {value!r})")
-        time.sleep(min(max(waited / 25, 0.02), 0.1))
-    return value
+    for _ in polls(within):
+        if value := check():
+            return value
+    said = what if isinstance(what, str) else what()
+    raise AssertionError(f"not within {within} s: {said} (last: {value!r})")
 
 
 class Process(LoggedProcess):
@@ -68,128 +71,32 @@ class Process(LoggedProcess):
             self.popen.wait()
 
 
-class Cluster:
-    """One server and any number of workers below one folder."""
+class Server(LocalServer):
+    """A server on free ports, and what tests read from it. Its API is on loopback."""
 
-    def __init__(self, root: Path, *, config: dict[str, Any] | None = None) -> None:
-        self.root = root
-        self.data = root / "server"
-        self.http_port = free_port()
-        self.worker_port = free_port()
-        self._peer = {"id": 1, "raft_addr": f"127.0.0.1:{free_port()}"}
-        self.processes: list[Process] = []
-        self.server: Process | None = None
-        self._config = config or {}
-        self._client: httpx.Client | None = None
+    #: Its latest process.
+    process: Process | None
 
-    # --- server -------------------------------------------------------------------------------
+    def __init__(self, name: str, data: Path, log: Path, host: str = "127.0.0.1") -> None:
+        hosts = ("127.0.0.1", host, host)
+        super().__init__(name, data, log, (f"{each}:{free_port()}" for each in hosts))
 
-    def start_server(self, program: Sequence[str] = ZLAYERD) -> Process:
-        """Starts (or restarts) the server and waits until its API answers."""
-        config = self.root / "server.json"
-        config.write_text(json.dumps(self._document()))
-        self.server = self._spawn(["server", "-c", str(config)], "server.log", program)
-        server = self.server
-
-        def healthy() -> bool:
-            if server.popen.poll() is not None:
-                raise AssertionError(f"the server ended:\n{server.text()}")
-            with contextlib.suppress(httpx.HTTPError):
-                return httpx.get(f"{self.url}/health", timeout=2, verify=NO_CAS).status_code == 200
-            return False
-
-        eventually(healthy, within=60, what="the server answers /health")
-        return server
-
-    def _document(self) -> dict[str, Any]:
-        cluster = {
-            "mode": "worker-tier",
-            "role": "server",
-            "node_id": 1,
-            "peers": [{**self._peer, "api_addr": f"127.0.0.1:{self.http_port}"}],
-            "worker_grpc_addr": f"127.0.0.1:{self.worker_port}",
-            **self._config,
-        }
-        return {
-            "name": "server-1",
-            "data_dir": str(self.data),
-            "http": {"bind": f"127.0.0.1:{self.http_port}"},
-            "cluster": cluster,
-        }
-
-    # --- workers ------------------------------------------------------------------------------
-
-    def token(self, *, uses: int = 1, args: Sequence[str] = ()) -> Path:
-        """Makes a token with the CLI; returns the file that holds its line."""
-        line = self.cli("token", "create", "-q", "--uses", str(uses), *args).strip()
-        path = Path(tempfile.mkstemp(dir=self.root, prefix="token-")[1])
-        path.write_text(line + "\n")
-        return path
-
-    def start_worker(
-        self,
-        name: str,
-        token: Path | None,
-        args: Sequence[str] = (),
-        program: Sequence[str] = ZLAYERD,
-    ) -> Process:
-        """Starts a worker with its own data folder; it keeps its identity over restarts."""
-        command = [
-            "worker",
-            "--server",
-            f"127.0.0.1:{self.worker_port}",
-            "--data-dir",
-            str(self.root / name),
-            "--name",
-            name,
-            *args,
-        ]
-        if token is not None:
-            command += ["--token-file", str(token)]
-        return self._spawn(command, f"{name}.log", program)
-
-    def _spawn(self, args: Sequence[str], log: str, program: Sequence[str]) -> Process:
-        process = Process(args, self.root / log, program)
-        self.processes.append(process)
-        return process
-
-    # --- looking ------------------------------------------------------------------------------
-
-    @property
-    def url(self) -> str:
-        return f"http://127.0.0.1:{self.http_port}"
-
-    @property
-    def client(self) -> httpx.Client:
-        if self._client is None:
-            secret = (self.data / "admin.token").read_text().strip()
-            self._client = httpx.Client(
-                base_url=self.url,
-                headers={"Authorization": f"Bearer {secret}"},
-                timeout=30,
-                verify=NO_CAS,
-            )
-        return self._client
+    def program(self, program: Sequence[str] = ZLAYERD) -> list[str]:
+        """The program as a process of this server's host."""
+        return list(program)
 
     def get(self, path: str, **params: Any) -> Any:
-        response = self.client.get(path, params=params)
-        response.raise_for_status()
-        return response.json()
-
-    def nodes(self) -> dict[str, dict[str, Any]]:
-        """Nodes by name."""
-        return {n["name"]: n for n in self.get("/api/v1/cluster/nodes", limit=1000)["items"]}
-
-    def states(self) -> dict[str, str]:
-        return {name: node["state"] for name, node in self.nodes().items()}
+        return self.client.get(path, params=params).raise_for_status().json()
 
     def status(self) -> dict[str, Any]:
         return self.get("/api/v1/status")
 
     def events(self, after: int = 0) -> list[dict[str, Any]]:
+        """What has happened after a revision; the cluster keeps it."""
         return self.get("/api/v1/cluster/events", after=after, limit=1000)["items"]
 
     def revision(self) -> int:
+        """The newest event's."""
         return int(self.get("/api/v1/cluster/events", after=0, limit=1)["revision"])
 
     def metric(self, name: str) -> float:
@@ -199,14 +106,148 @@ class Cluster:
                 return float(line.split()[1])
         raise AssertionError(f"/metrics has no {name}")
 
+    def cli_result(self, *args: str) -> subprocess.CompletedProcess[str]:
+        """Runs a CLI verb against this server."""
+        env = {
+            **os.environ,
+            "NO_COLOR": "1",
+            "ZLAYER_ADDR": self.url,
+            "ZLAYER_TOKEN_FILE": str(self.admin_token),
+        }
+        command = [*self.program(), *args]
+        return subprocess.run(
+            command, capture_output=True, text=True, env=env, timeout=LONG_PATIENCE, check=False
+        )
+
+
+class Folder:
+    """The processes of a test below one folder."""
+
+    def __init__(self, root: Path) -> None:
+        self.root = root
+        self.processes: list[Process] = []
+        #: The latest worker of each name.
+        self.started_workers: dict[str, LocalWorker] = {}
+
+    def launch(self, daemon: Daemon, program: Sequence[str] = ZLAYERD) -> Process:
+        """Starts a daemon with this program; does not wait."""
+        daemon.start(functools.partial(Process, program=program))
+        process = daemon.process
+        assert isinstance(process, Process)
+        self.processes.append(process)
+        return process
+
+    def launch_worker(self, worker: LocalWorker, program: Sequence[str] = ZLAYERD) -> Process:
+        """Starts a worker. Nothing waits for it, because many tests expect it to be refused."""
+        self.started_workers[worker.name] = worker
+        return self.launch(worker, program)
+
+    def token_file(self, line: str) -> Path:
+        """Writes a token into a new file."""
+        descriptor, path = tempfile.mkstemp(dir=self.root, prefix="token-")
+        with os.fdopen(descriptor, "w") as file:
+            print(line.strip(), file=file)
+        return Path(path)
+
+    def close(self) -> None:
+        """Ends the processes, and the guards that they leave."""
+        for process in self.processes:
+            process.close()
+        end_guards(self.root)
+
+
+class Cluster(Server, Folder):
+    """One server and any number of workers below one folder."""
+
+    request_secs = 30.0
+
+    def __init__(self, root: Path, *, config: dict[str, Any] | None = None) -> None:
+        Server.__init__(self, "server", root / "server", root / "server.log")
+        Folder.__init__(self, root)
+        self.http_port, self.worker_port = (
+            int(address.rpartition(":")[2]) for address in (self.http, self.workers)
+        )
+        self._config = config or {}
+
+    # --- server -------------------------------------------------------------------------------
+
+    @property
+    def server(self) -> Process | None:
+        return self.process
+
+    def start_server(self, program: Sequence[str] = ZLAYERD, *, level: int = LEVEL_MAX) -> Process:
+        """Starts (or restarts) the server, and waits until it leads and has the feature level.
+
+        A server of an earlier release needs a lower `level`; 0 is any.
+        """
+        config = self.root / "server.json"
+        config.write_text(json.dumps(self._document()))
+        self.args = ["server", "-c", str(config)]
+        process = self.launch(self, program)
+        wait_settled([self], [], PATIENCE, level)
+        return process
+
+    def _document(self) -> dict[str, Any]:
+        cluster = {
+            "mode": "worker-tier",
+            "role": "server",
+            "node_id": 1,
+            "peers": [{"id": 1, "raft_addr": self.raft, "api_addr": self.http}],
+            "worker_grpc_addr": self.workers,
+            **self._config,
+        }
+        return {
+            "name": "server-1",
+            "data_dir": str(self.data),
+            "http": {"bind": self.http},
+            "cluster": cluster,
+        }
+
+    # --- workers ------------------------------------------------------------------------------
+
+    def token(self, *, uses: int = 1, args: Sequence[str] = ()) -> Path:
+        """Makes a token, with these options of the CLI; returns the file that holds its line."""
+        if args:
+            return self.token_file(self.cli("token", "create", "-q", "--uses", str(uses), *args))
+        with self.new_client(PATIENCE) as client:  # It saves the start of a process.
+            made = client.post("/api/v1/cluster/tokens", json={"uses": uses})
+        assert made.is_success, made.text
+        return self.token_file(made.json()["token"])
+
+    def start_worker(
+        self,
+        name: str,
+        token: Path | None,
+        args: Sequence[str] = (),
+        program: Sequence[str] = ZLAYERD,
+    ) -> Process:
+        """Starts a worker with its own data folder; it keeps its identity over restarts."""
+        worker = LocalWorker(self.root, name, [self.workers], token, args)
+        return self.launch_worker(worker, program)
+
+    # --- looking ------------------------------------------------------------------------------
+
+    def nodes(self) -> dict[str, dict[str, Any]]:
+        """Nodes by name."""
+        return {n["name"]: n for n in self.get("/api/v1/cluster/nodes", limit=1000)["items"]}
+
+    def states(self) -> dict[str, str]:
+        return {name: node["state"] for name, node in self.nodes().items()}
+
     def wait_states(self, want: dict[str, str], *, within: float) -> None:
-        """Waits until each named node is in its state."""
+        """Waits until each named node is in its state.
+
+        A worker of `start_worker` that is to be Ready must also have its inventory recorded.
+        """
+        ready = [one for name, one in self.started_workers.items() if want.get(name) == "Ready"]
 
         def reached() -> bool:
-            states = self.states()
-            return all(states.get(name) == state for name, state in want.items())
+            nodes = self.nodes()
+            return all(
+                name in nodes and nodes[name]["state"] == state for name, state in want.items()
+            ) and all(worker.is_settled(nodes.values()) for worker in ready)
 
-        eventually(reached, within=within, what=f"states {want}, now {self.states()}")
+        eventually(reached, within=within, what=lambda: f"states {want}, now {self.nodes()}")
 
     def wait_placeable(self, *names: str, within: float) -> None:
         """Waits until replicas can be placed on each named node."""
@@ -223,28 +264,9 @@ class Cluster:
             raise AssertionError(f"{args} exited {done.returncode}: {done.stdout}{done.stderr}")
         return done.stdout
 
-    def cli_result(self, *args: str) -> subprocess.CompletedProcess[str]:
-        env = {
-            **os.environ,
-            "NO_COLOR": "1",
-            "ZLAYER_ADDR": self.url,
-            "ZLAYER_TOKEN_FILE": str(self.data / "admin.token"),
-        }
-        return subprocess.run(
-            [*ZLAYERD, *args], capture_output=True, text=True, env=env, timeout=60, check=False
-        )
-
-    def forget_client(self) -> None:
-        """Closes the API client; the next one reads the admin token again."""
-        if self._client is not None:
-            self._client.close()
-            self._client = None
-
     def close(self) -> None:
         self.forget_client()
-        for process in self.processes:
-            process.close()
-        end_guards(self.root)
+        super().close()
 
 
 def command_of(process: psutil.Process) -> list[str]:

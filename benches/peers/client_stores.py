@@ -20,7 +20,6 @@ import psutil
 from benches.peers.certs import make_certs
 from benches.peers.etcd_releases import CLIENT
 from benches.peers.raft_etcd import EtcdTrio
-from benches.peers.waiting import wait
 from tests.cluster.support.servers import Servers, servers
 from zlayer_native.bench.stats import quantile
 from zlayer_native.errors import LoadError
@@ -28,8 +27,6 @@ from zlayer_native.errors import LoadError
 HERE = Path(__file__).resolve().parent
 #: What our client may do.
 GRANTS = ("--allow", "kv:rw:bench/", "--allow", "lock:bench")
-#: Feature level of the cluster from which on it takes clients.
-CLIENTS_LEVEL = 3
 #: Identities of client programs at most: those of a storm have one each.
 IDENTITIES = 64
 
@@ -116,12 +113,8 @@ class Ours:
         self._leader = running.leader()
         driven = _driven(running.all, self._leader, at)
         self._addresses = ",".join(server.workers for server in driven)
-        wait(self._takes_clients, "the cluster does not take clients")
         token = running.token("--role", "client", *GRANTS, uses=IDENTITIES)
         token.rename(folder / "token")
-
-    def _takes_clients(self) -> bool:
-        return bool(self._leader.status()["feature_level"]["level"] >= CLIENTS_LEVEL)
 
     def client(self, what: str, *words: object) -> Program:
         command = [sys.executable, str(HERE / "zlayer_client.py"), what, self._addresses]

@@ -31,7 +31,7 @@ QUICK_BEATS = {"heartbeat_min_ttl": 2, "heartbeat_grace": 30}
 
 def form(running: Servers, build: Build) -> Path:
     """Starts three servers of a build; returns a file with a token for workers."""
-    running.form(build.zlayerd)
+    running.form(build.zlayerd, level=0)
     made = running.leader().client.post("/api/v1/cluster/tokens", json={"uses": 2})
     assert made.is_success, made.text
     token = running.root / "join.token"
@@ -110,7 +110,7 @@ def test_a_rolling_upgrade_loses_no_write_and_keeps_the_replica(commit: str, tmp
 
 def test_a_follower_of_a_released_leader_says_that_jobs_need_the_next_level(tmp_path: Path):
     with contextlib.closing(Servers(tmp_path, **QUICK_BEATS)) as running:
-        running.form(release("274068e").zlayerd)
+        running.form(release("274068e").zlayerd, level=0)
         follower = next(server for server in running.all if server is not running.leader())
         assert follower.process.terminate() == 0
         running.restart(follower)
@@ -150,7 +150,7 @@ def test_servers_of_the_first_release_are_upgraded_all_at_once(tmp_path: Path):
         for server in running.all:
             running.start(server)
         for server in running.all:
-            eventually(server.answers, within=PATIENCE, what=f"server {server.node_id} answers")
+            server.wait_answering(PATIENCE)
         # The old worker comes back by itself, and the old token admits a new one.
         assert beating(running.leader(), "a", worker)["id"] == node["id"]
         beating(running.leader(), "b", running.start_worker("b", token))
@@ -165,7 +165,7 @@ def test_a_worker_enrols_beats_and_renews(of_worker: str, of_server: str, tmp_pa
     workers, servers = (TODAY if of == "today" else release(of) for of in (of_worker, of_server))
     clock = wall_clock.WallClock(wall_clock.build(tmp_path), tmp_path / "clock")
     with contextlib.closing(Cluster(tmp_path, config=QUICK_BEATS)) as cluster:
-        cluster.start_server(servers.zlayerd)
+        cluster.start_server(servers.zlayerd, level=0)
         worker = cluster.start_worker("a", cluster.token(), program=workers.zlayerd)
         enrolled = beating(cluster, "a", worker)
         assert worker.terminate() == 0
@@ -181,9 +181,6 @@ def test_a_released_worker_gets_no_service_with_later_keys_until_its_upgrade(tmp
     with contextlib.closing(Cluster(tmp_path, config=QUICK_BEATS)) as cluster:
         cluster.start_server(TODAY.zlayerd)
         worker = cluster.start_worker("old", cluster.token(), program=release("274068e").zlayerd)
-        eventually(
-            lambda: cluster.status()["feature_level"]["level"] >= 4, within=PATIENCE, what="level 4"
-        )
         plain = {"exec": ["sleep", "1000"], "ports": {"http": "auto"}}
         probed = plain | {"health": {"https": "/"}}
         for name, service in (("plain", plain), ("probed", probed)):

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.harness import Cluster, cluster, eventually
+from tests.harness import Cluster, cluster
 
 EXAMPLES = Path(__file__).parents[2] / "examples"
 
@@ -19,11 +19,6 @@ STAND_INS = str(Path(__file__).parent / "stand_ins")
 @pytest.fixture(scope="session")
 def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     with cluster(tmp_path_factory.mktemp("examples")) as found:
-
-        def has_clients() -> bool:
-            return bool(found.status()["feature_level"]["level"] >= 3)
-
-        eventually(has_clients, within=30, what="the feature level of clients")
         yield found
 
 

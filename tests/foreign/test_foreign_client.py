@@ -21,11 +21,6 @@ LOCK, OWN_KEY, AWAITED_KEY = "foreign/lock", "foreign/from-client", "foreign/to-
 @pytest.fixture(scope="module")
 def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     with cluster(tmp_path_factory.mktemp("foreign"), heartbeat_min_ttl=2) as found:
-
-        def has_grants() -> bool:
-            return bool(found.status()["feature_level"]["level"] >= 3)
-
-        eventually(has_grants, within=30, what="the feature level of grants")
         yield found
 
 

@@ -17,14 +17,13 @@ from tests.cluster.membership.test_joining import Growing
 from tests.cluster.membership.test_raft_mode import Voters
 from tests.cluster.support.servers import PATIENCE, OneServer, Servers, servers
 from tests.cluster.support.static_nodes import StaticNodes
-from tests.harness import end_guards, eventually
+from tests.harness import end_guards
 from zlayer_native.api_client.artifacts import upload
 from zlayer_native.api_client.client import Api
 from zlayer_native.api_client.target import Secret, parse_address
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300)]
 
-LEVEL = "/api/v1/raft/feature-level"
 DURING, AFTER = "during the upload", "after apply"
 #: Twenty rounds of each. All but the first are slow.
 _ALL = [(moment, number) for moment in (DURING, AFTER) for number in range(20)]
@@ -50,7 +49,6 @@ def test_a_service_starts_although_the_leader_and_its_disk_are_lost(
     file, packed = program(tmp_path, "app")
     with servers(tmp_path) as cluster:
         leader, token = cluster.leader(), cluster.token()
-        eventually(lambda: leader.get(LEVEL)["level"] >= 4, within=PATIENCE, what="level 4")
         if moment == DURING:
             # Each round loses the leader after another number of chunks.
             fatal = (number % 4) << 20
@@ -89,8 +87,6 @@ def test_a_server_that_was_down_fetches_the_artifact_and_runs_it(
     file, packed = program(tmp_path, "app", kind="per_node")
     with closing(mode(tmp_path, 3)) as cluster:
         cluster.form()
-        # The level only rises while every server answers.
-        eventually(lambda: cluster[2].get(LEVEL)["level"] >= 4, within=PATIENCE, what="level 4")
         assert cluster[3].process is not None
         cluster[3].process.terminate()
         cluster.leader()

@@ -13,7 +13,6 @@ import pytest
 
 import zlayer_native as zl
 from tests.cluster.support.servers import PATIENCE, Servers, servers
-from tests.harness import eventually
 
 pytestmark = pytest.mark.cluster
 
@@ -35,11 +34,6 @@ WORKER = """
 def _cluster(root: Path):
     ttl = {"heartbeat_min_ttl": TTL, "heartbeat_grace": GRACE}
     with servers(root, **ttl) as running:
-
-        def has_clients() -> bool:
-            return bool(running.leader().status()["feature_level"]["level"] >= 3)
-
-        eventually(has_clients, within=PATIENCE, what="the feature level of clients")
         yield running
 
 

@@ -11,7 +11,7 @@ import pytest
 
 import zlayer_native as zl
 from tests.boundary.scripts import run_script
-from tests.harness import cluster, eventually
+from tests.harness import cluster
 from zlayer_native import blocking
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(120)]
@@ -22,11 +22,6 @@ def options(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, Any]
     """The arguments of clients that share an identity."""
     folder = tmp_path_factory.mktemp("hosts")
     with cluster(folder) as running:
-
-        def has_clients() -> bool:
-            return bool(running.status()["feature_level"]["level"] >= 3)
-
-        eventually(has_clients, within=30, what="the feature level of clients")
         allowed = ["--allow", "kv:rw:", "--allow", "lock:", "--allow", "elect:"]
         yield {
             "servers": [f"127.0.0.1:{running.worker_port}"],

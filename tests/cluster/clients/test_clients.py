@@ -29,11 +29,6 @@ ALL = ("kv:rw:", "lock:", "elect:", "nodes:read", "events:read")
 @pytest.fixture(scope="module")
 def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     with cluster(tmp_path_factory.mktemp("clients")) as found:
-
-        def has_clients() -> bool:
-            return bool(found.status()["feature_level"]["level"] >= 3)
-
-        eventually(has_clients, within=30, what="the feature level of clients")
         yield found
 
 

@@ -11,7 +11,6 @@ import pytest
 
 import zlayer_native as zl
 from tests.cluster.support.servers import OneServer, Servers, servers
-from tests.harness import eventually
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(180)]
 
@@ -22,11 +21,6 @@ COUNT = 300
 @pytest.fixture(scope="module")
 def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Servers]:
     with servers(tmp_path_factory.mktemp("writes")) as found:
-
-        def has_batches() -> bool:
-            return all(one.status()["feature_level"]["level"] >= 4 for one in found.all)
-
-        eventually(has_batches, within=60, what="the feature level of batches")
         yield found
 
 

@@ -44,7 +44,6 @@ TREE = f"(setsid {RUN} daemon &); {RUN} child | cat; true"
 @pytest.fixture(scope="module")
 def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     with cluster(tmp_path_factory.mktemp("lock")) as found:
-        eventually(lambda: found.status()["feature_level"]["level"] >= 3, within=30, what="locks")
         yield found
 
 

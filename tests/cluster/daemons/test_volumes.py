@@ -32,9 +32,6 @@ def give_to_group(folder: Path) -> None:
 async def test_a_worker_and_a_client_beside_a_server_go_on(tmp_path: Path) -> None:
     with cluster(tmp_path) as running:
         assert running.server is not None
-        eventually(
-            lambda: running.status()["feature_level"]["level"] >= 3, within=PATIENCE, what="clients"
-        )
         token = running.token(args=["--role", "client", "--allow", "kv:rw:"])
         servers = [f"127.0.0.1:{running.worker_port}"]
         async with zl.Client(servers=servers, token_file=token, data_dir=running.data) as client:

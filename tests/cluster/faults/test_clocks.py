@@ -19,6 +19,7 @@ from cryptography import x509
 from tests.cluster.support.servers import PATIENCE, OneServer, Servers
 from tests.cluster.support.wall_clock import WallClock, build
 from tests.harness import ZLAYERD, Process, eventually
+from zlayer_native.errors import CoreError
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(600)]
 
@@ -215,7 +216,7 @@ def test_a_wrong_clock_leaves_nothing_behind(
     clock.move(0)
     ended = [restart(skewed, server) for server in skewed.all if not server.is_up]
     for server in skewed.all:
-        eventually(server.answers, within=PATIENCE, what=f"server {server.node_id} answers")
+        server.wait_answering(PATIENCE)
     assert skewed.worker is not None
     if skewed.worker.popen.poll() is not None:
         ended.append(f"worker, exit {skewed.worker.popen.returncode}")
@@ -231,7 +232,7 @@ def started(server: OneServer) -> bool:
     """Whether it answers, or has ended because of its clock."""
     if not server.is_up:
         return True
-    with contextlib.suppress(AssertionError):
+    with contextlib.suppress(CoreError):
         return server.answers()
     return True
 

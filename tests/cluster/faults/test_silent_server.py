@@ -19,11 +19,6 @@ pytestmark = [pytest.mark.cluster, pytest.mark.timeout(180)]
 
 async def test_a_client_leaves_a_server_that_answers_nothing(tmp_path: Path) -> None:
     with servers(tmp_path) as running:
-
-        def has_clients() -> bool:
-            return bool(running.leader().status()["feature_level"]["level"] >= 3)
-
-        await asyncio.to_thread(eventually, has_clients, within=60, what="the feature level")
         server = running.follower()
         token = running.token("--role", "client", "--allow", "kv:rw:", "--allow", "lock:")
         told = tmp_path / "identity" / "servers.json"

@@ -89,7 +89,6 @@ def fleet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Fleet]:
         token = found.token(uses=2)
         workers = {name: found.start_worker(name, token, STOPS_AT_ONCE) for name in "ab"}
         found.wait_placeable("a", "b", within=60)
-        eventually(lambda: found.status()["feature_level"]["level"] >= 5, within=60, what="level 5")
         yield Fleet(found, workers)
 
 

@@ -28,7 +28,6 @@ def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     with cluster(tmp_path_factory.mktemp("jobs")) as found:
         found.start_worker("a", found.token())
         found.wait_placeable("a", within=60)
-        eventually(lambda: found.status()["feature_level"]["level"] >= 4, within=60, what="level 4")
         yield found
 
 

@@ -20,12 +20,6 @@ def test_an_array_runs_and_what_needs_a_majority_is_refused(tmp_path: Path) -> N
     with closing(StaticNodes(tmp_path, count=2, threshold=60)) as nodes:
         nodes.form()
         follower = nodes[2]
-        for node in nodes.all:
-            eventually(
-                lambda node=node: node.status()["feature_level"]["level"] >= 4,
-                within=PATIENCE,
-                what="level 4",
-            )
         job = {
             "count": 40,
             "parallel": 4,

@@ -30,6 +30,7 @@ from tests.cluster.support.ledger import LINEARIZABLE
 from tests.cluster.support.servers import PATIENCE, OneServer, Servers, servers
 from tests.harness import end_guards, eventually
 from tests.results import quantile
+from zlayer_native.errors import CoreError
 
 WORKERS = ("a", "b", "c", "d")
 #: Most replicas that are wanted.
@@ -91,7 +92,7 @@ class Changes:
             self._running.start(leader)
             self._wait()
             self.seconds.append(time.monotonic() - acknowledged)
-            eventually(leader.answers, within=PATIENCE, what="the killed server answers again")
+            leader.wait_answering(PATIENCE)
             self.rounds[verb] += 1
 
     # --- changes ------------------------------------------------------------------------------
@@ -229,7 +230,7 @@ def main() -> int:
     with tempfile.TemporaryDirectory() as root, changes(Path(root), arguments.seed) as made:
         try:
             made.run(arguments.rounds)
-        except AssertionError as error:
+        except (AssertionError, CoreError) as error:
             lost = str(error)
     report = {
         "kernel": platform.release(),

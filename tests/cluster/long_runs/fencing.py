@@ -36,6 +36,7 @@ from tests.cluster.support.fenced_resource import Owner, Resource
 from tests.cluster.support.namespaces import Network, why_not
 from tests.cluster.support.servers import Servers, servers
 from tests.harness import ZLAYERD, Process, end_guards, eventually, guards
+from zlayer_native.errors import CoreError
 
 #: The host of the server; the workers' follow.
 SERVER = 1
@@ -346,7 +347,7 @@ def main() -> int:
         began = time.monotonic()
         try:
             runs.run(arguments.runs)
-        except AssertionError as error:
+        except (AssertionError, CoreError) as error:
             failure = str(error)
         seconds = round(time.monotonic() - began, 1)
     report = {

@@ -40,8 +40,6 @@ from tests.harness import eventually
 SERVERS = 3
 #: The host of the clients; the servers' come before.
 CLIENTS = SERVERS + 1
-#: Of the cluster, for identities of clients.
-FEATURE_LEVEL = 3
 
 
 def run(root: Path, seconds: float, seed: int, clients: int) -> tuple[Load, Faults]:
@@ -49,11 +47,6 @@ def run(root: Path, seconds: float, seed: int, clients: int) -> tuple[Load, Faul
     with contextlib.ExitStack() as stack:
         network = None if why_not() else stack.enter_context(Network(CLIENTS))
         running = stack.enter_context(servers(root, SERVERS, network))
-        eventually(
-            lambda: running.leader().status()["feature_level"]["level"] >= FEATURE_LEVEL,
-            within=PATIENCE,
-            what="the feature level of clients",
-        )
         grants = ["--role", "client", "--allow", "kv:rw:", "--allow", "lock:"]
         token = running.token(*grants, uses=clients)
         load = Load([each.workers for each in running.all], token, root, clients, seed)

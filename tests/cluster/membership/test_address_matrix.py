@@ -15,7 +15,7 @@ import pytest
 
 from tests.cluster.membership.test_joining import Growing
 from tests.cluster.support.servers import PATIENCE, PORTS, OneServer, Servers
-from tests.harness import Process, eventually
+from tests.harness import eventually
 from zlayer_native.enroll.client import enroll
 from zlayer_native.enroll.retry import RetryPolicy
 from zlayer_native.identity.store import IdentityStore
@@ -58,10 +58,10 @@ class Moving(Servers):
             server.move(ports)
         for server in moved:
             args = self._args(server, needs_peers=len(moved) > 1 and "raft" in ports)
-            server.process = Process(["server", *args], server.root / "log")
-            self.processes.append(server.process)
+            server.args = ["server", *args]
+            self.launch(server)
         for server in moved:
-            eventually(server.answers, within=PATIENCE, what=f"server {server.node_id} answers")
+            server.wait_answering(PATIENCE)
 
     def _args(self, server: OneServer, *, needs_peers: bool) -> list[str]:
         if self._by_file:

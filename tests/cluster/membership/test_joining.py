@@ -10,16 +10,16 @@ from pathlib import Path
 from typing import Any
 
 from tests.cluster.support.servers import PATIENCE, OneServer
-from tests.harness import ZLAYERD, Process, event_kinds, eventually
+from tests.harness import ZLAYERD, Folder, Process, event_kinds, eventually
+from zlayer_native.bench.local_daemons import LocalWorker
 
 
-class Growing:
+class Growing(Folder):
     """Servers that are started by flags alone, as a person does it."""
 
     def __init__(self, root: Path) -> None:
-        self.root = root
+        super().__init__(root)
         self.servers: list[OneServer] = []
-        self.processes: list[Process] = []
 
     def start(self, *args: str) -> OneServer:
         """One more server; the first makes the cluster."""
@@ -29,11 +29,9 @@ class Growing:
         return server
 
     def run(self, server: OneServer, *args: str) -> None:
-        flags = ["server", "--data-dir", str(server.data), "--http", server.http]
-        flags += ["--workers", server.workers, "--raft", server.raft, *args]
-        server.process = Process(flags, server.root / "log")
-        self.processes.append(server.process)
-        eventually(server.answers, within=PATIENCE, what=f"server {server.node_id} answers")
+        server.args = server.flags(*args)
+        self.launch(server)
+        server.wait_answering(PATIENCE)
 
     def join(self, count: int) -> None:
         """Makes a token and lets so many servers in with it."""
@@ -54,18 +52,13 @@ class Growing:
         eventually(lambda: self.voters(at) == wanted, within=PATIENCE, what=f"voters {wanted}")
 
     def worker(self, name: str, token: Path) -> Process:
-        args = ["worker", "--data-dir", str(self.root / name), "--name", name]
-        for server in self.servers:
-            args += ["--server", server.workers]
-        process = Process([*args, "--token-file", str(token)], self.root / f"{name}.log")
-        self.processes.append(process)
-        return process
+        addresses = [server.workers for server in self.servers]
+        return self.launch_worker(LocalWorker(self.root, name, addresses, token))
 
     def close(self) -> None:
         for server in self.servers:
             server.close()
-        for process in self.processes:
-            process.close()
+        super().close()
 
 
 def nodes(server: OneServer) -> dict[str, str]:

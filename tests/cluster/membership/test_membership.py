@@ -7,7 +7,7 @@ from pathlib import Path
 
 from tests.cluster.membership.test_joining import Growing, nodes
 from tests.cluster.support.servers import PATIENCE, OneServer, servers
-from tests.harness import Process, eventually
+from tests.harness import eventually
 
 #: Exit codes of `zlayerd`.
 REFUSED, ENDED, NOT_FOUND, USAGE_OF_CONFIG = 8, 5, 4, 1
@@ -187,9 +187,9 @@ def test_a_server_that_joined_moves_by_flag_and_stays_there(tmp_path: Path) -> N
         # Without the flag it stays where it is.
         _stop(second)
         flags = ["server", "--data-dir", str(second.data), "--http", second.http]
-        second.process = Process([*flags, "--workers", second.workers], second.root / "log")
-        growing.processes.append(second.process)
-        eventually(second.answers, within=PATIENCE, what="it answers")
+        second.args = [*flags, "--workers", second.workers]
+        growing.launch(second)
+        second.wait_answering(PATIENCE)
         eventually(
             lambda: second.status()["leader"] is not None, within=PATIENCE, what="it has a leader"
         )

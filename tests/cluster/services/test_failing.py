@@ -26,7 +26,6 @@ def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
             token = found.token(args=["--allow-label", "name"])
             found.start_worker(name, token, ["--label", f"name={name}"])
         found.wait_placeable("a", "b", within=60)
-        eventually(lambda: found.status()["feature_level"]["level"] >= 4, within=60, what="level 4")
         yield found
 
 

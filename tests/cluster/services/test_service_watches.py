@@ -13,7 +13,6 @@ import pytest
 
 import zlayer_native as zl
 from tests.cluster.support.servers import PATIENCE, OneServer, Servers, servers
-from tests.harness import eventually, placeable
 from tests.ports import free_ports_for_replicas
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(240)]
@@ -59,22 +58,9 @@ async def streamed(server: OneServer) -> list[str]:
     raise AssertionError(f"the stream ended: {kinds}")
 
 
-def wait_for_clients(running: Servers) -> None:
-    """Wait until the cluster may have tokens for clients."""
-    eventually(
-        lambda: running.leader().status()["feature_level"]["level"] >= 3,
-        within=PATIENCE,
-        what="the feature level of clients",
-    )
-
-
 def declare(running: Servers, root: Path) -> None:
     """Apply the service once both workers can take it: a late one would get no replica."""
-    eventually(
-        lambda: placeable(running.leader().get("/api/v1/cluster/nodes")["items"]) == {"a", "b"},
-        within=PATIENCE,
-        what="both workers take replicas",
-    )
+    running.wait_settled()
     file = root / "web.json"
     file.write_text(json.dumps(WEB))
     applied = running.leader().cli("service", "apply", "-f", str(file))
@@ -83,7 +69,6 @@ def declare(running: Servers, root: Path) -> None:
 
 async def test_a_watch_tells_what_changes_and_nothing_when_the_leader_does(tmp_path: Path) -> None:
     with servers(tmp_path, heartbeat_min_ttl=2, heartbeat_grace=4) as running:
-        wait_for_clients(running)
         token = running.token("--allow-label", "zone", uses=2)
         for name in "ab":
             ports = f"services.ports={free_ports_for_replicas()}"
@@ -125,7 +110,6 @@ async def test_a_watch_tells_what_changes_and_nothing_when_the_leader_does(tmp_p
 
 async def test_a_watch_needs_its_grant(tmp_path: Path) -> None:
     with servers(tmp_path, count=1) as running:
-        wait_for_clients(running)
         token = running.token("--role", "client", "--allow", "nodes:read")
         address = running.all[0].workers
         async with zl.Client(

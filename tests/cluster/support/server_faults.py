@@ -3,13 +3,11 @@
 from __future__ import annotations
 
 import random
-import signal
 import time
 from collections import Counter
 
 from tests.cluster.support.namespaces import Network
-from tests.cluster.support.servers import PATIENCE, OneServer, Servers
-from tests.harness import eventually
+from tests.cluster.support.servers import OneServer, Servers
 
 #: Share of the faults that the leader has.
 LEADERS = 0.75
@@ -63,23 +61,19 @@ class Faults:
         """Lets the fault last: how long is what is tested."""
         time.sleep(self._random.uniform(0, LONGEST))
 
-    def _restart(self, server: OneServer) -> None:
-        self._running.start(server)
-        eventually(server.answers, within=PATIENCE, what=f"server {server.node_id} answers again")
-
     def _kill(self, server: OneServer) -> None:
         server.kill()
-        self._restart(server)
+        self._running.restart(server)
 
     def _stop(self, server: OneServer) -> None:
         assert server.process is not None
         server.process.terminate()
-        self._restart(server)
+        self._running.restart(server)
 
     def _pause(self, server: OneServer) -> None:
-        server.signal(signal.SIGSTOP)
+        server.pause()
         self._last()
-        server.signal(signal.SIGCONT)
+        server.resume()
 
     def _cut_off(self, server: OneServer) -> None:
         """Nobody reaches it."""

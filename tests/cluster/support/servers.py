@@ -5,11 +5,8 @@ from __future__ import annotations
 import contextlib
 import copy
 import json
-import os
 import shutil
-import signal
 import subprocess
-import tempfile
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any
@@ -17,134 +14,47 @@ from typing import Any
 import httpx
 
 from tests.cluster.support.namespaces import Network, address
-from tests.harness import NO_CAS, ZLAYERD, Process, end_guards, eventually
+from tests.harness import ZLAYERD, Folder, Process, Server, eventually
+from tests.patience import PATIENCE
 from tests.ports import free_port
+from zlayer_native.bench.local_daemons import LocalWorker
+from zlayer_native.bench.settling import LEVEL_MAX, wait_leader, wait_settled
 
-#: Seconds for servers to start, and to elect a leader, on a machine that does other things too.
-PATIENCE = 60.0
 #: What makes the four files of an authority: they are the same on every server.
 AUTHORITY = ("ca.key", "ca.pem", "token.key", "cluster.json")
 #: The attributes of a server that are addresses.
 PORTS = ("http", "workers", "raft")
 
 
-class OneServer:
-    """One of the servers: its folder, its ports, and the process while there is one."""
+class OneServer(Server):
+    """One of the servers, in a folder of its own. On a network it is the host of its number."""
+
+    request_secs = 20.0
 
     def __init__(self, root: Path, node_id: int, network: Network | None = None) -> None:
         self.node_id = node_id
         self._network = network
         self.root = root / f"server-{node_id}"
         self.root.mkdir()
-        self.data = self.root / "data"
-        # On a network each is the host of its number. Its API is on loopback also there.
         host = "127.0.0.1" if network is None else address(node_id)
-        self.http = f"127.0.0.1:{free_port()}"
-        self.workers, self.raft = (f"{host}:{free_port()}" for _ in range(2))
-        self.process: Process | None = None
-        self._client: httpx.Client | None = None
+        super().__init__(self.root.name, self.root / "data", self.root / "log", host)
 
     @property
     def peer(self) -> dict[str, Any]:
         """As `cluster.peers` lists it."""
         return {"id": self.node_id, "raft_addr": self.raft, "api_addr": self.http}
 
-    @property
-    def url(self) -> str:
-        return f"http://{self.http}"
-
-    @property
-    def admin_token(self) -> Path:
-        return self.data / "admin.token"
-
-    @property
-    def client(self) -> httpx.Client:
-        if self._client is None:
-            self._client = self.new_client(20)
-        return self._client
-
-    def new_client(self, timeout: float) -> httpx.Client:
-        """A client of its own, for a thread of its own; `timeout` in seconds."""
-        headers = {"Authorization": f"Bearer {self.admin_token.read_text().strip()}"}
-        return httpx.Client(
-            base_url=self.url,
-            headers=headers,
-            timeout=timeout,
-            transport=self._transport(),
-            verify=NO_CAS,
-        )
-
-    def _transport(self) -> httpx.HTTPTransport | None:
+    def transport(self) -> httpx.HTTPTransport | None:
         return None if self._network is None else self._network.transport(self.node_id)
 
     def program(self, program: Sequence[str] = ZLAYERD) -> list[str]:
-        """The program as a process of this server's host."""
         return (
             list(program) if self._network is None else self._network.program(self.node_id, program)
         )
 
-    @property
-    def is_up(self) -> bool:
-        return self.process is not None and self.process.popen.poll() is None
-
-    def get(self, path: str, **params: Any) -> Any:
-        response = self.client.get(path, params=params)
-        response.raise_for_status()
-        return response.json()
-
-    def status(self) -> dict[str, Any]:
-        return dict(self.get("/api/v1/status"))
-
-    def events(self, after: int) -> list[dict[str, Any]]:
-        """What has happened after a revision; the cluster keeps it."""
-        return list(self.get("/api/v1/cluster/events", after=after, limit=1000)["items"])
-
-    def revision(self) -> int:
-        """The newest event's."""
-        return int(self.get("/api/v1/cluster/events", after=0, limit=1)["revision"])
-
-    def metric(self, name: str) -> float:
-        """One sample of /metrics without labels."""
-        lines = self.client.get("/metrics").text.splitlines()
-        return next(float(line.split()[1]) for line in lines if line.startswith(f"{name} "))
-
-    def answers(self) -> bool:
-        if not self.is_up:
-            said = "" if self.process is None else self.process.text()
-            raise AssertionError(f"server {self.node_id} ended:\n{said}")
-        with (
-            contextlib.suppress(httpx.HTTPError),
-            httpx.Client(transport=self._transport(), timeout=2, verify=NO_CAS) as client,
-        ):
-            return client.get(f"{self.url}/health").status_code == 200
-        return False
-
-    def kill(self) -> None:
-        """`kill -9`."""
-        assert self.process is not None
-        self.process.kill()
-
-    def signal(self, number: signal.Signals) -> None:
-        """Sends its process a signal."""
-        assert self.process is not None
-        self.process.signal(number)
-
     def cli(self, *args: str) -> subprocess.CompletedProcess[str]:
         """Runs a CLI verb against this server."""
-        env = {
-            **os.environ,
-            "NO_COLOR": "1",
-            "ZLAYER_ADDR": self.url,
-            "ZLAYER_TOKEN_FILE": str(self.admin_token),
-        }
-        return subprocess.run(
-            [*self.program(), *args],
-            capture_output=True,
-            text=True,
-            env=env,
-            timeout=120,
-            check=False,
-        )
+        return self.cli_result(*args)
 
     def move(self, ports: Sequence[str] = PORTS) -> None:
         """Takes other numbers for these ports from its next start on."""
@@ -154,20 +64,17 @@ class OneServer:
             setattr(self, port, f"{host}:{free_port()}")
 
     def close(self) -> None:
-        if self._client is not None:
-            self._client.close()
-            self._client = None
+        self.forget_client()
 
 
-class Servers:
+class Servers(Folder):
     """Servers of one cluster below one folder, by id from 1."""
 
     def __init__(
         self, root: Path, count: int = 3, network: Network | None = None, **cluster: Any
     ) -> None:
-        self.root = root
+        super().__init__(root)
         self.all = [OneServer(root, node_id, network) for node_id in range(1, count + 1)]
-        self.processes: list[Process] = []
         self._cluster = cluster
 
     def __getitem__(self, node_id: int) -> OneServer:
@@ -179,13 +86,15 @@ class Servers:
 
     # --- starting -----------------------------------------------------------------------------
 
-    def form(self, program: Sequence[str] = ZLAYERD) -> OneServer:
-        """Gives all of them one authority, starts them, and returns the one that leads."""
+    def form(self, program: Sequence[str] = ZLAYERD, *, level: int = LEVEL_MAX) -> OneServer:
+        """Gives all one authority, starts them, waits until they have settled; returns the leader.
+
+        Servers of an earlier release need a lower feature `level`; 0 is any.
+        """
         self._share_authority(program)
         for server in self.all:
             self.start(server, program)
-        for server in self.all:
-            eventually(server.answers, within=PATIENCE, what=f"server {server.node_id} answers")
+        wait_settled(self.all, [], PATIENCE, level)
         return self.leader()
 
     def _share_authority(self, program: Sequence[str]) -> None:
@@ -230,14 +139,13 @@ class Servers:
 
     def start(self, server: OneServer, program: Sequence[str] = ZLAYERD) -> None:
         """Starts a server, or starts it again on what it has; does not wait."""
-        args = ["server", "-c", str(self.config(server))]
-        server.process = Process(args, server.root / "log", server.program(program))
-        self.processes.append(server.process)
+        server.args = ["server", "-c", str(self.config(server))]
+        self.launch(server, server.program(program))
 
     def restart(self, server: OneServer) -> None:
-        """Starts it again and waits until it answers."""
+        """Starts it again and waits until it answers; there may be no majority yet."""
         self.start(server)
-        eventually(server.answers, within=PATIENCE, what=f"server {server.node_id} answers again")
+        server.wait_answering(PATIENCE)
 
     # --- looking ------------------------------------------------------------------------------
 
@@ -248,19 +156,12 @@ class Servers:
 
         With `among` it is one of these, and only they are asked: others are asleep or cut off.
         """
+        return wait_leader(self.all if among is None else among, within)
 
-        def agreed() -> OneServer | None:
-            said = set()
-            asked = self.up if among is None else among
-            for server in asked:
-                with contextlib.suppress(httpx.HTTPError):
-                    said.add(server.status()["leader"])
-            (only,) = said if len(said) == 1 else (None,)
-            return None if only is None or self[only] not in asked else self[only]
-
-        found = eventually(agreed, within=within, what="a leader that all agree on")
-        assert found is not None
-        return found
+    def wait_settled(self) -> None:
+        """Waits until the servers and workers that are neither down nor paused have settled."""
+        workers = [worker for worker in self.started_workers.values() if worker.is_active]
+        wait_settled([server for server in self.all if server.is_active], workers, PATIENCE)
 
     def lead(self, server: OneServer) -> None:
         """Hands the leadership to a server, unless it has it."""
@@ -309,9 +210,7 @@ class Servers:
         """Makes a token at any server; returns the file that holds its line."""
         done = self.up[0].cli("token", "create", "-q", "--uses", str(uses), *args)
         assert done.returncode == 0, done.stderr
-        path = Path(tempfile.mkstemp(dir=self.root, prefix="token-")[1])
-        path.write_text(done.stdout.strip() + "\n")
-        return path
+        return self.token_file(done.stdout)
 
     def start_worker(
         self,
@@ -322,21 +221,13 @@ class Servers:
         more: Sequence[str] = (),
     ) -> Process:
         """Starts a worker that knows all servers, or the given ones."""
-        args = ["worker", "--data-dir", str(self.root / name), "--name", name, *more]
-        for server in servers or self.all:
-            args += ["--server", server.workers]
-        if token is not None:
-            args += ["--token-file", str(token)]
-        process = Process(args, self.root / f"{name}.log", program)
-        self.processes.append(process)
-        return process
+        addresses = [server.workers for server in servers or self.all]
+        return self.launch_worker(LocalWorker(self.root, name, addresses, token, more), program)
 
     def close(self) -> None:
         for server in self.all:
             server.close()
-        for process in self.processes:
-            process.close()
-        end_guards(self.root)
+        super().close()
 
 
 @contextlib.contextmanager

@@ -65,7 +65,7 @@ class _Visit:
     def start(self, build: Build) -> None:
         """Starts the server, and enrols workers: `a` and `b` run, `c` has left."""
         cluster, values = self._cluster, self._values
-        cluster.start_server(build.zlayerd)
+        cluster.start_server(build.zlayerd, level=0)
         wish = {"uses": 3, "labels": {"site": "x"}, "labels_allowed": ["gpu"]}
 
         def token() -> Any:
