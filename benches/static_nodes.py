@@ -43,7 +43,7 @@ INTERVAL, THRESHOLD = 5, 15
 #: Nodes in one process: their connections are files, of which a process may have so many.
 GROUP = 25
 #: Seconds until all nodes know each other.
-PATIENCE = 400.0
+MEETING_SECS = 400.0
 
 
 def configure(root: Path, count: int) -> list[Config]:
@@ -90,21 +90,21 @@ async def run_nodes(configs: list[Config], count: int, seconds: float, steps: Ba
     """Run some of `count` nodes; return the processor time that they took in so many seconds."""
     async with contextlib.AsyncExitStack() as exits:
         nodes = [await exits.enter_async_context(Cluster.open(config)) for config in configs]
-        async with asyncio.timeout(PATIENCE):
+        async with asyncio.timeout(MEETING_SECS):
             for node in nodes:
                 while not await knows_all(node, count):  # noqa: ASYNC110 - nothing to wait on
                     await asyncio.sleep(0.5)
-        await asyncio.to_thread(steps.wait, PATIENCE)
+        await asyncio.to_thread(steps.wait, MEETING_SECS)
         # The first probes are over, and each node is probed at its usual times.
         await asyncio.sleep(2 * INTERVAL)
-        await asyncio.to_thread(steps.wait, PATIENCE)
+        await asyncio.to_thread(steps.wait, MEETING_SECS)
         spent = time.process_time()
         await asyncio.sleep(seconds)
         spent = time.process_time() - spent
-        await asyncio.to_thread(steps.wait, PATIENCE)
+        await asyncio.to_thread(steps.wait, MEETING_SECS)
         # Nobody was taken for dead meanwhile, and nobody stops before all have looked.
         assert all([await knows_all(node, count) for node in nodes]), "a node was lost"
-        await asyncio.to_thread(steps.wait, PATIENCE)
+        await asyncio.to_thread(steps.wait, MEETING_SECS)
     return spent
 
 
@@ -133,17 +133,17 @@ def measure(count: int, seconds: float) -> dict[str, Any]:
         for process in running:
             process.start()
         try:
-            steps.wait(PATIENCE)
-            steps.wait(PATIENCE)
+            steps.wait(MEETING_SECS)
+            steps.wait(MEETING_SECS)
             began, carried = time.monotonic(), sent_bytes()
-            steps.wait(PATIENCE)
+            steps.wait(MEETING_SECS)
             took, carried = time.monotonic() - began, sent_bytes() - carried
-            steps.wait(PATIENCE)
-            spent = sum(results.get(timeout=PATIENCE) for _ in groups)
+            steps.wait(MEETING_SECS)
+            spent = sum(results.get(timeout=MEETING_SECS) for _ in groups)
         finally:
             steps.abort()
             for process in running:
-                process.join(PATIENCE)
+                process.join(MEETING_SECS)
     return {
         "nodes": count,
         "cpu_ms_per_second_and_node": round(1000 * spent / took / count, 2),

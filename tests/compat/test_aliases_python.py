@@ -13,10 +13,9 @@ import pytest
 
 import zlayer_native as zl
 from tests.clusters import configs
+from tests.patience import PATIENCE
 from zlayer_native import blocking
 from zlayer_native.worker.state import Phase
-
-PATIENCE = 60.0
 
 #: Module below the package, old name, and what it stands for.
 NAMES = [

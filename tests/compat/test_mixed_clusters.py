@@ -13,9 +13,10 @@ import pytest
 from tests.builds import RELEASES, TODAY, Build, release
 from tests.cluster.support import wall_clock
 from tests.cluster.support.ledger import Trail, check_tokens, check_trails, now
-from tests.cluster.support.servers import PATIENCE, OneServer, Servers
+from tests.cluster.support.servers import OneServer, Servers
 from tests.cluster.support.write_load import WriteLoad
 from tests.harness import Cluster, Process, eventually
+from tests.patience import PATIENCE
 from tests.ports import free_ports_for_replicas
 from zlayer_native.replicas.guard_program import find_guard, is_run_by
 

@@ -17,9 +17,10 @@ import zlayer_native
 from tests.builds import RECORDED, RELEASES, TODAY
 from tests.compat.record import STORED
 from tests.compat.stored import guard, samples
-from tests.compat.stored.site import PATIENCE, READ_S, Site, address, differences, flat, site
+from tests.compat.stored.site import READ_S, Site, address, differences, flat, site
 from tests.compat.stored.write import unpack
 from tests.harness import eventually
+from tests.patience import LONG_PATIENCE
 from tests.requirements import require
 from zlayer_native.config import load_config, render
 
@@ -90,7 +91,7 @@ def test_a_worker_is_the_same_node_without_a_token(opened: Opened) -> None:
     if "services running name" in state:
         eventually(
             lambda: opened.site.get("first", "services/running")["ready"] == 1,
-            within=PATIENCE,
+            within=LONG_PATIENCE,
             what="the stored service runs",
         )
     if "jobs shards name" in state:
@@ -100,7 +101,7 @@ def test_a_worker_is_the_same_node_without_a_token(opened: Opened) -> None:
             opened.site.get("first", f"cluster/nodes/{node['id']}")["profile"]["version"]
             == zlayer_native.__version__
         ),
-        within=PATIENCE,
+        within=LONG_PATIENCE,
         what="the node shows the version that it runs now",
     )
 
@@ -111,7 +112,7 @@ def check_jobs(opened: Opened) -> None:
     assert running.get("first", "jobs/yearly")["next_run_ms"] == opened.written["next_run_ms"]
     run = eventually(
         lambda: (run := running.get("first", "jobs/shards")["run"])["ended_ms"] and run,
-        within=PATIENCE,
+        within=LONG_PATIENCE,
         what="the stored run ends",
     )
     assert (run["state"], run["succeeded"], run["failed"]) == ("failed", 3, 1)
@@ -191,7 +192,7 @@ def test_a_guard_goes_on_with_a_running_lane(commit: str, tmp_path: Path) -> Non
         os.kill(pid, signal.SIGKILL)
         outcomes = eventually(
             lambda: len(found := ask("list")[0][0]["outcomes"]) == 2 and found,
-            within=PATIENCE,
+            within=LONG_PATIENCE,
             what="the task that ran has an outcome",
         )
         ends = [(one["first"], one["end"]) for one in outcomes]

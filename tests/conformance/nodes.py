@@ -13,8 +13,7 @@ import grpc.aio
 from tests.conformance import client
 from tests.conformance.client import Identity, Refused, Session
 from tests.harness import Cluster, event_kinds
-
-PATIENCE = 60.0
+from tests.patience import PATIENCE
 
 
 def address(running: Cluster) -> str:

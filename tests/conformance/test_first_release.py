@@ -14,9 +14,10 @@ import pytest
 
 from tests.conformance import client
 from tests.conformance.client import Identity, Refused, Session, Token
-from tests.conformance.nodes import PATIENCE, address, is_in, read_token, session
+from tests.conformance.nodes import address, is_in, read_token, session
 from tests.conformance.protos import PACKAGE, message
 from tests.harness import Cluster
+from tests.patience import PATIENCE
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(120)]
 

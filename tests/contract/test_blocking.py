@@ -12,10 +12,9 @@ from pathlib import Path
 import pytest
 
 from tests.clusters import MODES, configs
+from tests.patience import PATIENCE
 from zlayer_native import blocking
 from zlayer_native.errors import LockLost, LockTimeout, NotSupported, RevisionMismatch
-
-PATIENCE = 60.0
 
 
 @pytest.fixture

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.clusters import MODES, VOTING_MODES, configs, running
+from tests.patience import PATIENCE
 from zlayer_native import Cluster, Config, EventsCompacted, NodeChanged, NodeEvent, NodeJoined
 from zlayer_native.errors import (
     ConfigError,
@@ -21,9 +22,6 @@ from zlayer_native.errors import (
     RevisionMismatch,
 )
 from zlayer_native.services import parse_service
-
-#: Beyond anything here, also on a busy machine.
-PATIENCE = 60.0
 
 
 @pytest.fixture(params=MODES)

@@ -15,9 +15,8 @@ import pytest
 
 import zlayer_native as zl
 from tests.clusters import configs
+from tests.patience import PATIENCE
 from zlayer_native import blocking
-
-PATIENCE = 60.0
 
 
 @pytest.fixture

@@ -13,9 +13,8 @@ from jupyter_client.connect import port_names
 from jupyter_client.kernelspec import KernelSpecManager
 from jupyter_core.utils import ensure_event_loop
 
+from tests.patience import PATIENCE
 from tests.ports import free_port
-
-_PATIENCE = 60
 
 
 class Kernel:
@@ -30,7 +29,7 @@ class Kernel:
         shown: dict[str, Any] = {}
         reply = self._client.execute_interactive(
             source,
-            timeout=_PATIENCE,
+            timeout=PATIENCE,
             output_hook=lambda message: shown.update({message["msg_type"]: message["content"]}),
         )["content"]
         assert reply["status"] == "ok", "\n".join(reply["traceback"])
@@ -52,7 +51,7 @@ def kernel(folder: Path) -> Iterator[Kernel]:
     manager = KernelManager(
         kernel_spec_manager=KernelSpecManager(kernel_dirs=[]),
         connection_file=str(folder / "kernel.json"),
-        shutdown_wait_time=_PATIENCE,
+        shutdown_wait_time=PATIENCE,
         cache_ports=False,
         **{name: free_port() for name in port_names},
     )
@@ -62,7 +61,7 @@ def kernel(folder: Path) -> Iterator[Kernel]:
         client = manager.client()
         try:
             client.start_channels(hb=False)
-            client.wait_for_ready(_PATIENCE)
+            client.wait_for_ready(PATIENCE)
             yield Kernel(manager, client)
         finally:
             client.stop_channels()

@@ -17,6 +17,7 @@ from tests.clusters import configs
 from tests.examples.blocks import blocks
 from tests.examples.cells import python_blocks, run_cell
 from tests.harness import Cluster, end_guards
+from tests.patience import PATIENCE
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(180)]
 
@@ -25,8 +26,6 @@ README = ROOT / "README.md"
 (WORKER,) = python_blocks(README)
 CLIENT, EMBEDDED, LEASES = python_blocks(ROOT / "docs" / "guides" / "python.md")
 SERVICES = python_blocks(ROOT / "docs" / "services.md")[0]
-
-PATIENCE = 60.0
 
 
 class Printed(list[tuple[Any, ...]]):

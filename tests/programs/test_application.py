@@ -10,10 +10,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster.life.machines import PATIENCE, Machine
+from tests.cluster.life.machines import Machine
 from tests.cluster.life.manual import Section
 from tests.cluster.support.namespaces import Network, address, why_not
 from tests.harness import eventually
+from tests.patience import LONG_PATIENCE
 from tests.requirements import require
 
 pytestmark = [pytest.mark.cluster, pytest.mark.slow, pytest.mark.timeout(1200)]
@@ -94,7 +95,7 @@ def _check_proxies(desk: Machine, greeting: str, visits: list[int]) -> None:
                 slots.add(answer["slot"])
             return len(slots) == 3
 
-        eventually(reaches_all, within=PATIENCE, what=f"{curl} reaches three replicas")
+        eventually(reaches_all, within=LONG_PATIENCE, what=f"{curl} reaches three replicas")
 
 
 def _check_scraped(desk: Machine, visits: int) -> None:
@@ -110,7 +111,9 @@ def _check_scraped(desk: Machine, visits: int) -> None:
         counts = {each["metric"]["instance"]: int(each["value"][1]) for each in series}
         return counts.keys() == set(endpoints) and sum(counts.values()) == visits
 
-    eventually(is_complete, within=PATIENCE, what=f"Prometheus has {visits} visits of {endpoints}")
+    eventually(
+        is_complete, within=LONG_PATIENCE, what=f"Prometheus has {visits} visits of {endpoints}"
+    )
 
 
 def test_the_tutorial(machines: list[Machine]) -> None:
@@ -126,7 +129,9 @@ def test_the_tutorial(machines: list[Machine]) -> None:
         _join(worker)
     _follow(desk, "Connect")
     nodes = _commands("Connect")[-1]
-    eventually(lambda: desk.run(nodes).stdout.count("Ready") == 2, within=PATIENCE, what="workers")
+    eventually(
+        lambda: desk.run(nodes).stdout.count("Ready") == 2, within=LONG_PATIENCE, what="workers"
+    )
 
     _follow(desk, "Deploy")
     _follow(desk, "Deploy", 1)

@@ -18,10 +18,11 @@ from typing import Any
 import pytest
 import yaml
 
-from tests.cluster.life.machines import PATIENCE, Machine
+from tests.cluster.life.machines import Machine
 from tests.cluster.life.manual import Section
 from tests.cluster.support.namespaces import Network, address, why_not
 from tests.harness import eventually
+from tests.patience import LONG_PATIENCE
 from tests.requirements import require
 
 pytestmark = [pytest.mark.cluster, pytest.mark.slow, pytest.mark.timeout(1200)]
@@ -49,7 +50,9 @@ class Site:
         for worker in self.workers:
             self._join(worker)
         eventually(
-            lambda: self.run("zlayerd node ls").count("Ready") == 3, within=PATIENCE, what="workers"
+            lambda: self.run("zlayerd node ls").count("Ready") == 3,
+            within=LONG_PATIENCE,
+            what="workers",
         )
 
     def _copy_examples(self) -> None:
@@ -155,9 +158,9 @@ def test_a_gang_trains_and_resumes_from_its_checkpoint_when_a_node_is_lost(site:
     pipe = checkpoints / "epoch-0003.partial"
     os.mkfifo(pipe)
     site.run("zlayerd job trigger torch")
-    eventually((checkpoints / "epoch-0002.pt").exists, within=PATIENCE, what="two checkpoints")
+    eventually((checkpoints / "epoch-0002.pt").exists, within=LONG_PATIENCE, what="two checkpoints")
     name = eventually(
-        lambda: _nodes_of_ranks(site.job("torch")).get(0), within=PATIENCE, what="rank 0 runs"
+        lambda: _nodes_of_ranks(site.job("torch")).get(0), within=LONG_PATIENCE, what="rank 0 runs"
     )
     (lost,) = (worker for worker in site.workers if worker.name == name)
     # First the network, so that nobody is told of closed connections.
@@ -187,7 +190,7 @@ def _wait_for_workers(site: Site, job: str, count: int) -> None:
         output = site.run(f"zlayerd job logs {job}")
         return f"sum: {_SUM}\n" in output and f"workers: {count}\n" in output
 
-    eventually(sees_them, within=3 * PATIENCE, what=f"{job} sees {count} workers")
+    eventually(sees_them, within=3 * LONG_PATIENCE, what=f"{job} sees {count} workers")
 
 
 @pytest.mark.parametrize(("heading", "head"), [("Dask", "dask-scheduler"), ("Ray", "ray-head")])
@@ -207,4 +210,4 @@ def test_workers_join_their_head_as_they_are_scaled_and_after_its_restart(
     assert site.engine_processes()
     for name in (f"{engine}-worker", head):
         site.run(f"zlayerd service rm {name} --yes --wait")
-    eventually(lambda: not site.engine_processes(), within=PATIENCE, what="no process is left")
+    eventually(lambda: not site.engine_processes(), within=LONG_PATIENCE, what="no process is left")

@@ -13,9 +13,10 @@ from typing import Any
 
 import pytest
 
-from tests.cluster.life.machines import PATIENCE, Machine
+from tests.cluster.life.machines import Machine
 from tests.cluster.support.namespaces import Network, address, why_not
 from tests.harness import ZLAYERD, Process, eventually, placeable
+from tests.patience import LONG_PATIENCE
 from tests.programs.proxies import block
 from tests.requirements import require
 
@@ -75,7 +76,9 @@ class Site:
         words = ["--name", name, "--data-dir", str(self._root / name), "--server", server]
         words += ["--token-file", str(self.server.path("token"))]
         worker = self.spawn(number, *ZLAYERD, "worker", *words)
-        eventually(lambda: name in placeable(self.nodes().values()), within=PATIENCE, what=name)
+        eventually(
+            lambda: name in placeable(self.nodes().values()), within=LONG_PATIENCE, what=name
+        )
         return worker
 
     def balance(self, number: int) -> str:
@@ -100,7 +103,7 @@ class Site:
     def wait_endpoints(self, **hosts: str) -> None:
         eventually(
             lambda: {node: one.split(":")[0] for node, one in self.endpoints().items()} == hosts,
-            within=PATIENCE,
+            within=LONG_PATIENCE,
             what=lambda: f"{hosts}, not {self.endpoints()}",
         )
 
@@ -135,7 +138,9 @@ def test_a_growing_cluster_gives_addresses_that_work_or_says_what_to_set(site: S
     assert "w2" not in told
     assert "--advertise" in server.run("zlayerd service ps web -o json").stdout
     server.run("zlayerd node drain w1")
-    eventually(lambda: site.nodes()["w1"]["ip"] == address(1), within=PATIENCE, what="its address")
+    eventually(
+        lambda: site.nodes()["w1"]["ip"] == address(1), within=LONG_PATIENCE, what="its address"
+    )
     server.run("zlayerd node undrain w1")
     site.wait_endpoints(w1=address(1), w2=address(2))
     for endpoint in site.endpoints().values():
@@ -203,7 +208,7 @@ def test_breaks_of_two_seconds_change_no_endpoint_and_a_dead_host_does(
     def told() -> list[int]:
         return [len(json.loads(line)["items"]) for line in watch.text().splitlines()]
 
-    eventually(told, within=PATIENCE, what="the watch has begun")
+    eventually(told, within=LONG_PATIENCE, what="the watch has begun")
     # Whether a break is noticed depends on where it falls between two keepalive probes.
     for number in range(8):
         victim.run(f"nft add element ip test cut {{ {peer} timeout 2s }}")
@@ -214,7 +219,9 @@ def test_breaks_of_two_seconds_change_no_endpoint_and_a_dead_host_does(
 
     victim.run(f"nft add element ip test cut {{ {peer} }}")
     began = time.monotonic()
-    eventually(lambda: site.nodes()["w2"]["state"] == "Suspect", within=PATIENCE, what="Suspect")
+    eventually(
+        lambda: site.nodes()["w2"]["state"] == "Suspect", within=LONG_PATIENCE, what="Suspect"
+    )
     print(f"a dead host is Suspect after {time.monotonic() - began:.1f} s")
     site.wait_endpoints(w1=address(1))
     print(f"its replica is no endpoint after {time.monotonic() - began:.1f} s")

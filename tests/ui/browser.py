@@ -9,7 +9,8 @@ from importlib.resources import files
 
 from playwright.sync_api import Browser, ConsoleMessage, Locator, Route, expect, sync_playwright
 
-from tests.cluster.support.servers import PATIENCE, OneServer
+from tests.cluster.support.servers import OneServer
+from tests.patience import PATIENCE
 from tests.requirements import require
 
 WIDE = {"width": 1280, "height": 800}

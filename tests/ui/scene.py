@@ -7,8 +7,9 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
-from tests.cluster.support.servers import PATIENCE, OneServer, Servers, servers
+from tests.cluster.support.servers import OneServer, Servers, servers
 from tests.harness import Process, eventually
+from tests.patience import PATIENCE
 from tests.ports import free_ports_for_replicas
 
 

@@ -9,8 +9,8 @@ import shlex
 import pytest
 from playwright.sync_api import expect
 
-from tests.cluster.support.servers import PATIENCE
 from tests.harness import eventually
+from tests.patience import PATIENCE
 from tests.ui.browser import Tab, chromium, sign_in_link
 from tests.ui.scene import scene
 

@@ -15,8 +15,9 @@ from typing import Any
 from playwright.sync_api import expect
 from prometheus_client.parser import text_string_to_metric_families
 
-from tests.cluster.support.servers import PATIENCE, OneServer, Servers
+from tests.cluster.support.servers import OneServer, Servers
 from tests.harness import eventually
+from tests.patience import PATIENCE
 from tests.ui.browser import Tab
 
 #: For each kind: its list in the HTTP API, its command, and its page and table in the dashboard.

@@ -8,8 +8,9 @@ import sys
 from pathlib import Path
 from typing import Any
 
-from tests.cluster.support.servers import PATIENCE, OneServer
+from tests.cluster.support.servers import OneServer
 from tests.harness import eventually
+from tests.patience import PATIENCE
 from zlayer_native.process.exits import OUTCOME_UNKNOWN, UNREACHABLE
 from zlayer_native.services.packing import Packed, pack
 

@@ -15,9 +15,10 @@ import zlayer_native as zl
 from tests.cluster.artifacts.shipping import apply, program, wait_copies, wait_started
 from tests.cluster.membership.test_joining import Growing
 from tests.cluster.membership.test_raft_mode import Voters
-from tests.cluster.support.servers import PATIENCE, OneServer, Servers, servers
+from tests.cluster.support.servers import OneServer, Servers, servers
 from tests.cluster.support.static_nodes import StaticNodes
 from tests.harness import end_guards
+from tests.patience import PATIENCE
 from zlayer_native.api_client.artifacts import upload
 from zlayer_native.api_client.client import Api
 from zlayer_native.api_client.target import Secret, parse_address

@@ -13,8 +13,9 @@ from typing import Any
 import pytest
 
 from tests.cluster.artifacts.shipping import apply, copy_on, program, wait_copies
-from tests.cluster.support.servers import PATIENCE, OneServer, Servers
+from tests.cluster.support.servers import OneServer, Servers
 from tests.harness import eventually
+from tests.patience import PATIENCE
 from zlayer_native._bridge.session import Session
 from zlayer_native.errors import ArtifactError
 from zlayer_native.services.packing import Packed

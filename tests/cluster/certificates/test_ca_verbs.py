@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 
 import zlayer_native as zl
-from tests.cluster.support.servers import PATIENCE
 from tests.harness import Cluster, cluster, eventually
+from tests.patience import PATIENCE
 
 pytestmark = [pytest.mark.cluster, pytest.mark.slow]
 

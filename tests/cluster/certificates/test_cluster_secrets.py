@@ -9,8 +9,9 @@ from typing import Any
 import httpx
 import pytest
 
-from tests.cluster.support.servers import PATIENCE, OneServer, Servers, servers
+from tests.cluster.support.servers import OneServer, Servers, servers
 from tests.harness import NO_CAS, eventually
+from tests.patience import PATIENCE
 
 pytestmark = pytest.mark.cluster
 

@@ -8,8 +8,9 @@ from pathlib import Path
 import pytest
 
 from tests.cluster.membership.test_joining import Growing
-from tests.cluster.support.servers import PATIENCE, OneServer
+from tests.cluster.support.servers import OneServer
 from tests.harness import eventually
+from tests.patience import PATIENCE
 
 pytestmark = pytest.mark.cluster
 

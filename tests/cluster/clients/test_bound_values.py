@@ -12,7 +12,8 @@ from pathlib import Path
 import pytest
 
 import zlayer_native as zl
-from tests.cluster.support.servers import PATIENCE, Servers, servers
+from tests.cluster.support.servers import Servers, servers
+from tests.patience import PATIENCE
 
 pytestmark = pytest.mark.cluster
 

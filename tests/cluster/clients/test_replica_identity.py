@@ -15,9 +15,9 @@ import pytest
 import zlayer_native as zl
 from tests.cluster.membership.test_joining import Growing
 from tests.cluster.membership.test_raft_mode import Voters
-from tests.cluster.support.servers import PATIENCE
 from tests.cluster.support.static_nodes import StaticNodes
 from tests.harness import end_guards, eventually
+from tests.patience import PATIENCE
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(600)]
 

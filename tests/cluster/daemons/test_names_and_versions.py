@@ -8,8 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster.support.servers import PATIENCE, OneServer, Servers
+from tests.cluster.support.servers import OneServer, Servers
 from tests.harness import eventually
+from tests.patience import PATIENCE
 from zlayer_native._bridge.version import BUILD, COMMIT, VERSION
 
 pytestmark = pytest.mark.cluster

@@ -9,9 +9,10 @@ from typing import Any
 import httpx
 import pytest
 
-from tests.cluster.support.servers import PATIENCE, OneServer, servers
+from tests.cluster.support.servers import OneServer, servers
 from tests.cluster.support.static_nodes import StaticNodes
 from tests.harness import eventually
+from tests.patience import PATIENCE
 from zlayer_native._bridge.version import VERSION
 
 pytestmark = pytest.mark.cluster

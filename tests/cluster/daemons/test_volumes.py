@@ -12,8 +12,9 @@ import pytest
 
 import zlayer_native as zl
 from tests.cluster.membership.test_joining import Growing
-from tests.cluster.support.servers import PATIENCE, OneServer, Servers
+from tests.cluster.support.servers import OneServer, Servers
 from tests.harness import Process, cluster, end_guards, eventually, guards
+from tests.patience import PATIENCE
 from tests.ports import free_port
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(240)]

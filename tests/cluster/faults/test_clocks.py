@@ -16,9 +16,10 @@ import httpx
 import pytest
 from cryptography import x509
 
-from tests.cluster.support.servers import PATIENCE, OneServer, Servers
+from tests.cluster.support.servers import OneServer, Servers
 from tests.cluster.support.wall_clock import WallClock, build
 from tests.harness import ZLAYERD, Process, eventually
+from tests.patience import PATIENCE
 from zlayer_native.errors import CoreError
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(600)]

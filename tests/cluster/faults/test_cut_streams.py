@@ -21,9 +21,10 @@ import pytest
 import zlayer_native as zl
 from tests.cluster.support import stream_readers as readers
 from tests.cluster.support.cutting_proxy import CuttingProxy
-from tests.cluster.support.servers import PATIENCE, servers
+from tests.cluster.support.servers import servers
 from tests.cluster.support.stream_readers import Seen
 from tests.harness import Cluster, cluster
+from tests.patience import PATIENCE
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300)]
 

@@ -8,8 +8,9 @@ from pathlib import Path
 import pytest
 
 from tests.cluster.support.flood import flood
-from tests.cluster.support.servers import PATIENCE, OneServer, servers
+from tests.cluster.support.servers import OneServer, servers
 from tests.harness import eventually
+from tests.patience import PATIENCE
 from zlayer_native.daemon.http.gate import SOURCE_MAX
 from zlayer_native.enroll.client import enroll, renew
 from zlayer_native.enroll.retry import RetryPolicy

@@ -11,10 +11,10 @@ from pathlib import Path
 import pytest
 
 from tests.harness import Cluster, cluster, eventually
+from tests.patience import LONG_PATIENCE
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300)]
 
-PATIENCE = 90
 #: Notes the node of each run, or that another run has the lock. It needs a second to stop.
 SCRIPT = """
 exec 9>>{root}/lock
@@ -32,7 +32,7 @@ class Site:
         self.cluster, self.root = running, running.root
         self.token = running.token(uses=9)
         self.a = running.start_worker("a", self.token)
-        running.wait_states({"a": "Ready"}, within=PATIENCE)
+        running.wait_states({"a": "Ready"}, within=LONG_PATIENCE)
         script = self.root / "solo.sh"
         script.write_text(SCRIPT.format(root=self.root))
         service = {"name": "solo", "singleton": True, "exec": ["sh", str(script)]}
@@ -40,7 +40,9 @@ class Site:
         file.write_text(json.dumps({**service, "update": {"healthy_for": "0s"}}))
         running.cli("service", "apply", "-f", str(file), "--wait")
         self.b = running.start_worker("b", self.token)
-        eventually(lambda: running.nodes().get("b", {}).get("inventory"), within=PATIENCE, what="b")
+        eventually(
+            lambda: running.nodes().get("b", {}).get("inventory"), within=LONG_PATIENCE, what="b"
+        )
         self.wait_runs(1)
 
     def runs(self) -> list[str]:
@@ -48,14 +50,14 @@ class Site:
         return path.read_text().split() if path.exists() else []
 
     def wait_runs(self, count: int) -> list[str]:
-        eventually(lambda: len(self.runs()) >= count, within=PATIENCE, what=f"{count} runs")
+        eventually(lambda: len(self.runs()) >= count, within=LONG_PATIENCE, what=f"{count} runs")
         return self.runs()
 
     def wait_message(self, text: str) -> None:
         def message() -> str:
             return self.cluster.get("/api/v1/services/solo")["message"] or ""
 
-        eventually(lambda: text in message(), within=PATIENCE, what=message)
+        eventually(lambda: text in message(), within=LONG_PATIENCE, what=message)
 
     def kill_server(self) -> None:
         assert self.cluster.server is not None
@@ -104,7 +106,7 @@ def test_a_singleton_that_moved_after_the_backup_ends_before_it_starts_again(
     assert "--force" in running.cli_result("node", "remove", "a", "--yes").stderr
     forced = running.cli_result("node", "remove", "a", "--yes", "--force")
     assert (forced.returncode, "they run twice" in forced.stderr) == (0, True), forced
-    eventually(lambda: site.runs()[3:][-1:] == ["1001"], within=PATIENCE, what="a run on b")
+    eventually(lambda: site.runs()[3:][-1:] == ["1001"], within=LONG_PATIENCE, what="a run on b")
 
 
 @pytest.mark.slow
@@ -116,17 +118,19 @@ def test_a_new_cluster_starts_a_singleton_once_the_old_nodes_are_removed(site: S
     running.cli("raft", "snapshot", "restore", str(saved), "--data-dir", str(running.data))
     site.start_server()
     token = running.token(uses=2)
-    eventually(lambda: "must enrol again" in site.a.text(), within=PATIENCE, what=site.a.text)
+    eventually(lambda: "must enrol again" in site.a.text(), within=LONG_PATIENCE, what=site.a.text)
 
     # With its identity gone, only the guard's folder shows that a daemon is running.
     shutil.rmtree(site.root / "a" / "worker" / "identity")
     second = running.start_worker("a", token)
-    assert second.wait(PATIENCE) != 0
+    assert second.wait(LONG_PATIENCE) != 0
     assert "give each its own data_dir" in second.text()
     site.a.kill()
     running.start_worker("a", token)
     site.wait_message("node b and 1 more to stop what ran before the restore")
-    eventually(lambda: "Ready" in running.states().values(), within=PATIENCE, what="a's return")
+    eventually(
+        lambda: "Ready" in running.states().values(), within=LONG_PATIENCE, what="a's return"
+    )
     assert site.runs() == ["1000"]
     running.cli("node", "remove", "--state", "Unreachable", "--yes")
     assert site.wait_runs(2) == ["1000", "1002"]

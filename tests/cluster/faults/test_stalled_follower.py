@@ -8,8 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster.support.servers import PATIENCE, servers
+from tests.cluster.support.servers import servers
 from tests.harness import eventually
+from tests.patience import PATIENCE
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300)]
 

@@ -11,8 +11,9 @@ from typing import Any
 import httpx
 import pytest
 
-from tests.cluster.support.servers import PATIENCE, Servers, servers
+from tests.cluster.support.servers import Servers, servers
 from tests.harness import Process, end_guards, eventually
+from tests.patience import PATIENCE
 
 pytestmark = [pytest.mark.cluster, pytest.mark.slow, pytest.mark.timeout(1800)]
 

@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster.support.servers import PATIENCE
 from tests.cluster.support.static_nodes import StaticNodes
 from tests.harness import eventually
+from tests.patience import PATIENCE
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300)]
 

@@ -10,11 +10,12 @@ from pathlib import Path
 from typing import Any, ClassVar
 
 from tests.builds import TODAY, Build
-from tests.cluster.life.machines import PATIENCE, Machine
+from tests.cluster.life.machines import Machine
 from tests.cluster.life.manual import Section, refused_commands
 from tests.cluster.life.witness import Witness
 from tests.cluster.support.namespaces import Network
 from tests.harness import eventually
+from tests.patience import LONG_PATIENCE
 
 #: For each command in the table of refusals, how it is tried and what its error must say.
 _REFUSED = {
@@ -72,7 +73,7 @@ class Life(ABC):
                 self.server.attempt(f"zlayerd {verb}")
             return f"{what}; running: {self.witness.all()}"
 
-        return eventually(check, within=PATIENCE, what=report)
+        return eventually(check, within=LONG_PATIENCE, what=report)
 
     def leader(self) -> Machine:
         def find() -> Machine | None:

@@ -24,9 +24,8 @@ import yaml
 from tests.builds import TODAY, Build
 from tests.cluster.support.namespaces import Network, address
 from tests.harness import Process, eventually
+from tests.patience import LONG_PATIENCE
 
-#: Seconds that a command or a condition may take on a busy machine.
-PATIENCE = 120
 #: The exit code of a command that changed nothing, because no leader could be reached.
 _NO_LEADER = 6
 
@@ -99,7 +98,7 @@ class Machine:
                 input=piped,
                 capture_output=True,
                 text=True,
-                timeout=2 * PATIENCE,
+                timeout=2 * LONG_PATIENCE,
                 start_new_session=True,
                 check=False,
             )
@@ -111,7 +110,7 @@ class Machine:
 
     def run(self, line: str, piped: str | None = None) -> subprocess.CompletedProcess[str]:
         """Runs a command that must succeed. One that finds no leader is repeated, as it advises."""
-        until = time.monotonic() + PATIENCE
+        until = time.monotonic() + LONG_PATIENCE
         done = self.attempt(line, piped)
         while done.returncode == _NO_LEADER and time.monotonic() < until:
             done = self.attempt(line, piped)
@@ -141,12 +140,12 @@ class Machine:
             return self.get("/health") is not None
 
         if self.start_command.startswith("zlayerd server"):
-            eventually(answers, within=PATIENCE, what=f"{self} answers")
+            eventually(answers, within=LONG_PATIENCE, what=f"{self} answers")
 
     def wait_exit(self) -> int:
         """Returns the daemon's exit code."""
         assert self.daemon is not None
-        code = self.daemon.wait(PATIENCE)
+        code = self.daemon.wait(LONG_PATIENCE)
         self.daemon.close()
         self.daemon = None
         return code
@@ -177,7 +176,7 @@ class Machine:
                     psutil.Process(pid).kill()
             return not processes
 
-        eventually(is_off, within=PATIENCE, what=f"{self} is off")
+        eventually(is_off, within=LONG_PATIENCE, what=f"{self} is off")
 
     def get(self, path: str) -> Any:
         """What the server's API answers on its loopback; None if it gives no good answer."""

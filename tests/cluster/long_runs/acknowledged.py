@@ -27,8 +27,9 @@ from typing import Any
 import httpx
 
 from tests.cluster.support.ledger import LINEARIZABLE
-from tests.cluster.support.servers import PATIENCE, OneServer, Servers, servers
+from tests.cluster.support.servers import OneServer, Servers, servers
 from tests.harness import end_guards, eventually
+from tests.patience import PATIENCE
 from tests.results import quantile
 from zlayer_native.errors import CoreError
 

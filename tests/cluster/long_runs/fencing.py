@@ -36,12 +36,11 @@ from tests.cluster.support.fenced_resource import Owner, Resource
 from tests.cluster.support.namespaces import Network, why_not
 from tests.cluster.support.servers import Servers, servers
 from tests.harness import ZLAYERD, Process, end_guards, eventually, guards
+from tests.patience import PATIENCE
 from zlayer_native.errors import CoreError
 
 #: The host of the server; the workers' follow.
 SERVER = 1
-#: Beyond anything here, also on a busy machine.
-PATIENCE = 60.0
 #: Seconds of a worker's lease after its last contact, at most.
 TTL, GRACE = 2, 1
 #: Seconds from the end of the lease until the worker stops a replica, and until the cluster moves

@@ -34,8 +34,9 @@ from tests.cluster.support.linearizability import (
 )
 from tests.cluster.support.namespaces import Network, why_not
 from tests.cluster.support.server_faults import Faults
-from tests.cluster.support.servers import PATIENCE, servers
+from tests.cluster.support.servers import servers
 from tests.harness import eventually
+from tests.patience import PATIENCE
 
 SERVERS = 3
 #: The host of the clients; the servers' come before.

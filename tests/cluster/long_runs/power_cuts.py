@@ -28,6 +28,7 @@ from typing import Any
 from tests.cluster.support.power_disk import Disk, why_not
 from tests.cluster.support.power_ledger import LEDGERS, Journal, LostWriteError
 from tests.harness import eventually
+from tests.patience import PATIENCE
 
 ROOT = Path(__file__).parents[3]
 
@@ -36,9 +37,6 @@ _NO_DISK = 3
 
 #: Longest that a writer works before the cut, seconds. Chosen: some thousand writes.
 _LIFE_MAX = 0.3
-
-#: Longest that a program needs to open, or to notice the cut. Busy machines are slow.
-_PATIENCE = 60.0
 
 
 def build() -> Path:
@@ -106,7 +104,7 @@ class Cuts:
                 stderr=subprocess.PIPE,
                 text=True,
                 check=False,
-                timeout=_PATIENCE,
+                timeout=PATIENCE,
             )
         if done.returncode != 0:
             raise LostWriteError(f"after cut {self.cuts} it does not open: {done.stderr.strip()}")
@@ -131,14 +129,14 @@ class Cuts:
         try:
             eventually(
                 lambda: Journal.read(output).is_open or writer.poll() is not None,
-                within=_PATIENCE,
+                within=PATIENCE,
                 what="the writer has opened its directory",
             )
             # When the cut falls is what is tested.
             time.sleep(self._random.random() ** 2 * _LIFE_MAX)
             before_cut = output.stat().st_size
             disk.cut()
-            code = writer.wait(_PATIENCE)
+            code = writer.wait(PATIENCE)
         finally:
             if writer.poll() is None:
                 writer.kill()

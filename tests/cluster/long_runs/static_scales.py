@@ -24,9 +24,10 @@ from typing import Any
 
 import httpx
 
-from tests.cluster.support.servers import PATIENCE, OneServer
+from tests.cluster.support.servers import OneServer
 from tests.cluster.support.static_nodes import StaticNodes
 from tests.harness import eventually
+from tests.patience import PATIENCE
 
 #: Each has one writer, so that it is known which of its changes is the last one.
 SERVICES = 4

@@ -14,8 +14,9 @@ import httpx
 import pytest
 
 from tests.cluster.membership.test_joining import Growing
-from tests.cluster.support.servers import PATIENCE, PORTS, OneServer, Servers
+from tests.cluster.support.servers import PORTS, OneServer, Servers
 from tests.harness import eventually
+from tests.patience import PATIENCE
 from zlayer_native.enroll.client import enroll
 from zlayer_native.enroll.retry import RetryPolicy
 from zlayer_native.identity.store import IdentityStore

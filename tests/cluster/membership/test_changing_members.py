@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from tests.cluster.support.changing_members import Members
-from tests.cluster.support.servers import PATIENCE
 from tests.harness import end_guards, eventually
+from tests.patience import PATIENCE
 
 
 @pytest.fixture

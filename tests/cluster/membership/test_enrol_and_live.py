@@ -8,13 +8,12 @@ from pathlib import Path
 import pytest
 
 from tests.harness import Cluster, cluster, event_kinds, eventually, ordered
+from tests.patience import PATIENCE
 
 pytestmark = pytest.mark.cluster
 
 TTL, GRACE = 2, 1
 WORKERS = 20
-#: Seconds beyond what the test waits for, on a machine that does other things too.
-PATIENCE = 60.0
 
 
 @pytest.fixture

@@ -9,8 +9,9 @@ import subprocess
 from pathlib import Path
 from typing import Any
 
-from tests.cluster.support.servers import PATIENCE, OneServer
+from tests.cluster.support.servers import OneServer
 from tests.harness import ZLAYERD, Folder, Process, event_kinds, eventually
+from tests.patience import PATIENCE
 from zlayer_native.bench.local_daemons import LocalWorker
 
 

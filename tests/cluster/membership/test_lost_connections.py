@@ -5,8 +5,9 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
-from tests.cluster.support.servers import PATIENCE, OneServer, servers
+from tests.cluster.support.servers import OneServer, servers
 from tests.harness import eventually
+from tests.patience import PATIENCE
 
 NODES = "/api/v1/cluster/nodes"
 

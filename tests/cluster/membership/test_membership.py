@@ -6,8 +6,9 @@ import shutil
 from pathlib import Path
 
 from tests.cluster.membership.test_joining import Growing, nodes
-from tests.cluster.support.servers import PATIENCE, OneServer, servers
+from tests.cluster.support.servers import OneServer, servers
 from tests.harness import eventually
+from tests.patience import PATIENCE
 
 #: Exit codes of `zlayerd`.
 REFUSED, ENDED, NOT_FOUND, USAGE_OF_CONFIG = 8, 5, 4, 1

@@ -5,8 +5,9 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
-from tests.cluster.support.servers import PATIENCE, OneServer, Servers
+from tests.cluster.support.servers import OneServer, Servers
 from tests.harness import eventually, ordered
+from tests.patience import PATIENCE
 
 
 class Voters(Servers):

@@ -7,8 +7,9 @@ import shutil
 from pathlib import Path
 
 from tests.cluster.membership.test_joining import Growing, nodes
-from tests.cluster.support.servers import PATIENCE, OneServer
+from tests.cluster.support.servers import OneServer
 from tests.harness import eventually
+from tests.patience import PATIENCE
 from zlayer_native.enroll import client
 from zlayer_native.identity.store import IdentityStore
 

@@ -15,9 +15,10 @@ from tests.cluster.artifacts.shipping import wait_copies
 from tests.cluster.membership.test_joining import Growing
 from tests.cluster.membership.test_raft_mode import Voters
 from tests.cluster.secrets.using import App, put, remove
-from tests.cluster.support.servers import PATIENCE, OneServer, Servers
+from tests.cluster.support.servers import OneServer, Servers
 from tests.cluster.support.static_nodes import StaticNodes
 from tests.harness import end_guards, eventually
+from tests.patience import PATIENCE
 from zlayer_native.services.packing import pack
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(600)]

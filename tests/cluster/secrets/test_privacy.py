@@ -16,8 +16,8 @@ from pathlib import Path
 import pytest
 
 from tests.cluster.secrets.using import App, put, remove
-from tests.cluster.support.servers import PATIENCE
 from tests.harness import Cluster, cluster, eventually
+from tests.patience import PATIENCE
 from zlayer_native._bridge.client import Client
 from zlayer_native.errors import NotAssigned
 from zlayer_native.identity.store import IdentityStore

@@ -11,8 +11,8 @@ from typing import Any
 
 import httpx
 
-from tests.cluster.support.servers import PATIENCE
 from tests.harness import eventually
+from tests.patience import PATIENCE
 
 PROGRAM = """
 import hashlib, json, os, pathlib, signal, sys

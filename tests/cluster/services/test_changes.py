@@ -12,9 +12,10 @@ import pytest
 
 import zlayer_native as zl
 from tests.cluster.membership.test_raft_mode import Voters
-from tests.cluster.support.servers import PATIENCE, OneServer
+from tests.cluster.support.servers import OneServer
 from tests.cluster.support.static_nodes import StaticNodes
 from tests.harness import eventually
+from tests.patience import PATIENCE
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300)]
 

@@ -13,6 +13,7 @@ import pytest
 
 from tests.clusters import configs
 from tests.harness import end_guards, guards
+from tests.patience import PATIENCE
 from tests.ports import free_port
 from zlayer_native import (
     Cluster,
@@ -27,8 +28,6 @@ from zlayer_native import (
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(180)]
 
-#: Beyond anything here, also on a busy machine.
-PATIENCE = 60.0
 
 QUICK = {"healthy_for": "100ms", "healthy_within": "5s"}
 WEB = {

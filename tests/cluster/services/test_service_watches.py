@@ -12,7 +12,8 @@ import httpx
 import pytest
 
 import zlayer_native as zl
-from tests.cluster.support.servers import PATIENCE, OneServer, Servers, servers
+from tests.cluster.support.servers import OneServer, Servers, servers
+from tests.patience import PATIENCE
 from tests.ports import free_ports_for_replicas
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(240)]

@@ -7,9 +7,9 @@ import ssl
 
 import httpx
 
-from tests.cluster.support.servers import PATIENCE
 from tests.cluster.support.static_nodes import StaticNodes
 from tests.harness import eventually
+from tests.patience import PATIENCE
 
 API_TOKENS = "/api/v1/cluster/api-tokens"
 

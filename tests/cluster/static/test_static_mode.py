@@ -12,9 +12,10 @@ import httpx
 import pytest
 
 from tests.boundary import with_gil_hold
-from tests.cluster.support.servers import PATIENCE, OneServer
+from tests.cluster.support.servers import OneServer
 from tests.cluster.support.static_nodes import StaticNodes
 from tests.harness import eventually, placeable
+from tests.patience import PATIENCE
 
 
 @pytest.fixture

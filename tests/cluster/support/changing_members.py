@@ -9,8 +9,9 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-from tests.cluster.support.servers import PATIENCE, OneServer, Servers
+from tests.cluster.support.servers import OneServer, Servers
 from tests.harness import ZLAYERD, eventually
+from tests.patience import PATIENCE
 
 #: Holds a lock for as long as it runs, and leaves a trace if another process has it.
 _SINGLETON = 'exec 9>>"$0"; flock -n 9 || touch "$0.twice"; echo $$ >"$0.pid"; exec sleep 600'

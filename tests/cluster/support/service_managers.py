@@ -17,10 +17,8 @@ import psutil
 import pytest
 
 from tests.harness import eventually
+from tests.patience import PATIENCE
 from tests.systemd_units import service_settings
-
-#: Seconds for a daemon to be ready, and for systemd to answer.
-_PATIENCE = 60.0
 
 
 class Manager(Protocol):
@@ -49,7 +47,7 @@ class StandIn:
         self._name = f"zlayer-{folder}"
         self._socket = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
         self._socket.bind(f"\0{self._name}")
-        self._socket.settimeout(_PATIENCE)
+        self._socket.settimeout(PATIENCE)
         self._main: subprocess.Popen[bytes] | None = None
 
     def start(self) -> None:
@@ -76,7 +74,7 @@ class StandIn:
         group.mkdir(exist_ok=True)
         os.setxattr(self._guard_group, "user.delegate", b"1")
         command = [*_ENTER, str(group), *shlex.split(self._guard["ExecStart"])]
-        subprocess.run(command, check=True, timeout=_PATIENCE)
+        subprocess.run(command, check=True, timeout=PATIENCE)
 
     def restart(self) -> None:
         self._end(self._settings.get("RestartKillSignal") or self._stop_signal)
@@ -171,7 +169,7 @@ class Systemd:
                 stderr=said,
             )
         try:
-            eventually(self._is_up, within=_PATIENCE, what="systemd answers")
+            eventually(self._is_up, within=PATIENCE, what="systemd answers")
         except BaseException:
             self.close()
             raise
@@ -192,7 +190,7 @@ class Systemd:
             capture_output=True,
             text=True,
             check=False,
-            timeout=3 * _PATIENCE,
+            timeout=3 * PATIENCE,
         )
 
     def _do(self, verb: str) -> None:

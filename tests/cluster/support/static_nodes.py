@@ -6,8 +6,9 @@ from pathlib import Path
 from typing import Any
 
 from tests.cluster.support.namespaces import Network
-from tests.cluster.support.servers import PATIENCE, OneServer, Servers
+from tests.cluster.support.servers import OneServer, Servers
 from tests.harness import eventually
+from tests.patience import PATIENCE
 
 
 class StaticNodes(Servers):

@@ -14,8 +14,8 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
-from tests.compat.stored.site import PATIENCE
 from tests.harness import end_guards, eventually
+from tests.patience import LONG_PATIENCE
 
 STATE = "upgrade-state.json"
 OUTPUT = b"one\ntwo\n"
@@ -84,7 +84,7 @@ os.execv(program, [program, "resume", str(memory)])
 def connect(folder: Path) -> Iterator[Callable[..., tuple[Any, bytes]]]:
     """Yields a function that sends a request, and returns the answer and the bytes after it."""
     with socket.socket(socket.AF_UNIX) as link, link.makefile("rb") as answers:
-        link.settimeout(PATIENCE)
+        link.settimeout(LONG_PATIENCE)
         link.connect(str(folder / "guard.sock"))
 
         def ask(verb: str, **fields: Any) -> tuple[Any, bytes]:
@@ -114,7 +114,7 @@ def write(program: Path, to: Path, scratch: Path, *, is_lane: bool = False) -> N
             if is_lane:
                 ask("tasks", **REPLICA, handed=_HANDED)
             eventually(
-                lambda: OUTPUT in ask("logs", **REPLICA)[1], within=PATIENCE, what="the output"
+                lambda: OUTPUT in ask("logs", **REPLICA)[1], within=LONG_PATIENCE, what="the output"
             )
             ask("upgrade", path=str(successor))
             for kept in ("logs", "lanes") if is_lane else ("logs",):

@@ -23,6 +23,7 @@ import httpx
 from tests.builds import Build
 from tests.cluster.support import wall_clock
 from tests.harness import Process, end_guards, eventually
+from tests.patience import LONG_PATIENCE
 from tests.ports import free_ports_for_replicas
 
 #: Start of the recording, 2026-06-01, and the time at which it is read.
@@ -32,7 +33,6 @@ READ_S = WRITTEN_S + 1_800
 HOST = "127.36.69.1"
 #: Each server's HTTP port; those for workers and for Raft follow it. Below `tests.ports`.
 PORTS = {"first": 9610, "joined": 9620, "single": 9630, "static": 9640, "restored": 9650}
-PATIENCE = 90.0
 
 #: Lists of the HTTP API, the key of their items, and the fields that don't change by themselves.
 _LISTS = {
@@ -97,7 +97,7 @@ class Site:
             found = next((n for n in nodes if n["name"] == name), None)
             return found if '"connected"' in worker.text() else None
 
-        return eventually(connected, within=PATIENCE, what=worker.text)
+        return eventually(connected, within=LONG_PATIENCE, what=worker.text)
 
     def wait(self, name: str) -> None:
         """Waits until a server has all that was committed."""
@@ -109,7 +109,7 @@ class Site:
                 return self.request(name, "GET", "status?consistency=linearizable").is_success
             return False
 
-        eventually(has_all, within=PATIENCE, what=server.text)
+        eventually(has_all, within=LONG_PATIENCE, what=server.text)
 
     def run(self, *args: str, stdin: str = "") -> str:
         """Runs the build's interpreter; returns its output."""

@@ -12,8 +12,9 @@ from typing import Any
 
 from tests.builds import Build
 from tests.compat.stored import guard, samples
-from tests.compat.stored.site import PATIENCE, WRITTEN_S, Site, address, flat, site
+from tests.compat.stored.site import WRITTEN_S, Site, address, flat, site
 from tests.harness import eventually
+from tests.patience import LONG_PATIENCE
 
 #: In the archive: what the release said that it had stored.
 WRITTEN = "written.json"
@@ -100,7 +101,7 @@ def _cluster(running: Site, written: dict[str, Any], is_later: bool) -> None:
     running.wait("joined")
     eventually(
         lambda: sum(peer["voter"] for peer in running.get("first", "raft/peers")["items"]) == 2,
-        within=PATIENCE,
+        within=LONG_PATIENCE,
         what="two voters",
     )
     token = _token(running, "used", uses=3, labels={"site": "x"}, labels_allowed=["gpu"])
@@ -139,7 +140,7 @@ def _jobs(running: Site) -> None:
     running.zlayerd("job", "apply", "-f", "work/shards.yaml", "-f", "work/yearly.yaml", *admin)
     eventually(
         lambda: running.get("first", "jobs/shards")["run"]["failed"] == 1,
-        within=PATIENCE,
+        within=LONG_PATIENCE,
         what="the second task has failed",
     )
 

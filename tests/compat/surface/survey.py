@@ -13,9 +13,8 @@ from tests.builds import Build
 from tests.compat.surface import documents, rpcs, tour
 from tests.compat.surface.facts import Facts, shape
 from tests.harness import Cluster, eventually
+from tests.patience import LONG_PATIENCE
 from tests.ports import free_ports_for_replicas
-
-_PATIENCE = 90.0
 
 
 def survey(
@@ -72,7 +71,7 @@ class _Visit:
             answer = cluster.client.post("/api/v1/cluster/tokens", json=wish)
             return answer.is_success and answer.json()
 
-        made = eventually(token, within=_PATIENCE, what="a join token")
+        made = eventually(token, within=LONG_PATIENCE, what="a join token")
         values["used"] = made["jti"]
         values["token-file"].write_text(made["token"])
         values["service"].write_text(json.dumps(tour.SERVICE))
@@ -85,11 +84,11 @@ class _Visit:
             worker = cluster.start_worker(name, values["token-file"], args, build.zlayerd)
             eventually(
                 lambda name=name: cluster.nodes().get(name, {}).get("connected"),
-                within=_PATIENCE,
+                within=LONG_PATIENCE,
                 what=worker.text,
             )
         worker.terminate()
-        cluster.wait_states({"c": "Left"}, within=_PATIENCE)
+        cluster.wait_states({"c": "Left"}, within=LONG_PATIENCE)
         values |= {name: node["id"] for name, node in cluster.nodes().items()}
 
     def command(self, step: str) -> Facts:

@@ -6,11 +6,9 @@ import asyncio
 from collections.abc import Callable
 from typing import Any
 
+from tests.patience import PATIENCE
 from zlayer_native._bridge.generated.session import LogsAnswer, NodeReport, Plan
 from zlayer_native.services import Service, to_spec
-
-#: Far beyond what any step takes.
-PATIENCE = 60.0
 
 
 def replica(fence: int, *, service: str = "web", **keys: Any) -> Any:

@@ -7,7 +7,8 @@ from typing import Any
 
 import pytest
 
-from tests.unit.replicas.fake_session import PATIENCE, Session, replica
+from tests.patience import PATIENCE
+from tests.unit.replicas.fake_session import Session, replica
 from zlayer_native.replicas.assignment import Assignment, Handler, StopRequest
 from zlayer_native.replicas.attached_driver import AttachedDriver
 from zlayer_native.replicas.backoff import Backoff

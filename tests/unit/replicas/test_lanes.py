@@ -13,7 +13,8 @@ import psutil
 import pytest
 
 from tests.harness import eventually
-from tests.unit.replicas.fake_session import PATIENCE, Session, replica
+from tests.patience import PATIENCE
+from tests.unit.replicas.fake_session import Session, replica
 from zlayer_native.jobs.declaration import Job
 from zlayer_native.jobs.spec import job_to_spec
 from zlayer_native.replicas.guard import GuardClient, end_guard

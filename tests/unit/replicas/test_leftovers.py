@@ -11,7 +11,8 @@ from typing import Any
 
 import pytest
 
-from tests.unit.replicas.fake_session import PATIENCE, Session, replica
+from tests.patience import PATIENCE
+from tests.unit.replicas.fake_session import Session, replica
 from zlayer_native.replicas import leftovers
 from zlayer_native.replicas.compat import find_leftovers
 from zlayer_native.replicas.guard import end_guard

@@ -12,8 +12,9 @@ from typing import Any
 import pytest
 
 from tests.harness import eventually
+from tests.patience import PATIENCE
 from tests.unit.replicas import fake_session
-from tests.unit.replicas.fake_session import PATIENCE, Session
+from tests.unit.replicas.fake_session import Session
 from zlayer_native._bridge.generated.session import LogsAsked
 from zlayer_native.errors import ZLayerError
 from zlayer_native.replicas.driver import boot_ms
