@@ -78,13 +78,14 @@ class LocalCluster:
 
     def _start(self) -> None:
         self._start_server(_FIRST)
-        self.server.wait_answering(self._start_secs)
+        # Until it has recorded itself, a server that joins could be given its id.
+        wait_settled([self.server], [], self._start_secs)
         if self._count > 1:
             token = self.write_token("servers", self.new_token(self._count - 1, role="server"))
             join = ["--join", str(token), "--server", self.addresses.workers]
             for number in range(2, self._count + 1):
                 self._start_server(f"server-{number}", *join)
-        wait_settled(list(self.servers.values()), [], self._start_secs)
+            wait_settled(list(self.servers.values()), [], self._start_secs)
 
     def _start_server(self, name: str, *join: str) -> None:
         addresses = (f"127.0.0.1:{self._ports.port()}" for _ in range(3))

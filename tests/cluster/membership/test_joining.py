@@ -13,6 +13,7 @@ from tests.cluster.support.servers import OneServer
 from tests.harness import ZLAYERD, Folder, Process, event_kinds, eventually
 from tests.patience import PATIENCE
 from zlayer_native.bench.local_daemons import LocalWorker
+from zlayer_native.bench.settling import wait_settled
 
 
 class Growing(Folder):
@@ -27,6 +28,8 @@ class Growing(Folder):
         server = OneServer(self.root, len(self.servers) + 1)
         self.servers.append(server)
         self.run(server, *args)
+        if len(self.servers) == 1:
+            wait_settled([server], [], PATIENCE)
         return server
 
     def run(self, server: OneServer, *args: str) -> None:
