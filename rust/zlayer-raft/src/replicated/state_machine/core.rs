@@ -43,6 +43,12 @@ impl StateCopy {
     }
 }
 
+/// About the bytes of a small job in a snapshot.
+const SERVICE_BYTES: u64 = 1_500;
+
+/// Removed services and jobs below which no snapshot is made for their sake.
+const REMOVALS_MIN: u64 = 1_000;
+
 /// The state machine's shared part: the state, and what applying keeps beside it.
 pub(crate) struct StateMachineCore {
     pub(super) cluster_id: String,
@@ -58,6 +64,8 @@ pub(crate) struct StateMachineCore {
     levels: LevelRange,
     /// Bytes applied since the last snapshot was begun.
     unsaved_bytes: AtomicU64,
+    /// Most services and jobs that there were since then.
+    most_services: AtomicU64,
     /// Bytes after which a snapshot is begun.
     snapshot_bytes: u64,
     /// Most bytes after which a snapshot is begun, however long snapshots are.
@@ -88,6 +96,7 @@ impl StateMachineCore {
             planted,
             levels,
             unsaved_bytes: AtomicU64::new(0),
+            most_services: AtomicU64::new(0),
             snapshot_bytes,
             threshold_max: log_bytes_max / KEPT_SHARES,
             is_saving: AtomicBool::new(false),
@@ -137,10 +146,19 @@ impl StateMachineCore {
         self.last_index.store(index, Ordering::Release);
         let bytes = (payload_len(entry) + ENTRY_HEADER) as u64;
         let unsaved = self.unsaved_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes;
-        if unsaved >= self.threshold() {
+        if unsaved >= self.threshold() || self.has_shrunk() {
             self.begin_snapshot();
         }
         Ok(outcome)
+    }
+
+    /// Returns whether so many services and jobs were removed that a snapshot would be about half as long as the last one. It
+    /// costs little then, and lets the log go that was kept for the larger state.
+    fn has_shrunk(&self) -> bool {
+        let count = self.view.with_state(State::service_count) as u64;
+        let removed = self.most_services.fetch_max(count, Ordering::Relaxed).saturating_sub(count);
+        let newest = || self.snapshot_store.newest().map_or(0, |newest| newest.bytes);
+        removed >= REMOVALS_MIN && 2 * removed * SERVICE_BYTES >= newest()
     }
 
     /// Returns the bytes after which a snapshot is begun. Long snapshots are made less often, so that at most half of what
@@ -164,6 +182,7 @@ impl StateMachineCore {
             return;
         }
         self.unsaved_bytes.store(0, Ordering::Relaxed);
+        self.most_services.store(0, Ordering::Relaxed);
         let copy = self.copy();
         let copies = self.copies();
         if copies.as_ref().is_none_or(|copies| copies.try_send(copy).is_err()) {
