@@ -388,6 +388,13 @@ pub enum Command {
         /// Name of the secret.
         name: String,
     },
+    /// Records that a caller has entered a replica, as an event. Answers `Done`.
+    NoteAccess {
+        /// Id of the replica's node.
+        node_id: NodeId,
+        /// The kind of stream and the replica, such as `exec web.0`.
+        detail: String,
+    },
     /// Records the admin secret of a server's machine, which is good at every server. Answers `Done`.
     NoteServerSecret {
         /// Id of the server.

@@ -129,6 +129,8 @@ pub enum EventKind {
     RunCancelled,
     /// An instant of a schedule got no run: it was too late for one, or an earlier one had not ended.
     RunMissed,
+    /// A caller has run a command in a replica, or copied files.
+    ReplicaEntered,
 }
 
 impl EventKind {
@@ -175,6 +177,7 @@ impl EventKind {
             | Self::RunSucceeded
             | Self::RunFailed
             | Self::RunCancelled
+            | Self::ReplicaEntered
             | Self::RunMissed => EventClass::Services,
         }
     }

@@ -90,6 +90,7 @@ impl Command {
             Self::RevokeApiToken { .. } => ("revoke_api_token", 3),
             Self::PutSecret { .. } => ("put_secret", 4),
             Self::RemoveSecret { .. } => ("remove_secret", 4),
+            Self::NoteAccess { .. } => ("note_access", 5),
             Self::NoteServerSecret { .. } => ("note_server_secret", 3),
             Self::StartCaRotation { .. } => ("start_ca_rotation", 3),
             Self::AdvanceCaRotation { .. } => ("advance_ca_rotation", 3),

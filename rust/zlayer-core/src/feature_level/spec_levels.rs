@@ -10,7 +10,7 @@
 //!    Never add that to a released field: state digests and older workers rely on its presence.
 //! 3. This file stops compiling, because its patterns have no `..` and its matches no `_`. Bind the field, and add
 //!    `if volumes.is_empty() { FIRST } else { 4 }` to the levels of its type. The condition is that of step 2.
-//! 4. Add a line to `golden/specs-level-4.jsonl`: a spec that uses this key and no other new one. The tests of this
+//! 4. Add a line to `golden/specs-level-5.jsonl`: a spec that uses this key and no other new one. The tests of this
 //!    module name each key and value that no line has.
 //!
 //! A value that [`Spec::check`] starts to accept needs a level too, since every server checks when it applies an entry.
@@ -25,7 +25,6 @@ use crate::job::{HISTORY_LEVEL, JobSpec, JobVerb};
 use crate::level_range::FeatureLevel;
 use crate::placement::{Affinity, Demand, DeviceDemand, PortDemand};
 use crate::rollout::{OnFailure, Order, UpdatePolicy};
-use crate::schedule::{Overlap, Schedule};
 use crate::selector::ValueRule;
 use crate::service::{
     Artifact, Disconnect, Health, Kind, Limit, Logs, Probe, ReplicaFile, Requirements, Restart,
@@ -72,7 +71,7 @@ impl Spec {
                 Kind::Service | Kind::PerNode => FIRST,
                 Kind::Job => 4,
             },
-            job.as_deref().map_or(FIRST, job_level),
+            job.as_deref().map_or(FIRST, JobSpec::min_level),
             match run {
                 Run::Exec(_) | Run::Python(_) | Run::Attached => FIRST,
             },
@@ -94,26 +93,6 @@ impl Spec {
             if *exact_requirements { 5 } else { FIRST },
         ])
     }
-}
-
-fn job_level(job: &JobSpec) -> FeatureLevel {
-    let JobSpec {
-        count: _,
-        parallel: _,
-        retries: _,
-        timeout_ms: _,
-        priority: _,
-        gang: _,
-        schedule,
-        keep_runs: _,
-        keep_for_ms: _,
-        temporary: _,
-    } = job;
-    schedule.as_ref().map_or(4, |Schedule { cron: _, zone: _, overlap, catch_up_ms: _ }| {
-        match overlap {
-            Overlap::Skip | Overlap::Allow | Overlap::Replace | Overlap::Queue => 4,
-        }
-    })
 }
 
 fn health_level(health: &Health) -> FeatureLevel {
@@ -156,8 +135,10 @@ fn demand_level(demand: &Demand) -> FeatureLevel {
         over: _,
         max_per_node: _,
         max_per_zone: _,
+        node,
     } = demand;
     highest([
+        if node.is_none() { FIRST } else { 5 },
         highest(selector.rules().map(|rule| match rule {
             ValueRule::Exists | ValueRule::NotExists | ValueRule::In(_) | ValueRule::NotIn(_) => {
                 FIRST

@@ -2,10 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::outcome::TaskEnd;
+use super::outcome::{Output, TaskEnd, TaskOutcome, Usage};
 use super::past::Pasts;
 use super::pending::Tasks;
 use crate::level_range::FeatureLevel;
@@ -31,6 +32,12 @@ pub struct History {
     pub succeeded_on: BTreeSet<NodeId>,
     /// Nodes on which tasks have failed and none has succeeded, or on which the last one could not start.
     pub troubles: BTreeMap<NodeId, Trouble>,
+    /// What the attempts have used, as far as their workers say.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub usage: Option<Usage>,
+    /// The outputs of each task's latest attempt that ran to an end of its own.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub outputs: BTreeMap<u32, Arc<Output>>,
 }
 
 /// The failures of a run on one node.
@@ -64,6 +71,26 @@ impl fmt::Display for Trouble {
 }
 
 impl History {
+    /// Note what tasks have used, and what they leave. Of an outcome that is partly recorded already, they are a part.
+    pub fn add_results(&mut self, tasks: Tasks, outcome: &TaskOutcome) {
+        if let Some(usage) = outcome.usage {
+            let share = usage.cpu_ms.saturating_mul(tasks.count.into()) / u64::from(outcome.count);
+            self.usage.get_or_insert_default().add(Usage { cpu_ms: share, ..usage });
+        }
+        if let Some(output) = &outcome.output {
+            self.outputs.insert(tasks.first, Arc::new(output.clone()));
+        } else if !self.outputs.is_empty() {
+            let earlier: Vec<u32> = self
+                .outputs
+                .range(tasks.first..tasks.first + tasks.count)
+                .map(|(at, _)| *at)
+                .collect();
+            for index in earlier {
+                self.outputs.remove(&index);
+            }
+        }
+    }
+
     pub(super) fn add_success(&mut self, tasks: Tasks, node: NodeId) {
         self.pasts.set(tasks, None);
         self.succeeded_on.insert(node);

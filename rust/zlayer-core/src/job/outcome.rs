@@ -21,6 +21,8 @@ pub enum TaskEnd {
     OutOfMemory,
     /// The task's program could not be started, for this reason.
     NotStarted(String),
+    /// It exited with 0, but its outputs could not be kept, for this reason.
+    NoOutput(String),
     /// It was stopped from outside. This costs no retry.
     Interrupted,
     /// Its lane gave it back without starting it.
@@ -48,6 +50,7 @@ impl fmt::Display for TaskEnd {
             Self::TimedOut => f.write_str("timed out"),
             Self::OutOfMemory => f.write_str("out of memory"),
             Self::NotStarted(why) => write!(f, "could not start: {why}"),
+            Self::NoOutput(why) => write!(f, "outputs: {why}"),
             Self::Interrupted => f.write_str("interrupted"),
             Self::Returned => f.write_str("not started"),
         }
@@ -72,4 +75,54 @@ pub struct TaskOutcome {
     /// Sum of their run times, milliseconds.
     #[serde(default)]
     pub busy_ms: u64,
+    /// What they used. This field and the next need [`super::HISTORY_LEVEL`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub usage: Option<Usage>,
+    /// The outputs of a single task; they are on a majority of the servers.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub output: Option<Output>,
+}
+
+impl TaskOutcome {
+    /// Make the outcome of tasks of which nothing is known but their end.
+    pub const fn new(fence: u64, seq: u64, first: u32, count: u32, end: TaskEnd) -> Self {
+        Self { fence, seq, first, count, end, busy_ms: 0, usage: None, output: None }
+    }
+}
+
+/// What attempts have used.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub struct Usage {
+    /// Sum of their CPU time, in milliseconds.
+    pub cpu_ms: u64,
+    /// Peak resident memory of the largest process, in bytes.
+    pub peak_bytes: u64,
+    /// Run time of the slowest attempt, in milliseconds.
+    pub slowest_ms: u64,
+    /// Index of that attempt's task.
+    pub slowest_task: u32,
+}
+
+impl Usage {
+    /// Take in what other attempts have used.
+    pub fn add(&mut self, other: Self) {
+        self.cpu_ms = self.cpu_ms.saturating_add(other.cpu_ms);
+        self.peak_bytes = self.peak_bytes.max(other.peak_bytes);
+        if other.slowest_ms >= self.slowest_ms {
+            (self.slowest_ms, self.slowest_task) = (other.slowest_ms, other.slowest_task);
+        }
+    }
+}
+
+/// The outputs of one task: a tar archive in the store of artifacts.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "StoredOutput"))]
+#[serde(deny_unknown_fields)]
+pub struct Output {
+    /// SHA-256 of the archive, in lower-case hexadecimal.
+    pub sha256: String,
+    /// Size of the archive, in bytes.
+    pub size: u64,
 }

@@ -1,7 +1,13 @@
 //! What is declared of a job beyond what a service has.
+//!
+//! A key's default, limits and feature level stand here alone: Python reads the first two, and the worker passes the key on to
+//! the guard unless `guard_spec` says otherwise. CONTRIBUTING.md has the steps for a new one.
+
+use std::ops::{Not, RangeInclusive};
 
 use serde::{Deserialize, Serialize};
 
+use crate::level_range::FeatureLevel;
 use crate::schedule::{Overlap, Schedule};
 
 /// Most tasks of a run.
@@ -10,11 +16,11 @@ pub const COUNT_MAX: u32 = 10_000_000;
 /// Most tasks of a run at a time. Chosen: every entry about a job copies the record with all its lanes.
 pub const PARALLEL_MAX: u32 = 2_000;
 
-/// Most retries of a task. Chosen.
-const RETRIES_MAX: u32 = 1_000;
+/// Most tasks of a run with outputs: its record has a hash for each.
+pub const OUTPUT_TASKS_MAX: u32 = 10_000;
 
-/// Most finished runs that are kept. Chosen: all of them fit into one answer.
-const KEEP_RUNS_MAX: u32 = 100;
+/// Most patterns of outputs, and most bytes of one.
+const OUTPUTS_MAX: (usize, usize) = (64, 1_024);
 
 /// Name of the port that each member of a gang is granted; that of rank 0 is `MASTER_PORT`.
 pub const MASTER_PORT: &str = "master";
@@ -23,6 +29,7 @@ pub const MASTER_PORT: &str = "master";
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
+#[allow(clippy::struct_excessive_bools)] // Keys of a file.
 pub struct JobSpec {
     /// Tasks of each run.
     pub count: u32,
@@ -44,6 +51,15 @@ pub struct JobSpec {
     pub keep_for_ms: u64,
     /// The job is removed `keep_for_ms` after its last run has ended.
     pub temporary: bool,
+    /// A task waits for the caller that follows its output, as in a pipe. The leader unsets it while a node is too old for it.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub wait_for_reader: bool,
+    /// The one task is started once a caller has attached to it, and has that caller's input and output.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub interactive: bool,
+    /// Files that are kept of each task: paths or patterns, relative to where it starts.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub outputs: Vec<String>,
 }
 
 impl Default for JobSpec {
@@ -59,23 +75,65 @@ impl Default for JobSpec {
             keep_runs: 10,
             keep_for_ms: 7 * 86_400_000,
             temporary: false,
+            wait_for_reader: false,
+            interactive: false,
+            outputs: Vec::new(),
         }
     }
 }
 
 impl JobSpec {
+    /// Return each key that is a whole number, with its value and its limits.
+    pub fn numbers(&self) -> Vec<(&'static str, i64, RangeInclusive<i64>)> {
+        let most = match self {
+            Self { interactive: true, .. } => 1,
+            Self { gang: true, .. } => PARALLEL_MAX,
+            Self { outputs, .. } if !outputs.is_empty() => OUTPUT_TASKS_MAX,
+            _ => COUNT_MAX,
+        };
+        vec![
+            ("count", self.count.into(), 1..=most.into()),
+            ("parallel", self.parallel.into(), 0..=PARALLEL_MAX.into()),
+            ("retries", self.retries.into(), 0..=1_000),
+            ("priority", self.priority.into(), i32::MIN.into()..=i32::MAX.into()),
+            // All of them fit into one answer.
+            ("keep_runs", self.keep_runs.into(), 1..=100),
+        ]
+    }
+
+    /// Return the lowest feature level that has all the keys that are set; `spec_levels` has the rules.
+    pub(crate) fn min_level(&self) -> FeatureLevel {
+        let Self {
+            count: _,
+            parallel: _,
+            retries: _,
+            timeout_ms: _,
+            priority: _,
+            gang: _,
+            schedule,
+            keep_runs: _,
+            keep_for_ms: _,
+            temporary: _,
+            wait_for_reader,
+            interactive,
+            outputs,
+        } = self;
+        if *wait_for_reader || *interactive || !outputs.is_empty() {
+            return 5;
+        }
+        schedule.as_ref().map_or(4, |Schedule { cron: _, zone: _, overlap, catch_up_ms: _ }| {
+            match overlap {
+                Overlap::Skip | Overlap::Allow | Overlap::Replace | Overlap::Queue => 4,
+            }
+        })
+    }
+
     /// Check the limits.
     ///
     /// # Errors
     /// The first field that can't be as it is, and what it has to be.
     pub fn check(&self) -> Result<(), (String, String)> {
-        let most = if self.gang { PARALLEL_MAX } else { COUNT_MAX };
-        for (field, value, range) in [
-            ("count", self.count, 1..=most),
-            ("parallel", self.parallel, 0..=PARALLEL_MAX),
-            ("retries", self.retries, 0..=RETRIES_MAX),
-            ("keep_runs", self.keep_runs, 1..=KEEP_RUNS_MAX),
-        ] {
+        for (field, value, range) in self.numbers() {
             if !range.contains(&value) {
                 let why = format!("{} to {}, got {value}", range.start(), range.end());
                 return Err((field.to_owned(), why));
@@ -88,7 +146,23 @@ impl JobSpec {
         if self.timeout_ms == Some(0) {
             return invalid("timeout_ms", "at least 1; leave it out for no limit");
         }
+        let (most, bytes_max) = OUTPUTS_MAX;
+        if self.outputs.len() > most {
+            return invalid("outputs", &format!("at most {most} paths or patterns"));
+        }
+        let leaves = |path: &&String| {
+            let is_outside = path.starts_with('/') || path.split('/').any(|part| part == "..");
+            is_outside || path.is_empty() || path.len() > bytes_max || path.contains('\0')
+        };
+        if let Some(path) = self.outputs.iter().find(leaves) {
+            let rule = "a path below the folder in which the task starts, without `..`";
+            return invalid(
+                "outputs",
+                &format!("{rule}, of 1 to {bytes_max} bytes; got {path:.80?}"),
+            );
+        }
         match &self.schedule {
+            Some(_) if self.interactive => invalid("interactive", "not for a job with a schedule"),
             Some(_) if self.temporary => invalid("temporary", "not for a job with a schedule"),
             Some(schedule) => {
                 schedule.check().map_err(|error| (format!("schedule.{}", error.field), error.why))

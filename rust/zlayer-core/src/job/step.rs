@@ -51,6 +51,7 @@ impl JobStep {
     /// Return the lowest active level at which the step may enter the log.
     pub fn min_level(&self) -> FeatureLevel {
         let is_old = !self.keeps_history && self.excuse.is_empty() && self.assign.is_empty();
+        let is_old = is_old && self.outcomes.iter().all(|(_, one)| one.usage.is_none());
         if is_old { 4 } else { HISTORY_LEVEL }
     }
 }

@@ -13,7 +13,11 @@ impl Fleet {
         let (mut places, mut in_zone) = (0_u64, BTreeMap::<&str, u64>::new());
         for class in self.classes.iter().filter(|class| class.key.lacks(demand).is_none()) {
             let in_zone = in_zone.entry(class.key.zone(&demand.over)).or_default();
-            let slots = class.members.iter().map(|(_, at)| &self.slots[*at as usize]);
+            let slots = class
+                .members
+                .iter()
+                .map(|(_, at)| &self.slots[*at as usize])
+                .filter(|slot| demand.allows(slot.id));
             for slot in slots.filter(|slot| slot.availability != Availability::RunsNothing) {
                 let here = slot.room.places_if_empty(demand).min(wanted.into());
                 let here = here.min(limit(demand.max_per_node));

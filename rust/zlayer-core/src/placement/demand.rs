@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use crate::labels::{KEY_RULE, NAME_RULE, is_label_key, is_name};
+use crate::record::NodeId;
 use crate::selector::Selector;
 
 /// Thousandths of a whole device.
@@ -55,6 +56,9 @@ pub struct Demand {
     pub max_per_node: u32,
     /// Most replicas of the service in one zone; 0 for any number.
     pub max_per_zone: u32,
+    /// Id of the only node that it may be placed on.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub node: Option<NodeId>,
 }
 
 /// Preference among suitable nodes.
@@ -111,6 +115,11 @@ pub struct DemandError {
 }
 
 impl Demand {
+    /// Whether `node` leaves this node open.
+    pub(super) fn allows(&self, node: NodeId) -> bool {
+        self.node.is_none_or(|only| only == node)
+    }
+
     /// Check the shape of the demand.
     ///
     /// # Errors

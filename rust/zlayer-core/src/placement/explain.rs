@@ -52,7 +52,8 @@ impl Fleet {
     /// Whether a node's operating system, architecture and labels are what a service asks for.
     pub fn suits(&self, node: NodeId, demand: &Demand) -> bool {
         let class = |index| &self.classes[self.slots[index as usize].class as usize];
-        self.index(node).is_some_and(|index| class(index).key.lacks(demand).is_none())
+        demand.allows(node)
+            && self.index(node).is_some_and(|index| class(index).key.lacks(demand).is_none())
     }
 
     /// Grant a place on this node and no other.
@@ -118,7 +119,7 @@ impl Fleet {
         for (index, count) in &counts {
             *in_zone.entry(self.zone(*index, demand)).or_default() += count;
         }
-        Question { demand, pinned, avoid, counts, in_zone }
+        Question { demand, pinned: pinned.or(demand.node), avoid, counts, in_zone }
     }
 
     fn zone(&self, index: u32, demand: &Demand) -> &str {

@@ -149,7 +149,8 @@ impl Fleet {
         let classes = self.classes.iter().filter(|class| class.key.lacks(demand).is_none());
         let slots =
             classes.flat_map(|class| &class.members).map(|(_, at)| &self.slots[*at as usize]);
-        let available = slots.filter(|slot| slot.availability == Availability::Available);
+        let available = slots
+            .filter(|slot| slot.availability == Availability::Available && demand.allows(slot.id));
         available.fold(0, |cores: u32, slot| cores.saturating_add(slot.room.cores()))
     }
 

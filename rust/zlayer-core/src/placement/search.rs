@@ -1,5 +1,6 @@
 //! Search for the nodes of new replicas: best first, over the trees of all classes at once.
 
+use std::borrow::Cow;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
@@ -55,6 +56,12 @@ impl Fleet {
         homes: &[NodeId],
     ) -> Vec<Found> {
         self.build_trees();
+        let mut avoid = Cow::Borrowed(avoid);
+        if demand.node.is_some() {
+            let others = self.slots.iter().map(|slot| slot.id).filter(|id| !demand.allows(*id));
+            avoid.to_mut().extend(others.map(|id| (id, Avoid::FOR_THE_RUN)));
+        }
+        let avoid = &*avoid;
         let going: Vec<u32> = going.iter().filter_map(|node| self.index(*node)).collect();
         let homes: Vec<u32> = homes.iter().filter_map(|node| self.index(*node)).collect();
         let held: Vec<(u32, u32)> = self.held(service).collect();

@@ -7,10 +7,10 @@ use std::sync::Arc;
 
 use super::cause::may_be_versions;
 use super::decision::{Decision, Draft, ServiceRequest, Undecided};
-use super::exact_requirements;
 use super::fleet_state::{Failed, FleetState};
 use super::memory::ServiceMemory;
 use super::next_look::next_look;
+use super::optional_keys;
 use super::report::NodeReport;
 use super::resting::RestingJobs;
 use crate::command::{Command, Refusal};
@@ -236,7 +236,7 @@ impl Planner {
         if self.must_load || self.is_in_flight(&request.name) {
             return Err(Undecided::Busy);
         }
-        let request = exact_requirements::decided(state, request.clone());
+        let request = optional_keys::decided(state, request.clone());
         let ServiceRequest { name, verb, actor, .. } = &request;
         let known = state.service(name);
         if known.is_some_and(|known| self.fleet.hears_soon(state, known, now)) {

@@ -18,12 +18,5 @@ pub(super) fn doubt_last_success(known: &[TaskOutcome], reported: &mut Vec<TaskO
     last.count -= 1;
     let (fence, first) = (last.fence, last.first.saturating_add(last.count));
     reported.retain(|one| one.count > 0);
-    reported.push(TaskOutcome {
-        fence,
-        seq,
-        first,
-        count: 1,
-        end: TaskEnd::Interrupted,
-        busy_ms: 0,
-    });
+    reported.push(TaskOutcome::new(fence, seq, first, 1, TaskEnd::Interrupted));
 }

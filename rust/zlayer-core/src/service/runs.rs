@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::job::{
     Firing, GangAttempt, JobRecord, JobSpec, JobStep, JobVerb, LANE_TASKS_MAX, Lane, LanePlace,
-    LaneTrace, NewLane, RunRecord, TaskOutcome, UNFINISHED_RUNS_MAX,
+    LaneTrace, NewLane, Output, RunRecord, TaskOutcome, UNFINISHED_RUNS_MAX,
 };
 use crate::time::UnixMs;
 
@@ -31,6 +31,19 @@ impl ServiceRecord {
     pub fn lists_lane(&self, fence: u64) -> bool {
         self.job.iter().flat_map(|job| job.runs.values()).any(|run| run.may_have_lane(fence))
             || self.lanes().any(|(_, replica, _)| replica.fence == fence)
+    }
+
+    /// Return the hash and the size of what the servers store for it: the artifacts of its versions, and the outputs of its runs.
+    pub fn stored(&self) -> impl Iterator<Item = (&str, u64)> {
+        let named = self.versions.values().filter_map(|version| version.spec.artifact.as_ref());
+        let artifacts = named.filter(|one| one.is_stored()).map(|one| (&*one.sha256, one.size));
+        artifacts.chain(self.outputs().map(|one| (&*one.sha256, one.size)))
+    }
+
+    /// Return the outputs of all its runs.
+    pub fn outputs(&self) -> impl Iterator<Item = &Output> {
+        let runs = self.job.iter().flat_map(|job| job.runs.values());
+        runs.flat_map(|run| &run.history).flat_map(|one| one.outputs.values().map(AsRef::as_ref))
     }
 
     /// Follow a new declaration: it replaces the runs that have not begun, and runs once unless it has a schedule.
@@ -125,6 +138,7 @@ impl ServiceRecord {
                 let (count, all) = (u64::from(tasks.count), u64::from(outcome.count));
                 let share = outcome.busy_ms.saturating_mul(count) / all;
                 run.measured = (run.measured.0 + count, run.measured.1.saturating_add(share));
+                run.history.iter_mut().for_each(|history| history.add_results(tasks, outcome));
             }
             run.record(tasks, &outcome.end, place, &policy, at_ms);
         }

@@ -167,6 +167,7 @@ impl State {
             Command::RevokeApiToken { name } => self.revoke_api_token(name),
             Command::PutSecret { name, value } => self.put_secret(name, value, actor),
             Command::RemoveSecret { name } => self.remove_secret(name),
+            Command::NoteAccess { node_id, detail } => Ok(self.note_access(*node_id, detail)),
             Command::NoteServerSecret { id, hash } => self.note_server_secret(*id, hash),
             Command::StartCaRotation { previous, next, sealed_key, spread_ms } => {
                 let spread_ms = *spread_ms;

@@ -3,6 +3,7 @@
 use super::control_state::State;
 use super::events::events_kept;
 use super::rules;
+use crate::command::Outcome;
 use crate::command::{Refusal, Transition};
 use crate::event_record::{EventKind, EventRecord};
 use crate::record::{NodeId, Reason};
@@ -34,6 +35,11 @@ impl State {
         let node = node_id.and_then(|id| self.identity(id));
         let node_name = node.map(|node| node.name.clone()).unwrap_or_default();
         self.push_event(EventRecord { node_name, reason, ..event });
+    }
+
+    pub(super) fn note_access(&mut self, node_id: NodeId, detail: &str) -> Outcome {
+        self.record_event(EventKind::ReplicaEntered, Some(node_id), None, detail);
+        Outcome::Done
     }
 
     /// Append the event of a liveness change.

@@ -103,6 +103,7 @@ pub(super) fn a_demand() -> impl Strategy<Value = Demand> {
                     .collect(),
                 affinity,
                 over: over.to_owned(),
+                node: None,
                 max_per_node: per_node,
                 max_per_zone: if over.is_empty() { 0 } else { per_zone },
             };

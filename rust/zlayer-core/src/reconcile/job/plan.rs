@@ -123,6 +123,8 @@ fn collect_outcomes(
             break;
         }
         let mut record = |after: &mut ServiceRecord, outcome: &TaskOutcome| {
+            let usage = outcome.usage.filter(|_| view.keeps_history);
+            let outcome = &TaskOutcome { usage, ..outcome.clone() };
             after.record_outcome(slot, outcome, around.time);
             step.outcomes.push((slot, outcome.clone()));
         };
@@ -164,5 +166,5 @@ fn last_word(
         let is_own_fault = !detail.is_empty() && !around.view.causes.contains_key(&fence);
         is_own_fault.then_some(TaskEnd::NotStarted(detail))?
     };
-    Some(TaskOutcome { fence, seq, first, count: 1, end, busy_ms: 0 })
+    Some(TaskOutcome::new(fence, seq, first, 1, end))
 }

@@ -105,7 +105,7 @@ impl RunningLane {
         for range in &lane.tasks {
             for (seq, first) in (range.seq..).zip(range.first..range.first + range.count) {
                 let (fence, end) = (item.fence, TaskEnd::Returned);
-                let returned = TaskOutcome { fence, seq, first, count: 1, end, busy_ms: 0 };
+                let returned = TaskOutcome::new(fence, seq, first, 1, end);
                 if seq < self.cursor {
                     continue;
                 }
@@ -115,7 +115,7 @@ impl RunningLane {
                     return;
                 } else {
                     let (busy_ms, end) = start(first, range.attempt);
-                    let outcome = TaskOutcome { end, busy_ms, ..returned };
+                    let outcome = TaskOutcome { end, busy_ms, ..returned.clone() };
                     match busy_ms {
                         0 => self.outcomes.push(outcome),
                         _ => self.running = Some((outcome, now + busy_ms)),

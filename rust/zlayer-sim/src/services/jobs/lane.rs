@@ -171,8 +171,11 @@ impl Lane {
     /// Return the outcomes for a report.
     pub(in crate::services) fn outcomes(&self) -> Vec<TaskOutcome> {
         let reported = self.tasks.outcomes().into_iter().map(|outcome| {
-            let shipped::task::Outcome { seq, first, count, end, busy_ms } = outcome;
-            TaskOutcome { fence: self.fence, seq, first, count, end: as_reported(end), busy_ms }
+            let shipped::task::Outcome { seq, first, count, end, busy_ms, usage: _ } = outcome;
+            TaskOutcome {
+                busy_ms,
+                ..TaskOutcome::new(self.fence, seq, first, count, as_reported(end))
+            }
         });
         let is_silent = self.bug == Some(JobBug::RecallUnanswered);
         reported.filter(|outcome| !is_silent || outcome.end != TaskEnd::Returned).collect()
