@@ -1,9 +1,12 @@
 //! One daemon's connection.
 
 use std::collections::BTreeSet;
-use std::io::{self, Read, Write};
+use std::io::{self, IoSliceMut, Write};
+use std::mem::MaybeUninit;
+use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 
+use rustix::net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, recvmsg};
 use serde::Serialize;
 
 use crate::wire::frame;
@@ -13,7 +16,7 @@ use crate::wire::message::{Answer, LogRequest, Refusal, Refused};
 const FULL: usize = 256 << 10;
 
 /// The most requests of one connection that wait for output of a replica.
-const MAX_FOLLOWS: usize = 256;
+const MAX_FOLLOWS: usize = 4_096;
 
 /// A request for logs that waits for more.
 #[derive(Debug)]
@@ -31,6 +34,8 @@ pub(crate) struct Connection {
     pub(super) watching: bool,
     pub(super) input: Vec<u8>,
     pub(super) output: Vec<u8>,
+    /// Those that came last with a request.
+    pub(super) descriptors: Vec<OwnedFd>,
     /// Replicas whose change was not told yet: however long that takes, each is told once, as it is then.
     pub(super) changed: BTreeSet<String>,
     pub(super) follows: Vec<Follow>,
@@ -48,6 +53,7 @@ impl Connection {
             watching: false,
             input: Vec::new(),
             output: Vec::new(),
+            descriptors: Vec::new(),
             changed: BTreeSet::new(),
             follows: Vec::new(),
             stalled: false,
@@ -86,7 +92,7 @@ impl Connection {
     pub(super) fn receive(&mut self) -> bool {
         let mut buffer = [0; 16 << 10];
         loop {
-            match self.stream.read(&mut buffer) {
+            match self.read(&mut buffer) {
                 Ok(0) => return false,
                 Ok(length) => {
                     self.input.extend(&buffer[..length]);
@@ -100,6 +106,19 @@ impl Connection {
                 Err(_) => return false,
             }
         }
+    }
+
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(3))];
+        let mut control = RecvAncillaryBuffer::new(&mut space);
+        let parts = &mut [IoSliceMut::new(buffer)];
+        let received = recvmsg(&self.stream, parts, &mut control, RecvFlags::CMSG_CLOEXEC)?;
+        for message in control.drain() {
+            if let RecvAncillaryMessage::ScmRights(descriptors) = message {
+                self.descriptors = descriptors.collect();
+            }
+        }
+        Ok(received.bytes)
     }
 
     /// Sends what the socket takes; false when the other side is gone.

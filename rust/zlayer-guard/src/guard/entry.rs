@@ -1,6 +1,6 @@
 //! A replica with what the kernel holds for it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::os::fd::OwnedFd;
 
@@ -13,6 +13,9 @@ use crate::policy::replica::Replica;
 use crate::sys::poller::Token;
 use crate::sys::tree::Tree;
 use crate::wire::message::Status;
+
+/// Time after a lane's start, or after the last request of its reader, from which on its tasks wait no longer, in milliseconds.
+pub(super) const HOLD_MS: u64 = 30_000;
 
 /// The reading end of a replica's output.
 pub(super) struct Output {
@@ -56,6 +59,21 @@ pub(super) struct Entry {
     pub(super) limits_missing: Vec<String>,
     /// Its place in the guard's list of deadlines.
     pub(super) due: Option<u64>,
+    /// The position of the reader that its tasks wait for, and until when they do.
+    pub(super) hold: (u64, u64),
+    /// The caller of its interactive task.
+    pub(super) attached: Option<Box<Attached>>,
+    /// The temporary folder of its task.
+    pub(super) tmp: Option<String>,
+}
+
+/// The caller of an interactive task.
+pub(super) struct Attached {
+    /// Its connection, and the id of its request.
+    pub(super) caller: (Token, u64),
+    /// Until the task starts: its standard input, output and error.
+    pub(super) stdio: Option<[OwnedFd; 3]>,
+    pub(super) env: BTreeMap<String, String>,
 }
 
 impl Entry {
@@ -65,7 +83,11 @@ impl Entry {
             log.keep(replica.spec.logs.keep_stopped_ms, None);
         }
         let log_run = log.end();
+        let running = replica.lane.as_deref().and_then(Lane::running);
         Self {
+            hold: (log_run, replica.started.boot + HOLD_MS),
+            attached: None,
+            tmp: running.and_then(|task| replica.spec.tmp_of(task)),
             replica,
             log,
             journal: journal.map(Box::new),

@@ -1,4 +1,9 @@
-//! What the guard does for lanes alone. A short task costs a process, two pipes and two lines of the journal, and nothing else.
+//! What the guard does for lanes alone. A short task costs a process, two pipes, a folder and two lines of the journal, and nothing else.
+
+use std::collections::BTreeMap;
+use std::fs::DirBuilder;
+use std::os::fd::OwnedFd;
+use std::os::unix::fs::{DirBuilderExt, lchown};
 
 use super::Guard;
 use super::entry::Entry;
@@ -7,7 +12,7 @@ use crate::policy::exit::Reason;
 use crate::policy::lane::Handed;
 use crate::policy::phase::Phase;
 use crate::policy::task::{Outcome, TaskEnd};
-use crate::sys::process::reap_one;
+use crate::sys::process::{NotStarted, OpenFiles, Start, reap_one};
 use crate::sys::tree::Tree;
 use crate::wire::message::Refusal;
 
@@ -35,10 +40,10 @@ impl Guard {
     pub(super) fn notice_exit(&mut self, now: Now, name: &str) {
         if let Some(Entry { replica, .. }) = self.replicas.get(name).map(Box::as_ref)
             && let (Some(_), &Phase::Running { pid }) = (&replica.lane, &replica.phase)
-            && let Some(status) = reap_one(pid)
+            && let Some((_, status, used)) = reap_one(pid)
         {
             self.children.remove(&pid);
-            self.main_ended(now, name, status);
+            self.main_ended(now, name, status, used);
         }
     }
 
@@ -64,6 +69,45 @@ impl Guard {
 }
 
 impl Entry {
+    /// Make the temporary folder of the task that is about to start; return the descriptors of its caller, if it is interactive.
+    pub(super) fn prepare_task(
+        &mut self,
+        env: &mut BTreeMap<String, String>,
+    ) -> Result<Option<[OwnedFd; 3]>, NotStarted> {
+        let spec = &self.replica.spec;
+        if let Some(path) = self.tmp.take() {
+            let failed =
+                |error| NotStarted { detail: format!("TMPDIR {path}: {error}"), is_passing: true };
+            // Fails if anything has the name, so nobody else's folder is ever used or removed.
+            DirBuilder::new().mode(0o700).create(&path).map_err(failed)?;
+            self.tmp = Some(path.clone());
+            let owner = spec.user.as_ref().map(|user| (user.uid, user.gid));
+            owner
+                .map_or(Ok(()), |(uid, gid)| lchown(&path, Some(uid), Some(gid)))
+                .map_err(failed)?;
+        }
+        if !spec.tasks.as_ref().is_some_and(|tasks| tasks.interactive) {
+            return Ok(None);
+        }
+        let stdio = self.attached.as_mut().and_then(|attached| {
+            env.append(&mut attached.env);
+            attached.stdio.take()
+        });
+        let detail =
+            "no caller is attached, and an interactive task does not run without one".into();
+        stdio.map(Some).ok_or(NotStarted { detail, is_passing: false })
+    }
+
+    /// Remove the temporary folder of the task that has ended. One with files is left to `rm`, since the guard must not wait.
+    pub(super) fn remove_tmp(&mut self, files: OpenFiles) {
+        if let Some(path) = self.tmp.take().filter(|path| std::fs::remove_dir(path).is_err()) {
+            let argv = ["rm", "-rf", "--", &path].map(String::from);
+            if let Err(error) = Start::helper(&argv, files).spawn() {
+                super::eprintln_line(&format!("{path} stays: {error}"));
+            }
+        }
+    }
+
     /// Save the task that is about to start as interrupted, which is true if this guard does not see its end. The next guard
     /// must not start it again: it would have the same fence, and the member of a gang would be alone.
     pub(super) fn save_start(&mut self) {

@@ -11,6 +11,7 @@ use crate::policy::exit::{Reason, WaitStatus};
 use crate::policy::lane::Lane;
 use crate::policy::phase::{Action, ReplicaEvent};
 use crate::policy::spec::{Spec, User};
+use crate::policy::task::Usage;
 use crate::sys::poller::{CHANGE, READ};
 use crate::sys::process::{NotStarted, Start, marks};
 use crate::sys::tree::{Session, Tree};
@@ -80,6 +81,7 @@ impl Guard {
         if let Some(reason) = taken_port(&spec) {
             return ReplicaEvent::NotSpawned { reason };
         }
+        entry.tmp = task.and_then(|task| spec.tmp_of(task));
         match self.try_spawn(name, &spec) {
             Ok(pid) => {
                 self.children.insert(pid, Child::Main { replica: name.to_owned() });
@@ -112,6 +114,11 @@ impl Guard {
             }
         }
         let is_kept = start.cgroup.is_some();
+        let stdio = self
+            .replicas
+            .get_mut(name)
+            .map(|entry| entry.prepare_task(&mut start.env))
+            .transpose()?;
         let group = match &self.subtree {
             Some(subtree) if !is_kept => {
                 let group = format!("{}.{}.{run}", spec.replica, spec.fence);
@@ -134,6 +141,9 @@ impl Guard {
         let ((out_read, out_write), (err_read, err_write)) =
             piped.map_err(|error| passing("pipe", error))?;
         (start.stdout, start.stderr) = (Some(out_write), Some(err_write));
+        if let Some(stdio) = stdio.flatten() {
+            start.attach(stdio);
+        }
         let spawned = start.spawn();
         let pid = match spawned {
             Ok(pid) => pid,
@@ -196,8 +206,10 @@ impl Guard {
         }
     }
 
-    pub(super) fn main_ended(&mut self, now: Now, name: &str, status: WaitStatus) {
-        let Some(entry) = self.replicas.get(name) else { return };
+    pub(super) fn main_ended(&mut self, now: Now, name: &str, status: WaitStatus, used: Usage) {
+        self.stop_commands(now, |command| command.replica == name);
+        let Some(entry) = self.replicas.get_mut(name) else { return };
+        entry.replica.lane.iter_mut().for_each(|lane| lane.usage = Some(used));
         let oom = entry.tree.as_ref().and_then(Tree::out_of_memory);
         self.drive(now, name, ReplicaEvent::Exited { status, oom });
     }
@@ -228,10 +240,15 @@ impl Guard {
         self.drain_output(now, name);
         let Some(entry) = self.replicas.get_mut(name) else { return };
         let can_keep_cgroup = entry.can_keep_cgroup();
+        entry.remove_tmp(self.files);
+        let attached = entry.attached.take_if(|attached| attached.stdio.is_none());
         if !entry.save_outcome() {
             let text =
                 entry.replica.exit.as_ref().and_then(|exit| serde_json::to_string(exit).ok());
             self.note(now, name, &format!("ended: {}", text.unwrap_or_default()));
+        }
+        if let Some(attached) = attached {
+            self.answer(attached.caller.0, attached.caller.1, ());
         }
         if !can_keep_cgroup {
             self.release_tree(name);

@@ -12,7 +12,7 @@ use crate::sys::poller::Token;
 use crate::wire::message::{LogRequest, Logs, Refusal};
 
 /// The most data in one answer.
-const MAX_DATA: usize = 256 << 10;
+const MAX_DATA: usize = 512 << 10;
 
 /// The longest wait for more.
 const MAX_WAIT_MS: u64 = 60_000;
@@ -26,6 +26,9 @@ impl Guard {
         request: LogRequest,
     ) -> Result<(), Refusal> {
         check_name(&request.replica).map_err(|text| Refusal::new("bad_request", text))?;
+        if request.hold {
+            self.hold_output(now, &request.replica, request.cursor);
+        }
         let chunk = self.read_logs(&request)?;
         let is_empty = chunk.1.records.is_empty() && chunk.1.skipped == 0 && !chunk.1.is_paused();
         let waits = is_empty && !chunk.2 && request.wait_ms > 0;

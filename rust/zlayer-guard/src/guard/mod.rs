@@ -1,6 +1,8 @@
 //! The guard at work: one loop over everything that can happen.
 
+mod callers;
 mod check;
+mod command;
 pub(crate) mod connection;
 pub(crate) mod directory;
 mod entry;
@@ -24,6 +26,7 @@ use std::path::PathBuf;
 use serde::{Deserialize, Serialize};
 
 use self::check::Check;
+use self::command::Command;
 use self::connection::Connection;
 use self::entry::Entry;
 use self::lane_changes::LaneChanges;
@@ -111,6 +114,10 @@ pub(crate) struct Guard {
     /// Boxed: the nodes of the map are about half empty, and an entry is large.
     replicas: BTreeMap<String, Box<Entry>>,
     children: BTreeMap<i32, Child>,
+    /// The commands of callers, by the pid of their main process.
+    commands: BTreeMap<i32, Command>,
+    /// Lanes whose output is not read, because their tasks wait for a reader.
+    held: BTreeSet<String>,
     /// When which replica has something to do.
     due: BTreeSet<(u64, String)>,
     kept: Kept,
@@ -169,6 +176,8 @@ impl Guard {
             connections: BTreeMap::new(),
             replicas: BTreeMap::new(),
             children: BTreeMap::new(),
+            commands: BTreeMap::new(),
+            held: BTreeSet::new(),
             due: BTreeSet::new(),
             kept,
             lane_changes: LaneChanges::default(),
@@ -189,7 +198,9 @@ impl Guard {
         // Children may have ended before the signals were read from here.
         self.reap(now());
         loop {
+            self.tick_commands(now());
             self.send_changes();
+            self.release_output(now());
             if self.ending && self.replicas.values().all(|entry| entry.replica.is_ended()) {
                 break;
             }
@@ -238,7 +249,9 @@ impl Guard {
         let follow = self.connections.values().filter_map(Connection::deadline).min();
         let check = self.check.as_ref().map(|check| check.until);
         let own = [self.kept.deadline(), self.cap_due, self.idle_until, self.lane_changes.due];
-        own.into_iter().chain([replica, follow, check]).flatten().min()
+        let command = self.commands.values().filter_map(|one| Some(one.ending?.1)).min();
+        let hold = self.held.iter().filter_map(|name| Some(self.replicas.get(name)?.hold.1)).min();
+        own.into_iter().chain([replica, follow, check, command, hold]).flatten().min()
     }
 
     fn tick(&mut self, now: Now) {
@@ -273,13 +286,13 @@ impl Guard {
     fn reap(&mut self, now: Now) {
         let ended = reap();
         let mut checked = None;
-        for (pid, status) in &ended {
+        for (pid, status, used) in &ended {
             match self.children.remove(pid) {
-                Some(Child::Main { replica }) => self.main_ended(now, &replica, *status),
+                Some(Child::Main { replica }) => self.main_ended(now, &replica, *status, *used),
                 Some(Child::Probe { replica }) => self.exec_probe_ended(now, &replica, *status),
                 Some(Child::Check) => checked = Some(*status),
-                // An orphan of a replica.
-                None => {}
+                // Or an orphan of a replica.
+                None => self.command_ended(now, *pid, *status),
             }
         }
         if !ended.is_empty() {

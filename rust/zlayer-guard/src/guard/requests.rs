@@ -16,8 +16,8 @@ use crate::sys::poller::{READ, Token};
 use crate::wire::frame::{self, Frame};
 use crate::wire::message::{Event, Hello, Refusal, Request, Status, VERSION};
 
-/// The most connections at a time.
-const MAX_CONNECTIONS: usize = 64;
+/// The most connections at a time. Each command of a caller has one.
+const MAX_CONNECTIONS: usize = 320;
 
 /// The most replicas, ended ones included.
 const MAX_REPLICAS: usize = 20_000;
@@ -51,6 +51,7 @@ impl Guard {
         if let Some(connection) = self.connections.remove(&token) {
             self.poller.remove(&connection.stream);
             self.sources.remove(&token);
+            self.lose_caller(now(), token);
         }
     }
 
@@ -170,6 +171,12 @@ impl Guard {
                 self.answer(token, id, until);
             }
             Request::Logs(request) => self.logs(now, token, id, request)?,
+            Request::Exec { replica, fence, argv, env } => {
+                self.exec((token, id), (&replica, fence), &argv, env)?;
+            }
+            Request::Attach { replica, fence, env } => {
+                self.attach((token, id), (&replica, fence), env)?;
+            }
             Request::Upgrade { path } => self.check_upgrade(now, token, id, path)?,
             Request::Shutdown { timeout_ms } => {
                 self.answer(token, id, ());

@@ -24,7 +24,7 @@ impl Guard {
     /// Begins to stop the processes that have outlived the main one; an event if there is none.
     pub(super) fn signal_rest(&mut self, now: Now, name: &str) -> Option<ReplicaEvent> {
         let entry = self.replicas.get_mut(name)?;
-        if entry.has_left_nothing() {
+        if entry.has_left_nothing() && self.commands.values().all(|one| one.replica != name) {
             return Some(ReplicaEvent::Empty);
         }
         let rest = entry.processes();

@@ -31,7 +31,7 @@ use crate::sys::tree::{Session, Tree};
 use crate::wire::message::{Isolation, Refusal};
 
 /// The version of the state that one program leaves to the next. This one reads all earlier versions too.
-pub(crate) const STATE_VERSION: u32 = 2;
+pub(crate) const STATE_VERSION: u32 = 3;
 
 /// How long the new program may take to say that it reads this state.
 const CHECK_MS: u64 = 10_000;
@@ -172,6 +172,7 @@ impl Guard {
             }
             self.refresh(name);
         }
+        self.kill_commands();
         self.answer_all_waiting();
         self.send_changes();
         let result = self.leave_state(check).and_then(|memfd| {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use serde::{Deserialize, Serialize};
 
-use super::task::{Outcome, Task, TaskEnd, TaskRange};
+use super::task::{Outcome, Task, TaskEnd, TaskRange, Usage};
 
 /// Most tasks that a lane is handed at a time.
 const TASKS_MAX: u64 = 1_024;
@@ -53,6 +53,9 @@ pub(crate) struct Lane {
     /// The outcome that the journal does not have yet.
     #[serde(skip)]
     unsaved: Option<Outcome>,
+    /// What the running task has used, once its main process has ended.
+    #[serde(skip)]
+    pub(crate) usage: Option<Usage>,
 }
 
 impl Lane {
@@ -115,7 +118,9 @@ impl Lane {
     /// Note the end of the running task.
     pub(crate) fn finish(&mut self, end: TaskEnd, busy_ms: u64) {
         if let Some(task) = self.running.take() {
-            let outcome = Outcome::of(task, end, busy_ms);
+            let of_task = |used| Usage { slowest_ms: busy_ms, slowest_task: task.index, ..used };
+            let usage = self.usage.take().map(of_task);
+            let outcome = Outcome { usage, ..Outcome::of(task, end, busy_ms) };
             self.unsaved = Some(outcome.clone());
             self.outcomes.insert(task.seq, outcome);
         }

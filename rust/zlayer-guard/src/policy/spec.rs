@@ -99,8 +99,9 @@ pub(crate) struct Spec {
     pub(crate) tasks: Option<TaskPolicy>,
 }
 
-/// The version of [`Spec`]. 2 brought `fence_grace_ms`, `written`, `tasks`, the `address` of probes, and HTTPS probes.
-pub(crate) const SPEC_VERSION: u32 = 2;
+/// The version of [`Spec`]. 2 brought `fence_grace_ms`, `written`, `tasks`, the `address` of probes, and HTTPS probes;
+/// 3 brought `wait_for_reader`, `interactive` and `tmp_prefix` of `tasks`.
+pub(crate) const SPEC_VERSION: u32 = 3;
 
 const MAX_NAME: usize = 128;
 const MAX_STRINGS: usize = 4_096;
@@ -149,12 +150,18 @@ impl Spec {
         let mut spec = self.clone();
         let mut env = self.env.to_map();
         spec.argv.iter_mut().chain(env.values_mut()).for_each(|text| task.fill(text));
+        env.extend(self.tmp_of(task).map(|path| ("TMPDIR".into(), path)));
         spec.env = env.into();
         for (mut name, shown) in std::mem::take(&mut spec.written) {
             task.fill(&mut name);
             spec.written.insert(name, shown);
         }
         spec
+    }
+
+    /// Return the temporary folder of a task, if it gets one.
+    pub(crate) fn tmp_of(&self, task: Task) -> Option<String> {
+        Some(format!("{}{}", self.tasks.as_ref()?.tmp_prefix.as_ref()?, task.seq))
     }
 
     fn check_strings(&self) -> Result<(), String> {

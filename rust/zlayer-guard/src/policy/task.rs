@@ -29,6 +29,25 @@ pub(crate) struct TaskPolicy {
     /// Its task is a member of a gang. Only earlier guards need to know: they started other tasks again after a guard's death.
     #[serde(default)]
     pub(crate) gang: bool,
+    /// A task's output is not read further while it is far ahead of the reader that holds it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) wait_for_reader: bool,
+    /// A task starts only with the descriptors of a request `attach`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) interactive: bool,
+    /// A path that, with a task's position appended, is its `TMPDIR`. The guard makes and removes that folder.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) tmp_prefix: Option<String>,
+}
+
+/// What attempts have used.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Usage {
+    pub(crate) cpu_ms: u64,
+    /// Peak resident memory of the largest process.
+    pub(crate) peak_bytes: u64,
+    pub(crate) slowest_ms: u64,
+    pub(crate) slowest_task: u32,
 }
 
 /// One attempt at one task.
@@ -115,11 +134,13 @@ pub(crate) struct Outcome {
     pub(crate) end: TaskEnd,
     /// Sum of their run times.
     pub(crate) busy_ms: u64,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) usage: Option<Usage>,
 }
 
 impl Outcome {
     pub(crate) const fn of(task: Task, end: TaskEnd, busy_ms: u64) -> Self {
-        Self { seq: task.seq, first: task.index, count: 1, end, busy_ms }
+        Self { seq: task.seq, first: task.index, count: 1, end, busy_ms, usage: None }
     }
 
     /// Take in the outcome that follows, if it goes on with this one; return whether so.
@@ -130,6 +151,14 @@ impl Outcome {
         if follows {
             self.count += next.count;
             self.busy_ms = self.busy_ms.saturating_add(next.busy_ms);
+            if let Some(other) = next.usage {
+                let own = self.usage.unwrap_or_default();
+                self.usage = Some(Usage {
+                    cpu_ms: own.cpu_ms.saturating_add(other.cpu_ms),
+                    peak_bytes: own.peak_bytes.max(other.peak_bytes),
+                    ..if other.slowest_ms >= own.slowest_ms { other } else { own }
+                });
+            }
         }
         follows
     }

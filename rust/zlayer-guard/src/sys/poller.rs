@@ -13,6 +13,12 @@ pub(crate) const CHANGE: EventFlags = EventFlags::PRI;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Token(u64);
 
+impl Token {
+    pub(crate) const fn number(self) -> u64 {
+        self.0
+    }
+}
+
 /// Watches descriptors.
 pub(crate) struct Poller {
     fd: OwnedFd,

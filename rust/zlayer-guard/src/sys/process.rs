@@ -5,16 +5,17 @@
 
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::io;
+use std::io::{self, IsTerminal};
 use std::os::fd::OwnedFd;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use rustix::process::{Resource, Rlimit, WaitOptions, getrlimit, setrlimit, wait};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::policy::exit::WaitStatus;
 use crate::policy::spec::{Spec, User};
+use crate::policy::task::Usage;
 use crate::sys::group_start;
 
 /// What a child starts with beside its program.
@@ -30,6 +31,8 @@ pub(crate) struct Start<'a> {
     pub(crate) cgroup: Option<File>,
     /// The limit of open files that the guard itself was started with.
     pub(crate) files: OpenFiles,
+    /// If it is a terminal, it becomes the child's controlling one.
+    pub(crate) stdin: Option<OwnedFd>,
     pub(crate) stdout: Option<OwnedFd>,
     pub(crate) stderr: Option<OwnedFd>,
 }
@@ -58,6 +61,7 @@ impl<'a> Start<'a> {
             user: spec.user.as_ref(),
             cgroup: None,
             files,
+            stdin: None,
             stdout: None,
             stderr: None,
         }
@@ -75,9 +79,19 @@ impl<'a> Start<'a> {
             user: None,
             cgroup: None,
             files,
+            stdin: None,
             stdout: None,
             stderr: None,
         }
+    }
+
+    /// Give it a caller's standard input, output and error, which then belong to its user, so that it can open them by name.
+    pub(crate) fn attach(&mut self, stdio: [OwnedFd; 3]) {
+        for (fd, user) in stdio.iter().zip(self.user.into_iter().cycle()) {
+            // A sandbox may refuse this. The descriptors themselves work all the same.
+            let _ = std::os::unix::fs::fchown(fd, Some(user.uid), None);
+        }
+        [self.stdin, self.stdout, self.stderr] = stdio.map(Some);
     }
 
     /// Starts it; returns its pid. The error names what could not be used: the program, or its working directory.
@@ -86,7 +100,9 @@ impl<'a> Start<'a> {
             return Err(NotStarted { detail: "there is no program".into(), is_passing: false });
         };
         let mut command = Command::new(program);
-        command.args(arguments).env_clear().envs(&self.env).stdin(Stdio::null());
+        command.args(arguments).env_clear().envs(&self.env);
+        let has_terminal = self.stdin.as_ref().is_some_and(IsTerminal::is_terminal);
+        command.stdin(self.stdin.map_or_else(Stdio::null, Stdio::from));
         command.stdout(self.stdout.map_or_else(Stdio::null, Stdio::from));
         command.stderr(self.stderr.map_or_else(Stdio::null, Stdio::from));
         if let Some(dir) = self.workdir {
@@ -96,6 +112,9 @@ impl<'a> Start<'a> {
         let (umask, files, user) = (self.umask, self.files, self.user.cloned());
         let prepare = move || {
             rustix::process::setsid()?;
+            if has_terminal {
+                rustix::process::ioctl_tiocsctty(rustix::stdio::stdin())?;
+            }
             reset_signals()?;
             // The guard's own is narrower than what programs expect.
             rustix::process::umask(rustix::fs::Mode::from_raw_mode(umask.unwrap_or(0o022)));
@@ -226,24 +245,30 @@ impl OpenFiles {
     }
 }
 
+/// A child that has ended: its pid, how, and what it and the children that it waited for have used.
+pub(crate) type Ended = (i32, WaitStatus, Usage);
+
 /// Children that ended, among them orphans of replicas, which the kernel gave to the guard.
-pub(crate) fn reap() -> Vec<(i32, WaitStatus)> {
-    let mut ended = Vec::new();
-    while let Ok(Some((pid, status))) = wait(WaitOptions::NOHANG) {
-        ended.extend(end_of(status).map(|status| (pid.as_raw_nonzero().get(), status)));
-    }
-    ended
+pub(crate) fn reap() -> Vec<Ended> {
+    std::iter::from_fn(|| reap_one(-1)).collect()
 }
 
-/// The end of one child, if it has ended.
-pub(crate) fn reap_one(pid: i32) -> Option<WaitStatus> {
-    let pid = rustix::process::Pid::from_raw(pid)?;
-    end_of(rustix::process::waitpid(Some(pid), WaitOptions::NOHANG).ok()??.1)
-}
-
-fn end_of(status: rustix::process::WaitStatus) -> Option<WaitStatus> {
-    let code = status.exit_status().map(WaitStatus::Code);
-    code.or_else(|| status.terminating_signal().map(WaitStatus::Signal))
+/// The end of one child, or of any for -1, if it has ended.
+pub(crate) fn reap_one(pid: i32) -> Option<Ended> {
+    // SAFETY: a plain system call that fills two plain values.
+    let (pid, status, used) = unsafe {
+        let (mut status, mut used) = (0, std::mem::zeroed::<libc::rusage>());
+        (libc::wait4(pid, &raw mut status, libc::WNOHANG, &raw mut used), status, used)
+    };
+    let status = if libc::WIFEXITED(status) {
+        WaitStatus::Code(libc::WEXITSTATUS(status))
+    } else {
+        WaitStatus::Signal(libc::WTERMSIG(status))
+    };
+    let micros = |time: libc::timeval| time.tv_sec as u64 * 1_000_000 + time.tv_usec as u64;
+    let cpu_ms = (micros(used.ru_utime) + micros(used.ru_stime) + 500) / 1_000;
+    let peak_bytes = used.ru_maxrss as u64 * 1_024;
+    (pid > 0).then_some((pid, status, Usage { cpu_ms, peak_bytes, ..Usage::default() }))
 }
 
 /// Sends a signal to a process that was not waited for yet, or to its group.

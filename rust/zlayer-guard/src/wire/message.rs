@@ -1,5 +1,7 @@
 //! Requests, answers and events.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use crate::logs::Stream;
@@ -39,6 +41,12 @@ pub(crate) enum Request {
     Write { replica: String, fence: u64, stream: Stream, text: String, keep_ms: Option<u64> },
     /// Delete the log of an ended replica, unless that has set a time to keep it.
     Release { replica: String, fence: u64 },
+    /// Run a command as a running replica does, with the three descriptors that come with the request. Answered by its exit
+    /// status when all its processes have ended; they are stopped if the connection ends first.
+    Exec { replica: String, fence: u64, argv: Vec<String>, env: BTreeMap<String, String> },
+    /// Give the three descriptors that come with the request to a lane's next task. Answered when that has ended; the lane is
+    /// stopped if the connection ends first.
+    Attach { replica: String, fence: u64, env: BTreeMap<String, String> },
     /// Go on as the program at `path`, with all replicas.
     Upgrade { path: String },
     /// Stop all replicas, each by its policy or within this time, and end.
@@ -67,6 +75,9 @@ pub(crate) struct LogRequest {
     /// How long to wait for more where there is none yet.
     #[serde(default)]
     pub(crate) wait_ms: u64,
+    /// This is the reader that tasks wait for, and it has all before `cursor`.
+    #[serde(default)]
+    pub(crate) hold: bool,
 }
 
 const fn default_max() -> usize {

@@ -1,0 +1,159 @@
+//! Callers inside replicas: their commands, and the interactive tasks that they are attached to. Both end with their caller.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::IsTerminal;
+use std::os::fd::OwnedFd;
+
+use super::Guard;
+use super::command::Command;
+use super::entry::Attached;
+use crate::policy::Now;
+use crate::policy::exit::WaitStatus;
+use crate::policy::lane::Lane;
+use crate::policy::phase::{Phase, ReplicaEvent};
+use crate::sys::poller::Token;
+use crate::sys::process::Start;
+use crate::sys::process_table;
+use crate::sys::tree::{Session, Tree};
+use crate::wire::message::Refusal;
+
+/// Time between two looks at a command that is ending, in milliseconds.
+const LOOK_MS: u64 = 50;
+
+/// Time in which a command has to obey its stop signal, in milliseconds. A replica's own stop may wait for it.
+const STOP_MS: u64 = 10_000;
+
+impl Guard {
+    /// Starts a command as a replica's program is started, beside it.
+    pub(super) fn exec(
+        &mut self,
+        caller: (Token, u64),
+        (name, fence): (&str, u64),
+        argv: &[String],
+        env: BTreeMap<String, String>,
+    ) -> Result<(), Refusal> {
+        let (stdio, files, instance) =
+            (self.take_stdio(caller.0)?, self.files, self.instance.clone());
+        let entry = self.find(name, fence)?;
+        if !matches!(entry.replica.phase, Phase::Running { .. }) {
+            return Err(Refusal::new("not_running", "its program is not running"));
+        }
+        let (spec, task) =
+            (&entry.replica.spec, entry.replica.lane.as_deref().and_then(Lane::running));
+        let spec = task.map_or_else(|| spec.clone(), |task| spec.of_task(task));
+        let mut start = Start::of(&spec, argv, &instance, files);
+        if let Some(Tree::Cgroup(group)) = &entry.tree {
+            start.cgroup = Some(
+                group
+                    .directory()
+                    .map_err(|error| Refusal::new("spawn", format!("cgroup: {error}")))?,
+            );
+        }
+        let mark = format!("{instance}.{}", caller.0.number());
+        start.env.extend(env.into_iter().chain([("ZLAYER_COMMAND".into(), mark.clone())]));
+        // An interactive shell ignores SIGTERM.
+        let signal = if stdio[0].is_terminal() { libc::SIGHUP } else { libc::SIGTERM };
+        start.attach(stdio);
+        let pid = start.spawn().map_err(|error| Refusal::new("spawn", error.detail))?;
+        let tree = Tree::Session(Session::new(pid, vec![format!("ZLAYER_COMMAND={mark}")]));
+        let (replica, signalled) = (name.to_owned(), BTreeSet::new());
+        self.commands.insert(
+            pid,
+            Command { replica, caller, tree, signal, signalled, status: None, ending: None },
+        );
+        Ok(())
+    }
+
+    /// Keeps a caller's descriptors for the next task of a lane.
+    pub(super) fn attach(
+        &mut self,
+        caller: (Token, u64),
+        (name, fence): (&str, u64),
+        env: BTreeMap<String, String>,
+    ) -> Result<(), Refusal> {
+        let stdio = Some(self.take_stdio(caller.0)?);
+        let entry = self.find(name, fence)?;
+        let is_interactive =
+            entry.replica.spec.tasks.as_ref().is_some_and(|tasks| tasks.interactive);
+        if !is_interactive || entry.attached.is_some() || entry.replica.phase != Phase::Idle {
+            return Err(Refusal::new("not_waiting", "its task does not wait for a caller"));
+        }
+        entry.attached = Some(Box::new(Attached { caller, stdio, env }));
+        // Before the last answer: the daemon hands the task over on this one.
+        self.answer(caller.0, caller.1, ());
+        Ok(())
+    }
+
+    fn take_stdio(&mut self, token: Token) -> Result<[OwnedFd; 3], Refusal> {
+        let received =
+            self.connections.get_mut(&token).map(|one| std::mem::take(&mut one.descriptors));
+        let stdio = received.and_then(|all| all.try_into().ok());
+        stdio.ok_or_else(|| {
+            Refusal::new("bad_request", "three descriptors must come with the request")
+        })
+    }
+
+    /// Stops what a connection that has ended was the caller of.
+    pub(super) fn lose_caller(&mut self, now: Now, token: Token) {
+        self.stop_commands(now, |command| command.caller.0 == token);
+        let attached = self.replicas.iter_mut().find_map(|(name, entry)| {
+            entry.attached.take_if(|attached| attached.caller.0 == token)?;
+            Some((name.clone(), entry.replica.spec.stop.timeout_ms))
+        });
+        if let Some((name, timeout_ms)) = attached {
+            self.notice_exit(now, &name);
+            self.drive(now, &name, ReplicaEvent::Stop { timeout_ms });
+        }
+    }
+
+    /// Begins to stop some commands.
+    pub(super) fn stop_commands(&mut self, now: Now, which: impl Fn(&Command) -> bool) {
+        for command in self.commands.values_mut().filter(|command| which(command)) {
+            command.ending.get_or_insert((now.boot + STOP_MS, now.boot));
+        }
+    }
+
+    /// Notes the end of a child, if it is the main process of a command. What outlives it is stopped.
+    pub(super) fn command_ended(&mut self, now: Now, pid: i32, status: WaitStatus) {
+        if let Some(command) = self.commands.get_mut(&pid) {
+            command.status = Some(status);
+            command.ending =
+                Some((command.ending.map_or(now.boot + STOP_MS, |(at, _)| at), now.boot));
+        }
+    }
+
+    /// Signals or kills the commands that are ending, and answers the callers of those that are gone.
+    pub(super) fn tick_commands(&mut self, now: Now) {
+        let mut ended = Vec::new();
+        self.commands.retain(|_, command| {
+            let Some((kill_at, _)) = command.ending.filter(|(_, at)| *at <= now.boot) else {
+                return true;
+            };
+            command.ending = Some((kill_at, now.boot + LOOK_MS));
+            if command.status.is_some()
+                && (command.tree.has_no_orphans() || command.tree.is_empty())
+            {
+                ended.push((command.caller, command.status));
+                return false;
+            }
+            if now.boot >= kill_at {
+                command.tree.kill(None);
+            }
+            for process in command.tree.processes() {
+                if command.signalled.insert((process.pid, process.started)) {
+                    process_table::signal(process, command.signal);
+                    process_table::signal(process, libc::SIGCONT);
+                }
+            }
+            true
+        });
+        for ((token, id), status) in ended {
+            self.answer(token, id, status);
+        }
+    }
+
+    /// Kills all commands, before the guard goes on as another program. Their callers went with the daemon before.
+    pub(super) fn kill_commands(&mut self) {
+        self.commands.values_mut().for_each(|command| command.tree.kill(None));
+    }
+}

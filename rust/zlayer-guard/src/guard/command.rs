@@ -1,0 +1,23 @@
+//! A command that a caller runs in a replica.
+
+use std::collections::BTreeSet;
+
+use crate::policy::exit::WaitStatus;
+use crate::sys::poller::Token;
+use crate::sys::tree::Tree;
+
+/// A command in a replica: a tree of processes of its own, within the replica's cgroup.
+pub(super) struct Command {
+    pub(super) replica: String,
+    /// The caller's connection, and the id of its request.
+    pub(super) caller: (Token, u64),
+    pub(super) tree: Tree,
+    /// The signal that asks it to stop.
+    pub(super) signal: i32,
+    /// Processes that got the signal, each with the time of its start.
+    pub(super) signalled: BTreeSet<(i32, u64)>,
+    /// How its main process has ended.
+    pub(super) status: Option<WaitStatus>,
+    /// Once it is ending: when all of it is killed, and when it is looked at again.
+    pub(super) ending: Option<(u64, u64)>,
+}
