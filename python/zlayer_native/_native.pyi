@@ -26,6 +26,7 @@ __all__ = [
     "feature_levels",
     "fencing_deadlines",
     "grants_allow",
+    "guard_fields",
     "inherited_sockets",
     "inspect_backup",
     "is_optimised",
@@ -36,6 +37,7 @@ __all__ = [
     "resume_backup",
     "run_load",
     "schedule_instants",
+    "spec_keys",
     "start_logs",
     "stopped_members",
     "version",
@@ -62,6 +64,12 @@ def grants_allow(grants: Sequence[str], needed: str) -> bool:
     Raises:
         CoreError: one of the texts is no grant.
     """
+
+def spec_keys() -> str:
+    """Return a job's spec with every default, and the limits of its numbers, as JSON."""
+
+def guard_fields(spec_json: str, ports: list[int], run: int | None, version: int) -> str:
+    """Return the guard's fields for a spec, as JSON."""
 
 def fencing_deadlines(
     stop_on_worker_after_ms: int | None,
@@ -233,6 +241,9 @@ class ServerNode:
     def api_tokens(self) -> bytes: ...
     def secrets(self) -> bytes: ...
     def next_material_request(self, ticket: int) -> None: ...
+    def expect_stream(self, node_id: int, id: int) -> int:
+        """Return a new descriptor for the stream that a node will bring under this number."""
+
     def answer_material(self, id: int, content: bytes, error: str | None) -> None: ...
     def secret_holder(self, hash: str) -> bytes | None: ...
     def service_spec(self, name: str, version: int) -> bytes | None: ...
@@ -327,6 +338,12 @@ class WorkerSession:
         null before the cluster has said what is assigned.
         """
     def set_identity(self, certificate_pem: str, key_pem: str, ca_pem: str) -> None: ...
+    def keep_output(self, sha256: str, size: int, path: str, fence: int) -> ArtifactFetch:
+        """Start storing a file as the outputs of a task of the lane with this fence."""
+
+    def open_stream(self, server: int, id: int) -> int:
+        """Bring a stream to the caller that waits for it; return a new descriptor of this end."""
+
     def fetch_artifact(
         self, sha256: str, size: int, path: str, patience_s: float
     ) -> ArtifactFetch: ...

@@ -34,7 +34,9 @@ impl AssignedReplicas {
                 self.fences.retain(|fence| !delta.removed.contains(fence));
                 self.set(&delta.set, &BTreeSet::new());
             }
-            Some(Kind::Servers(_) | Kind::Logs(_) | Kind::Renewal(_)) | None => return None,
+            Some(Kind::Servers(_) | Kind::Logs(_) | Kind::Renewal(_) | Kind::Stream(_)) | None => {
+                return None;
+            }
         }
         if response.more {
             return None;

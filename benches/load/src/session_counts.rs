@@ -237,6 +237,7 @@ impl Observer for Counter {
             SessionEvent::Servers { .. }
             | SessionEvent::Assignments { .. }
             | SessionEvent::Renewal { .. }
+            | SessionEvent::Stream { .. }
             | SessionEvent::Logs { .. } => {}
         }
     }

@@ -23,8 +23,8 @@ class LockLease:
     ended: asyncio.Future[str | None]
 
 
-class Coordination(Protocol):
-    """What locks, elections and values need of the cluster.
+class Values(Protocol):
+    """What values need of the cluster.
 
     Each call raises `NoLeader` if no server leads, `CoreStopped` once the core has ended, and the
     subclass of `Refused` that the cluster's refusal has.
@@ -60,6 +60,10 @@ class Coordination(Protocol):
 
     def close_watch(self, watch: int) -> None:
         """End a watch."""
+
+
+class Coordination(Values, Protocol):
+    """What locks and elections need too; the same errors apply."""
 
     async def acquire_lock(self, wanted: LockRequest) -> LockLease:
         """Acquire a lock, which Rust renews from then on.

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import functools
 import json
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from typing import cast, overload
@@ -144,6 +145,8 @@ class Server(Requests):
     async def admin_request(
         self, request: admin.AdminRequestServiceNews
     ) -> services.ServicesPart: ...
+    @overload
+    async def admin_request(self, request: admin.AdminRequestOpenStream) -> bool | None: ...
     @overload
     async def admin_request(self, request: admin.AdminRequestTakeCode) -> str | None: ...
     @overload
@@ -327,6 +330,15 @@ class Server(Requests):
     async def next_material_request(self) -> views.MaterialRequest:
         """Wait for a worker's next request for private material that it is entitled to."""
         return cast("views.MaterialRequest", await self._call(self._node.next_material_request))
+
+    def expect_stream(self, node_id: int, number: int) -> int:
+        """Return a new descriptor for the stream that the request `open_stream` will ask for."""
+        return self._node.expect_stream(node_id, number)
+
+    @functools.cached_property
+    def node_id(self) -> int:
+        """Id of this server."""
+        return parse(self.status())["node_id"]
 
     def send_material(self, request_id: int, content: bytes) -> None:
         """Answer such a request."""

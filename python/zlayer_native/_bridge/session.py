@@ -16,10 +16,11 @@ from zlayer_native._bridge.generated.session import (
     SessionEvent,
     SessionOptions,
     SessionState,
+    StreamAsked,
 )
 from zlayer_native._bridge.threads import in_thread
 from zlayer_native._bridge.wakeup import Wakeup
-from zlayer_native._native import WorkerSession
+from zlayer_native._native import ArtifactFetch, WorkerSession
 from zlayer_native.errors import ArtifactError, CoreStopped
 
 if TYPE_CHECKING:
@@ -104,16 +105,19 @@ class Session:
         Raises:
             ArtifactError: with the answer of each server.
         """
-        fetch = self._session.fetch_artifact(sha256, size, str(path), patience)
-        loop, ended = asyncio.get_running_loop(), asyncio.Event()
-        loop.add_reader(fetch.wake_fd(), ended.set)
-        try:
-            await ended.wait()
-        finally:
-            loop.remove_reader(fetch.wake_fd())
-            fetch.cancel()
-        if failure := fetch.error():
-            raise ArtifactError(failure[1], reason=failure[0].removeprefix("artifact_"))
+        await _transferred(self._session.fetch_artifact(sha256, size, str(path), patience))
+
+    async def keep_output(self, sha256: str, size: int, path: Path, fence: int) -> None:
+        """Store a file on a majority of the servers, as the outputs of a task of a lane.
+
+        Raises:
+            ArtifactError: with the answer of each server.
+        """
+        await _transferred(self._session.keep_output(sha256, size, str(path), fence))
+
+    def open_stream(self, asked: StreamAsked) -> int:
+        """Bring a stream to the caller that waits for it; return a new descriptor of this end."""
+        return self._session.open_stream(asked["server"], asked["id"])
 
     def client(self) -> Client:
         """Return a client for the running loop, on the session's connection; it ends with it."""
@@ -178,3 +182,15 @@ class Session:
         self._session.stop()
         if self._echo is not None:
             self._echo.close()
+
+
+async def _transferred(transfer: ArtifactFetch) -> None:
+    loop, ended = asyncio.get_running_loop(), asyncio.Event()
+    loop.add_reader(transfer.wake_fd(), ended.set)
+    try:
+        await ended.wait()
+    finally:
+        loop.remove_reader(transfer.wake_fd())
+        transfer.cancel()
+    if failure := transfer.error():
+        raise ArtifactError(failure[1], reason=failure[0].removeprefix("artifact_"))

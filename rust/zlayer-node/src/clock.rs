@@ -1,15 +1,21 @@
-//! The one place of this crate that reads a clock.
+//! Time in this crate. All of it is tokio's: this clock, `tokio::time::Instant` and the timers. So a test can pause it, and
+//! have a lease of minutes expire at once. The exceptions are here: the wall clock, and time that counts suspends.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use rustix::time::{ClockId, clock_gettime};
+use tokio::time::Instant;
 use zlayer_core::time::{MonoMs, UnixMs};
 
 /// A monotonic clock that starts at 0 when it is made. Copies show the same time.
 #[derive(Debug, Clone, Copy)]
-pub struct Clock {
-    read: fn() -> Duration,
-    origin: Duration,
+pub struct Clock(Source);
+
+/// What a clock reads, and its reading when the clock was made.
+#[derive(Debug, Clone, Copy)]
+enum Source {
+    Runtime(Instant),
+    Other(fn() -> Duration, Duration),
 }
 
 impl Default for Clock {
@@ -21,7 +27,7 @@ impl Default for Clock {
 impl Clock {
     /// Make a clock that stands still while the machine is suspended: a server judges nobody by time in which it heard nothing.
     pub fn new() -> Self {
-        Self::reading(|| read(ClockId::Monotonic))
+        Self(Source::Runtime(Instant::now()))
     }
 
     /// Make a clock that goes on while the machine is suspended, as a worker's lease does on the servers.
@@ -31,11 +37,14 @@ impl Clock {
 
     /// Make a clock that advances as `read` does, which must never go back.
     pub fn reading(read: fn() -> Duration) -> Self {
-        Self { read, origin: read() }
+        Self(Source::Other(read, read()))
     }
 
     fn elapsed(&self) -> Duration {
-        (self.read)().saturating_sub(self.origin)
+        match self.0 {
+            Source::Runtime(origin) => origin.elapsed(),
+            Source::Other(read, origin) => read().saturating_sub(origin),
+        }
     }
 
     /// Return the milliseconds since the clock was made. Decisions are based on it.
@@ -57,10 +66,6 @@ impl Clock {
 
 /// Return the machine's time since it was booted, suspended or not.
 pub(crate) fn since_boot() -> Duration {
-    read(ClockId::Boottime)
-}
-
-fn read(clock: ClockId) -> Duration {
-    // Neither clock is ever negative.
-    clock_gettime(clock).try_into().unwrap_or_default()
+    // It is never negative.
+    clock_gettime(ClockId::Boottime).try_into().unwrap_or_default()
 }

@@ -5,11 +5,12 @@
 
 use std::collections::HashMap;
 use std::sync::{Mutex, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use http::{HeaderMap, Request, Response, Uri};
 use http_body_util::BodyExt;
 use hyper::body::Frame;
+use tokio::time::Instant;
 use tonic::body::Body;
 use tonic::{Code, Status};
 use zlayer_wire::v1::watch_assignments_response::Kind;

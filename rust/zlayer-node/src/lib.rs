@@ -37,6 +37,7 @@ mod completions;
 mod descriptors;
 mod dial;
 mod frames;
+mod guard_spec;
 mod handshakes;
 mod inherited;
 mod limits;
@@ -46,6 +47,7 @@ mod peers;
 mod port_metrics;
 mod requests;
 mod server_verifier;
+mod streams;
 mod tls;
 mod wire_records;
 mod wire_tasks;
@@ -56,6 +58,7 @@ pub use artifacts::{ArtifactError, ArtifactFetch};
 pub use client::{ClientOptions, ClientRequest, ClusterClient, WantedMaterial, Watched};
 pub use completions::Completion;
 pub use error::NodeError;
+pub use guard_spec::guard_spec;
 pub use inherited::inherited_sockets;
 pub use locks::LockRequest;
 pub use options::{
@@ -64,7 +67,7 @@ pub use options::{
 };
 pub use requests::{
     AdminError, AdminRequest, AdminResponse, JobQuery, JobsQuery, LogsQuery, NodesQuery,
-    ServiceQuery, ServiceRequest, ServicesQuery, TokensQuery,
+    ServiceQuery, ServiceRequest, ServicesQuery, StreamQuery, TokensQuery,
 };
 pub use requests::{ChangedValue, SignInCode, StoredValue, ValueAnswer, ValueWrite};
 pub use requests::{admin_request_from_json, command_from_json};

@@ -84,11 +84,13 @@ pub struct ArtifactOptions {
     pub bytes_max: u64,
     /// Time until an artifact that no kept version names is deleted, milliseconds. Default one hour.
     pub keep_unused_ms: u64,
+    /// Size of all outputs of one job's kept runs, bytes. Default 20 GiB.
+    pub outputs_bytes_max: u64,
 }
 
 impl Default for ArtifactOptions {
     fn default() -> Self {
-        Self { bytes_max: 2 << 30, keep_unused_ms: 3_600_000 }
+        Self { bytes_max: 2 << 30, keep_unused_ms: 3_600_000, outputs_bytes_max: 20 << 30 }
     }
 }
 

@@ -15,6 +15,9 @@ use crate::error::NodeError;
 /// ALPN name of a connection that transfers an artifact.
 pub(crate) const ARTIFACT_ALPN: &[u8] = b"zlayer-artifact/1";
 
+/// ALPN name of a connection that carries a stream.
+pub(crate) const STREAM_ALPN: &[u8] = b"zlayer-stream/1";
+
 /// ALPN name of the compact transport of sessions.
 pub(crate) const COMPACT_ALPN: &[u8] = b"zlayer-session/1";
 
@@ -79,8 +82,8 @@ pub(crate) fn roots(ca_pem: &str) -> Result<Arc<RootCertStore>, NodeError> {
     Ok(Arc::new(store))
 }
 
-/// Make the configuration of `server.<cluster>`: client certificate mandatory, no resumption; the compact transport, HTTP/2 or a
-/// transfer.
+/// Make the configuration of `server.<cluster>`: client certificate mandatory, no resumption; the compact transport, HTTP/2, a
+/// transfer or a stream.
 ///
 /// # Errors
 /// [`NodeError::Identity`] when certificate and key don't fit each other or the cluster.
@@ -99,7 +102,7 @@ pub(crate) fn server_config(
         .with_client_cert_verifier(clients)
         .with_single_cert(chain, private_key(key_pem)?)
         .map_err(identity)?;
-    config.alpn_protocols = vec![COMPACT_ALPN.to_vec(), b"h2".to_vec(), ARTIFACT_ALPN.to_vec()];
+    config.alpn_protocols = [COMPACT_ALPN, b"h2", ARTIFACT_ALPN, STREAM_ALPN].map(Vec::from).into();
     // A resumed connection would skip the certificate checks.
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use zlayer_core::job::{GangMember, Lane, TaskEnd, TaskOutcome, TaskRange};
+use zlayer_core::job::{GangMember, Lane, Output, TaskEnd, TaskOutcome, TaskRange, Usage};
 use zlayer_core::scheduling::DETAIL_MAX;
+use zlayer_core::service::is_sha256;
 use zlayer_wire::{Message, v1};
 
 /// Bytes of the outcomes in a report at most. Chosen: some 1,500 ranges; the others follow once these are recorded.
@@ -51,6 +52,7 @@ pub(crate) fn lane_to_wire(lane: &Lane) -> v1::Lane {
 /// Read an outcome; none if its end is not known, or its numbers can't be those of any tasks.
 pub(crate) fn outcome_of(wire: &v1::TaskOutcome) -> Option<TaskOutcome> {
     let &v1::TaskOutcome { fence, seq, first, count, code, busy_ms, .. } = wire;
+    let detail = || wire.detail.chars().filter(|c| !c.is_control()).take(DETAIL_MAX).collect();
     let end = match wire.end() {
         v1::TaskEnd::Unspecified => return None,
         v1::TaskEnd::Succeeded => TaskEnd::Succeeded,
@@ -58,18 +60,31 @@ pub(crate) fn outcome_of(wire: &v1::TaskOutcome) -> Option<TaskOutcome> {
         v1::TaskEnd::Signal => TaskEnd::Signal(u8::try_from(code).unwrap_or_default()),
         v1::TaskEnd::TimedOut => TaskEnd::TimedOut,
         v1::TaskEnd::OutOfMemory => TaskEnd::OutOfMemory,
-        v1::TaskEnd::NotStarted => TaskEnd::NotStarted(
-            wire.detail.chars().filter(|c| !c.is_control()).take(DETAIL_MAX).collect(),
-        ),
+        v1::TaskEnd::NotStarted => TaskEnd::NotStarted(detail()),
+        v1::TaskEnd::NoOutput => TaskEnd::NoOutput(detail()),
         v1::TaskEnd::Interrupted => TaskEnd::Interrupted,
         v1::TaskEnd::Returned => TaskEnd::Returned,
     };
     let fits = first.checked_add(count).is_some() && seq.checked_add(count.into()).is_some();
-    (count > 0 && fits).then_some(TaskOutcome { fence, seq, first, count, end, busy_ms })
+    let usage = wire.usage.map(|v1::TaskUsage { cpu_ms, peak_bytes, slowest_ms, slowest_task }| {
+        Usage { cpu_ms, peak_bytes, slowest_ms, slowest_task }
+    });
+    let output = (count == 1 && is_sha256(&wire.output_sha256))
+        .then(|| Output { sha256: wire.output_sha256.clone(), size: wire.output_bytes });
+    (count > 0 && fits).then_some(TaskOutcome {
+        fence,
+        seq,
+        first,
+        count,
+        end,
+        busy_ms,
+        usage,
+        output,
+    })
 }
 
 fn outcome_to_wire(outcome: &TaskOutcome) -> v1::TaskOutcome {
-    let &TaskOutcome { fence, seq, first, count, ref end, busy_ms } = outcome;
+    let &TaskOutcome { fence, seq, first, count, ref end, busy_ms, usage, ref output } = outcome;
     let (end, code, detail) = match end {
         TaskEnd::Succeeded => (v1::TaskEnd::Succeeded, 0, ""),
         TaskEnd::Exit(code) => (v1::TaskEnd::Exit, *code, ""),
@@ -77,11 +92,32 @@ fn outcome_to_wire(outcome: &TaskOutcome) -> v1::TaskOutcome {
         TaskEnd::TimedOut => (v1::TaskEnd::TimedOut, 0, ""),
         TaskEnd::OutOfMemory => (v1::TaskEnd::OutOfMemory, 0, ""),
         TaskEnd::NotStarted(why) => (v1::TaskEnd::NotStarted, 0, why.as_str()),
+        TaskEnd::NoOutput(why) => (v1::TaskEnd::NoOutput, 0, why.as_str()),
         TaskEnd::Interrupted => (v1::TaskEnd::Interrupted, 0, ""),
         TaskEnd::Returned => (v1::TaskEnd::Returned, 0, ""),
     };
     let (end, detail) = (end.into(), detail.to_owned());
-    v1::TaskOutcome { fence, seq, first, count, end, code, detail, busy_ms }
+    let usage = usage.map(|Usage { cpu_ms, peak_bytes, slowest_ms, slowest_task }| v1::TaskUsage {
+        cpu_ms,
+        peak_bytes,
+        slowest_ms,
+        slowest_task,
+    });
+    let (output_sha256, output_bytes) =
+        output.as_ref().map(|one| (one.sha256.clone(), one.size)).unwrap_or_default();
+    v1::TaskOutcome {
+        fence,
+        seq,
+        first,
+        count,
+        end,
+        code,
+        detail,
+        busy_ms,
+        usage,
+        output_sha256,
+        output_bytes,
+    }
 }
 
 /// Add as many outcomes to a report as fit.
@@ -108,7 +144,9 @@ mod tests {
     use super::*;
 
     fn outcome(fence: u64, seq: u64, end: TaskEnd) -> TaskOutcome {
-        TaskOutcome { fence, seq, first: 7, count: 2, end, busy_ms: 30 }
+        let usage = Some(Usage { cpu_ms: 20, peak_bytes: 9, slowest_ms: 25, slowest_task: 7 });
+        let output = Some(Output { sha256: "a".repeat(64), size: 1 }).filter(|_| !end.is_failure());
+        TaskOutcome { busy_ms: 30, usage, output, ..TaskOutcome::new(fence, seq, 7, 1, end) }
     }
 
     #[test]
@@ -132,6 +170,7 @@ mod tests {
             TaskEnd::TimedOut,
             TaskEnd::OutOfMemory,
             TaskEnd::NotStarted("no such program".into()),
+            TaskEnd::NoOutput("model.pt is missing".into()),
             TaskEnd::Interrupted,
             TaskEnd::Returned,
         ] {

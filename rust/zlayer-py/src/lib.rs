@@ -12,7 +12,6 @@ mod backup;
 mod client;
 mod completion;
 mod errors;
-mod fencing;
 mod grants;
 mod lease;
 mod load;
@@ -22,6 +21,7 @@ mod schedule;
 mod selector;
 mod server;
 mod session;
+mod spec;
 mod values;
 
 /// Allocator of Rust's memory; Python's is separate.
@@ -39,8 +39,6 @@ mod _native {
     #[pymodule_export]
     use crate::client::ClusterClient;
     #[pymodule_export]
-    use crate::fencing::fencing_deadlines;
-    #[pymodule_export]
     use crate::grants::grants_allow;
     #[pymodule_export]
     use crate::lease::{AdaptiveTtlConfig, ExpiredLease, LeaseTable};
@@ -56,6 +54,8 @@ mod _native {
     use crate::server::ServerNode;
     #[pymodule_export]
     use crate::session::{ArtifactFetch, WorkerSession, inherited_sockets};
+    #[pymodule_export]
+    use crate::spec::{fencing_deadlines, guard_fields, spec_keys};
 
     /// Return the JSON schemas of what crosses the bridge, for `tools/gen_bridge.py`. Only in development builds.
     #[cfg(feature = "as-in-tests")]

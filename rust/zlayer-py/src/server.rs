@@ -1,6 +1,8 @@
 //! Class of the server's core. Twin of `_bridge/server.py`; the JSON that crosses has its types in
 //! `_bridge/generated/`.
 
+use std::os::fd::IntoRawFd;
+
 use pyo3::prelude::*;
 use pyo3::types::PyTuple;
 use zlayer_core::command::HeldLock;
@@ -195,6 +197,11 @@ impl ServerNode {
         self.owner.check()?;
         self.node.answer_material(id, error.map_or_else(|| Ok(content.to_vec()), Err));
         Ok(())
+    }
+
+    fn expect_stream(&self, node_id: u64, id: u64) -> PyResult<i32> {
+        self.owner.check()?;
+        Ok(self.node.expect_stream(node_id, id)?.into_raw_fd())
     }
 
     fn secret_holder(&self, hash: &str) -> PyResult<Option<Vec<u8>>> {

@@ -1,5 +1,6 @@
 //! Class of the worker's session. Twin of `_bridge/session.py`.
 
+use std::os::fd::IntoRawFd;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -93,6 +94,23 @@ impl WorkerSession {
         self.owner.check()?;
         let fetch = self.session.fetch_artifact(sha256, size, path, duration(patience_s)?);
         fetch.map(ArtifactFetch).map_err(|error| CoreError::new_err(error.to_string()))
+    }
+
+    fn keep_output(
+        &self,
+        sha256: String,
+        size: u64,
+        path: PathBuf,
+        fence: u64,
+    ) -> PyResult<ArtifactFetch> {
+        self.owner.check()?;
+        let transfer = self.session.keep_output(sha256, size, path, fence);
+        transfer.map(ArtifactFetch).map_err(|error| CoreError::new_err(error.to_string()))
+    }
+
+    fn open_stream(&self, server: u64, id: u64) -> PyResult<i32> {
+        self.owner.check()?;
+        Ok(self.session.open_stream(server, id)?.into_raw_fd())
     }
 
     fn state(&self) -> PyResult<Vec<u8>> {

@@ -254,6 +254,17 @@ class AdminRequestRenewLocksFields(TypedDict):
     """The locks."""
 
 
+class StreamQuery(TypedDict):
+    """Which stream a worker is asked to bring."""
+
+    node_id: int
+    """Id of the worker."""
+    server: int
+    """Id of the server at which the caller waits."""
+    id: int
+    """Number under which it waits."""
+
+
 class AdminRequestArtifactsFields(TypedDict):
     pass
 
@@ -386,6 +397,15 @@ class AdminRequestRenewLocks(TypedDict):
     """
 
     renew_locks: AdminRequestRenewLocksFields
+
+
+class AdminRequestOpenStream(TypedDict):
+    """
+    Ask a worker to bring a stream. Answered by whether its version can; null if it has no
+    session.
+    """
+
+    open_stream: StreamQuery
 
 
 class AdminRequestArtifacts(TypedDict):
@@ -565,6 +585,7 @@ AdminRequest: TypeAlias = (
     | AdminRequestJob
     | AdminRequestServiceNews
     | AdminRequestReadLogs
+    | AdminRequestOpenStream
     | AdminRequestArtifact
     | AdminRequestArtifacts
     | AdminRequestKeepCode

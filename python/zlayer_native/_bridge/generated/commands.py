@@ -285,6 +285,16 @@ class RemoveSecret(TypedDict):
     """Name of the secret."""
 
 
+class NoteAccess(TypedDict):
+    """Records that a caller has entered a replica, as an event. Answers `Done`."""
+
+    type: Literal["note_access"]
+    node_id: int
+    """Id of the replica's node."""
+    detail: str
+    """The kind of stream and the replica, such as `exec web.0`."""
+
+
 class NoteServerSecret(TypedDict):
     """
     Records the admin secret of a server's machine, which is good at every server. Answers
@@ -803,6 +813,7 @@ Command: TypeAlias = Union[
     RevokeApiToken,
     PutSecret,
     RemoveSecret,
+    NoteAccess,
     NoteServerSecret,
     StartCaRotation,
     AdvanceCaRotation,

@@ -6,7 +6,7 @@ Generated from the Rust types by `make bridge`; never edited.
 from typing import Literal, NotRequired, TypeAlias, TypedDict
 
 from zlayer_native._bridge.generated.services import NodeReason, ReasonCount, ReplicaState, Verdict
-from zlayer_native._bridge.generated.session import TaskEnd
+from zlayer_native._bridge.generated.session import StoredOutput, TaskEnd, Usage
 from zlayer_native._bridge.generated.spec import Schedule, Spec
 
 
@@ -34,6 +34,8 @@ class JobQuery(TypedDict):
     """Wait until the job has another revision than this."""
     wait_ms: NotRequired[int]
     """Longest wait, up to 10,000 milliseconds."""
+    outputs: NotRequired[bool]
+    """List the run's stored outputs."""
 
 
 class RunTotals(TypedDict):
@@ -85,6 +87,12 @@ class RunSummary(TypedDict):
     """Health of the run. Absent while the leader runs a release before 0.2.0."""
     notes: NotRequired[list[str]]
     """How its tasks run otherwise than declared, such as a limit that is not enforced."""
+    busy_ms: NotRequired[int]
+    """Sum of the run times of the attempts that have ended, in milliseconds."""
+    usage: NotRequired[Usage | None]
+    """What those attempts used; null if no worker has reported it."""
+    outputs: NotRequired[int]
+    """Number of tasks whose outputs are stored."""
 
 
 class AvoidedNode(TypedDict):
@@ -239,6 +247,8 @@ class JobDetails(TypedDict):
     """Why no more lanes can be placed."""
     nodes: list[NodeReason]
     """The reason for each node; empty unless requested with `why`."""
+    stored: NotRequired[dict[str, StoredOutput]]
+    """The stored outputs of the run, by the index of their task; only if they were asked for."""
 
 
 class JobView(TypedDict):
@@ -293,3 +303,5 @@ class JobView(TypedDict):
     nodes: list[NodeReason]
     """The reason for each node; empty unless requested with `why`."""
     spec: Spec
+    stored: NotRequired[dict[str, StoredOutput]]
+    """The stored outputs of the run, by the index of their task; only if they were asked for."""

@@ -112,6 +112,8 @@ class ArtifactOptions(TypedDict):
     Time until an artifact that no kept version names is deleted, milliseconds. Default one
     hour.
     """
+    outputs_bytes_max: NotRequired[int]
+    """Size of all outputs of one job's kept runs, bytes. Default 20 GiB."""
 
 
 class MemberOptions(TypedDict):

@@ -112,6 +112,16 @@ class LogsAsked(TypedDict):
     """Of a job's lane: only the output of the task with this index."""
 
 
+class StreamAsked(TypedDict):
+    """A caller asks for a stream; answered by [`super::WorkerSession::open_stream`]."""
+
+    type: Literal["stream"]
+    server: int
+    """Id of the server at which the caller waits."""
+    id: int
+    """Number under which it waits."""
+
+
 class RenewalAsked(TypedDict):
     """The cluster changes its CA, and asks for another certificate."""
 
@@ -145,6 +155,28 @@ ReportedState: TypeAlias = Literal[
     "fetching", "installing", "starting", "healthy", "unhealthy", "stopping", "ended"
 ]
 """Where a replica is in its life."""
+
+
+class StoredOutput(TypedDict):
+    """The outputs of one task: a tar archive in the store of artifacts."""
+
+    sha256: str
+    """SHA-256 of the archive, in lower-case hexadecimal."""
+    size: int
+    """Size of the archive, in bytes."""
+
+
+class Usage(TypedDict):
+    """What attempts have used."""
+
+    cpu_ms: int
+    """Sum of their CPU time, in milliseconds."""
+    peak_bytes: int
+    """Peak resident memory of the largest process, in bytes."""
+    slowest_ms: int
+    """Run time of the slowest attempt, in milliseconds."""
+    slowest_task: int
+    """Index of that attempt's task."""
 
 
 class DeviceGrant(TypedDict):
@@ -187,6 +219,12 @@ class TaskEndNotStarted(TypedDict):
     """The task's program could not be started, for this reason."""
 
     not_started: str
+
+
+class TaskEndNoOutput(TypedDict):
+    """It exited with 0, but its outputs could not be kept, for this reason."""
+
+    no_output: str
 
 
 PlainTaskEnd: TypeAlias = Literal[
@@ -263,7 +301,14 @@ class SessionOptions(TypedDict):
 
 
 SessionEvent: TypeAlias = (
-    Connected | Disconnected | RefusedSession | ServersTold | LogsAsked | RenewalAsked | Assignments
+    Connected
+    | Disconnected
+    | RefusedSession
+    | ServersTold
+    | LogsAsked
+    | StreamAsked
+    | RenewalAsked
+    | Assignments
 )
 """Something that happened in a session."""
 
@@ -303,7 +348,9 @@ class Successor(TypedDict):
     """How far the worker is."""
 
 
-TaskEnd: TypeAlias = TaskEndExit | TaskEndSignal | TaskEndNotStarted | PlainTaskEnd
+TaskEnd: TypeAlias = (
+    TaskEndExit | TaskEndSignal | TaskEndNotStarted | TaskEndNoOutput | PlainTaskEnd
+)
 """How an attempt of a task ended."""
 
 
@@ -360,6 +407,10 @@ class TaskOutcome(TypedDict):
     """How they ended."""
     busy_ms: NotRequired[int]
     """Sum of their run times, milliseconds."""
+    output: NotRequired[StoredOutput | None]
+    """The outputs of a single task; they are on a majority of the servers."""
+    usage: NotRequired[Usage | None]
+    """What they used. This field and the next need [`super::HISTORY_LEVEL`]."""
 
 
 class NewReplica(TypedDict):

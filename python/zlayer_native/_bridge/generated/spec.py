@@ -209,6 +209,8 @@ class Demand(TypedDict):
     Name of the service if programs of the nodes run it themselves; else empty. The service's
     record fills it in.
     """
+    node: NotRequired[int | None]
+    """Id of the only node that it may be placed on."""
 
 
 class UpdatePolicy(TypedDict):
@@ -317,6 +319,18 @@ class JobSpec(TypedDict):
     """
     temporary: NotRequired[bool]
     """The job is removed `keep_for_ms` after its last run has ended."""
+    interactive: NotRequired[bool]
+    """
+    The one task is started once a caller has attached to it, and has that caller's input and
+    output.
+    """
+    outputs: NotRequired[list[str]]
+    """Files that are kept of each task: paths or patterns, relative to where it starts."""
+    wait_for_reader: NotRequired[bool]
+    """
+    A task waits for the caller that follows its output, as in a pipe. The leader unsets it
+    while a node is too old for it.
+    """
 
 
 class ProbeEndpoint(TypedDict):

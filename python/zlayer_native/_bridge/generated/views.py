@@ -197,6 +197,15 @@ class WorkerCounts(TypedDict):
     connected: int | None
 
 
+class GpuCounts(TypedDict):
+    """The GPUs of a cluster."""
+
+    total: int
+    """Number of GPUs."""
+    held: dict[str, int]
+    """Thousandths of a GPU that each service or job holds, by its name."""
+
+
 class Drain(TypedDict):
     """Why and how a node is being drained."""
 
@@ -207,6 +216,19 @@ class Drain(TypedDict):
     since_ms: int
     force: bool
     """Whether replicas stop immediately, without waiting for their replacements."""
+
+
+class DeviceUse(TypedDict):
+    """A device, or a share of one, that a replica holds."""
+
+    kind: str
+    """Kind, such as `gpu`."""
+    id: str
+    """Id of the device on its node."""
+    thousandths: int
+    """Thousandths of the device; 1,000 is the whole."""
+    holder: str
+    """Name of the service or job."""
 
 
 EventBase = TypedDict(
@@ -260,6 +282,7 @@ EventKind: TypeAlias = Literal[
     "run_failed",
     "run_cancelled",
     "run_missed",
+    "replica_entered",
 ]
 """Kind of an event. The names are what `zlayerd events` prints."""
 
@@ -492,6 +515,8 @@ class Node(TypedDict):
     certificate_not_after_ms: int | None
     verdict: NotRequired[Verdict]
     """The node's health. Absent in releases before 0.2.0."""
+    devices_in_use: NotRequired[list[DeviceUse]]
+    """The devices that replicas hold, such as GPUs. Omitted if there are none."""
     pinned_services: NotRequired[list[str]]
     """
     Services with a replica pinned to the node; a drain stops such a replica instead of moving
@@ -641,6 +666,8 @@ class Status(TypedDict):
     log: LogStatus
     listen: str
     """`host:port` of the worker port."""
+    gpus: NotRequired[GpuCounts]
+    """The GPUs of the nodes that are up. Omitted if there are none."""
 
 
 MaterialOrder: TypeAlias = MaterialOrderSecret | PlainMaterialOrder

@@ -26,9 +26,8 @@ impl BackupWork {
     pub fn of(state: &State) -> Self {
         let (mut found, now) = (Self::default(), Clock::unix());
         for service in state.services_after("") {
-            let named = service.versions.values().filter_map(|one| one.spec.artifact.as_ref());
-            for artifact in named.filter(|artifact| artifact.is_stored()) {
-                let users = found.artifacts.entry(artifact.sha256.clone()).or_default();
+            for (sha256, _) in service.stored() {
+                let users = found.artifacts.entry(sha256.to_owned()).or_default();
                 users.push(service.name.clone());
                 users.dedup();
             }

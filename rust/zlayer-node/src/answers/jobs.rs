@@ -1,7 +1,10 @@
 //! Jobs, their runs and tasks, as users see them.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
 use serde::Serialize;
-use zlayer_core::job::{RunState, RunTotals, TaskEnd};
+use zlayer_core::job::{Output, RunState, RunTotals, TaskEnd, Usage};
 use zlayer_core::record::NodeId;
 use zlayer_core::schedule::Schedule;
 use zlayer_core::service::Spec;
@@ -76,6 +79,15 @@ pub(crate) struct RunSummary {
     /// How its tasks run otherwise than declared, such as a limit that is not enforced.
     #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
     pub(crate) notes: Vec<String>,
+    /// Sum of the run times of the attempts that have ended, in milliseconds.
+    #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
+    pub(crate) busy_ms: u64,
+    /// What those attempts used; null if no worker has reported it.
+    #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
+    pub(crate) usage: Option<Usage>,
+    /// Number of tasks whose outputs are stored.
+    #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
+    pub(crate) outputs: usize,
 }
 
 /// A page of jobs, sorted by name.
@@ -185,6 +197,10 @@ pub(crate) struct JobDetails {
     pub(crate) reasons: Vec<ReasonCount>,
     /// The reason for each node; empty unless requested with `why`.
     pub(crate) nodes: Vec<NodeReason>,
+    /// The stored outputs of the run, by the index of their task; only if they were asked for.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[cfg_attr(feature = "schema", schemars(with = "BTreeMap<String, Output>"))]
+    pub(crate) stored: BTreeMap<u32, Arc<Output>>,
 }
 
 /// Full details of a job and one of its runs.

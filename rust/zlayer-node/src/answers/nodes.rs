@@ -84,6 +84,9 @@ pub(crate) struct NodeView {
     /// are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) pinned_services: Vec<String>,
+    /// The devices that replicas hold, such as GPUs. Omitted if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) devices_in_use: Vec<DeviceUse>,
     pub(crate) labels: Labels,
     pub(crate) profile: Profile,
     /// The resources that the node offers to replicas; null if it does not run replicas.
@@ -186,4 +189,18 @@ pub(crate) struct EventsPage {
     /// Set by a server that is not the leader: the page may be stale.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) consistency: Option<Stale>,
+}
+
+/// A device, or a share of one, that a replica holds.
+#[derive(Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub(crate) struct DeviceUse {
+    /// Kind, such as `gpu`.
+    pub(crate) kind: String,
+    /// Id of the device on its node.
+    pub(crate) id: String,
+    /// Thousandths of the device; 1,000 is the whole.
+    pub(crate) thousandths: u32,
+    /// Name of the service or job.
+    pub(crate) holder: String,
 }

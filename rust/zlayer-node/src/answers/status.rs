@@ -165,6 +165,9 @@ pub(crate) struct StatusView {
     pub(crate) peers: Vec<PeerView>,
     pub(crate) uptime_ms: u64,
     pub(crate) workers: WorkerCounts,
+    /// The GPUs of the nodes that are up. Omitted if there are none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) gpus: Option<GpuCounts>,
     pub(crate) ttl_ms: Option<u64>,
     pub(crate) beats_per_second: Option<u64>,
     pub(crate) max_heartbeats_per_second: u32,
@@ -175,4 +178,14 @@ pub(crate) struct StatusView {
     pub(crate) log: LogStatus,
     /// `host:port` of the worker port.
     pub(crate) listen: String,
+}
+
+/// The GPUs of a cluster.
+#[derive(Default, Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub(crate) struct GpuCounts {
+    /// Number of GPUs.
+    pub(crate) total: usize,
+    /// Thousandths of a GPU that each service or job holds, by its name.
+    pub(crate) held: std::collections::BTreeMap<String, u64>,
 }

@@ -1,11 +1,13 @@
-//! Fetches an artifact from whichever server has it, and resumes on the next one when a connection breaks.
+//! Fetches an artifact from whichever server has it, and resumes on the next one when a connection breaks; stores a
+//! task's outputs in the same way.
 
 use std::hash::{BuildHasher, RandomState};
 use std::os::fd::RawFd;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::{Arc, OnceLock};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::error::{ArtifactError, Reason};
@@ -115,7 +117,32 @@ fn fetch_from(
     result
 }
 
-/// A worker's fetch, on its own thread. Dropping it cancels it.
+/// Send the outputs of a task of the lane `fence` to one server after another, until a majority has them.
+pub(crate) fn keep(
+    (sha256, size): (&str, u64),
+    (path, fence): (&Path, u64),
+    sources: &[Source],
+    cancel: &CancellationToken,
+) -> Result<(), ArtifactError> {
+    let mut failures = Vec::new();
+    for source in sources {
+        let sent =
+            Link::ask(source, sha256, Verb::Keep { size, fence }).and_then(|(mut link, at)| {
+                link.send_file(path, at, cancel)?;
+                link.receive_late(size)
+            });
+        match sent {
+            Ok(_) => return Ok(()),
+            Err(error) if error.reason == Reason::TooLarge || cancel.is_cancelled() => {
+                return Err(error);
+            }
+            Err(error) => failures.push((source.label.clone(), error)),
+        }
+    }
+    Err(ArtifactError::of_all("no server has stored them", &failures))
+}
+
+/// A worker's transfer, on its own thread. Dropping it cancels it.
 pub struct ArtifactFetch {
     ended: Arc<(WakeFd, OnceLock<Result<(), ArtifactError>>)>,
     cancel: CancellationToken,
@@ -123,17 +150,13 @@ pub struct ArtifactFetch {
 
 impl ArtifactFetch {
     pub(crate) fn start(
-        (sha256, size): (String, u64),
-        path: PathBuf,
-        patience: Duration,
-        sources: impl Fn() -> Vec<Source> + Send + 'static,
+        transfer: impl FnOnce(&CancellationToken) -> Result<(), ArtifactError> + Send + 'static,
     ) -> Result<Self, NodeError> {
         let ended = Arc::new((WakeFd::new()?, OnceLock::new()));
         let cancel = CancellationToken::new();
         let this = Self { ended: Arc::clone(&ended), cancel: cancel.clone() };
         let run = move || {
-            let wanted = Wanted { sha256: &sha256, size, path: &path, spare_bytes: 0, patience };
-            ended.1.get_or_init(|| fetch(&wanted, sources, &cancel));
+            ended.1.get_or_init(|| transfer(&cancel));
             ended.0.wake();
         };
         let thread = std::thread::Builder::new().name(THREAD_NAME.into()).spawn(run);

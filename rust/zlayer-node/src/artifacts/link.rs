@@ -13,6 +13,7 @@ use std::time::Duration;
 use rustls::{AlertDescription, ClientConnection, StreamOwned};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::error::{ArtifactError, Reason};
@@ -28,6 +29,9 @@ const DIAL_LIMIT: Duration = Duration::from_secs(5);
 /// Time without a byte after which a transfer has failed. Chosen: the other end may be waiting for its disk.
 const SILENCE_LIMIT: Duration = Duration::from_secs(20);
 
+/// Slowest copying between servers that a worker waits for, bytes a second.
+const COPY_RATE_MIN: u64 = 5 << 20;
+
 /// An incoming connection after its handshake.
 pub(crate) type Accepted = tokio_rustls::server::TlsStream<tokio::net::TcpStream>;
 
@@ -38,7 +42,7 @@ pub(crate) struct Request {
     pub(crate) verb: Verb,
 }
 
-/// What is asked about an artifact. Workers may only use `Get` and `Check`.
+/// What is asked about an artifact. Workers may only use `Get`, `Check` and `Keep`.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Verb {
@@ -47,6 +51,8 @@ pub(crate) enum Verb {
     /// Answered by the number of bytes that the server has. The caller sends the rest, and a second answer says that the
     /// file is verified and on disk.
     Put { size: u64 },
+    /// As `Put`, for the outputs of a task of the lane with this fence. The second answer says that a majority has the file.
+    Keep { size: u64, fence: u64 },
     /// Answered by the size.
     Find,
     /// The caller got bytes with another hash: the server verifies its copy, and deletes it if it is damaged.
@@ -67,6 +73,23 @@ pub(crate) struct Source {
     pub(crate) expected: Option<(String, u64)>,
     pub(crate) name: rustls::pki_types::ServerName<'static>,
     pub(crate) tls: Arc<rustls::ClientConfig>,
+}
+
+impl Source {
+    /// Check that the server at an address is the expected one.
+    pub(crate) fn check(
+        &self,
+        chain: Option<&[rustls::pki_types::CertificateDer<'_>]>,
+        address: SocketAddr,
+    ) -> io::Result<()> {
+        let Some((cluster_id, id)) = &self.expected else { return Ok(()) };
+        match peer_identity::server_identity(chain, cluster_id).map_err(io::Error::other)?.node_id {
+            found if found == *id => Ok(()),
+            found => Err(io::Error::other(format!(
+                "expected another server at {address}, found server {found}"
+            ))),
+        }
+    }
 }
 
 /// A socket with a read buffer: rustls alone would make a system call for each record, or more.
@@ -155,16 +178,7 @@ impl Link {
         while session.is_handshaking() {
             session.complete_io(&mut socket)?;
         }
-        if let Some((cluster_id, id)) = &source.expected {
-            let found = peer_identity::server_identity(session.peer_certificates(), cluster_id)
-                .map_err(io::Error::other)?;
-            if found.node_id != *id {
-                return Err(io::Error::other(format!(
-                    "expected another server at {address}, found server {}",
-                    found.node_id
-                )));
-            }
-        }
+        source.check(session.peer_certificates(), address)?;
         set_limit(socket.0.get_ref(), SILENCE_LIMIT)?;
         Ok(Self(Box::new(StreamOwned::new(session, socket))))
     }
@@ -189,6 +203,18 @@ impl Link {
 
     pub(crate) fn read_exact(&mut self, buffer: &mut [u8]) -> Result<(), ArtifactError> {
         self.0.read_exact(buffer).map_err(|error| ArtifactError::network(&error))
+    }
+
+    /// Receive the answer to a file of this size, which the server copies to the others first.
+    pub(crate) fn receive_late(&mut self, size: u64) -> Answer {
+        let until = Instant::now() + SILENCE_LIMIT + Duration::from_secs(size / COPY_RATE_MIN);
+        loop {
+            let asked = Instant::now();
+            match self.receive() {
+                Err(_) if asked.elapsed() >= SILENCE_LIMIT / 2 && Instant::now() < until => {}
+                answer => return answer?,
+            }
+        }
     }
 
     /// Send a file from an offset to its end.

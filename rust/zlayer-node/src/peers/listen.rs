@@ -34,7 +34,7 @@ use crate::tls;
 /// Concurrent requests on one connection.
 const STREAMS_MAX: u32 = 1_024;
 
-/// Takes over a connection that transfers an artifact, with the id of the server that opened it.
+/// Takes over a connection that transfers an artifact or carries a stream, with the id of the server that opened it.
 pub(crate) type TransferHandler = Box<dyn Fn(TlsStream<tokio::net::TcpStream>, u64) + Send + Sync>;
 
 /// Accepts connections of the other servers.
@@ -99,7 +99,7 @@ impl PeerListener {
             }
         };
         self.addresses.note_host(identity.node_id, address.ip());
-        if socket.get_ref().1.alpn_protocol() == Some(tls::ARTIFACT_ALPN) {
+        if socket.get_ref().1.alpn_protocol() != Some(b"h2") {
             if let Some(serve) = self.transfers.get() {
                 serve(socket, identity.node_id);
             }
@@ -174,7 +174,10 @@ impl PeerListener {
             let identity =
                 peer_identity::server_identity(session.peer_certificates(), &self.cluster_id)
                     .map_err(failed("identity"))?;
-            if !matches!(session.alpn_protocol(), Some(b"h2" | tls::ARTIFACT_ALPN)) {
+            if !matches!(
+                session.alpn_protocol(),
+                Some(b"h2" | tls::ARTIFACT_ALPN | tls::STREAM_ALPN)
+            ) {
                 return Err("alpn");
             }
             Ok((socket, identity))

@@ -137,7 +137,7 @@ impl PeerNet {
         let _ = self.handler.set(handler);
     }
 
-    /// Set the handler of connections that transfer an artifact. Only the first call counts.
+    /// Set the handler of connections that transfer an artifact or carry a stream. Only the first call counts.
     pub(crate) fn serve_transfers(&self, handler: TransferHandler) {
         let _ = self.transfers.set(handler);
     }

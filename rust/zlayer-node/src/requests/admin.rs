@@ -9,7 +9,9 @@ use zlayer_raft::{MembershipError, ProposeError};
 
 use super::artifacts::ArtifactRequest;
 use super::jobs::{JobQuery, JobsQuery};
-use super::services::{LogsQuery, ServiceQuery, ServiceRequest, ServicesQuery, TablePosition};
+use super::services::{
+    LogsQuery, ServiceQuery, ServiceRequest, ServicesQuery, StreamQuery, TablePosition,
+};
 use super::values::ValueAnswer;
 use crate::artifacts::ArtifactError;
 use crate::options::MemberOptions;
@@ -81,6 +83,8 @@ pub enum AdminRequest {
     /// Read a part of a replica's output. Answered by a document, of the server that the worker has a session with; null on
     /// another one.
     ReadLogs(LogsQuery),
+    /// Ask a worker to bring a stream. Answered by whether its version can; null if it has no session.
+    OpenStream(StreamQuery),
     /// Find, fetch, admit or replicate an artifact. Answered by a document.
     Artifact(ArtifactRequest),
     /// List the artifacts that are in use, as this server knows them. Answered by a document.

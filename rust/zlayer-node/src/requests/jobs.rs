@@ -35,4 +35,7 @@ pub struct JobQuery {
     /// Longest wait, up to 10,000 milliseconds.
     #[serde(default)]
     pub wait_ms: u64,
+    /// List the run's stored outputs.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub outputs: bool,
 }

@@ -12,6 +12,6 @@ pub use admin::{AdminError, AdminRequest, AdminResponse, SignInCode};
 pub use jobs::{JobQuery, JobsQuery};
 pub use json::{admin_request_from_json, command_from_json};
 pub use listings::{NodesQuery, TokensQuery};
-pub use services::{LogsQuery, ServiceQuery, ServiceRequest, ServicesQuery};
+pub use services::{LogsQuery, ServiceQuery, ServiceRequest, ServicesQuery, StreamQuery};
 pub(crate) use services::{TablePosition, WorkerReportsRequest};
 pub use values::{ChangedValue, StoredValue, ValueAnswer, ValueWrite};

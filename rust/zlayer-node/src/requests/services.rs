@@ -69,3 +69,16 @@ pub struct TablePosition {
     /// Changes up to this one did not concern who began to read after them.
     pub begin: u64,
 }
+
+/// Which stream a worker is asked to bring.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub struct StreamQuery {
+    /// Id of the worker.
+    pub node_id: u64,
+    /// Id of the server at which the caller waits.
+    pub server: u64,
+    /// Number under which it waits.
+    pub id: u64,
+}

@@ -45,6 +45,15 @@ pub(crate) enum ControlRequest {
 }
 
 impl ControlRequest {
+    /// The node that has to answer it, through whichever server has its session.
+    pub(crate) const fn worker(&self) -> Option<u64> {
+        match self {
+            Self::Admin(AdminRequest::ReadLogs(query)) => Some(query.node_id),
+            Self::Admin(AdminRequest::OpenStream(query)) => Some(query.node_id),
+            _ => None,
+        }
+    }
+
     /// Encode the request for another server, as JSON. If that server `knows_packed`, writes of values are `MessagePack`, which
     /// has no need of base64.
     pub(super) fn encode(&self, knows_packed: bool) -> Result<Vec<u8>, String> {
@@ -80,6 +89,7 @@ impl ControlRequest {
                 | AdminRequest::Service(_)
                 | AdminRequest::Jobs(_)
                 | AdminRequest::TakeCode { .. }
+                | AdminRequest::OpenStream(_)
                 | AdminRequest::ReadLogs(_),
             ) => COMMAND_LIMIT,
             Self::Admin(_) => ADMIN_LIMIT,
@@ -168,6 +178,7 @@ fn is_idempotent(command: &Command) -> bool {
         | Command::RevokeApiToken { .. }
         | Command::PutSecret { .. }
         | Command::RemoveSecret { .. }
+        | Command::NoteAccess { .. }
         | Command::AdvanceCaRotation { .. }
         | Command::CancelCaRotation {}
         | Command::RemoveNode { .. }

@@ -18,7 +18,7 @@
 //! A folder uses only those to its right. Its state is the struct in its `state.rs`; `shared` puts these together.
 //!
 //! ```text
-//! lead > port > coordination > relay > admin > artifacts > dns > services > static_cluster > session > leases > common
+//! lead > port > coordination > relay > admin > streams > artifacts > dns > services > static_cluster > session > leases > common
 //! ```
 
 mod admin;
@@ -40,12 +40,13 @@ mod shared;
 mod software;
 mod start;
 mod static_cluster;
+mod streams;
 mod supervision;
 #[cfg(test)]
 mod tests;
 
 use std::net::SocketAddr;
-use std::os::fd::RawFd;
+use std::os::fd::{OwnedFd, RawFd};
 use std::pin::Pin;
 use std::sync::mpsc::channel;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -309,6 +310,14 @@ impl ServerNode {
     /// Answer such a request with the content, or with the reason why there is none.
     pub fn answer_material(&self, id: u64, produced: Result<Vec<u8>, String>) {
         self.shared().sessions.material_requests.answer(id, produced);
+    }
+
+    /// Return the caller's end of a stream of a node. [`AdminRequest::OpenStream`] with the same `id` asks the node for it.
+    ///
+    /// # Errors
+    /// No socket can be made.
+    pub fn expect_stream(&self, node: NodeId, id: u64) -> std::io::Result<OwnedFd> {
+        self.shared().port.streams.expect(node, id)
     }
 
     /// What this server has to do for the CA: the rotation that is under way, or the certificate that is left.

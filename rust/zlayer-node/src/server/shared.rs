@@ -14,6 +14,7 @@ use super::services::state::Services;
 use super::session::metrics::Metrics;
 use super::session::state::Sessions;
 use super::static_cluster::cluster::StaticCluster;
+use super::streams::Streams;
 use crate::options::ServerOptions;
 
 /// The parts of a server's state.
@@ -41,7 +42,8 @@ impl Shared {
         let services = Arc::new(Services::new(&sessions, static_cluster));
         let artifacts = Arc::new(Artifacts::new(&common, options));
         let admin = Arc::new(Admin::new(&services, &artifacts));
-        let port = Arc::new(Port::new(&sessions, artifacts, options, tls));
+        let streams = Arc::new(Streams::new(options.node_id, artifacts));
+        let port = Arc::new(Port::new(&sessions, streams, options, tls));
         Self { common, sessions, services, admin, port }
     }
 }

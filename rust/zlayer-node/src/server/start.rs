@@ -188,7 +188,7 @@ pub(super) fn start(options: &ServerOptions) -> Result<Started, NodeError> {
     if let (Some(cluster), Some(net)) = (&shared.admin.static_cluster, &net) {
         begin_static(cluster, net, &shared);
     }
-    begin_artifacts(&forwarder, net.as_deref(), &control);
+    begin_transfers(&shared, &forwarder, net.as_deref(), &control);
     begin_tasks(&shared, &forwarder, &control, &options);
     let (lock_client, keeping) =
         LockClient::new(Arc::new(ServerLocks::new(&forwarder)), HoldClock::new());
@@ -215,15 +215,20 @@ fn begin_static(cluster: &Arc<StaticCluster>, net: &PeerNet, shared: &Shared) {
     static_cluster::begin(cluster, net, &shared.sessions, Arc::new(rpc), &on_adopted);
 }
 
-/// Start exchanging artifacts with the other servers, and collecting unused ones.
-fn begin_artifacts(forwarder: &Forwarder, net: Option<&PeerNet>, control: &Handle) {
+/// Start exchanging artifacts and streams with the other servers, and collecting unused artifacts.
+fn begin_transfers(
+    shared: &Shared,
+    forwarder: &Forwarder,
+    net: Option<&PeerNet>,
+    control: &Handle,
+) {
     let artifacts = Arc::clone(&forwarder.admin.artifacts);
     if let Some(net) = net {
         artifacts.connect(&net.transport(), forwarder.others.as_ref().map(|(log, _)| log));
-        let serving = Arc::downgrade(&artifacts);
+        let serving = Arc::downgrade(&shared.port.streams);
         net.serve_transfers(Box::new(move |accepted, from| {
-            if let Some(artifacts) = serving.upgrade() {
-                artifacts.serve(accepted, Caller::Server(from));
+            if let Some(streams) = serving.upgrade() {
+                streams.serve(accepted, Caller::Server(from), ());
             }
         }));
     }

@@ -1,4 +1,4 @@
-//! The servers that a worker fetches artifacts from, and the identity that it shows them.
+//! The servers that a worker fetches artifacts from and brings streams to, and the identity that it shows them.
 
 use std::sync::Arc;
 

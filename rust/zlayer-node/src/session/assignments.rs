@@ -128,7 +128,9 @@ impl Assignments {
                 (true, snapshot.assignments, Vec::new(), snapshot.versions)
             }
             Some(Kind::Delta(delta)) => (false, delta.set, delta.removed, delta.versions),
-            Some(Kind::Servers(_) | Kind::Logs(_) | Kind::Renewal(_)) | None => return Ok(None),
+            Some(Kind::Servers(_) | Kind::Logs(_) | Kind::Renewal(_) | Kind::Stream(_)) | None => {
+                return Ok(None);
+            }
         };
         for version in versions {
             let key = (version.service_id, version.version);

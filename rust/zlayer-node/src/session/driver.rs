@@ -5,13 +5,13 @@ use std::hash::{BuildHasher, RandomState};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use zlayer_core::assignment::UpdateError;
 use zlayer_core::time::MonoMs;
 use zlayer_wire::v1::watch_assignments_response::Kind;
-use zlayer_wire::v1::{RenewalRequest, WatchAssignmentsResponse};
+use zlayer_wire::v1::{RenewalRequest, StreamRequest, WatchAssignmentsResponse};
 
 use super::control::{Control, ControlRequests};
 use super::dial::Transport;
@@ -218,6 +218,9 @@ impl<O: Observer> Driver<O> {
                         since_ms: request.since_ms,
                         task: request.task,
                     });
+                }
+                Some(Kind::Stream(StreamRequest { server, id })) => {
+                    return self.observer.event(SessionEvent::Stream { server, id });
                 }
                 Some(Kind::Renewal(RenewalRequest { within_ms })) => {
                     return self.observer.event(SessionEvent::Renewal { within_ms });

@@ -56,6 +56,14 @@ pub enum SessionEvent {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         task: Option<u32>,
     },
+    /// A caller asks for a stream; answered by [`super::WorkerSession::open_stream`].
+    #[cfg_attr(feature = "schema", schemars(title = "StreamAsked"))]
+    Stream {
+        /// Id of the server at which the caller waits.
+        server: u64,
+        /// Number under which it waits.
+        id: u64,
+    },
     /// The cluster changes its CA, and asks for another certificate.
     #[cfg_attr(feature = "schema", schemars(title = "RenewalAsked"))]
     Renewal {

@@ -1,7 +1,9 @@
 //! A session on a thread of its own, for a process whose main work is something else.
 
 use std::collections::VecDeque;
-use std::os::fd::RawFd;
+use std::io;
+use std::mem::ManuallyDrop;
+use std::os::fd::{OwnedFd, RawFd};
 use std::path::PathBuf;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
@@ -24,8 +26,11 @@ use super::identity::{Trust, check_worker};
 use super::logs_answer::LogsAnswer;
 use super::options::SessionOptions;
 use crate::artifacts::ArtifactFetch;
+use crate::artifacts::fetch::{Wanted, fetch, keep};
+use crate::artifacts::link::Source;
 use crate::clock::Clock;
 use crate::error::NodeError;
+use crate::streams::{self, Carrier, Ticket};
 use crate::wake_fd::WakeFd;
 use crate::wire_records::report_to_wire;
 use zlayer_core::scheduling::NodeReport;
@@ -48,6 +53,7 @@ pub struct WorkerSession {
     /// For requests beside the session, on its connection and its thread.
     channel: Channel,
     runtime: Handle,
+    carrier: ManuallyDrop<Carrier>,
 }
 
 /// State that the session's thread and its owner share.
@@ -70,6 +76,12 @@ struct Inner {
 }
 
 impl ThreadState {
+    /// Return how to dial each server, the session's own first.
+    fn servers(&self) -> Vec<Source> {
+        let current = self.lock().status.server.clone();
+        self.sources().list(current.as_deref())
+    }
+
     fn sources(&self) -> MutexGuard<'_, ArtifactSources> {
         self.sources.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -150,8 +162,18 @@ impl WorkerSession {
             .map_err(start)?;
         let SessionOptions { cluster_id, node_id, .. } = options;
         let (process, thread) = (std::process::id(), Mutex::new(Some(thread)));
-        let runtime = handle;
-        Ok(Self { control, shared, cluster_id, node_id, process, thread, channel, runtime })
+        let (runtime, carrier) = (handle, ManuallyDrop::default());
+        Ok(Self {
+            control,
+            shared,
+            cluster_id,
+            node_id,
+            process,
+            thread,
+            channel,
+            runtime,
+            carrier,
+        })
     }
 
     /// The session's connection, and the runtime that calls on it run on.
@@ -213,10 +235,39 @@ impl WorkerSession {
         patience: Duration,
     ) -> Result<ArtifactFetch, NodeError> {
         let shared = Arc::clone(&self.shared);
-        ArtifactFetch::start((sha256, size), path, patience, move || {
-            let current = shared.lock().status.server.clone();
-            shared.sources().list(current.as_deref())
+        ArtifactFetch::start(move |cancel| {
+            let wanted = Wanted { sha256: &sha256, size, path: &path, spare_bytes: 0, patience };
+            fetch(&wanted, || shared.servers(), cancel)
         })
+    }
+
+    /// Start storing the file `path` as the outputs of a task of the lane `fence`. Each server is tried once.
+    ///
+    /// # Errors
+    /// [`NodeError`] when no thread can be started.
+    pub fn keep_output(
+        &self,
+        sha256: String,
+        size: u64,
+        path: PathBuf,
+        fence: u64,
+    ) -> Result<ArtifactFetch, NodeError> {
+        let servers = self.shared.servers();
+        ArtifactFetch::start(move |cancel| keep((&sha256, size), (&path, fence), &servers, cancel))
+    }
+
+    /// Bring a stream to the caller that waits at `server` under `id`; return this end of it.
+    ///
+    /// # Errors
+    /// No socket can be made. A stream that can't be delivered just ends.
+    pub fn open_stream(&self, server: u64, id: u64) -> io::Result<OwnedFd> {
+        let (carried, own) = streams::pair()?;
+        let to = self.shared.servers().swap_remove(0);
+        let ticket = Ticket { server, id, node: self.node_id };
+        self.carrier.spawn(async move {
+            ticket.deliver(&to, tokio::net::UnixStream::from_std(carried)?).await
+        });
+        Ok(own)
     }
 
     /// Return the session's state and counters as one JSON object.
@@ -293,6 +344,7 @@ impl Drop for WorkerSession {
         // A fork copies the handle but not the thread: a child would wait for it for ever.
         if std::process::id() == self.process {
             self.stop();
+            drop(std::mem::take(&mut *self.carrier));
         }
     }
 }

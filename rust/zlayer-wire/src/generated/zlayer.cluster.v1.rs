@@ -65,12 +65,38 @@ pub struct TaskOutcome {
     /// With TASK_END_EXIT: the exit code. With TASK_END_SIGNAL: the number of the signal.
     #[prost(int32, tag = "6")]
     pub code: i32,
-    /// With TASK_END_NOT_STARTED: a human-readable reason; at most 256 bytes.
+    /// With TASK_END_NOT_STARTED and TASK_END_NO_OUTPUT: a human-readable reason; at most 256 bytes.
     #[prost(string, tag = "7")]
     pub detail: ::prost::alloc::string::String,
     /// Sum of their run times, in milliseconds.
     #[prost(uint64, tag = "8")]
     pub busy_ms: u64,
+    /// What they used. Optional.
+    #[prost(message, optional, tag = "9")]
+    pub usage: ::core::option::Option<TaskUsage>,
+    /// If `count` is 1 and the job declares outputs: SHA-256 of their tar archive, in lower-case hexadecimal. The worker
+    /// reports the outcome only after a server has confirmed the upload. Empty: there are none.
+    #[prost(string, tag = "10")]
+    pub output_sha256: ::prost::alloc::string::String,
+    /// Size of that archive, in bytes.
+    #[prost(uint64, tag = "11")]
+    pub output_bytes: u64,
+}
+/// What the tasks of an outcome used. Sent by the worker.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TaskUsage {
+    /// Sum of their CPU time, in milliseconds.
+    #[prost(uint64, tag = "1")]
+    pub cpu_ms: u64,
+    /// Peak resident memory of the largest process, in bytes.
+    #[prost(uint64, tag = "2")]
+    pub peak_bytes: u64,
+    /// Run time of the slowest task, in milliseconds.
+    #[prost(uint64, tag = "3")]
+    pub slowest_ms: u64,
+    /// Index of that task.
+    #[prost(uint32, tag = "4")]
+    pub slowest_task: u32,
 }
 /// One replica. Sent by the worker.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -238,7 +264,7 @@ pub struct WatchAssignmentsResponse {
     #[prost(string, tag = "30")]
     pub source_address: ::prost::alloc::string::String,
     /// What changes. One is set.
-    #[prost(oneof = "watch_assignments_response::Kind", tags = "2, 3, 4, 6, 7")]
+    #[prost(oneof = "watch_assignments_response::Kind", tags = "2, 3, 4, 6, 7, 8")]
     pub kind: ::core::option::Option<watch_assignments_response::Kind>,
 }
 /// Nested message and enum types in `WatchAssignmentsResponse`.
@@ -263,6 +289,9 @@ pub mod watch_assignments_response {
         /// support this field renews on its normal schedule, and the rotation waits for it.
         #[prost(message, tag = "7")]
         Renewal(super::RenewalRequest),
+        /// Requests a stream; the revision is unchanged. Sent only to workers of feature level 5 or later.
+        #[prost(message, tag = "8")]
+        Stream(super::StreamRequest),
     }
 }
 /// Asks the worker to renew its certificate. Set by the server.
@@ -271,6 +300,16 @@ pub struct RenewalRequest {
     /// The worker renews at a random time within this many milliseconds, so that workers do not all renew at once.
     #[prost(uint64, tag = "1")]
     pub within_ms: u64,
+}
+/// Asks the worker to open a stream for a caller, on a connection of its own: docs/protocol.md. Set by the server.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StreamRequest {
+    /// Id of the server at which the caller waits.
+    #[prost(uint64, tag = "1")]
+    pub server: u64,
+    /// Number under which the caller waits there.
+    #[prost(uint64, tag = "2")]
+    pub id: u64,
 }
 /// Requests part of a replica's output. Set by the server.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -503,6 +542,8 @@ pub enum TaskEnd {
     Interrupted = 7,
     /// The task was not started, and will not be started under this sequence number.
     Returned = 8,
+    /// Exit code 0, but a declared output is missing or could not be stored.
+    NoOutput = 9,
 }
 impl TaskEnd {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -520,6 +561,7 @@ impl TaskEnd {
             Self::NotStarted => "TASK_END_NOT_STARTED",
             Self::Interrupted => "TASK_END_INTERRUPTED",
             Self::Returned => "TASK_END_RETURNED",
+            Self::NoOutput => "TASK_END_NO_OUTPUT",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -534,6 +576,7 @@ impl TaskEnd {
             "TASK_END_NOT_STARTED" => Some(Self::NotStarted),
             "TASK_END_INTERRUPTED" => Some(Self::Interrupted),
             "TASK_END_RETURNED" => Some(Self::Returned),
+            "TASK_END_NO_OUTPUT" => Some(Self::NoOutput),
             _ => None,
         }
     }

@@ -61,6 +61,9 @@ pub(crate) async fn handle_admin_request(
             let found = log_requests.ask(registry, &admin.common.limits, &query).await;
             return Ok(AdminResponse::document(&found));
         }
+        AdminRequest::OpenStream(query) => {
+            return Ok(AdminResponse::document(&admin.sessions.ask_for_stream(query)));
+        }
         AdminRequest::Members {} if replicated.is_none() => {
             return Ok(AdminResponse::document(&local_document(admin)));
         }
@@ -98,25 +101,8 @@ pub(crate) async fn handle_admin_request(
             members.joining = Some(joining(admin, replicated));
             return Ok(AdminResponse::document(&members));
         }
-        AdminRequest::Barrier {}
-        | AdminRequest::Artifact(_)
-        | AdminRequest::Artifacts {}
-        | AdminRequest::Clock {}
-        | AdminRequest::Health {}
-        | AdminRequest::KeepCode(_)
-        | AdminRequest::TakeCode { .. }
-        | AdminRequest::Snapshot { .. }
-        | AdminRequest::Observed { .. }
-        | AdminRequest::RenewLocks { .. }
-        | AdminRequest::ChangeService(_)
-        | AdminRequest::Services(_)
-        | AdminRequest::Service(_)
-        | AdminRequest::Jobs(_)
-        | AdminRequest::Job(_)
-        | AdminRequest::ServiceNews(_)
-        | AdminRequest::ReadLogs(_) => {
-            return Ok(Outcome::Done.into());
-        }
+        // Answered above, or by the store of artifacts.
+        _ => return Ok(Outcome::Done.into()),
     }
     .await?;
     Ok(Outcome::Done.into())

@@ -15,11 +15,13 @@ use zlayer_raft::{CommitStages, LogHealth, Role};
 
 use super::state::Admin;
 use crate::answers::coordination::{LocksPage, ValuesPage};
+use crate::answers::nodes::DeviceUse;
 use crate::answers::nodes::{
     ClientView, ClientsPage, EventView, EventsPage, NodeState, NodeView, NodesPage, ObservedView,
     ResourcesView,
 };
 use crate::answers::page::{Page, Stale};
+use crate::answers::status::GpuCounts;
 use crate::answers::status::{
     CommitTimes, LevelView, LogStatus, PeerView, ReadFrom, ServerLevels, StatusView, WorkerCounts,
 };
@@ -92,7 +94,11 @@ fn observed_view(admin: &Admin, now: MonoMs, record: &NodeRecord, replicas: usiz
     }
 }
 
-fn node_view(admin: &Admin, now: MonoMs, (record, replicas, pinned): NodeFacts) -> NodeView {
+fn node_view(
+    admin: &Admin,
+    now: MonoMs,
+    (record, replicas, pinned, devices): NodeFacts,
+) -> NodeView {
     let observed = observed_view(admin, now, &record, replicas);
     let source = || observed.address.as_ref()?.parse::<std::net::SocketAddr>().ok();
     let source = || source().map(|address| address.ip().to_canonical().to_string());
@@ -115,6 +121,7 @@ fn node_view(admin: &Admin, now: MonoMs, (record, replicas, pinned): NodeFacts) 
         cordoned: record.cordoned,
         replicas,
         pinned_services: pinned,
+        devices_in_use: devices,
         incarnation: record.incarnation.to_string(),
         certificate_not_after_ms: record.certificates.last().map(|c| c.not_after_ms),
         observed,
@@ -140,8 +147,8 @@ pub(super) fn observed(admin: &Admin, ids: &[NodeId]) -> BTreeMap<String, Observ
         .collect()
 }
 
-/// A node's record, the number of its replicas, and the services that are pinned to it.
-type NodeFacts = (NodeRecord, usize, Vec<String>);
+/// A node's record, the number of its replicas, the services that are pinned to it, and who holds its devices.
+type NodeFacts = (NodeRecord, usize, Vec<String>, Vec<DeviceUse>);
 
 fn node_facts(state: &State, record: &NodeRecord) -> NodeFacts {
     let items = state.assignments(record.id).into_iter().flat_map(|assigned| assigned.items());
@@ -152,7 +159,41 @@ fn node_facts(state: &State, record: &NodeRecord) -> NodeFacts {
             .then_some(&service.name)
     });
     let pinned: std::collections::BTreeSet<&String> = pinned.collect();
-    (record.clone(), replicas_on(state, record.id), pinned.into_iter().cloned().collect())
+    let pinned = pinned.into_iter().cloned().collect();
+    (record.clone(), replicas_on(state, record.id), pinned, devices_in_use(state, record))
+}
+
+fn devices_in_use(state: &State, node: &NodeRecord) -> Vec<DeviceUse> {
+    let has_devices = node.inventory.as_ref().is_some_and(|all| !all.devices.is_empty());
+    let items = state.assignments(node.id).filter(|_| has_devices).into_iter();
+    let replicas = items.flat_map(|assigned| assigned.items()).filter_map(|item| {
+        let service = state.service_by_id(item.service)?;
+        Some((&service.name, service.replica(item.fence)?.1))
+    });
+    let uses = replicas.flat_map(|(name, replica)| {
+        replica.grant.devices.iter().map(|device| DeviceUse {
+            kind: device.kind.clone(),
+            id: device.id.clone(),
+            thousandths: device.thousandths,
+            holder: name.clone(),
+        })
+    });
+    uses.collect()
+}
+
+/// Count the GPUs of the nodes that are up; none if they have no GPU.
+fn gpu_counts(state: &State) -> Option<GpuCounts> {
+    let mut counts = GpuCounts::default();
+    let is_up =
+        |node: &&NodeRecord| !matches!(node_state(node), NodeState::Unreachable | NodeState::Left);
+    for node in state.nodes().filter(is_up) {
+        let devices = node.inventory.iter().flat_map(|all| &all.devices);
+        counts.total += devices.filter(|device| device.kind == "gpu").count();
+        for used in devices_in_use(state, node).into_iter().filter(|used| used.kind == "gpu") {
+            *counts.held.entry(used.holder).or_default() += u64::from(used.thousandths);
+        }
+    }
+    (counts.total > 0).then_some(counts)
 }
 
 pub(crate) fn replicas_on(state: &State, id: NodeId) -> usize {
@@ -296,6 +337,7 @@ pub(crate) fn status(admin: &Admin, version: &str, listen: &str) -> Vec<u8> {
         peers: peers(&health),
         uptime_ms: admin.common.clock.now().0,
         workers,
+        gpus: admin.common.state.with_state(gpu_counts),
         ttl_ms: Some(counts.ttl_ms),
         beats_per_second: Some(admin.sessions.leases.beats_per_second.load(Ordering::Relaxed)),
         max_heartbeats_per_second: admin.sessions.leases.max_heartbeats_per_second,

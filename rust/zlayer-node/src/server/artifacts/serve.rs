@@ -81,9 +81,16 @@ impl Artifacts {
         Ok(Slot(Arc::clone(self), id))
     }
 
-    fn converse(&self, link: &mut Link, caller: Caller) -> Result<(), ArtifactError> {
+    fn converse(self: &Arc<Self>, link: &mut Link, caller: Caller) -> Result<(), ArtifactError> {
         link.send(&Answer::Ok(0))?;
         let Request { sha256, verb } = link.receive()?;
+        if let (Caller::Worker(id), Verb::Keep { size, fence }) = (caller, verb) {
+            let stored = self
+                .admit_output(id, fence, size)
+                .and_then(|()| self.take(link, &sha256, size))
+                .and_then(|()| self.replicate(&sha256, size, None));
+            return link.send(&stored.map(|()| size));
+        }
         if let Caller::Worker(id) = caller {
             let is_read = matches!(verb, Verb::Get { .. } | Verb::Check);
             if !is_read || !self.common.state.with_state(|state| is_assigned(state, id, &sha256)) {
@@ -96,7 +103,7 @@ impl Artifacts {
                 self.verify(&sha256);
                 link.send(&self.size(&sha256).ok_or_else(missing))
             }
-            Verb::Put { size } => {
+            Verb::Put { size } | Verb::Keep { size, .. } => {
                 let stored = self.take(link, &sha256, size);
                 link.send(&stored.map(|()| size))
             }
@@ -118,6 +125,24 @@ impl Artifacts {
                 link.send(&Answer::Err(missing()))
             }
         }
+    }
+
+    /// Check that a worker has this lane of a job with outputs, and that the job's quota has room.
+    fn admit_output(&self, node: NodeId, fence: u64, size: u64) -> Result<(), ArtifactError> {
+        let used = self.common.state.with_state(|state| {
+            let lane = state.assignments(node)?.items().find(|item| item.fence == fence)?;
+            let job = state.service_by_id(lane.service)?;
+            let declared = job.spec(lane.version).ok()?.job.as_ref()?;
+            (!declared.outputs.is_empty()).then(|| job.outputs().map(|one| one.size).sum::<u64>())
+        });
+        let (used, most) = (used.ok_or_else(not_assigned)?, self.options.outputs_bytes_max);
+        if used.saturating_add(size) <= most {
+            return Ok(());
+        }
+        let why = format!(
+            "{size} bytes beside the job's {used} exceed artifacts.max_outputs_per_job, which is {most}"
+        );
+        Err(ArtifactError::new(Reason::TooLarge, why))
     }
 
     /// Receive what this server lacks of an artifact.

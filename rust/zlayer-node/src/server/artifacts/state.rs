@@ -53,7 +53,7 @@ impl Holders {
     }
 }
 
-/// The stored artifacts that kept versions name, by hash: the size, and the services.
+/// The stored artifacts that kept versions and runs name, by hash: the size, and the services.
 pub(super) type InUse = BTreeMap<String, (u64, BTreeSet<String>)>;
 
 impl Artifacts {
@@ -93,6 +93,11 @@ impl Artifacts {
             |(id, addr)| Some((id, transport.upgrade()?.artifact_source(&Target { id, addr })));
         let others = servers.into_iter().filter_map(source).collect();
         Holders { others, voters, act_with: self.static_cluster.as_ref().map(|all| all.act_with) }
+    }
+
+    /// Return how to dial another server.
+    pub(crate) fn source_of(&self, server: NodeId) -> Option<Source> {
+        self.holders().others.into_iter().find(|(id, _)| *id == server).map(|(_, source)| source)
     }
 
     /// Return the path of an artifact; refuse a text that is not a hash, and so could name another file.
@@ -167,9 +172,9 @@ pub(super) fn stored(spec: &Spec) -> Option<&Artifact> {
 pub(super) fn in_use(state: &State) -> InUse {
     let mut found = InUse::new();
     for service in state.services_after("") {
-        for artifact in service.versions.values().filter_map(|version| stored(&version.spec)) {
-            let (size, services) = found.entry(artifact.sha256.clone()).or_default();
-            *size = artifact.size;
+        for (sha256, bytes) in service.stored() {
+            let (size, services) = found.entry(sha256.to_owned()).or_default();
+            *size = bytes;
             services.insert(service.name.clone());
         }
     }

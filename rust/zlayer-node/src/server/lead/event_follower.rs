@@ -181,6 +181,7 @@ impl EventFollower {
             | EventKind::RunFailed
             | EventKind::RunCancelled
             | EventKind::RunMissed
+            | EventKind::ReplicaEntered
             | EventKind::Conflict => {}
         }
     }

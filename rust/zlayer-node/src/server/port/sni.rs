@@ -28,7 +28,7 @@ pub(crate) struct Names {
 pub(crate) enum Route {
     /// To rustls, with all bytes that were read.
     Server(Vec<u8>),
-    /// To the transfer of an artifact, with all bytes that were read.
+    /// To the transfer of an artifact or to a stream, with all bytes that were read.
     Transfer(Vec<u8>),
     /// To the Enrollment service, with all bytes that were read.
     Join(Vec<u8>),
@@ -121,7 +121,8 @@ fn choose(
     let hello = accepted.client_hello();
     let asks_for = |name: &str| hello.server_name().is_some_and(|n| n.eq_ignore_ascii_case(name));
     if asks_for(&names.server) {
-        let is_transfer = hello.alpn().is_some_and(|offered| offered.eq([tls::ARTIFACT_ALPN]));
+        let offers_only = |name| hello.alpn().is_some_and(|offered| offered.eq([name]));
+        let is_transfer = offers_only(tls::ARTIFACT_ALPN) || offers_only(tls::STREAM_ALPN);
         return Ok(if is_transfer { Route::Transfer(read) } else { Route::Server(read) });
     }
     if !asks_for(&names.join) {

@@ -12,15 +12,15 @@ use super::sni::Names;
 use crate::handshakes::Handshakes;
 use crate::limits::ConnectionLimit;
 use crate::options::ServerOptions;
-use crate::server::artifacts::state::Artifacts;
 use crate::server::common::Common;
 use crate::server::session::state::Sessions;
+use crate::server::streams::Streams;
 
 /// What the worker port needs to admit a connection.
 pub(crate) struct Port {
     pub(crate) common: Common,
     pub(crate) sessions: Arc<Sessions>,
-    pub(crate) artifacts: Arc<Artifacts>,
+    pub(crate) streams: Arc<Streams>,
     pub(crate) names: Names,
     pub(crate) join_socket: PathBuf,
     /// TLS configuration of `server.<cluster>`, for new connections.
@@ -35,7 +35,7 @@ pub(crate) struct Port {
 impl Port {
     pub(crate) fn new(
         sessions: &Arc<Sessions>,
-        artifacts: Arc<Artifacts>,
+        streams: Arc<Streams>,
         options: &ServerOptions,
         tls: Arc<ServerConfig>,
     ) -> Self {
@@ -43,7 +43,7 @@ impl Port {
         Self {
             common: sessions.common.clone(),
             sessions: Arc::clone(sessions),
-            artifacts,
+            streams,
             names: Names::new(&options.cluster_id),
             join_socket: options.join_socket.clone(),
             tls: ArcSwap::new(tls),

@@ -1,4 +1,4 @@
-//! The handshake of a worker that fetches an artifact. The transfer then leaves the port's threads.
+//! The handshake of a worker that fetches an artifact or brings a stream. Its connection then leaves the port's threads.
 
 use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
@@ -25,6 +25,8 @@ pub(super) async fn accept(
     let chain = accepted.get_ref().1.peer_certificates();
     let identity =
         peer_identity::worker_identity(chain, &port.common.cluster_id).map_err(|_| "identity")?;
-    port.artifacts.serve(accepted, Caller::Worker(identity.node_id));
+    let address = accepted.get_ref().0.peer_addr().map_err(|_| "closed")?;
+    let permit = port.connections.admit(address.ip()).ok_or("connections")?;
+    port.streams.serve(accepted, Caller::Worker(identity.node_id), permit);
     Ok(())
 }

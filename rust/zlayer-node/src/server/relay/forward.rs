@@ -100,7 +100,7 @@ impl Forwarder {
         if let Some(cluster) = &self.admin.static_cluster {
             return static_requests::submit(cluster, &self.admin, request).await;
         }
-        if matches!(request, ControlRequest::Admin(AdminRequest::ReadLogs(_))) {
+        if request.worker().is_some() {
             return self.submit_to_any(request).await;
         }
         if let ControlRequest::Admin(AdminRequest::TakeCode { server, .. }) = request {

@@ -19,7 +19,8 @@ pub(crate) async fn handle_request(
     request: ControlRequest,
 ) -> Result<AdminResponse, AdminError> {
     match request {
-        ControlRequest::Command(command) => {
+        ControlRequest::Command(mut command) => {
+            pass_over_unrecorded(&admin, &mut command);
             let refusal = refuse_further_server(&admin, replicated.as_ref(), &command)
                 .or_else(|| refuse_node_of_server(&admin, replicated.as_ref(), &command));
             if let Some(refusal) = refusal {
@@ -60,6 +61,17 @@ fn refuse_node_of_server(
         _ => return None,
     };
     Some(Refusal::Invalid { field: "node_id".into(), why })
+}
+
+/// The state gives a new server the id after the last recorded one. Keep that from being the id of this server, which records
+/// itself a moment after it has formed the cluster.
+fn pass_over_unrecorded(admin: &Admin, command: &mut Command) {
+    let own = admin.common.node_id;
+    if let Command::RedeemServer { id: id @ 0, .. } = command
+        && admin.common.state.with_state(|state| state.servers().all(|server| server.id < own))
+    {
+        *id = own + 1;
+    }
 }
 
 /// Refuse a server that enrols where the cluster has as many as it may have. Checked before the command is proposed, so that

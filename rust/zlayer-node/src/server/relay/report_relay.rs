@@ -7,6 +7,8 @@ use futures_util::future::join_all;
 use tokio::time::{interval, sleep};
 use zlayer_core::command::{Command, Outcome};
 use zlayer_core::feature_level::ANNOUNCED_FROM;
+use zlayer_core::feature_level::FeatureLevel;
+use zlayer_core::job::HISTORY_LEVEL;
 use zlayer_core::record::{Inventory, NodeId};
 
 use super::forward::Forwarder;
@@ -59,11 +61,12 @@ impl ReportRelay {
         self.services.common.state.with_state(|state| state.feature_level() >= ANNOUNCED_FROM)
     }
 
-    /// Whether the leader reads the causes in a report. An older one refuses the whole request.
-    fn leader_reads_causes(&self) -> bool {
+    /// The level of the fields that the leader reads in a report. It refuses the whole request for a later one.
+    fn leader_level(&self) -> FeatureLevel {
+        let state = &self.services.common.state;
         match &self.services.static_cluster {
-            Some(cluster) => cluster.leader_level(&self.services.common.state) >= ANNOUNCED_FROM,
-            None => self.is_level_raised(),
+            Some(cluster) => cluster.leader_level(state),
+            None => state.with_state(zlayer_core::state::State::feature_level),
         }
     }
 
@@ -73,7 +76,13 @@ impl ReportRelay {
         if reports.is_empty() || self.services.common.stopping.is_cancelled() {
             return false;
         }
-        if !self.leader_reads_causes() {
+        let level = self.leader_level();
+        if level < HISTORY_LEVEL {
+            for outcome in reports.iter_mut().flat_map(|(_, report)| &mut report.outcomes) {
+                outcome.usage = None;
+            }
+        }
+        if level < ANNOUNCED_FROM {
             for (_, report) in &mut reports {
                 report.restarting = false;
             }

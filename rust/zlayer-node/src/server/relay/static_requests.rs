@@ -37,17 +37,17 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(15);
 /// Feature level from which nodes copy API tokens and secrets to each other.
 const TOKENS_AND_SECRETS_FROM: FeatureLevel = 4;
 
+/// Outputs in the kept runs of a job: nodes copy its whole record, with their hashes, in one message.
+const OUTPUTS_MAX: u32 = 2_000;
+
 /// Carry out a request of this node's operator or workers, here or on the leader.
 pub(crate) async fn submit(
     cluster: &Arc<StaticCluster>,
     admin: &Arc<Admin>,
     request: ControlRequest,
 ) -> Answer {
-    if let ControlRequest::Admin(AdminRequest::ReadLogs(query)) = &request
-        && query.node_id != cluster.node_id
-    {
-        // The node that runs the replica has its output.
-        return cluster.ask(query.node_id, &request, ANSWER_LIMIT).await;
+    if let Some(node) = request.worker().filter(|node| *node != cluster.node_id) {
+        return cluster.ask(node, &request, ANSWER_LIMIT).await;
     }
     if let ControlRequest::Admin(AdminRequest::TakeCode { server, .. }) = request
         && server != cluster.node_id
@@ -150,9 +150,9 @@ pub(super) async fn answer(
             let answer = admin.common.state.with_state(|state| desired::answer(state, known));
             Ok(AdminResponse::Document(serde_json::to_value(answer).unwrap_or_default()))
         }
-        ControlRequest::Admin(AdminRequest::ReadLogs(_) | AdminRequest::TakeCode { .. }) => {
-            handle_request(Arc::clone(admin), None, request).await
-        }
+        ControlRequest::Admin(
+            AdminRequest::ReadLogs(_) | AdminRequest::OpenStream(_) | AdminRequest::TakeCode { .. },
+        ) => handle_request(Arc::clone(admin), None, request).await,
         _ if needs_leader(&request) && leader == cluster.node_id => {
             let is_awaited = is_awaited(&request);
             let answer =
@@ -248,6 +248,12 @@ fn refuse_job(cluster: &StaticCluster, request: &ControlRequest) -> Option<Refus
     let ControlRequest::Admin(AdminRequest::ChangeService(change)) = request else { return None };
     let ServiceVerb::Apply { spec, .. } = &change.verb else { return None };
     let job = spec.job.as_deref()?;
+    if !job.outputs.is_empty() && job.count.saturating_mul(job.keep_runs) > OUTPUTS_MAX {
+        let why = format!(
+            "in mode static, count times keep_runs is at most {OUTPUTS_MAX} for a job with outputs"
+        );
+        return Some(Refusal::Invalid { field: "job.count".into(), why });
+    }
     let field = [("job.schedule", job.schedule.is_some()), ("job.gang", job.gang)];
     let (field, _) = field.into_iter().find(|(_, is_set)| *is_set)?;
     let majority = cluster.options.peers.len() / 2 + 1;

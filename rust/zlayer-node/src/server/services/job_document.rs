@@ -124,6 +124,7 @@ impl<'a> JobDocument<'a> {
         let is_asked = query.why || self.missing(number) > 0;
         let reasons = is_asked.then(|| self.explain(number, reasons::counts));
         let nodes = query.why.then(|| self.explain(number, reasons::by_node));
+        let history = run.and_then(|run| run.history.as_ref()).filter(|_| query.outputs);
         let details = JobDetails {
             summary: self.summary(query.run)?,
             runs: self.job.runs.iter().rev().map(|(number, run)| self.run(*number, run)).collect(),
@@ -134,6 +135,7 @@ impl<'a> JobDocument<'a> {
             task: run.zip(query.task).map(|(run, index)| self.task(number, run, index)),
             reasons: reasons.unwrap_or_default(),
             nodes: nodes.unwrap_or_default(),
+            stored: history.map(|history| history.outputs.clone()).unwrap_or_default(),
         };
         Some(JobView {
             details,
@@ -199,6 +201,9 @@ impl<'a> JobDocument<'a> {
             running,
             pending: left.saturating_sub(running),
             retried: run.retried,
+            busy_ms: run.measured.1,
+            usage: run.history.as_ref().and_then(|history| history.usage),
+            outputs: run.history.as_ref().map_or(0, |history| history.outputs.len()),
             left_ms: run.mean_micros().filter(|_| is_estimated).map(rounds),
             verdict: verdict.with_detail(detail(run, message.clone())),
             notes: notes

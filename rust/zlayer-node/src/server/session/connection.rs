@@ -11,7 +11,8 @@ use zlayer_core::liveness::{Ack, ConnectionEnd, Granted, SessionId};
 use zlayer_core::record::NodeId;
 use zlayer_core::state::State;
 use zlayer_core::time::{MonoMs, UnixMs};
-use zlayer_wire::v1::{LogRequest, Resources};
+use zlayer_wire::v1::Resources;
+use zlayer_wire::v1::watch_assignments_response::Kind;
 
 use super::meter::SocketState;
 use super::nudge::Nudge;
@@ -23,6 +24,9 @@ use crate::refusal::SessionRefusal;
 /// Transactions of one connection's batches that are carried out at once; further batches wait. Chosen: a small share of the
 /// proposals that a leader lets wait, so that one caller does not take the room of all.
 const BATCHED_MAX: usize = 512;
+
+/// Requests that wait for a worker that does not read its watch.
+const REQUESTS_MAX: usize = 1_024;
 
 /// A worker connection. It carries at most one session at a time.
 #[derive(Debug)]
@@ -80,8 +84,8 @@ pub(crate) struct Connection {
 /// The state of a connection that heartbeats and assignments do not need.
 #[derive(Debug)]
 pub(crate) struct Extras {
-    /// Requests for output that its watch has not sent yet.
-    log_requests: Mutex<VecDeque<LogRequest>>,
+    /// Requests for output or streams that its watch has not sent yet.
+    requests: Mutex<VecDeque<Kind>>,
     /// Room for the transactions of its batches that are being carried out.
     pub(crate) batched: Semaphore,
     /// Fences of the locks that were acquired on it, and not released.
@@ -138,7 +142,7 @@ impl Connection {
     pub(crate) fn extras(&self) -> &Extras {
         self.extras.get_or_init(|| {
             Box::new(Extras {
-                log_requests: Mutex::default(),
+                requests: Mutex::default(),
                 batched: Semaphore::new(BATCHED_MAX),
                 acquired: Mutex::default(),
             })
@@ -292,16 +296,18 @@ impl Connection {
         self.socket.budget.expect_replicas(replicas, limits.message_bytes_max);
     }
 
-    /// Have the node's watch ask for output of a replica.
-    pub(crate) fn ask_for_logs(&self, request: LogRequest) {
-        let requests = &self.extras().log_requests;
-        requests.lock().unwrap_or_else(PoisonError::into_inner).push_back(request);
+    /// Have the node's watch ask for output of a replica, or for a stream. Beyond [`REQUESTS_MAX`] the caller gets no answer.
+    pub(crate) fn ask(&self, request: Kind) {
+        let mut requests = self.extras().requests.lock().unwrap_or_else(PoisonError::into_inner);
+        if requests.len() < REQUESTS_MAX {
+            requests.push_back(request);
+        }
         self.note_assignments();
     }
 
-    /// Take the next request for output.
-    pub(crate) fn next_log_request(&self) -> Option<LogRequest> {
-        self.extras.get()?.log_requests.lock().unwrap_or_else(PoisonError::into_inner).pop_front()
+    /// Take the next request.
+    pub(crate) fn next_request(&self) -> Option<Kind> {
+        self.extras.get()?.requests.lock().unwrap_or_else(PoisonError::into_inner).pop_front()
     }
 
     /// Note a call on locks or values.

@@ -8,6 +8,7 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 use zlayer_core::record::{NodeId, Value};
+use zlayer_wire::v1::watch_assignments_response::Kind;
 use zlayer_wire::v1::{LogRecord, LogRequest, SendLogsRequest};
 
 use super::registry::Registry;
@@ -52,7 +53,7 @@ impl LogRequests {
             waiting.insert(id, (query.node_id, answer));
         }
         connection.socket.budget.expect_answer(limits.message_bytes_max);
-        connection.ask_for_logs(LogRequest {
+        connection.ask(Kind::Logs(LogRequest {
             id,
             service: query.service.clone(),
             slot: query.slot,
@@ -60,7 +61,7 @@ impl LogRequests {
             cursor: query.cursor,
             since_ms: query.since_ms,
             task: query.task,
-        });
+        }));
         Some(match timeout(ANSWER_LIMIT, answered).await {
             Ok(Ok(answer)) => document(&answer),
             Ok(Err(_)) | Err(_) => failed(query, "the worker does not answer"),

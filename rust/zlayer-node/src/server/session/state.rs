@@ -2,6 +2,10 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
+use zlayer_core::feature_level::FeatureLevel;
+use zlayer_wire::v1::StreamRequest;
+use zlayer_wire::v1::watch_assignments_response::Kind;
+
 use super::addresses::Addresses;
 use super::connection::Connection;
 use super::freshness::Freshness;
@@ -16,8 +20,12 @@ use super::server_list::ServerList;
 use super::worker_reports::WorkerReports;
 use crate::options::ServerOptions;
 use crate::refusal::SessionRefusal;
+use crate::requests::StreamQuery;
 use crate::server::common::Common;
 use crate::server::leases::state::Leases;
+
+/// Feature level from which workers bring streams.
+const STREAMS_FROM: FeatureLevel = 5;
 
 /// The connections of workers and clients, and their sessions. It contains `common` and `leases` by value: a heartbeat
 /// reaches all that it needs through one pointer.
@@ -110,6 +118,21 @@ impl Sessions {
                 newer => draining = newer,
             }
         }
+    }
+
+    /// Ask a worker to bring a stream; return whether it can, or nothing if it has no session with this server.
+    pub(crate) fn ask_for_stream(&self, query: StreamQuery) -> Option<bool> {
+        let StreamQuery { node_id, server, id } = query;
+        let connection = self.registry.in_session(node_id)?;
+        let level = self
+            .common
+            .state
+            .with_state(|state| state.node(node_id)?.inventory.as_ref()?.feature_level);
+        let has_streams = node_id == self.common.node_id || level >= Some(STREAMS_FROM);
+        if has_streams {
+            connection.ask(Kind::Stream(StreamRequest { server, id }));
+        }
+        Some(has_streams)
     }
 
     /// Probe the hosts of workers that have gone silent, and close the connections of those that stay so.

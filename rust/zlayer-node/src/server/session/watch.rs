@@ -52,7 +52,7 @@ pub(crate) struct AssignmentStream {
     progress: Progress,
     /// Parts of a response that are to be sent.
     parts: VecDeque<WatchAssignmentsResponse>,
-    /// Whether there may be requests for output.
+    /// Whether there may be requests for output or streams.
     has_requests: bool,
     /// The servers that the worker was told of on this stream.
     servers_sent: Arc<Vec<String>>,
@@ -115,8 +115,8 @@ impl AssignmentStream {
             return Some(part);
         }
         if self.has_requests {
-            match self.connection.next_log_request() {
-                Some(request) => return Some(self.beside(Kind::Logs(request))),
+            match self.connection.next_request() {
+                Some(request) => return Some(self.beside(request)),
                 None => self.has_requests = false,
             }
         }

@@ -43,6 +43,8 @@ class _TaskEndEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_TaskEnd.Value
     """Its lane was stopped. This is not a failure of the task."""
     TASK_END_RETURNED: _TaskEnd.ValueType  # 8
     """The task was not started, and will not be started under this sequence number."""
+    TASK_END_NO_OUTPUT: _TaskEnd.ValueType  # 9
+    """Exit code 0, but a declared output is missing or could not be stored."""
 
 class TaskEnd(_TaskEnd, metaclass=_TaskEndEnumTypeWrapper):
     """How an attempt at a task has ended."""
@@ -65,6 +67,8 @@ TASK_END_INTERRUPTED: TaskEnd.ValueType  # 7
 """Its lane was stopped. This is not a failure of the task."""
 TASK_END_RETURNED: TaskEnd.ValueType  # 8
 """The task was not started, and will not be started under this sequence number."""
+TASK_END_NO_OUTPUT: TaskEnd.ValueType  # 9
+"""Exit code 0, but a declared output is missing or could not be stored."""
 Global___TaskEnd: _TypeAlias = TaskEnd  # noqa: Y015
 
 class _ReplicaCause:
@@ -283,6 +287,9 @@ class TaskOutcome(_message.Message):
     CODE_FIELD_NUMBER: _builtins.int
     DETAIL_FIELD_NUMBER: _builtins.int
     BUSY_MS_FIELD_NUMBER: _builtins.int
+    USAGE_FIELD_NUMBER: _builtins.int
+    OUTPUT_SHA256_FIELD_NUMBER: _builtins.int
+    OUTPUT_BYTES_FIELD_NUMBER: _builtins.int
     fence: _builtins.int
     """Fence of the lane."""
     seq: _builtins.int
@@ -296,9 +303,19 @@ class TaskOutcome(_message.Message):
     code: _builtins.int
     """With TASK_END_EXIT: the exit code. With TASK_END_SIGNAL: the number of the signal."""
     detail: _builtins.str
-    """With TASK_END_NOT_STARTED: a human-readable reason; at most 256 bytes."""
+    """With TASK_END_NOT_STARTED and TASK_END_NO_OUTPUT: a human-readable reason; at most 256 bytes."""
     busy_ms: _builtins.int
     """Sum of their run times, in milliseconds."""
+    output_sha256: _builtins.str
+    """If `count` is 1 and the job declares outputs: SHA-256 of their tar archive, in lower-case hexadecimal. The worker
+    reports the outcome only after a server has confirmed the upload. Empty: there are none.
+    """
+    output_bytes: _builtins.int
+    """Size of that archive, in bytes."""
+    @_builtins.property
+    def usage(self) -> Global___TaskUsage:
+        """What they used. Optional."""
+
     def __init__(
         self,
         *,
@@ -310,14 +327,51 @@ class TaskOutcome(_message.Message):
         code: _builtins.int = ...,
         detail: _builtins.str = ...,
         busy_ms: _builtins.int = ...,
+        usage: Global___TaskUsage | None = ...,
+        output_sha256: _builtins.str = ...,
+        output_bytes: _builtins.int = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["usage", b"usage"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["busy_ms", b"busy_ms", "code", b"code", "count", b"count", "detail", b"detail", "end", b"end", "fence", b"fence", "first", b"first", "seq", b"seq"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["busy_ms", b"busy_ms", "code", b"code", "count", b"count", "detail", b"detail", "end", b"end", "fence", b"fence", "first", b"first", "output_bytes", b"output_bytes", "output_sha256", b"output_sha256", "seq", b"seq", "usage", b"usage"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___TaskOutcome: _TypeAlias = TaskOutcome  # noqa: Y015
+
+@_typing.final
+class TaskUsage(_message.Message):
+    """What the tasks of an outcome used. Sent by the worker."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    CPU_MS_FIELD_NUMBER: _builtins.int
+    PEAK_BYTES_FIELD_NUMBER: _builtins.int
+    SLOWEST_MS_FIELD_NUMBER: _builtins.int
+    SLOWEST_TASK_FIELD_NUMBER: _builtins.int
+    cpu_ms: _builtins.int
+    """Sum of their CPU time, in milliseconds."""
+    peak_bytes: _builtins.int
+    """Peak resident memory of the largest process, in bytes."""
+    slowest_ms: _builtins.int
+    """Run time of the slowest task, in milliseconds."""
+    slowest_task: _builtins.int
+    """Index of that task."""
+    def __init__(
+        self,
+        *,
+        cpu_ms: _builtins.int = ...,
+        peak_bytes: _builtins.int = ...,
+        slowest_ms: _builtins.int = ...,
+        slowest_task: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cpu_ms", b"cpu_ms", "peak_bytes", b"peak_bytes", "slowest_ms", b"slowest_ms", "slowest_task", b"slowest_task"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___TaskUsage: _TypeAlias = TaskUsage  # noqa: Y015
 
 @_typing.final
 class ReplicaStatus(_message.Message):
@@ -636,6 +690,7 @@ class WatchAssignmentsResponse(_message.Message):
     DELTA_FIELD_NUMBER: _builtins.int
     LOGS_FIELD_NUMBER: _builtins.int
     RENEWAL_FIELD_NUMBER: _builtins.int
+    STREAM_FIELD_NUMBER: _builtins.int
     MORE_FIELD_NUMBER: _builtins.int
     SOURCE_ADDRESS_FIELD_NUMBER: _builtins.int
     revision: _builtins.int
@@ -670,6 +725,10 @@ class WatchAssignmentsResponse(_message.Message):
         support this field renews on its normal schedule, and the rotation waits for it.
         """
 
+    @_builtins.property
+    def stream(self) -> Global___StreamRequest:
+        """Requests a stream; the revision is unchanged. Sent only to workers of feature level 5 or later."""
+
     def __init__(
         self,
         *,
@@ -679,14 +738,15 @@ class WatchAssignmentsResponse(_message.Message):
         delta: Global___AssignmentDelta | None = ...,
         logs: Global___LogRequest | None = ...,
         renewal: Global___RenewalRequest | None = ...,
+        stream: Global___StreamRequest | None = ...,
         more: _builtins.bool = ...,
         source_address: _builtins.str = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["delta", b"delta", "kind", b"kind", "logs", b"logs", "renewal", b"renewal", "servers", b"servers", "snapshot", b"snapshot"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["delta", b"delta", "kind", b"kind", "logs", b"logs", "renewal", b"renewal", "servers", b"servers", "snapshot", b"snapshot", "stream", b"stream"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["delta", b"delta", "kind", b"kind", "logs", b"logs", "more", b"more", "renewal", b"renewal", "revision", b"revision", "servers", b"servers", "snapshot", b"snapshot", "source_address", b"source_address"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["delta", b"delta", "kind", b"kind", "logs", b"logs", "more", b"more", "renewal", b"renewal", "revision", b"revision", "servers", b"servers", "snapshot", b"snapshot", "source_address", b"source_address", "stream", b"stream"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["snapshot", "servers", "delta", "logs", "renewal"]  # noqa: Y015
+    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["snapshot", "servers", "delta", "logs", "renewal", "stream"]  # noqa: Y015
     _WhichOneofArgType_kind: _TypeAlias = _typing.Literal["kind", b"kind"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_kind) -> _WhichOneofReturnType_kind | None: ...
 
@@ -713,6 +773,32 @@ class RenewalRequest(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___RenewalRequest: _TypeAlias = RenewalRequest  # noqa: Y015
+
+@_typing.final
+class StreamRequest(_message.Message):
+    """Asks the worker to open a stream for a caller, on a connection of its own: docs/protocol.md. Set by the server."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SERVER_FIELD_NUMBER: _builtins.int
+    ID_FIELD_NUMBER: _builtins.int
+    server: _builtins.int
+    """Id of the server at which the caller waits."""
+    id: _builtins.int
+    """Number under which the caller waits there."""
+    def __init__(
+        self,
+        *,
+        server: _builtins.int = ...,
+        id: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "server", b"server"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___StreamRequest: _TypeAlias = StreamRequest  # noqa: Y015
 
 @_typing.final
 class LogRequest(_message.Message):

@@ -81,7 +81,8 @@ impl World {
             SessionEvent::Servers { .. }
             | SessionEvent::Assignments { .. }
             | SessionEvent::Renewal { .. }
-            | SessionEvent::Logs { .. } => {}
+            | SessionEvent::Logs { .. }
+            | SessionEvent::Stream { .. } => {}
         }
     }
 

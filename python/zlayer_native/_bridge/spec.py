@@ -1,0 +1,57 @@
+"""What the core says of declarations. Twin of `rust/zlayer-py/src/spec.rs`."""
+
+from __future__ import annotations
+
+import functools
+import json
+from typing import Any, NamedTuple
+
+from zlayer_native._bridge.generated.spec import Spec
+from zlayer_native._native import fencing_deadlines, guard_fields, spec_keys
+
+
+class Fencing(NamedTuple):
+    """The deadlines of a replica, in milliseconds."""
+
+    #: Time from the end of the lease to its stop signal.
+    after_ms: int
+    #: Time from that signal until it is killed.
+    grace_ms: int
+
+
+def fencing_of(spec: Spec) -> Fencing | None:
+    """Return the deadlines of a version's replicas; None if they may outlive the lease."""
+    policy = spec["disconnect"]
+    found = fencing_deadlines(
+        policy["stop_on_worker_after_ms"],
+        policy["lost_after_ms"],
+        spec["update"]["stop_within_ms"],
+        spec["singleton"],
+    )
+    return None if found is None else Fencing(found[0], found[1] - found[0])
+
+
+@functools.cache
+def _keys() -> Any:
+    return json.loads(spec_keys())
+
+
+def default_of(field: str) -> Any:
+    """Return the default of a field of a spec, such as `logs.files`; None if it is left out."""
+    return functools.reduce(dict.get, field.split("."), _keys()["defaults"])
+
+
+def limits_of(key: str) -> tuple[int, int]:
+    """Return the least and the most value of a job's key that is a whole number."""
+    least, most = _keys()["limits"][key]
+    return least, most
+
+
+def fields_for_guard(spec: Spec, ports: list[int], run: int | None, version: int) -> dict[str, Any]:
+    """Return the part of the guard's specification that follows from the declaration.
+
+    Raises:
+        CoreError: this worker, or its guard of this `version`, is too old for it.
+    """
+    fields: dict[str, Any] = json.loads(guard_fields(json.dumps(spec), ports, run, version))
+    return fields

@@ -1,0 +1,145 @@
+//! The part of the guard's specification that follows from a declaration: `docs/guard.md`. The worker's Python adds what depends
+//! on the machine: the account, the folders, the variables, and the command with those filled in.
+
+use serde_json::{Map, Value, json};
+use zlayer_core::service::{Health, Limit, Probe, Restart, Scheme, Spec};
+
+/// Keys of a job that the cluster or the worker carries out. Every other one goes to the guard, which refuses what it does not know.
+const NOT_FOR_THE_GUARD: [&str; 9] = [
+    "count",
+    "parallel",
+    "retries",
+    "priority",
+    "schedule",
+    "keep_runs",
+    "keep_for_ms",
+    "temporary",
+    "outputs",
+];
+
+/// The least share of a core that the kernel enforces, in thousandths.
+const CPU_MILLIS_MIN: u32 = 10;
+
+/// Return the fields for a guard that reads `version`. `ports` are those of the assignment, and `run` is that of a lane.
+///
+/// # Errors
+/// What the guard is too old for, such as `jobs`.
+pub fn guard_spec(
+    spec: &Spec,
+    ports: &[u16],
+    run: Option<u64>,
+    version: u32,
+) -> Result<Value, &'static str> {
+    // Without `..`: a new key does not compile until it is carried or named here.
+    let Spec {
+        umask,
+        limit,
+        health,
+        restart,
+        stop_signal,
+        logs,
+        place,
+        update,
+        disconnect,
+        job,
+        // The cluster's.
+        kind: _,
+        singleton: _,
+        // Python's.
+        run: _,
+        env: _,
+        workdir: _,
+        user: _,
+        artifact: _,
+        requirements: _,
+        exact_requirements: _,
+        env_from_secret: _,
+        files: _,
+        allow: _,
+    } = spec;
+    let named =
+        place.ports.iter().zip(ports).map(|(port, number)| (port.name.clone(), json!(number)));
+    let ports: Map<String, Value> = named.collect();
+    let mut fields = json!({
+        "umask": umask,
+        "logs": logs,
+        "health": health.as_ref().map(|health| health_of(health, &ports, version)).transpose()?,
+        "ports": ports,
+        "limits": {},
+        "stop": {"signal": stop_signal, "timeout_ms": update.stop_within_ms},
+        "restart": restart_of(restart),
+        "fence_after_ms": disconnect.stop_on_worker_after_ms,
+    });
+    if *limit == Limit::Hard {
+        let (memory, cpu) = (place.memory_bytes, place.cpu_millicores);
+        fields["limits"] = json!({
+            "memory_bytes": (memory > 0).then_some(memory),
+            "cpu_millis": (cpu > 0).then_some(cpu.max(CPU_MILLIS_MIN)),
+        });
+    }
+    if let Some(fencing) = spec.fencing().filter(|_| version >= 2) {
+        fields["fence_after_ms"] = json!(fencing.stop_ms);
+        fields["fence_grace_ms"] = json!(fencing.kill_ms - fencing.stop_ms);
+    }
+    if let (Some(job), Some(run)) = (job, run) {
+        if version < 2 || version < 3 && job.interactive {
+            return Err(if version < 2 { "jobs" } else { "interactive tasks" });
+        }
+        let Value::Object(mut tasks) = json!(job) else { return Err("jobs") };
+        tasks.retain(|key, _| {
+            !NOT_FOR_THE_GUARD.contains(&key.as_str()) && (version >= 3 || key != "wait_for_reader")
+        });
+        tasks.insert("run".into(), json!(run));
+        tasks.insert(
+            "return_after_ms".into(),
+            json!(disconnect.replace.then_some(disconnect.lost_after_ms)),
+        );
+        fields["tasks"] = tasks.into();
+    }
+    Ok(fields)
+}
+
+fn restart_of(restart: &Restart) -> Value {
+    let Restart {
+        on,
+        delay_ms,
+        factor_thousandths,
+        max_delay_ms,
+        jitter_thousandths,
+        reset_after_ms,
+        give_up_after,
+    } = restart;
+    json!({
+        "on": on,
+        "delay_ms": delay_ms,
+        "factor": f64::from(*factor_thousandths) / 1000.0,
+        "max_delay_ms": max_delay_ms,
+        "jitter": f64::from(*jitter_thousandths) / 1000.0,
+        "reset_after_ms": reset_after_ms,
+        "give_up_after": give_up_after,
+    })
+}
+
+fn health_of(
+    health: &Health,
+    ports: &Map<String, Value>,
+    version: u32,
+) -> Result<Value, &'static str> {
+    let probe = match &health.probe {
+        Probe::Http { port, path } => {
+            json!({"kind": "http", "port": ports.get(port), "path": path})
+        }
+        Probe::Tcp { port } => json!({"kind": "tcp", "port": ports.get(port)}),
+        Probe::Exec(words) => json!({"kind": "exec", "argv": words}),
+        Probe::Endpoint { .. } if version < 2 => return Err("this health check"),
+        Probe::Endpoint { scheme: Scheme::Tcp, port, address, .. } => {
+            json!({"kind": "tcp", "port": ports.get(port), "address": address})
+        }
+        Probe::Endpoint { scheme, port, path, address } => {
+            json!({"kind": scheme, "port": ports.get(port), "address": address, "path": path})
+        }
+    };
+    let mut fields = json!(health);
+    fields["probe"] = probe;
+    Ok(fields)
+}

@@ -1,0 +1,94 @@
+//! A server's part in streams: it joins the connections that workers bring to the callers that wait for them, here or at
+//! another server.
+
+use std::collections::HashMap;
+use std::io;
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use tokio::time::{Instant, timeout};
+use zlayer_core::record::NodeId;
+
+use super::artifacts::serve::Caller;
+use super::artifacts::state::Artifacts;
+use crate::artifacts::link::Accepted;
+use crate::streams::{Carrier, OPEN_LIMIT, Ticket, allow_stalls, carry, pair};
+use crate::tls::STREAM_ALPN;
+
+/// A caller whose worker has not brought the stream yet.
+struct Waiting {
+    node: NodeId,
+    since: Instant,
+    socket: UnixStream,
+}
+
+/// The streams of one server.
+pub(crate) struct Streams {
+    own: NodeId,
+    /// Knows how to dial the other servers.
+    artifacts: Arc<Artifacts>,
+    waiting: Mutex<HashMap<u64, Waiting>>,
+    carrier: Carrier,
+}
+
+impl Streams {
+    pub(crate) fn new(own: NodeId, artifacts: Arc<Artifacts>) -> Self {
+        Self { own, artifacts, waiting: Mutex::default(), carrier: Carrier::default() }
+    }
+
+    fn waiting(&self) -> MutexGuard<'_, HashMap<u64, Waiting>> {
+        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Wait for a stream of a node under the number `id`; return the caller's end of it.
+    pub(crate) fn expect(&self, node: NodeId, id: u64) -> io::Result<OwnedFd> {
+        let (socket, callers) = pair()?;
+        let mut waiting = self.waiting();
+        waiting.retain(|_, one| one.since.elapsed() < OPEN_LIMIT);
+        waiting.insert(id, Waiting { node, since: Instant::now(), socket });
+        Ok(callers)
+    }
+
+    /// Take over a connection that carries a stream or an artifact; `permit` is kept while a stream lasts. Does not block.
+    pub(crate) fn serve(
+        self: &Arc<Self>,
+        mut accepted: Accepted,
+        caller: Caller,
+        permit: impl Send + 'static,
+    ) {
+        if accepted.get_ref().1.alpn_protocol() != Some(STREAM_ALPN) {
+            return self.artifacts.serve(accepted, caller);
+        }
+        let streams = Arc::downgrade(self);
+        self.carrier.spawn(async move {
+            let _permit = permit;
+            allow_stalls(accepted.get_ref().0)?;
+            let mut ticket = timeout(OPEN_LIMIT, Ticket::read(&mut accepted)).await??;
+            if let Caller::Worker(node) = caller {
+                ticket.node = node;
+            }
+            // Not held while the stream lasts: dropping the last reference ends all streams.
+            let streams = streams.upgrade().ok_or(io::ErrorKind::NotFound)?;
+            if let Some(socket) = streams.take(ticket) {
+                drop(streams);
+                return carry(tokio::net::UnixStream::from_std(socket)?, accepted).await;
+            }
+            let next = streams.artifacts.source_of(ticket.server);
+            drop(streams);
+            match (next, caller) {
+                (Some(next), Caller::Worker(_)) => ticket.deliver(&next, accepted).await,
+                _ => Err(io::Error::other("no caller waits for it")),
+            }
+        });
+    }
+
+    /// Take the socket of the caller at this server whom a ticket is for.
+    fn take(&self, ticket: Ticket) -> Option<UnixStream> {
+        let mut waiting = self.waiting();
+        waiting
+            .get(&ticket.id)
+            .filter(|one| (self.own, one.node) == (ticket.server, ticket.node))?;
+        waiting.remove(&ticket.id).map(|one| one.socket)
+    }
+}

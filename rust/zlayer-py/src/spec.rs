@@ -1,0 +1,52 @@
+//! What the core says of declarations: their defaults and limits, and what follows from one. Twin of `_bridge/spec.py`.
+
+use pyo3::prelude::*;
+use zlayer_core::job::JobSpec;
+use zlayer_core::service::{Disconnect, Fencing, Run, Spec};
+
+use crate::errors::CoreError;
+
+/// Return a job's spec with every default, and the limits of its numbers, as JSON.
+#[pyfunction]
+pub(crate) fn spec_keys() -> String {
+    let numbers = JobSpec::default().numbers().into_iter();
+    let limits: serde_json::Map<_, _> = numbers
+        .map(|(key, _, range)| (key.into(), [*range.start(), *range.end()].into()))
+        .collect();
+    let defaults = Spec { job: Some(Box::default()), ..Spec::new(Run::Attached) };
+    serde_json::json!({"defaults": defaults, "limits": limits}).to_string()
+}
+
+/// Return the guard's fields for a spec, as JSON.
+#[pyfunction]
+#[allow(clippy::needless_pass_by_value)] // As pyo3 takes a list.
+pub(crate) fn guard_fields(
+    spec_json: &str,
+    ports: Vec<u16>,
+    run: Option<u64>,
+    version: u32,
+) -> PyResult<String> {
+    let spec = serde_json::from_str(spec_json).map_err(|error| {
+        CoreError::new_err(format!(
+            "this worker's version does not support this declaration: upgrade the worker ({error})"
+        ))
+    })?;
+    let fields = zlayer_node::guard_spec(&spec, &ports, run, version).map_err(|what| {
+        CoreError::new_err(format!(
+            "the worker's guard process is too old for {what}: see the worker's log"
+        ))
+    })?;
+    Ok(fields.to_string())
+}
+
+/// Return when a replica gets its stop signal and when it is killed, in milliseconds after the end of the lease.
+#[pyfunction]
+pub(crate) fn fencing_deadlines(
+    stop_on_worker_after_ms: Option<u64>,
+    lost_after_ms: u64,
+    stop_timeout_ms: u64,
+    is_singleton: bool,
+) -> Option<(u64, u64)> {
+    let policy = Disconnect { lost_after_ms, stop_on_worker_after_ms, ..Disconnect::default() };
+    Fencing::new(&policy, is_singleton, stop_timeout_ms).map(|one| (one.stop_ms, one.kill_ms))
+}
