@@ -138,6 +138,7 @@ lint: build $(VENV)/.dev-installed ## The part of check that runs no tests
 	$(BIN)/lint-imports --no-cache
 	$(BIN)/python tools/layers.py
 	$(BIN)/python tools/circles.py
+	$(BIN)/python tools/gen_blocking.py --check
 	$(BIN)/buf lint
 	$(BIN)/buf format --diff --exit-code
 	$(BIN)/buf breaking --against $(PROTOS_BASELINE)
@@ -162,8 +163,9 @@ protos: $(VENV)/.dev-installed ## Regenerate the protobuf code of both languages
 	$(BIN)/python tools/gen_protos.py
 
 .PHONY: bridge
-bridge: build $(VENV)/.dev-installed ## Regenerate Python's types of the bridge from the Rust types
+bridge: build $(VENV)/.dev-installed ## Regenerate Python's types of the bridge from the Rust types, and the blocking classes
 	$(BIN)/python tools/gen_bridge.py
+	$(BIN)/python tools/gen_blocking.py
 
 .PHONY: openapi
 openapi: build $(VENV)/.dev-installed ## Regenerate the OpenAPI document of the HTTP API

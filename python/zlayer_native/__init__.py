@@ -27,8 +27,11 @@ if TYPE_CHECKING:
     from zlayer_native.cluster import ClusterJobs as ClusterJobs
     from zlayer_native.cluster import ClusterSecrets as ClusterSecrets
     from zlayer_native.cluster import ClusterServices as ClusterServices
+    from zlayer_native.cluster import Connection as Connection
     from zlayer_native.cluster import Endpoint as Endpoint
+    from zlayer_native.cluster import Event as Event
     from zlayer_native.cluster import EventsCompacted as EventsCompacted
+    from zlayer_native.cluster import ExecResult as ExecResult
     from zlayer_native.cluster import Finding as Finding
     from zlayer_native.cluster import JobChange as JobChange
     from zlayer_native.cluster import JobRun as JobRun
@@ -58,6 +61,7 @@ if TYPE_CHECKING:
     from zlayer_native.cluster import ServiceVersion as ServiceVersion
     from zlayer_native.cluster import ServiceView as ServiceView
     from zlayer_native.cluster import TaskFailure as TaskFailure
+    from zlayer_native.cluster import Usage as Usage
     from zlayer_native.cluster import ValueChange as ValueChange
     from zlayer_native.cluster import Verdict as Verdict
     from zlayer_native.cluster.compat import Entry as Entry
@@ -145,8 +149,10 @@ if TYPE_CHECKING:
     from zlayer_native.errors import WatchCompacted as WatchCompacted
     from zlayer_native.errors import WorkerRemoved as WorkerRemoved
     from zlayer_native.errors import ZLayerError as ZLayerError
+    from zlayer_native.inside.ports import PortForward as PortForward
     from zlayer_native.jobs.declaration import Job as Job
     from zlayer_native.jobs.reading import read_jobs as read_jobs
+    from zlayer_native.remote.connection import connect as connect
     from zlayer_native.replicas.assignment import Assignment as Assignment
     from zlayer_native.services import Service as Service
     from zlayer_native.services import read_services as read_services

@@ -410,11 +410,21 @@ class LoadError(ZLayerError):
 class ApiError(ZLayerError):
     """An HTTP API refused a request.
 
-    `status` is the HTTP status, `code` a stable name, `hint` says what to do.
+    `status` is the HTTP status, `code` a stable name, `hint` says what to do. With the code
+    `revision_mismatch`, `revision` may be the current one.
     """
 
-    def __init__(self, message: str, *, status: int = 0, code: str = "", hint: str = "") -> None:
+    def __init__(
+        self,
+        message: str,
+        *,
+        status: int = 0,
+        code: str = "",
+        hint: str = "",
+        revision: int | None = None,
+    ) -> None:
         super().__init__(message)
+        self.revision = revision
         self.status = status
         self.code = code
         self.hint = hint

@@ -106,3 +106,26 @@ def _retrieve(task: asyncio.Task[Any]) -> None:
     """Take the error: a caller that was cancelled meanwhile does not ask for it any more."""
     if not task.cancelled():
         task.exception()
+
+
+async def first_of(*works: Coroutine[Any, Any, _T]) -> _T:
+    """Run coroutines until one ends; cancel the others, and return or raise as that one did."""
+    tasks = [start(work) for work in works]
+    try:
+        done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+    finally:
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
+    return next(task for task in tasks if task in done).result()
+
+
+async def all_of(*works: Coroutine[Any, Any, None]) -> None:
+    """Run coroutines until all have ended. The first error cancels the others, and is raised."""
+    tasks = [start(work) for work in works]
+    try:
+        await asyncio.gather(*tasks)
+    finally:
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)

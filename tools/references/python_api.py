@@ -12,7 +12,7 @@ from references.markdown import docstring
 
 #: Headings, each with the packages that define what stands below it.
 _GROUPS = {
-    "Cluster, clients and workers": ("cluster", "worker"),
+    "Cluster, clients and workers": ("cluster", "remote", "inside", "worker"),
     "Services": ("services",),
     "Configuration": ("config",),
     "Leases and logging": ("_bridge",),

@@ -5,6 +5,7 @@
 A path needs a token unless it is in `OPEN_PATHS`, is `SIGN_IN_PATH`, or is a file of the dashboard,
 so a route is protected unless it says otherwise. The only requests that count for another origin
 are those of a session, from a page that another server of this cluster has served.
+A WebSocket counts as a write here: browsers open one for a page of any site.
 What is audited: see `audit`.
 """
 
@@ -38,7 +39,7 @@ BODY_BYTES_MAX = 64 * 1024
 
 #: Bytes of a body below these paths: room for the largest value or secret, or a service file.
 _LARGER_BODIES = {
-    "/api/v1/values/": REQUEST_BYTES_MAX,
+    "/api/v1/values": REQUEST_BYTES_MAX,
     "/api/v1/secrets/": REQUEST_BYTES_MAX,
     "/api/v1/services/": SOURCE_BYTES_MAX,
     "/api/v1/jobs/": SOURCE_BYTES_MAX,
@@ -105,11 +106,10 @@ class SecurityMiddleware:
         if scope["type"] == "lifespan":
             await self._app(scope, receive, send)
             return
-        if scope["type"] != "http":  # No websocket is served; closing refuses the upgrade.
-            await send({"type": "websocket.close", "code": 1008})
-            return
+        if scope["type"] == "websocket":
+            _as_request(scope)
         answer = _Answer(send, lambda: self._check_token(Headers(scope=scope)))
-        scope.setdefault("state", {})
+        scope.setdefault("state", {})["check_token"] = answer.check
         started = time.monotonic()
         code = ""
         try:
@@ -157,7 +157,8 @@ class SecurityMiddleware:
                 )
             if scope["path"] != SIGN_IN_PATH and not is_page(scope["path"]):
                 scope["state"]["token"] = self._check_token(headers)
-        if scope["method"] not in _READS and not (is_of_server and "token" in scope["state"]):
+        is_write = scope["method"] not in _READS or scope["type"] == "websocket"
+        if is_write and not (is_of_server and "token" in scope["state"]):
             self._check_site(headers)
         if _length(headers) > _body_limit(scope):
             raise _too_large(scope)
@@ -219,13 +220,15 @@ class _Answer:
 
     def __init__(self, send: Send, check: Callable[[], object]) -> None:
         self._send = send
-        self._check = check
+        self.check = check
         self.status = 0
         #: Origin of a page that may read the answer; empty for none.
         self.origin = ""
 
     async def send(self, message: Message) -> None:
-        if message["type"] == "http.response.start":
+        if message["type"] == "websocket.accept":
+            self.status = 101
+        elif message["type"].endswith("http.response.start"):
             self.status = message["status"]
             headers = MutableHeaders(scope=message)
             for name, value in _HEADERS.items():
@@ -235,11 +238,22 @@ class _Answer:
                 headers.add_vary_header("origin")
         elif message.get("more_body"):
             try:
-                self._check()
+                self.check()
             except Problem:
                 await self._send({"type": "http.response.body", "body": b""})
                 raise
         await self._send(message)
+
+
+def _as_request(scope: AsgiScope) -> None:
+    """Let a handshake pass the checks of requests. A browser can set no header but subprotocols."""
+    scope["method"] = "GET"
+    scope["headers"] = [(name.lower(), value) for name, value in scope["headers"]]
+    for offered in scope["subprotocols"]:
+        if (secret := offered.removeprefix("bearer.")) != offered:
+            scope["headers"].append(
+                (b"authorization", b"Bearer " + secret.encode(errors="replace"))
+            )
 
 
 def _limited(scope: AsgiScope, receive: Receive) -> Receive:

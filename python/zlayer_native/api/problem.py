@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from http import HTTPStatus
-from typing import Literal
+from typing import Literal, NotRequired
 
 from starlette.responses import JSONResponse
 
@@ -29,6 +29,8 @@ class ProblemDocument(OldProblemFields):
     code: str
     #: Suggested fix; empty if there is none.
     hint: str
+    #: With the code `revision_mismatch`, the current revision, if it is known.
+    revision: NotRequired[int]
 
 
 class ProblemResponse(JSONResponse):
@@ -46,6 +48,7 @@ class Problem(Exception):
         self.code = code
         self.detail = shown(detail, _DETAIL_CHARACTERS_MAX)
         self.hint = hint
+        self.revision: int | None = None
 
     def response(self, headers: dict[str, str] | None = None) -> ProblemResponse:
         """Make the HTTP response."""
@@ -58,6 +61,8 @@ class Problem(Exception):
             "hint": self.hint,
             "error": {"code": self.code, "message": self.detail, "hint": self.hint},
         }
+        if self.revision is not None:
+            document["revision"] = self.revision
         return ProblemResponse(document, status_code=self.status, headers=headers)
 
 
@@ -111,6 +116,7 @@ _MAP: tuple[tuple[type[errors.ZLayerError], int, str, str], ...] = (
     ),
     (errors.NoLeader, 503, "no_leader", "the cluster has no leader; try again"),
     (errors.CoreStopped, 503, "core_stopped", "the server is stopping; see its log"),
+    (errors.Unreachable, 503, "stream_broken", "`zlayerd node ls` shows whether the node is up"),
 )
 
 
@@ -141,7 +147,9 @@ def problem_of(error: errors.ZLayerError) -> Problem:
             if isinstance(error, errors.Refused | errors.MembershipChangeRefused):
                 code = code if error.code in ("refused", "invalid") else error.code
                 hint = _HINTS.get(code, hint)
-            return Problem(status, code, str(error), hint)
+            problem = Problem(status, code, str(error), hint)
+            problem.revision = getattr(error, "revision", None)
+            return problem
     return unexpected_problem()
 
 

@@ -74,7 +74,7 @@ class ApiRoute(Route):
         try:
             if self.needed is not None:
                 request.scope["state"]["is_audited"] = self.is_audited
-                _check_allowed(request, self.needed, self.grant)
+                check_allowed(request, self.needed, self.grant)
             return await self._handled(request)
         except Problem as problem:
             return _problem_response(request, problem)
@@ -115,7 +115,8 @@ def _problem_response(request: Request, problem: Problem) -> Response:
     return problem.response({"retry-after": "1"} if problem.status in (429, 503) else None)
 
 
-def _check_allowed(request: Request, needed: Scope, grant: NeededGrant | None) -> None:
+def check_allowed(request: Request, needed: Scope, grant: NeededGrant | None) -> None:
+    """Raise a problem unless the caller's token has the scope or the grant."""
     token: ApiToken = request.scope["state"]["token"]
     if token.scope >= needed:
         return

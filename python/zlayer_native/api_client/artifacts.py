@@ -7,15 +7,16 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from zlayer_native.api_client.client import Api, is_passing
+from zlayer_native.api_client.client import Api
+from zlayer_native.api_client.paths import ARTIFACTS
 from zlayer_native.errors import ApiError
+from zlayer_native.following.backend import is_passing
 from zlayer_native.process import text
 from zlayer_native.process.exits import UNKNOWN_CODE
 
 if TYPE_CHECKING:
     from zlayer_native.services.packing import Contents, Packed
 
-ARTIFACTS = "/api/v1/artifacts"
 #: Tries of an upload that breaks off, and seconds between two. Chosen: they outlast an election.
 _TRIES, _PAUSE_SECS = 4, 0.5
 #: Slowest copying between servers that is waited for, bytes a second.

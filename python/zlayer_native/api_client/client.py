@@ -8,11 +8,11 @@ from __future__ import annotations
 import json
 import ssl
 from collections import deque
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from http import HTTPStatus
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from zlayer_native.api_client import compat
 from zlayer_native.api_client.target import Address, Secret
@@ -37,8 +37,6 @@ _ANSWER_SECS_MIN = 1.0
 #: Longest time for a connection, seconds. Chosen: it needs no leader, and the next server waits.
 _CONNECT_SECS_MAX = 10.0
 
-#: Statuses of a server that restarts, that has no leader, or of a proxy in front of it.
-_PASSING = frozenset({429, 503})
 #: Statuses of proxies for a server that they can't reach.
 _GATEWAY = frozenset({502, 503, 504})
 #: Codes of a server that reaches no leader, and so has done nothing. Another one may reach one.
@@ -47,9 +45,13 @@ _LEADERLESS = ("no_leader", "no_quorum", "not_leader")
 Query = Mapping[str, str | int | list[str]]
 
 
-def is_passing(error: ApiError) -> bool:
-    """Whether the same request may have an answer later."""
-    return isinstance(error, Unreachable) or error.status in _PASSING
+class Way(NamedTuple):
+    """How a server is reached."""
+
+    address: Address
+    headers: dict[str, str]
+    tls: ssl.SSLContext
+    proxy: str | None
 
 
 class Api:
@@ -71,7 +73,8 @@ class Api:
         self._timeout = timeout
         self._ca = ca
         self._addresses = deque(addresses)
-        self._http = self._client()
+        #: By server. They stay open until the end: another thread may be using one.
+        self._clients = {self._address: self._client(self._address)}
         collector.started()
 
     @property
@@ -89,22 +92,28 @@ class Api:
         """The server that is called now."""
         return self._addresses[0]
 
-    def _client(self) -> httpx.Client:
-        with without("httpx._main"):  # Its own command line, which loads rich, click and pygments.
-            import httpx
-
-        from zlayer_native.api_client.racing_transport import RacingTransport
-
-        address = self._address
+    def way_to(self, address: Address | None = None) -> Way:
+        """Return what a connection to a server needs, by default to the one that is called now."""
+        address = address or self._address
         headers = {
             "Authorization": f"Bearer {self._secret.value}",
             "Accept-Encoding": "identity",  # What is counted is what is held.
             "User-Agent": "zlayerd",
         }
+        context = tls_context(self._ca) if address.is_tls else _no_tls()
+        # A proxy for the outside has no business between a machine and itself.
+        return Way(
+            address, headers, context, None if address.is_loopback else find_proxy(address.url)
+        )
+
+    def _client(self, address: Address) -> httpx.Client:
+        with without("httpx._main"):  # Its own command line, which loads rich, click and pygments.
+            import httpx
+
+        from zlayer_native.api_client.racing_transport import RacingTransport
+
         try:
-            context = tls_context(self._ca) if address.is_tls else _no_tls()
-            # A proxy for the outside has no business between a machine and itself.
-            proxy = None if address.is_loopback else find_proxy(address.url)
+            _, headers, context, proxy = self.way_to(address)
             return httpx.Client(
                 base_url=address.url,
                 headers=headers,
@@ -123,7 +132,8 @@ class Api:
         return self
 
     def __exit__(self, *_: object) -> None:
-        self._http.close()
+        for client in [*self._clients.values()]:
+            client.close()
 
     def get(
         self, path: str, query: Query | None = None, *, within: float | None = None
@@ -180,11 +190,10 @@ class Api:
         headers = {"Content-Length": str(size), "Content-Type": "application/octet-stream"}
         return self._call("PUT", path, timeout=timeout, content=chunks, headers=headers)
 
-    def use_next_server(self) -> None:
-        """Send the next request to the next server first."""
-        self._http.close()
-        self._addresses.rotate(-1)
-        self._http = self._client()
+    def use_next_server(self, failed: Address | None = None) -> None:
+        """Send the next request to the next server first, unless `failed` was left already."""
+        if failed in (None, self._address):
+            self._addresses.rotate(-1)
 
     def download(self, path: str, file: Path) -> int:
         """Write an answer into a new file, 0600; return its size in bytes. Raises as `get`.
@@ -196,16 +205,17 @@ class Api:
         """
         from zlayer_native.process.new_file import NewFile
 
-        with (
-            self._mapped_errors(is_write=False),
-            self._sent("GET", path) as response,
-        ):
+        with NewFile(file) as new:
+            self.copy(path, new.write)
+        return new.size
+
+    def copy(self, path: str, write: Callable[[bytes], object]) -> None:
+        """Pass an answer to `write`, piece by piece; raises as `get`."""
+        with self._mapped_errors(is_write=False), self._sent("GET", path) as response:
             if not response.is_success:
-                raise self._problem(response.status_code, _content(response))
-            with NewFile(file) as new:
-                for piece in response.iter_bytes():
-                    new.write(piece)
-            return new.size
+                raise self.problem(response.status_code, _content(response))
+            for piece in response.iter_bytes():
+                write(piece)
 
     def is_ready(self) -> bool:
         """Ask whether workers can enrol and report; raises as `get`."""
@@ -216,7 +226,7 @@ class Api:
             is_ours = "status" in (_document(content) or {})
             if response.status_code == HTTPStatus.SERVICE_UNAVAILABLE and is_ours:
                 return False
-            raise self._problem(response.status_code, content)
+            raise self.problem(response.status_code, content)
 
     @contextmanager
     def stream(
@@ -240,7 +250,7 @@ class Api:
             ) as response,
         ):
             if response.status_code != HTTPStatus.OK:
-                raise self._problem(response.status_code, _content(response))
+                raise self.problem(response.status_code, _content(response))
             yield response
 
     def _call(
@@ -262,7 +272,7 @@ class Api:
         ):
             content = _content(response)
             if not response.is_success:
-                raise self._problem(response.status_code, content)
+                raise self.problem(response.status_code, content)
             document = _document(content)
             if document is None:
                 raise self._unexpected_response("without a JSON object")
@@ -281,8 +291,12 @@ class Api:
         refusal = None
         with ExitStack() as stack:
             for others in reversed(range(len(self._addresses))):
+                if (address := self._address) not in self._clients:
+                    self._clients[address] = self._client(address)
                 try:
-                    response = stack.enter_context(self._http.stream(method, path, **options))
+                    response = stack.enter_context(
+                        self._clients[address].stream(method, path, **options)
+                    )
                 except (httpx.ConnectError, late):
                     if not others:
                         if refusal is None:
@@ -296,7 +310,7 @@ class Api:
                         break
                     refusal = response
                 if others:
-                    self.use_next_server()
+                    self.use_next_server(address)
             yield response
 
     @contextmanager
@@ -347,7 +361,8 @@ class Api:
             return "does the server speak https at this address?"
         return _WHERE
 
-    def _problem(self, status: int, content: bytes) -> ApiError:
+    def problem(self, status: int, content: bytes) -> ApiError:
+        """Return the error for a response that is no success."""
         problem = _problem_document(content)
         if not problem.get("detail") or "code" not in problem:
             return self._unexpected_response(f"with {status} {_phrase(status)}", status)
@@ -357,7 +372,9 @@ class Api:
         if status == HTTPStatus.UNAUTHORIZED:
             hint = f"the secret came from {self._secret.source}; {hint}"
         detail, code = text.plain(problem["detail"]), text.plain(problem["code"])
-        return ApiError(detail, status=status, code=code, hint=hint)
+        return ApiError(
+            detail, status=status, code=code, hint=hint, revision=problem.get("revision")
+        )
 
     def _unexpected_response(self, how: str, status: int = 0) -> ApiError:
         # Without the status: that another server has no such page says nothing about a node.

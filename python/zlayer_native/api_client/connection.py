@@ -9,7 +9,7 @@ that no cluster is sent the secret of another.
 from __future__ import annotations
 
 import os
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TypeVar
 
@@ -44,6 +44,7 @@ class Remote:
         timeout: seconds to wait for each response.
         context: `--context`.
         typed: names of the options that were typed, and do not come from a variable.
+        token: a secret that a program has given; it wins over all others.
     """
 
     addr: str | None = None
@@ -52,6 +53,7 @@ class Remote:
     timeout: float = TIMEOUT_SECS
     context: str | None = None
     typed: frozenset[str] = frozenset()
+    token: str | None = field(default=None, repr=False)
 
     def connect(self, timeout: float | None = None) -> Api:
         """Make a client of the API, with another timeout if one is given. Nothing is sent yet.
@@ -69,13 +71,19 @@ class Remote:
             name = os.environ.get(CONTEXT_VARIABLE) or context_file.load().current
         if not name:
             addresses = parse_addresses(LOCAL_ADDR if self.addr is None else self.addr)
-            return addresses, find_secret(self.token_file, addresses), self.ca
+            return (
+                addresses,
+                self._own(addresses) or find_secret(self.token_file, addresses),
+                self.ca,
+            )
         context = context_file.load().get(name)
         addr = self._if_typed("addr", self.addr)
         addresses = parse_addresses(",".join(context.addresses) if addr is None else addr)
         ca = self._if_typed("ca", self.ca) or (Path(context.ca_file) if context.ca_file else None)
         typed_file = self._if_typed("token_file", self.token_file)
-        if typed_file is None and context.token:
+        if own := self._own(addresses):
+            secret = own
+        elif typed_file is None and context.token:
             check_secrecy(addresses)
             secret = Secret(context.token, str(context_file.path()))
         elif typed_file is not None or context.token_file:
@@ -85,6 +93,12 @@ class Remote:
         else:
             secret = find_secret(self.token_file, addresses)
         return addresses, secret, ca
+
+    def _own(self, addresses: tuple[Address, ...]) -> Secret | None:
+        if not self.token:
+            return None
+        check_secrecy(addresses)
+        return Secret(self.token.strip(), "the argument `token`")
 
     def _if_typed(self, option: str, value: _T | None) -> _T | None:
         return value if option in self.typed else None

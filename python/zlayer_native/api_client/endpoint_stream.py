@@ -7,10 +7,11 @@ from collections.abc import Iterator
 from functools import partial
 from typing import Any
 
-from zlayer_native.api_client.client import Api, is_passing
+from zlayer_native.api_client.client import Api
 from zlayer_native.api_client.event_stream import frames
 from zlayer_native.api_client.patient_reader import PatientReader
 from zlayer_native.errors import ApiError
+from zlayer_native.following.backend import is_passing
 
 #: Seconds until a stream that ended is opened again. Chosen: well below a usual `unready_first`.
 _RETRY_SECS = 0.25

@@ -10,8 +10,9 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from zlayer_native.api_client.client import Api, Query, is_passing
+from zlayer_native.api_client.client import Api, Query
 from zlayer_native.errors import ApiError
+from zlayer_native.following.backend import is_passing
 
 EVENTS = "/api/v1/cluster/events"
 #: Kind of the frame that reports a gap.

@@ -8,9 +8,10 @@ import threading
 import time
 from typing import NamedTuple
 
-from zlayer_native.api_client.client import Api, is_passing
+from zlayer_native.api_client.client import Api
 from zlayer_native.api_client.paths import lock_path
 from zlayer_native.errors import ApiError
+from zlayer_native.following.backend import is_passing
 
 #: The lock is renewed after this share of its TTL.
 _RENEW_SHARE = 1 / 3

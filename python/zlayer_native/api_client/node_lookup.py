@@ -11,9 +11,9 @@ from typing import Any
 
 from zlayer_native.api_client.client import Api
 from zlayer_native.api_client.paging import read_list
+from zlayer_native.api_client.paths import NODES
 from zlayer_native.errors import ApiError
 
-NODES = "/api/v1/cluster/nodes"
 CLIENTS = "/api/v1/cluster/clients"
 #: Query of a read that waits until the asked server knows all that was acknowledged before.
 FRESH = {"consistency": "linearizable"}

@@ -5,12 +5,29 @@ from __future__ import annotations
 import os
 from urllib.parse import quote
 
+from zlayer_native.config.labels import NAME_EXPECTED, is_name
+from zlayer_native.errors import ApiError
+
+ARTIFACTS = "/api/v1/artifacts"
+NODES = "/api/v1/cluster/nodes"
 SERVICES = "/api/v1/services"
 JOBS = "/api/v1/jobs"
 API_TOKENS = "/api/v1/cluster/api-tokens"
 VALUES = "/api/v1/values"
 LOCKS = "/api/v1/locks"
 SECRETS = "/api/v1/secrets"
+
+
+def workload_path(kind: str, name: str) -> str:
+    """Return the path of one of the `services` or `jobs`.
+
+    Raises:
+        ApiError: none can have this name.
+    """
+    if not is_name(name):
+        why = f"there is no such {kind[:-1]}: a name is {NAME_EXPECTED}"
+        raise ApiError(why, status=404, code=f"{kind[:-1]}_not_found")
+    return f"/api/v1/{kind}/{name}"
 
 
 def value_path(key: str) -> str:

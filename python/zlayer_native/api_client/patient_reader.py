@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, TypeVar
 
-from zlayer_native.api_client.client import Api, Query, is_passing
+from zlayer_native.api_client.client import Api, Query
 from zlayer_native.api_client.connection import TIMEOUT_SECS
 from zlayer_native.errors import ApiError
+from zlayer_native.following.backend import is_passing
 from zlayer_native.process import text
 
 _Found = TypeVar("_Found")

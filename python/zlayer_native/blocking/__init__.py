@@ -14,10 +14,12 @@ if TYPE_CHECKING:
     from zlayer_native.blocking.access import ClusterAccess as ClusterAccess
     from zlayer_native.blocking.cluster import Cluster as Cluster
     from zlayer_native.blocking.compat import Values as Values
-    from zlayer_native.blocking.jobs import ClusterJobs as ClusterJobs
-    from zlayer_native.blocking.kv import KV as KV
+    from zlayer_native.blocking.generated.connection import Connection as Connection
+    from zlayer_native.blocking.generated.jobs import ClusterJobs as ClusterJobs
+    from zlayer_native.blocking.generated.secrets import ClusterSecrets as ClusterSecrets
+    from zlayer_native.blocking.generated.services import ClusterServices as ClusterServices
+    from zlayer_native.blocking.generated.values import KV as KV
     from zlayer_native.blocking.locks import Lock as Lock
-    from zlayer_native.blocking.secrets import ClusterSecrets as ClusterSecrets
-    from zlayer_native.blocking.services import ClusterServices as ClusterServices
+    from zlayer_native.blocking.remote import connect as connect
 
 LazyExports(globals())

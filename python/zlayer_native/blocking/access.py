@@ -10,7 +10,7 @@ from typing import Any
 
 from zlayer_native._process_bound import ProcessBound, check_process
 from zlayer_native._public import public_blocking
-from zlayer_native.blocking.kv import KV
+from zlayer_native.blocking.generated.values import KV
 from zlayer_native.blocking.locks import Locks
 from zlayer_native.blocking.loop import EventLoopThread
 from zlayer_native.cluster.access import ClusterAccess as AsyncAccess

@@ -3,21 +3,15 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable, Iterator, Mapping
 from types import TracebackType
 from typing import TYPE_CHECKING
 
 from zlayer_native._process_bound import ProcessBound
 from zlayer_native._public import public_blocking
-from zlayer_native.blocking.jobs import ClusterJobs
-from zlayer_native.blocking.kv import KV
+from zlayer_native.blocking.generated.connection import Connection
 from zlayer_native.blocking.locks import Locks
 from zlayer_native.blocking.loop import EventLoopThread
-from zlayer_native.blocking.secrets import ClusterSecrets
-from zlayer_native.blocking.services import ClusterServices
-from zlayer_native.cluster.events import EventsCompacted, NodeEvent
-from zlayer_native.cluster.health import ClusterHealth
-from zlayer_native.cluster.model import LeaderInfo, Node
+from zlayer_native.cluster.model import LeaderInfo
 from zlayer_native.cluster.modes.open import Cluster as AsyncCluster
 from zlayer_native.errors import CoreStopped, ZLayerError
 from zlayer_native.supervision import start
@@ -97,21 +91,15 @@ class ClusterOpening(ProcessBound):
 
 
 @public_blocking
-class Cluster(Locks):
+class Cluster(Locks, Connection):
     """A running cluster, usable from any thread; see `zlayer_native.Cluster`."""
 
     def __init__(self, cluster: AsyncCluster, loop: EventLoopThread) -> None:
-        super().__init__(cluster, loop)
+        Locks.__init__(self, cluster, loop)
+        Connection.__init__(self, cluster, loop)
         self._cluster = cluster
         self.mode = cluster.mode
         self.node_id = cluster.node_id
-        self.values = KV(cluster, loop)
-        self.services = ClusterServices(cluster, loop)
-        self.jobs = ClusterJobs(cluster, loop)
-        self.secrets = ClusterSecrets(cluster, loop)
-
-    def _describe(self) -> str:
-        return self._cluster._describe()
 
     @staticmethod
     def open(config: Configured) -> ClusterOpening:
@@ -132,57 +120,6 @@ class Cluster(Locks):
         """Return the leader known to this process, or None if there is none."""
         self._loop.check_process()
         return self._cluster.leader()
-
-    def nodes(self, selector: str = "", *, stale: bool = False) -> list[Node]:
-        """Return the nodes, sorted by id."""
-        return self._loop.run(self._cluster.nodes(selector, stale=stale))
-
-    def watch_nodes(
-        self, selector: str = ""
-    ) -> tuple[list[Node], Iterator[NodeEvent | EventsCompacted]]:
-        """Return the current nodes and a stream of their subsequent events."""
-        nodes, events = self._loop.run(self._cluster.watch_nodes(selector))
-        return nodes, self._loop.each(events)
-
-    def health(self) -> ClusterHealth:
-        """Return the cluster's health, and what needs attention."""
-        return self._loop.run(self._cluster.health())
-
-    def cordon(self, node_id: int) -> None:
-        """Stop placing new replicas on a node; its current replicas keep running."""
-        self._loop.run(self._cluster.cordon(node_id))
-
-    def uncordon(self, node_id: int) -> None:
-        """Allow new replicas on a node again."""
-        self._loop.run(self._cluster.uncordon(node_id))
-
-    def drain(
-        self,
-        node_id: int,
-        *,
-        force: bool = False,
-        reason: str = "",
-        detach: bool = False,
-        timeout: float | None = None,
-    ) -> None:
-        """Move a node's replicas to other nodes, and wait until none is left."""
-        self._loop.run(
-            self._cluster.drain(node_id, force=force, reason=reason, detach=detach, timeout=timeout)
-        )
-
-    def undrain(self, node_id: int) -> None:
-        """Stop draining a node, and allow new replicas on it again."""
-        self._loop.run(self._cluster.undrain(node_id))
-
-    def label(
-        self, node_id: int, labels: Mapping[str, str] | None = None, *, unset: Iterable[str] = ()
-    ) -> None:
-        """Set labels on a node, and remove the labels whose keys are in `unset`."""
-        self._loop.run(self._cluster.label(node_id, labels, unset=unset))
-
-    def rename(self, node_id: int, name: str) -> None:
-        """Change the name of a worker or a client."""
-        self._loop.run(self._cluster.rename(node_id, name))
 
     def wait_ready(self, timeout: float | None = None) -> None:
         """Wait until there is a leader and this process has caught up with it."""

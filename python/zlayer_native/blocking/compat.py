@@ -2,6 +2,6 @@
 
 from __future__ import annotations
 
-from zlayer_native.blocking.kv import KV
+from zlayer_native.blocking.generated.values import KV
 
 Values = KV

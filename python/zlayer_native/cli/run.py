@@ -14,7 +14,9 @@ from zlayer_native.errors import NotSupported, ZLayerError
 from zlayer_native.process import exits, text
 
 #: Modules that other verbs need, and that an installation for workers alone lacks.
-_NOT_OF_WORKERS = frozenset({"httpx", "prometheus_client", "rich", "starlette", "typer", "uvicorn"})
+_NOT_OF_WORKERS = frozenset(
+    {"httpx", "prometheus_client", "rich", "starlette", "typer", "uvicorn", "websockets"}
+)
 
 #: Set by a developer who wants the traceback of an unexpected error.
 _TRACEBACK_VARIABLE = "ZLAYERD_TRACEBACK"

@@ -25,7 +25,7 @@ _WORDS_MAX = 1000
 
 def nodes(ctx: typer.Context, incomplete: str) -> list[_Word]:
     """Suggest the nodes: by name, or by id where digits were typed."""
-    from zlayer_native.api_client.node_lookup import NODES
+    from zlayer_native.api_client.paths import NODES
 
     return _identities(_items(ctx, NODES, {"limit": _WORDS_MAX}), incomplete)
 

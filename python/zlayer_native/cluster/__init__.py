@@ -16,8 +16,10 @@ if TYPE_CHECKING:
     from zlayer_native.cluster.compat import EventsLost as EventsLost
     from zlayer_native.cluster.compat import Term as Term
     from zlayer_native.cluster.compat import Values as Values
+    from zlayer_native.cluster.connection import Connection as Connection
     from zlayer_native.cluster.election import Leadership as Leadership
     from zlayer_native.cluster.endpoints import Endpoint as Endpoint
+    from zlayer_native.cluster.events import Event as Event
     from zlayer_native.cluster.events import EventsCompacted as EventsCompacted
     from zlayer_native.cluster.events import NodeChanged as NodeChanged
     from zlayer_native.cluster.events import NodeEvent as NodeEvent
@@ -40,8 +42,10 @@ if TYPE_CHECKING:
     from zlayer_native.cluster.kv import KeyValue as KeyValue
     from zlayer_native.cluster.kv import ValueChange as ValueChange
     from zlayer_native.cluster.lock import Lock as Lock
+    from zlayer_native.cluster.model import ExecResult as ExecResult
     from zlayer_native.cluster.model import LeaderInfo as LeaderInfo
     from zlayer_native.cluster.model import Node as Node
+    from zlayer_native.cluster.model import Usage as Usage
     from zlayer_native.cluster.modes.open import Cluster as Cluster
     from zlayer_native.cluster.replica import Replica as Replica
     from zlayer_native.cluster.secrets import ClusterSecrets as ClusterSecrets

@@ -4,25 +4,17 @@ from __future__ import annotations
 
 import os
 from abc import ABC, abstractmethod
-from collections.abc import AsyncIterator, Callable, Coroutine, Generator, Iterable, Mapping
+from collections.abc import AsyncIterator, Callable, Coroutine, Generator, Mapping
 from os import PathLike
 from typing import TYPE_CHECKING, Any, ClassVar, TypeAlias
 
-from zlayer_native._bridge.server import Server
 from zlayer_native._process_bound import ProcessBound
 from zlayer_native._public import public
-from zlayer_native.cluster.drain_wait import wait_drained
+from zlayer_native.cluster.connection import Connection
 from zlayer_native.cluster.election import Leadership
-from zlayer_native.cluster.events import EventsCompacted, NodeEvent
-from zlayer_native.cluster.health import ClusterHealth
-from zlayer_native.cluster.jobs.access import ClusterJobs
-from zlayer_native.cluster.kv import KV
-from zlayer_native.cluster.lock import Duration, Lock, owner
-from zlayer_native.cluster.model import LeaderInfo, Node
-from zlayer_native.cluster.secrets import ClusterSecrets
-from zlayer_native.cluster.services import ClusterServices
+from zlayer_native.cluster.lock import Duration, Lock
+from zlayer_native.cluster.model import LeaderInfo
 from zlayer_native.errors import ZLayerError
-from zlayer_native.operations.nodes import NodeOperations
 
 if TYPE_CHECKING:
     from zlayer_native.config import ClusterMode, Config
@@ -66,34 +58,22 @@ class ClusterOpening(ProcessBound):
 
 
 @public
-class Cluster(ProcessBound, ABC):
-    """This process as a server of its cluster. Belongs to one event loop.
+class Cluster(Connection, ABC):
+    """This process as a server of its cluster. It has all that a `Connection` has.
 
     Attributes:
         mode: `single-node`, `raft`, `static` or `worker-tier`.
         node_id: id of this process.
-        values: the replicated key-value store.
-        services: the cluster's services.
-        jobs: the cluster's jobs.
-        secrets: the secrets of services and jobs.
     """
 
     mode: str
     node_id: int
-    values: KV
-    services: ClusterServices
-    jobs: ClusterJobs
-    secrets: ClusterSecrets
-    _core: Server
 
     #: Set by the module `open`, which knows the modes; they are made of this class.
     opener: ClassVar[Callable[[Configured], Coroutine[Any, Any, Cluster]]]
 
     def __repr__(self) -> str:
         return f"<Cluster {self._describe()}>"  # Whatever class the mode has.
-
-    def _node_operations(self) -> NodeOperations:
-        return NodeOperations(self._core, owner())
 
     @staticmethod
     def open(config: Configured) -> ClusterOpening:
@@ -134,105 +114,6 @@ class Cluster(ProcessBound, ABC):
 
         Like `is_leader`, this reads local state, need not be awaited, and can raise `Closed`.
         """
-
-    @abstractmethod
-    async def nodes(self, selector: str = "", *, stale: bool = False) -> list[Node]:
-        """Return the nodes, sorted by id.
-
-        Args:
-            selector: such as `gpu=a100,zone in (eu-1,eu-2),!spot`; empty selects all.
-            stale: return this process's local view immediately, without waiting for all
-                acknowledged writes.
-
-        Raises:
-            ConfigError: the selector is not valid.
-            NoLeader: there is no leader, and `stale` is not set.
-        """
-
-    @abstractmethod
-    async def watch_nodes(
-        self, selector: str = ""
-    ) -> tuple[list[Node], AsyncIterator[NodeEvent | EventsCompacted]]:
-        """Return the current nodes and a stream of their subsequent events, without a gap.
-
-        A reader that is too slow gets one `EventsCompacted` in place of the events that were
-        dropped, and should list the nodes again. Raises as `nodes`.
-        """
-
-    async def health(self) -> ClusterHealth:
-        """Return the cluster's health, and what needs attention, as `zlayerd status` shows it.
-
-        The leader gives the verdict. Without one it is `down`, after up to three seconds.
-
-        Raises:
-            Closed: the cluster was closed.
-        """
-        return ClusterHealth.of(await self._core.admin_request({"health": {}}))
-
-    async def cordon(self, node_id: int) -> None:
-        """Stop placing new replicas on a node; its current replicas keep running.
-
-        Raises:
-            NodeNotFound: there is no such node.
-            NoLeader: there is no leader.
-            OutcomeUnknown: the change may have been made.
-        """
-        await self._node_operations().cordon(node_id, on=True)
-
-    async def uncordon(self, node_id: int) -> None:
-        """Allow new replicas on a node again. Raises as `cordon`."""
-        await self._node_operations().cordon(node_id, on=False)
-
-    async def drain(
-        self,
-        node_id: int,
-        *,
-        force: bool = False,
-        reason: str = "",
-        detach: bool = False,
-        timeout: float | None = None,
-    ) -> None:
-        """Move a node's replicas to other nodes, and wait until none is left.
-
-        Nothing new is placed there until `undrain`. Each replica stops once its successor is
-        healthy elsewhere. Cancelling stops waiting; the drain continues. Also raises the errors of
-        `cordon`.
-
-        Args:
-            node_id: id of the node.
-            force: stop all replicas at once, without waiting for replacements.
-            reason: a note for operators, stored with the node.
-            detach: do not wait.
-            timeout: longest wait in seconds; None waits indefinitely.
-
-        Raises:
-            DrainTimeout: replicas were left after `timeout`; the drain continues.
-        """
-        await self._node_operations().drain(node_id, on=True, force=force, reason=reason)
-        if not detach:
-            await wait_drained(self._core, node_id, timeout)
-
-    async def undrain(self, node_id: int) -> None:
-        """Stop draining a node, and allow new replicas on it again. Raises as `cordon`."""
-        await self._node_operations().drain(node_id, on=False)
-
-    async def label(
-        self, node_id: int, labels: Mapping[str, str] | None = None, *, unset: Iterable[str] = ()
-    ) -> None:
-        """Set labels on a node, and remove the labels whose keys are in `unset`.
-
-        Running replicas stay, except those of `per_node` services that no longer match. Raises as
-        `cordon`, and `InvalidRequest` for an invalid label.
-        """
-        await self._node_operations().label(node_id, labels or {}, unset)
-
-    async def rename(self, node_id: int, name: str) -> None:
-        """Change the name of a worker or a client. Names need not be unique.
-
-        The node of a server is named in its configuration. Raises as `cordon`, and `InvalidRequest`
-        for an invalid name.
-        """
-        await self._node_operations().rename(node_id, name)
 
     @abstractmethod
     async def wait_ready(self, timeout: float | None = None) -> None:

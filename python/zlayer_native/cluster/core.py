@@ -8,24 +8,18 @@ import json
 from collections.abc import AsyncIterator, Callable
 from typing import Any
 
-from zlayer_native._bridge.selector import Selector
 from zlayer_native._bridge.server import Server
 from zlayer_native.cluster.base import Cluster
 from zlayer_native.cluster.election import Leadership, campaign
-from zlayer_native.cluster.events import EventsCompacted, NodeEvent, events_of_core, follow
-from zlayer_native.cluster.jobs.access import ClusterJobs
 from zlayer_native.cluster.kv import KV
 from zlayer_native.cluster.lifetime import LockLifetime
+from zlayer_native.cluster.local import LocalBackend
 from zlayer_native.cluster.lock import Duration, Lock
-from zlayer_native.cluster.model import LeaderInfo, Node
-from zlayer_native.cluster.secrets import ClusterSecrets
-from zlayer_native.cluster.services import ClusterServices
+from zlayer_native.cluster.model import LeaderInfo
 from zlayer_native.errors import NoLeader
 from zlayer_native.identity.authority import Authority
 from zlayer_native.identity.server_certificates import ServerCertificates
-from zlayer_native.operations.observing import observe
 
-_PAGE = 1000
 #: Seconds between two tries to read while there is no leader. Chosen.
 _RETRY_SECS = 0.02
 
@@ -69,13 +63,10 @@ class CoreCluster(Cluster):
         """
         self.mode = mode
         self.node_id = node_id
-        self.core = self._core = core
+        self.core = core
         self.authority = authority
         self.certificates = certificates
-        self.values = KV(core, LockLifetime(core, node_id))
-        self.services = ClusterServices(core)
-        self.jobs = ClusterJobs(core)
-        self.secrets = ClusterSecrets(core, authority.secret_key)
+        self._use(LocalBackend(core, authority.secret_key), KV(core, LockLifetime(core, node_id)))
         self.extra_metrics = extra_metrics
         self.keep_replicas = keep_replicas
         self._parts = parts
@@ -97,50 +88,6 @@ class CoreCluster(Cluster):
             return None
         known = {item["id"]: item["api_addr"] for item in self.core.members()["items"]}
         return LeaderInfo(leader, known.get(leader, ""), status["term"])
-
-    async def nodes(self, selector: str = "", *, stale: bool = False) -> list[Node]:
-        """Return the members; see `Cluster.nodes`."""
-        selects = Selector(selector)
-        if stale:
-            self.core.check_open()
-        else:
-            await self.core.read_barrier()
-        return (await self._read(selects, asks_leader=not stale))[0]
-
-    async def _read(
-        self, selector: Selector, *, asks_leader: bool = True
-    ) -> tuple[list[Node], int]:
-        """Return all nodes that are selected, and the revision of the oldest page of them."""
-        found: list[Node] = []
-        revision: int | None = None
-        after = 0
-        while True:
-            page = json.loads(
-                self.core.nodes({"after_id": after, "limit": _PAGE, "selector": str(selector)})
-            )
-            revision = page["revision"] if revision is None else revision
-            if asks_leader:
-                await observe(self.core, page["items"])
-            found += map(Node.of, page["items"])
-            if len(page["items"]) < _PAGE:
-                return found, revision
-            after = page["items"][-1]["id"]
-            # Reading a page takes milliseconds; other tasks run before the next one.
-            await asyncio.sleep(0)
-
-    async def watch_nodes(
-        self, selector: str = ""
-    ) -> tuple[list[Node], AsyncIterator[NodeEvent | EventsCompacted]]:
-        """Return the members and their events; see `Cluster.watch_nodes`."""
-        selects = Selector(selector)
-        await self.core.read_barrier()
-        nodes, revision = await self._read(selects)
-        events = follow(
-            events_of_core(self.core, revision),
-            lambda node: selects.matches(dict(node.labels)),
-            [node.id for node in nodes],
-        )
-        return nodes, events
 
     async def wait_ready(self, timeout: float | None = None) -> None:
         """Wait for a leader; see `Cluster.wait_ready`."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, TypedDict
 
@@ -86,6 +86,32 @@ class EventsCompacted:
     revision: int
 
 
+@public
+@dataclass(frozen=True)
+class Event:
+    """An entry of the event log, as `zlayerd events` shows it.
+
+    Attributes:
+        revision: increases with each event.
+        at_ms: when it happened, in Unix milliseconds.
+        kind: such as `joined` or `run_failed`.
+        node_id: id of the node that it is about; 0 for none.
+        node_name: name of that node.
+        service: name of the service or job that it is about; empty for none.
+        detail: what happened, for people.
+        actor: who caused it; empty for the cluster itself.
+    """
+
+    revision: int
+    at_ms: int
+    kind: str
+    node_id: int
+    node_name: str
+    service: str
+    detail: str
+    actor: str
+
+
 _KINDS: dict[str, type[NodeEvent]] = {
     "joined": NodeJoined,
     "suspect": NodeSuspect,
@@ -145,7 +171,7 @@ async def follow(
                 yield event
 
 
-async def events_of_core(core: Server, after: int) -> AsyncIterator[EventsPart]:
+async def events_of_core(core: Server, after: int) -> AsyncGenerator[EventsPart]:
     """Yield the events above the revision `after`, for as long as the core runs.
 
     Raises:

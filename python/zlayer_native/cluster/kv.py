@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator, Mapping
 from dataclasses import dataclass
 from typing import Protocol
 
-from zlayer_native._bridge.coordination import Coordination, watch_numbers
+from zlayer_native._bridge.coordination import Values, watch_numbers
 from zlayer_native._bridge.generated.coordination import Binding, HeldLock, ValueDocument
 from zlayer_native._process_bound import ProcessBound
 from zlayer_native._public import public
@@ -74,7 +74,7 @@ class KV(ProcessBound):
     its server. Every call raises `NotGranted` on a worker or client that lacks the grant.
     """
 
-    def __init__(self, core: Coordination, lifetime: Lifetime) -> None:
+    def __init__(self, core: Values, lifetime: Lifetime) -> None:
         self._core = core
         self._lifetime = lifetime
 

@@ -87,3 +87,47 @@ class Node:
         fields = (self.id, self.name, self.state, self.reason, self.since_ms)
         rest = (self.incarnation, self.cordoned, self.replicas, self.address, self.verdict)
         return (Node, (*fields, dict(self.labels), *rest))
+
+
+@public
+@dataclass(frozen=True)
+class ExecResult:
+    """How a command in a replica has ended.
+
+    Attributes:
+        exit_code: as in a shell: 128 + N for signal N, 127 if it could not be started.
+        stdout: its standard output.
+        stderr: its standard error.
+    """
+
+    exit_code: int
+    stdout: bytes
+    stderr: bytes
+
+
+@public
+@dataclass(frozen=True)
+class Usage:
+    """What a replica or a task uses now, beside what it asked for.
+
+    Attributes:
+        name: service and slot, or job and task, such as `web.3`.
+        node: name of its node.
+        node_id: id of its node.
+        cpu: cores in use; None if it is not known.
+        memory_bytes: sum of the resident memory of its processes; None if it is not known.
+        asked_cpu: cores that it has reserved.
+        asked_memory_bytes: memory that it has reserved.
+        gpus: GPUs that it holds.
+        detail: why its usage is not known; otherwise empty.
+    """
+
+    name: str
+    node: str
+    node_id: int
+    cpu: float | None
+    memory_bytes: int | None
+    asked_cpu: float
+    asked_memory_bytes: int
+    gpus: float
+    detail: str

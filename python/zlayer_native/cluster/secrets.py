@@ -5,12 +5,9 @@ from __future__ import annotations
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
-from zlayer_native._bridge.server import Server
 from zlayer_native._process_bound import ProcessBound
 from zlayer_native._public import public
-from zlayer_native.cluster.lock import owner
-from zlayer_native.identity.secret_key import SecretKey
-from zlayer_native.operations.secrets import SecretOperations
+from zlayer_native.cluster.backend import ClusterBackend
 
 
 @public
@@ -61,12 +58,11 @@ class ClusterSecrets(ProcessBound):
     it may have been made.
     """
 
-    def __init__(self, core: Server, key: SecretKey) -> None:
-        self._core = core
-        self._key = key
+    def __init__(self, core: ClusterBackend) -> None:
+        self._backend = core
 
     def _describe(self) -> str:
-        return self._core.state
+        return self._backend.state
 
     async def put(self, name: str, value: bytes | str) -> SecretChange:
         """Create or change a secret. If the value changes, services that use it are redeployed.
@@ -82,7 +78,7 @@ class ClusterSecrets(ProcessBound):
         if not isinstance(value, str | bytes | bytearray | memoryview):
             raise TypeError(f"value: expected bytes or str, got {type(value).__name__}")
         content = value.encode(errors="surrogateescape") if isinstance(value, str) else bytes(value)
-        done = await self._operations().put(name, content)
+        done = await self._backend.put_secret(name, content)
         return SecretChange(name, done["version"], done["changed"], tuple(done["restarted"]))
 
     async def remove(self, name: str) -> None:
@@ -92,7 +88,7 @@ class ClusterSecrets(ProcessBound):
             SecretNotFound: there is no such secret.
             SecretInUse: a service uses it.
         """
-        await self._operations().remove(name)
+        await self._backend.put_secret(name, None)
 
     async def list(self) -> list[Secret]:
         """Return all secrets, sorted by name."""
@@ -105,8 +101,5 @@ class ClusterSecrets(ProcessBound):
                 services=tuple(item["services"]),
                 is_readable=item["is_readable"],
             )
-            for item in await self._operations().summaries()
+            for item in await self._backend.secrets()
         ]
-
-    def _operations(self) -> SecretOperations:
-        return SecretOperations(self._core, self._key, owner())

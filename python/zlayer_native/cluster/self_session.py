@@ -173,8 +173,7 @@ async def _handle_events(session: Session, runner: ServiceRunner) -> None:
         event = await session.next_event()
         if event["type"] == "assignments":
             runner.wake()
-        elif event["type"] == "logs":
-            start(runner.send_logs(event), "zlayer-logs")
+        runner.take(event)
         _log.debug("own session", **{key: value for key, value in event.items() if key != "event"})
 
 

@@ -141,6 +141,7 @@ def core_options(
         "ca_pem": authority.ca_pem,
         "artifacts": {
             "bytes_max": artifacts.max_size,
+            "outputs_bytes_max": artifacts.max_outputs_per_job,
             "keep_unused_ms": artifacts.keep_unused * 1000,
         },
         "ttl": {

@@ -169,9 +169,11 @@ class ServiceView(ServiceSummary):
     @classmethod
     def of(cls, view: Mapping[str, Any]) -> ServiceView:
         """Create an instance from the core's view of a service."""
+        if "run" in (spec := view["spec"]):  # Straight from a core, and not in the file's form.
+            spec = declaration_of(view["name"], view["wanted"], spec)
         return cls(
             **_summary_of(view),
-            declared=parse_service(declaration_of(view["name"], view["wanted"], view["spec"])),
+            declared=parse_service(spec),
             versions=tuple(ServiceVersion(**one) for one in view["versions"]),
             replicas=tuple(map(Replica.of, view["replicas"])),
             waits=tuple(view["waits"]),

@@ -13,8 +13,10 @@ class ArtifactsConfig(Model):
 
     Attributes:
         max_size: size of the largest artifact that this server accepts.
+        max_outputs_per_job: size of the outputs that all kept runs of one job may have.
         keep_unused: time until an artifact that no kept version of a service uses is deleted.
     """
 
     max_size: Bytes = 2 << 30
     keep_unused: Seconds = 3600
+    max_outputs_per_job: Bytes = 20 << 30

@@ -142,9 +142,12 @@ class ServicesConfig(Model):
             before stopping them; 0 stops them immediately.
         user: account of the replicas whose service names no `user`; the daemon must run as root.
             Without it they run as the daemon's user, and can read its keys.
-        max_unpacked_size: maximum unpacked size of an artifact on this node, in bytes.
+        max_unpacked_size: maximum unpacked size of an artifact on this node, and of the outputs of
+            a task, in bytes.
         max_unpacked_files: maximum number of files and folders in an artifact on this node.
         cache_size: disk space for cached artifacts and packages. Those in use are never deleted.
+        refuse: what callers may not do in this node's replicas: any of `exec`, `cp` and
+            `port-forward`.
     """
 
     enabled: Switch = True
@@ -154,6 +157,7 @@ class ServicesConfig(Model):
     max_unpacked_size: Bytes = 2 << 30
     max_unpacked_files: Count = 200_000
     cache_size: Bytes = 5 << 30
+    refuse: tuple[Annotated[str, choice("exec", "cp", "port-forward")], ...] = ()
 
 
 @registry.block("the document", place="the top of the document")

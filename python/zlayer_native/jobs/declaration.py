@@ -4,24 +4,27 @@ from __future__ import annotations
 
 from typing import Annotated, Any, ClassVar, Literal, Self
 
-from pydantic import model_validator
+from pydantic import BeforeValidator, model_validator
 
+from zlayer_native._bridge.spec import limits_of
 from zlayer_native._public import public
 from zlayer_native.config.fields import Switch, choice, whole
 from zlayer_native.config.reporting.field_errors import field_error, field_errors
-from zlayer_native.services.blocks import Block
+from zlayer_native.services.blocks import Block, default
 from zlayer_native.services.fields import Duration, Line, PositiveDuration, decimal
 from zlayer_native.services.workload import Errors, Workload
 
-#: These limits are the core's, too.
-COUNT_MAX, _PARALLEL_MAX, _RETRIES_MAX, _KEEP_RUNS_MAX = 10_000_000, 2_000, 1_000, 100
-_PRIORITY_MAX = 2**31 - 1
+COUNT_MAX, _PARALLEL_MAX = limits_of("count")[1], limits_of("parallel")[1]
 
 _TASK_VARIABLES = ("JOB_NAME", "JOB_RUN", "TASK_ATTEMPT", "TASK_COUNT", "TASK_INDEX")
 _GANG_VARIABLES = (
     *("RANK", "WORLD_SIZE", "NODE_RANK", "NNODES", "LOCAL_RANK", "LOCAL_WORLD_SIZE"),
     *("MASTER_ADDR", "MASTER_PORT", "PORT_MASTER"),
 )
+
+
+def _as_list(value: Any) -> Any:
+    return [value] if isinstance(value, str) else value
 
 
 class JobSchedule(Block):
@@ -43,9 +46,9 @@ class JobSchedule(Block):
 class Backoff(Block):
     """How long a failed task waits before its next attempt."""
 
-    delay: Duration = "1s"
-    factor: Annotated[int | float, decimal(1000, 1_000_000)] = 2
-    max_delay: Duration = "1m"
+    delay: Duration = default("restart.delay_ms")
+    factor: Annotated[int | float, decimal(1000, 1_000_000)] = default("restart.factor_thousandths")
+    max_delay: Duration = default("restart.max_delay_ms")
 
 
 @public
@@ -67,22 +70,30 @@ class Job(Workload):
         keep_runs: number of finished runs to keep; as many failed runs outlive newer successes.
         keep_for: how long a finished run is kept, unless it is the newest.
         temporary: remove the job automatically once `keep_for` has passed since its last run.
+        outputs: files and folders that are kept of each task: paths or patterns, relative to where
+            it starts.
+        interactive: the task waits for a caller's input, as that of `zlayerd run -i` does.
+        wait_for_reader: tasks wait while the caller that follows their output is behind, as those
+            of `zlayerd run` do.
     """
 
     noun: ClassVar[str] = "job"
 
     kind: Annotated[Literal["job"], choice("job")] = "job"
-    count: Annotated[int, whole(1, COUNT_MAX)] = 1
-    parallel: Annotated[int, whole(0, _PARALLEL_MAX)] = 0
-    retries: Annotated[int, whole(0, _RETRIES_MAX)] = 0
+    count: Annotated[int, whole(*limits_of("count"))] = default("job.count")
+    parallel: Annotated[int, whole(*limits_of("parallel"))] = default("job.parallel")
+    retries: Annotated[int, whole(*limits_of("retries"))] = default("job.retries")
     backoff: Backoff = Backoff()
     timeout: PositiveDuration | None = None
-    priority: Annotated[int, whole(-_PRIORITY_MAX, _PRIORITY_MAX)] = 0
+    priority: Annotated[int, whole(*limits_of("priority"))] = default("job.priority")
     gang: Switch = False
     schedule: JobSchedule | None = None
-    keep_runs: Annotated[int, whole(1, _KEEP_RUNS_MAX)] = 10
-    keep_for: Duration = "7d"
+    keep_runs: Annotated[int, whole(*limits_of("keep_runs"))] = default("job.keep_runs")
+    keep_for: Duration = default("job.keep_for_ms")
     temporary: Switch = False
+    outputs: Annotated[tuple[Line, ...], BeforeValidator(_as_list)] = ()
+    interactive: Switch = False
+    wait_for_reader: Switch = False
 
     @model_validator(mode="before")
     @classmethod

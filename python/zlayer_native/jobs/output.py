@@ -53,7 +53,7 @@ async def read_run_output(core: Administers, name: str, position: Position) -> R
                 }
             }
         )
-        part = await _read_lanes(core, job, position, Cursors.parse(cursors))
+        part = await read_lanes(core, job, position, Cursors.parse(cursors))
         left_ms = int((deadline - time.monotonic()) * 1000)
         is_news = part["items"] or job["revision"] != known or has_ended(job["run"])
         if is_news or left_ms <= 0:
@@ -62,9 +62,10 @@ async def read_run_output(core: Administers, name: str, position: Position) -> R
         wait_ms = min(max(wait_ms * 2, _PERIOD_MS_MIN), _PERIOD_MS_MAX, left_ms)
 
 
-async def _read_lanes(
+async def read_lanes(
     core: Administers, job: JobView, position: Position, before: Cursors
 ) -> RunOutput:
+    """Read the next part of the lanes that a job has, without waiting."""
     name, lanes = job["name"], job["lanes"]
     if "batch" in position:
         lanes = lanes[position["batch"] * LANES_MAX :][:LANES_MAX]
@@ -89,6 +90,7 @@ async def _read_lanes(
         why_gone=missing_logs.of_lane(age_ms, keep_ms),
         is_over=has_ended(run),
         with_bytes=run is not None and run["count"] == 1 and not brief,
+        is_raw=position.get("raw", False) and not brief,
     )
     outputs = [
         output_of(core, name, _as_replica(name, one), cursor)

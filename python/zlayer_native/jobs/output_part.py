@@ -32,3 +32,7 @@ class Position(TypedDict, total=False):
     after_revision: int
     wait_ms: int
     brief: bool
+    #: These three count on a stream alone.
+    tail: int
+    raw: bool
+    hold: bool

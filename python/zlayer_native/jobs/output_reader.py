@@ -28,13 +28,19 @@ class RunOutputReader:
     """
 
     def __init__(
-        self, *, follow: bool, run: int | None = None, task: int | None = None, since_ms: int = 0
+        self,
+        *,
+        follow: bool,
+        run: int | None = None,
+        task: int | None = None,
+        since_ms: int = 0,
+        tail: int | None = None,
     ) -> None:
-        given = {"run": run, "task": task, "since_ms": since_ms}
+        given = {"run": run, "task": task, "since_ms": since_ms, "tail": tail}
         self.position = cast("Position", {key: n for key, n in given.items() if n is not None})
         self.position.update({"wait_ms": WAIT_MS_MAX} if follow else {"batch": 0})
         self.is_done, self.has_gap, self.is_complete = False, False, True
-        self._reader, self._restarts = OutputReader(), Restarts()
+        self._reader, self._restarts = OutputReader(tail), Restarts()
 
     def take(self, part: RunOutput) -> list[Piece]:
         """Return the blocks of lines that end with a part; see `OutputLines.take_blocks`."""
@@ -47,6 +53,8 @@ class RunOutputReader:
         self.position.update({"cursors": part["cursors"], "after_revision": part["revision"]})
         if part["run"] is not None:
             self.position["run"] = part["run"]["run"]  # A newer run must not take its place.
+        if self._reader.tail is None and "batch" not in self.position:
+            self.position.pop("tail", None)
         if self._is_last(part):
             self.is_done = True
             self.is_complete = not (self.has_gap or part["errors"])
@@ -54,7 +62,7 @@ class RunOutputReader:
         elif "batch" in self.position and self._reader.is_at_end:
             self.is_complete &= self._reader.is_complete
             blocks += self._reader.end()
-            self._reader = OutputReader()
+            self._reader = OutputReader(self.position.get("tail"))
             self.position.update({"batch": self.position["batch"] + 1, "cursors": ""})
             self.is_done = self.position["batch"] >= part["batches"]
         return blocks

@@ -95,6 +95,7 @@ async def read_job(
     run: int | None = None,
     task: int | None = None,
     why: bool = False,
+    outputs: bool = False,
     after_revision: int = 0,
     wait_ms: int = 0,
 ) -> JobView:
@@ -106,6 +107,7 @@ async def read_job(
                 "run": run,
                 "task": task,
                 "why": why,
+                "outputs": outputs,
                 "after_revision": after_revision,
                 "wait_ms": wait_ms,
             }

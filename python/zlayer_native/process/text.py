@@ -111,3 +111,11 @@ def size(count: float | None) -> str:
 def word(value: object) -> str:
     """Format a value, with a dash for nothing."""
     return _NONE if value is None or value == "" else str(value)
+
+
+def gpus(count: int, held: dict[str, int]) -> str:
+    """Say how many GPUs are in use, from the thousandths that each holder has: `2/8: train 2`."""
+    most = sorted(held.items(), key=lambda one: (-one[1], one[0]))
+    holders = ", ".join(f"{name} {share / 1000:g}" for name, share in most[:5])
+    more = f" and {len(most) - 5} more" if most[5:] else ""
+    return f"{sum(held.values()) / 1000:g}/{count}" + f": {holders}{more}" * bool(held)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from zlayer_native._bridge.generated.session import LogsAnswer, LogsAsked, NewReplica, ReplicaStatus
 from zlayer_native.machine.gpus import Gpus
@@ -82,7 +82,7 @@ class AttachedDriver:
     async def forget(self, fence: int) -> None:  # noqa: D102 - see Driver
         del self._replicas[fence]
 
-    async def read_logs(self, asked: LogsAsked) -> tuple[LogsAnswer, bytes]:  # noqa: D102
+    async def read_logs(self, asked: LogsAsked, **options: Any) -> tuple[LogsAnswer, bytes]:  # noqa: D102
         return no_logs(asked, "an attached replica writes where its program does"), b""
 
     async def stop_all(self) -> None:

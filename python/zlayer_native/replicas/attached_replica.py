@@ -8,8 +8,8 @@ import time
 from collections.abc import Callable, Mapping
 from typing import Any, Literal, TypeAlias
 
-from zlayer_native._bridge.fencing import fencing_of
 from zlayer_native._bridge.generated.session import NewReplica, ReplicaStatus
+from zlayer_native._bridge.spec import fencing_of
 from zlayer_native.log import get_logger
 from zlayer_native.replicas.assigned import name_of, ports_of
 from zlayer_native.replicas.assignment import Assignment, Handler

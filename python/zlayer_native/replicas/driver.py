@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING, Any, Protocol
 
 from zlayer_native._bridge.generated.session import LogsAnswer, LogsAsked, NewReplica, ReplicaStatus
 from zlayer_native.errors import ZLayerError
@@ -80,8 +80,11 @@ class Driver(Protocol):
     async def forget(self, fence: int) -> None:
         """Drop an ended replica."""
 
-    async def read_logs(self, asked: LogsAsked) -> tuple[LogsAnswer, bytes]:
-        """Return the part of a replica's output that is asked for, and its data."""
+    async def read_logs(self, asked: LogsAsked, **options: Any) -> tuple[LogsAnswer, bytes]:
+        """Return the part of a replica's output that is asked for, and its data.
+
+        `options` are further arguments of `GuardClient.logs`.
+        """
 
     async def stop_all(self) -> None:
         """Stop every replica, and wait for their ends. What can't be ended keeps its status."""

@@ -13,12 +13,14 @@ from pathlib import Path
 from typing import Any
 
 from zlayer_native.errors import ZLayerError
-from zlayer_native.replicas import guard_frames
 from zlayer_native.replicas.guard_program import start_guard
+from zlayer_native.streams import frames
 from zlayer_native.supervision import spawn
 
 #: Version of the protocol.
 VERSION = 1
+#: Version of the specification from which a guard has `hold`, `exec` and `attach`.
+STREAMS_FROM = 3
 _SOCKET = "guard.sock"
 #: The longest path that a socket's address holds, in bytes.
 _SOCKET_PATH_MAX = 107
@@ -86,7 +88,7 @@ class GuardClient:
             OSError: none does.
             GuardRefused: it speaks another version.
         """
-        with _socket_path(folder) as path:
+        with socket_path(folder) as path:
             client = cls(*await asyncio.open_unix_connection(path))
         try:
             await client._greet()
@@ -178,8 +180,12 @@ class GuardClient:
         wait_ms: int = 0,
         max_bytes: int = 64 << 10,
         task: int | None = None,
+        hold: bool = False,
     ) -> LogChunk:
-        """Return a part of a log; wait for it up to `wait_ms` if there is none yet."""
+        """Return a part of a log; wait for it up to `wait_ms` if there is none yet.
+
+        With `hold`, tasks that wait for a reader learn that it has all before `cursor`.
+        """
         head, data = await self._request(
             "logs",
             replica=replica,
@@ -188,7 +194,8 @@ class GuardClient:
             since_unix_ms=since_unix_ms,
             wait_ms=wait_ms,
             max_bytes=max_bytes,
-            **({} if task is None else {"task": task}),  # An older guard refuses the field.
+            **({} if task is None else {"task": task}),  # An older guard refuses these.
+            **({"hold": True} if hold and self.spec_version >= STREAMS_FROM else {}),
         )
         records = tuple(_records(head, data))
         paused = head.get("paused", False)
@@ -236,7 +243,7 @@ class GuardClient:
         if self._gone:
             raise GuardGone("the guard closed the connection")
         number = next(self._ids)
-        frame = guard_frames.pack({"id": number, "do": verb, **fields})
+        frame = frames.pack({"id": number, "do": verb, **fields})
         answer: asyncio.Future[tuple[Any, bytes]] = asyncio.get_running_loop().create_future()
         self._waiting[number] = answer
         try:
@@ -248,7 +255,7 @@ class GuardClient:
     async def _receive(self) -> None:
         try:
             while True:
-                self._take(*await guard_frames.read(self._reader))
+                self._take(*frames.unpack(await frames.read_whole(self._reader)))
         except (asyncio.IncompleteReadError, OSError, ZLayerError, ValueError):
             pass
         finally:
@@ -304,7 +311,7 @@ def _joined(
 
 
 @contextlib.contextmanager
-def _socket_path(folder: Path) -> Iterator[str]:
+def socket_path(folder: Path) -> Iterator[str]:
     """Yield a path of the guard's socket; one that is too long leads through a descriptor."""
     path = folder / _SOCKET
     if len(bytes(path)) <= _SOCKET_PATH_MAX:

@@ -15,6 +15,7 @@ from zlayer_native.log import get_logger
 from zlayer_native.machine.gpus import Gpus
 from zlayer_native.replicas.additions import NOTHING, Additions
 from zlayer_native.replicas.assigned import name_of, slot_of
+from zlayer_native.replicas.attended import AttendedLanes
 from zlayer_native.replicas.cause import Unsupported
 from zlayer_native.replicas.driver import CannotStart, no_logs
 from zlayer_native.replicas.guard import GuardClient, GuardGone, GuardRefused, end_guard
@@ -44,6 +45,7 @@ class GuardDriver:
         data_dir: the outermost folder around `folder` whose mode may be changed.
         user: account of the replicas whose service names none; None for this process's own.
         session: for asking which lanes are still listed; without one, all that they leave stays.
+        outputs_bytes: most bytes of the outputs of one task.
     """
 
     def __init__(
@@ -55,9 +57,10 @@ class GuardDriver:
         data_dir: Path | None = None,
         user: str | None = None,
         session: Session | None = None,
+        outputs_bytes: int = 2 << 30,
     ) -> None:
         self.changed = asyncio.Event()
-        self._folder = folder
+        self.folder = folder
         self._node_id = node_id
         self._gpus = gpus
         self._data_dir = data_dir or folder
@@ -71,9 +74,36 @@ class GuardDriver:
         self._lanes = Lanes()
         self._leftovers = Leftovers(folder, self, session)
         self._is_ending = False
+        self.attended = AttendedLanes(folder, session, outputs_bytes, self.changed.set, self._note)
 
     def statuses(self) -> Mapping[int, ReplicaStatus]:  # noqa: D102 - see Driver
-        return {fence: status_of(state) for fence, state in self._states.items()}
+        self.outcomes()  # Begins to store the outputs of tasks that have just ended.
+        found = {fence: status_of(state) for fence, state in self._states.items()}
+        for fence, status in found.items():
+            if self.attended.is_busy(fence):  # Its end would make the cluster run the task again.
+                status.update({"state": "healthy", "detail": self.attended.trouble(fence)})
+        return found
+
+    @property
+    def spec_version(self) -> int:
+        """The latest version of a specification that the guard reads; 0 without a guard."""
+        return 0 if self._guard is None else self._guard.spec_version
+
+    def main_pids(self) -> dict[int, int]:
+        """Return the id of the main process of each replica that has one, by fence."""
+        return {fence: one["pid"] for fence, one in self._states.items() if one.get("pid")}
+
+    def uid_of(self, fence: int) -> int | None:
+        """Return the user that a replica runs as, where this process may give it a file."""
+        with contextlib.suppress(OSError, KeyError):
+            if os.geteuid() == 0:
+                return Path(f"/proc/{self._states[fence]['pid']}").stat().st_uid
+        return self.attended.uid_of(fence)
+
+    async def _note(self, fence: int, text: str) -> None:
+        with contextlib.suppress(ZLayerError):
+            if self._guard is not None and fence in self._states:
+                await self._guard.write(self._states[fence]["replica"], fence, "guard", text)
 
     def live_names(self) -> Mapping[int, str]:  # noqa: D102 - see Driver
         states = self._states.items()
@@ -81,10 +111,10 @@ class GuardDriver:
 
     async def adopt(self) -> None:  # noqa: D102 - see Driver
         self._leftovers.begin()
-        if self._guard is None and (self._folder / "guard.sock").exists():
+        if self._guard is None and (self.folder / "guard.sock").exists():
             await self._connect()
             # A service manager may have closed the data folder again.
-            await asyncio.to_thread(let_users_through, self._folder, self._data_dir)
+            await asyncio.to_thread(let_users_through, self.folder, self._data_dir)
 
     def needs_lease(self) -> bool:
         """Go by the guard's word: it may have the replicas of an earlier process."""
@@ -110,6 +140,7 @@ class GuardDriver:
             await self._leftovers.claim(replica)
             spec = await asyncio.to_thread(self._prepare, replica, additions, guard.spec_version)
             spec["logs"] = {**spec["logs"], "keep_stopped_ms": keep_ms(replica, guard)}
+            self.attended.add(replica, spec, additions.folder)
             state = await guard.start(spec)
             # The watch may have told of a later state already, such as the end of a short run.
             self._states.setdefault(replica["fence"], state)
@@ -128,7 +159,7 @@ class GuardDriver:
         """Return the guard's specification of a replica, and make its folder. Blocks."""
         spec = guard_spec(
             replica,
-            self._folder,
+            self.folder,
             self._node_id,
             self._gpus,
             version=version,
@@ -137,7 +168,7 @@ class GuardDriver:
         )
         is_other = spec["user"] is not None and spec["user"]["uid"] != os.geteuid()
         if is_other and replica["spec"]["workdir"] is None:
-            let_users_through(self._folder, self._data_dir, always=True)
+            let_users_through(self.folder, self._data_dir, always=True)
         return spec
 
     def _note_log(self, replica: NewReplica) -> None:
@@ -145,10 +176,12 @@ class GuardDriver:
             self._leftovers.note_log(slot_of(replica), replica["fence"])
 
     async def hand_tasks(self, lanes: Sequence[AssignedLane]) -> None:  # noqa: D102 - see Driver
-        await self._lanes.hand(self._guard, self._states, lanes)
+        await self._lanes.hand(
+            self._guard, self._states, self.attended.startable(lanes, self._states)
+        )
 
     def outcomes(self) -> list[TaskOutcome]:  # noqa: D102 - see Driver
-        return self._lanes.outcomes(self._states)
+        return self.attended.completed(self._lanes.outcomes(self._states))
 
     async def stop(self, fence: int) -> None:  # noqa: D102 - see Driver
         if self._guard is not None and fence in self._states:
@@ -163,7 +196,7 @@ class GuardDriver:
             if "outcomes" in state:
                 self._leftovers.note_log(slot, fence)  # An earlier process may have started it.
             if not self.is_in_use(slot):
-                remove_empty_workdir(self._folder, slot)
+                remove_empty_workdir(self.folder, slot)
 
     def is_in_use(self, slot: str) -> bool:  # noqa: D102 - see LaneHost
         return any(one["replica"].rpartition(".")[0] == slot for one in self._states.values())
@@ -174,16 +207,16 @@ class GuardDriver:
             await guard.release(name, fence)
         return self._guard is guard and fence not in self._states
 
-    async def read_logs(self, asked: LogsAsked) -> tuple[LogsAnswer, bytes]:  # noqa: D102
+    async def read_logs(self, asked: LogsAsked, **options: Any) -> tuple[LogsAnswer, bytes]:  # noqa: D102
         guard = self._guard
-        if guard is None and (self._folder / "logs").is_dir():
+        if guard is None and (self.folder / "logs").is_dir():
             # Of replicas that ended, maybe before this process began.
             try:
                 guard = await self._connect()
             except (ZLayerError, OSError) as error:
                 return {**no_logs(asked, str(error)), "ended": False}, b""
         had_log = self._leftovers.had_log(f"{asked['service']}.{asked['slot']}", asked["fence"])
-        return await read_logs(guard, asked, had_log=had_log)
+        return await read_logs(guard, asked, had_log=had_log, **options)
 
     async def write_log(self, replica: NewReplica, stream: str, text: str) -> None:
         """Append to a replica's log, also before its start. Without a guard the text is lost."""
@@ -210,11 +243,12 @@ class GuardDriver:
         else:
             # A guard that was started a moment ago, and not connected to yet.
             with contextlib.suppress(ZLayerError, OSError):
-                await end_guard(self._folder)
+                await end_guard(self.folder)
         self._states.clear()
 
     async def close(self) -> None:
         """End the connection to the guard. It and its replicas go on."""
+        self.attended.close()
         self._leftovers.end()
         if self._follower is not None:
             self._follower.cancel()
@@ -226,7 +260,7 @@ class GuardDriver:
         async with self._connecting:
             if self._guard is not None:
                 return self._guard
-            guard = await GuardClient.open(self._folder)
+            guard = await GuardClient.open(self.folder)
             await _keep_up_to_date(guard)
             self._states = {state["fence"]: state for state in await guard.list()}
             self._guard = guard

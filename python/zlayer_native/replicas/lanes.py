@@ -43,22 +43,6 @@ def task_variables(replica: NewReplica) -> dict[str, str]:
     return variables
 
 
-def task_policy(replica: NewReplica) -> dict[str, Any]:
-    """Return the fields of the guard's specification that make a replica a lane."""
-    lane, job = replica.get("lane"), replica["spec"].get("job")
-    if lane is None or job is None:
-        return {}
-    disconnect = replica["spec"]["disconnect"]
-    return {
-        "tasks": {
-            "run": lane["run"],
-            "timeout_ms": job.get("timeout_ms"),
-            "return_after_ms": disconnect["lost_after_ms"] if disconnect["replace"] else None,
-            "gang": lane.get("gang") is not None,
-        }
-    }
-
-
 def is_any_awaited(assigned: Sequence[AssignedLane], outcomes: Sequence[TaskOutcome]) -> bool:
     """Return whether the cluster has yet to record one of these outcomes."""
     ranges = {one["fence"]: one["lane"]["tasks"] for one in assigned}

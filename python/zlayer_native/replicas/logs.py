@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import functools
+from typing import Any
 
 from zlayer_native._bridge.generated.session import LogsAnswer, LogsAsked, NewReplica
 from zlayer_native.errors import ZLayerError
@@ -24,7 +25,7 @@ def keep_ms(replica: NewReplica, guard: GuardClient) -> int:
 
 
 async def read_logs(
-    guard: GuardClient | None, asked: LogsAsked, *, had_log: bool = False
+    guard: GuardClient | None, asked: LogsAsked, *, had_log: bool = False, **options: Any
 ) -> tuple[LogsAnswer, bytes]:
     """Return the part of a replica's output that is asked for, and its data.
 
@@ -32,13 +33,14 @@ async def read_logs(
         guard: has the logs; None if there is no guard.
         asked: the request.
         had_log: the replica is known to have had a log.
+        options: further arguments of `GuardClient.logs`.
     """
     answer = no_logs(asked, "")
     slot = f"{asked['service']}.{asked['slot']}"
     if guard is None:
         return {**answer, "error": DELETED if had_log else f"no log of {slot} is here"}, b""
     try:
-        chunk = await _read(guard, f"{slot}.{asked['fence']}", asked)
+        chunk = await _read(guard, f"{slot}.{asked['fence']}", asked, options)
     except GuardRefused as error:
         is_deleted = had_log and error.code == "not_found"
         return {**answer, "error": DELETED if is_deleted else str(error)}, b""
@@ -57,15 +59,17 @@ async def read_logs(
     return found, b"".join(one.data for one in chunk.records)
 
 
-async def _read(guard: GuardClient, name: str, asked: LogsAsked) -> LogChunk:
+async def _read(
+    guard: GuardClient, name: str, asked: LogsAsked, options: dict[str, Any]
+) -> LogChunk:
     """Read on until there are records, or the log is at its end."""
     read = functools.partial(
         guard.logs,
         name,
         fence=asked["fence"],
         since_unix_ms=asked["since_ms"],
-        max_bytes=_ANSWER_BYTES,
         task=asked.get("task"),
+        **{"max_bytes": _ANSWER_BYTES, **options},
     )
     chunk = first = await read(cursor=asked["cursor"])
     while chunk.paused and not chunk.records:

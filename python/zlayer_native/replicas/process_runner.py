@@ -38,14 +38,22 @@ def process_runner(
         services: how this node runs services; None if it only ends those that are left.
     """
     user = None if services is None else services.user
-    driver = GuardDriver(folder, node_id, gpus, data_dir=data_dir, user=user, session=session)
+    settings = CacheSettings() if services is None else services.cache
+    driver = GuardDriver(
+        folder,
+        node_id,
+        gpus,
+        data_dir=data_dir,
+        user=user,
+        session=session,
+        outputs_bytes=settings.unpacked_bytes,
+    )
     secrets = SecretsProvider(session, folder, data_dir)
 
     def programs() -> Programs:
         # A node without artifacts and requirements does not load their code.
         from zlayer_native.replicas.preparing.programs import Programs
 
-        settings = CacheSettings() if services is None else services.cache
         return Programs(folder, data_dir, settings, session.fetch_artifact, secrets.text)
 
     providers: list[Provider] = [
@@ -53,4 +61,4 @@ def process_runner(
         IdentityProvider(session, folder, data_dir),
     ]
     preparer = Preparer(driver, folder, programs, providers, user=user)
-    return ServiceRunner(session, driver, preparer)
+    return ServiceRunner(session, driver, preparer, services.refuse if services else ())

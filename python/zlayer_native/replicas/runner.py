@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+from collections.abc import Collection
 from typing import TYPE_CHECKING, Protocol
 
 from zlayer_native._bridge.generated.session import (
@@ -21,7 +22,9 @@ from zlayer_native._bridge.generated.session import (
     NodeReport,
     Plan,
     ReplicaStatus,
+    SessionEvent,
     SessionState,
+    StreamAsked,
 )
 from zlayer_native.errors import ZLayerError
 from zlayer_native.log import get_logger
@@ -33,6 +36,8 @@ from zlayer_native.replicas.lanes import is_any_awaited
 if TYPE_CHECKING:
     from zlayer_native.replicas.preparer import Preparer
 from zlayer_native.replicas.stop_delays import StopDelays
+from zlayer_native.replicas.streams.serving import StreamServer
+from zlayer_native.supervision import start
 
 #: Seconds between two steps while something is to be tried again, or the driver has to know of the
 #: lease. Chosen: a tenth of the shortest default TTL.
@@ -54,6 +59,7 @@ class PlanningSession(Protocol):
     def plan(self, running: list[int]) -> Plan | None: ...  # noqa: D102
     def set_replicas(self, report: NodeReport) -> None: ...  # noqa: D102
     def send_logs(self, answer: LogsAnswer, data: bytes) -> None: ...  # noqa: D102
+    def open_stream(self, asked: StreamAsked) -> int: ...  # noqa: D102
 
 
 class ServiceRunner:
@@ -63,11 +69,17 @@ class ServiceRunner:
         session: has the assignments and takes the reports.
         driver: runs the replicas.
         preparer: gets what replicas need before their start; None where they need nothing.
+        refused: the kinds of stream that the configuration turns off.
     """
 
     def __init__(
-        self, session: PlanningSession, driver: Driver, preparer: Preparer | None = None
+        self,
+        session: PlanningSession,
+        driver: Driver,
+        preparer: Preparer | None = None,
+        refused: Collection[str] = (),
     ) -> None:
+        self._streams = StreamServer(driver, self._assignment, refused)
         self._session = session
         self._driver = driver
         self._preparer = preparer
@@ -95,6 +107,18 @@ class ServiceRunner:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(_RETRY_SECS if must_retry else None):
                     await self._driver.changed.wait()
+
+    def take(self, request: SessionEvent) -> None:
+        """Answer the cluster's request for output or for a stream, in the background."""
+        if request["type"] == "logs":
+            start(self.send_logs(request), "zlayer-logs")
+        elif request["type"] == "stream":
+            with contextlib.suppress(OSError):  # Without descriptors; the caller gets no answer.
+                self._streams.serve(self._session.open_stream(request))
+
+    def _assignment(self, fence: int) -> NewReplica | None:
+        plan = self._session.plan(sorted(self._driver.statuses().keys() - {fence}))
+        return next((one for one in (plan["start"] if plan else ()) if one["fence"] == fence), None)
 
     async def send_logs(self, asked: LogsAsked) -> None:
         """Answer the cluster's request for output of a replica."""
@@ -165,6 +189,7 @@ class ServiceRunner:
 
     async def close(self) -> None:
         """Let go of the replicas without ending them."""
+        await self._streams.close()
         if self._preparer is not None:
             await self._preparer.close()
         await self._driver.close()

@@ -44,6 +44,7 @@ class ServiceSettings:
         user: account of the replicas whose service names none; None for this process's own.
         cache: limits of artifacts and environments.
         advertise: IP address of the replicas; None for the one that the servers choose.
+        refuse: the kinds of stream that this node does not serve.
         handlers: run the replicas of attached services, by their names, in this process. Without
             any the node starts processes, and runs all other services.
     """
@@ -52,6 +53,7 @@ class ServiceSettings:
     stop_secs: float
     user: str | None = None
     advertise: str | None = None
+    refuse: tuple[str, ...] = ()
     cache: CacheSettings = field(default_factory=CacheSettings)
     handlers: Mapping[str, Handler] = field(default_factory=dict)
 
@@ -71,6 +73,7 @@ class ServiceSettings:
             stop_secs=config.stop_timeout,
             cache=cache,
             user=config.user,
+            refuse=config.refuse,
             advertise=advertise,
         )
 

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import contextlib
+import itertools
 import os
 import re
 import stat
+from collections.abc import Iterator
 from pathlib import Path
 
 from zlayer_native.log import get_logger
@@ -60,6 +62,23 @@ def is_empty(folder: Path, slot: str) -> bool:
             return next(entries, None) is None
     except OSError as error:
         return isinstance(error, FileNotFoundError)
+
+
+def new_files(folder: Path, since: float) -> str:
+    """Name a few files below a folder that were written after a time; it looks at 10,000."""
+    names, walked = [], itertools.islice(_visible_files(folder), 10_000)
+    for path in walked:
+        with contextlib.suppress(OSError):
+            if path.lstat().st_mtime >= since - 0.004:  # Files have a coarser clock.
+                names.append(str(path.relative_to(folder)))
+    names.sort()
+    return ", ".join(names[:3]) + (f" and {len(names) - 3} more" if names[3:] else "")
+
+
+def _visible_files(folder: Path) -> Iterator[Path]:
+    for parent, folders, files in os.walk(folder):
+        folders[:] = [name for name in folders if not name.startswith((".", "__pycache__"))]
+        yield from (Path(parent, name) for name in files)
 
 
 def slot_around(folder: Path, path: str) -> str | None:

@@ -6,11 +6,13 @@ from typing import TYPE_CHECKING, Annotated, Any, Literal, Self
 
 from pydantic import BaseModel, Field, ValidationError, model_validator
 
-from zlayer_native.config.fields import Count, Name, Rate, Switch, choice
+from zlayer_native._bridge.spec import default_of
+from zlayer_native.config.fields import Count, Name, Rate, Switch, choice, whole
 from zlayer_native.config.model import Model
 from zlayer_native.config.reporting.field_errors import field_error
 from zlayer_native.config.reporting.origins import Layer
 from zlayer_native.config.reporting.problems import report
+from zlayer_native.services import units
 from zlayer_native.services.fields import (
     Cores,
     Devices,
@@ -31,6 +33,13 @@ from zlayer_native.services.fields import (
 )
 from zlayer_native.services.messages import problems_of
 from zlayer_native.services.spellings import RESTART_POLICIES
+
+
+def default(field: str) -> Any:
+    """Return the core's default for a field of its spec, in the file's form of that unit."""
+    forms: dict[str, Any] = {"ms": units.duration_text, "bytes": units.size_text}
+    form = {**forms, "thousandths": units.number}.get(field.rpartition("_")[2])
+    return form(default_of(field)) if form else default_of(field)
 
 
 class Block(Model):
@@ -62,6 +71,7 @@ class Place(Block):
     over: LabelKey | None = None
     max_per_node: Rate = 0
     max_per_zone: Rate = 0
+    node: Annotated[int, whole(1, 2**53 - 1)] | None = None
 
 
 class Resources(Block):
@@ -103,11 +113,11 @@ class Restart(Block):
     on: Annotated[Literal["always", "failure", "never"], choice("always", "failure", "never")] = (
         "always"
     )
-    delay: Duration = "1s"
-    factor: Annotated[int | float, decimal(1000, 1_000_000)] = 2
-    max_delay: Duration = "1m"
-    jitter: Annotated[int | float, decimal(0, 1000)] = 0.2
-    reset_after: Duration = "10m"
+    delay: Duration = default("restart.delay_ms")
+    factor: Annotated[int | float, decimal(1000, 1_000_000)] = default("restart.factor_thousandths")
+    max_delay: Duration = default("restart.max_delay_ms")
+    jitter: Annotated[int | float, decimal(0, 1000)] = default("restart.jitter_thousandths")
+    reset_after: Duration = default("restart.reset_after_ms")
     give_up: RestartsOrNever = "never"
 
     @model_validator(mode="before")
@@ -123,13 +133,13 @@ class Restart(Block):
 class Update(Block):
     """How a new version is rolled out."""
 
-    parallel: Count = 1
+    parallel: Count = default("update.parallel")
     order: Annotated[Literal["start_first", "stop_first"], choice("start_first", "stop_first")] = (
         "start_first"
     )
-    healthy_for: Duration = "10s"
-    healthy_within: Duration = "5m"
-    max_failures: Rate = 0
+    healthy_for: Duration = default("update.healthy_for_ms")
+    healthy_within: Duration = default("update.healthy_within_ms")
+    max_failures: Rate = default("update.max_failures")
     on_failure: Annotated[Literal["rollback", "hold"], choice("rollback", "hold")] = "rollback"
 
 
@@ -137,14 +147,14 @@ class Stop(Block):
     """How a replica is asked to stop, and when it is killed."""
 
     signal: Signal = "SIGTERM"
-    timeout: Duration = "1m"
+    timeout: Duration = default("update.stop_within_ms")
     unready_first: Duration = "0s"
 
 
 class Disconnect(Block):
     """What happens to replicas when their node is lost."""
 
-    lost_after: Duration = "2m"
+    lost_after: Duration = default("disconnect.lost_after_ms")
     stop_on_worker_after: DurationOrNever = "never"
     replace: Switch = True
 
@@ -152,6 +162,6 @@ class Disconnect(Block):
 class Logs(Block):
     """How much of a replica's output is kept."""
 
-    max_bytes: LogSize = "10MiB"
-    files: LogFiles = 5
-    keep_stopped: Duration = "1d"
+    max_bytes: LogSize = default("logs.max_bytes")
+    files: LogFiles = default("logs.files")
+    keep_stopped: Duration = default("logs.keep_stopped_ms")

@@ -12,6 +12,9 @@ MISSING = "missing"
 #: Begins the guard's line about the end of a process; the rest of it is JSON.
 ENDED = "ended: "
 
+#: Begins a worker's line about the files that a task has left, and that nobody fetches.
+LEFT_FILES = "left files that are not kept: "
+
 #: Seconds after which a follower shows a line that has no end yet.
 WAIT_SECS = 1.0
 
@@ -46,6 +49,14 @@ class Piece(Missing):
     #: The bytes as they were written, in base64, if `text` has a replacement character. Only for a
     #: run with one task, and without `brief`.
     data: NotRequired[str]
+    #: On a WebSocket with `raw`, in place of text: this many bytes of the next binary message.
+    size: NotRequired[int]
+
+
+class RawPiece(Piece):
+    """A piece with its bytes, as the two ends of a WebSocket have it."""
+
+    raw: NotRequired[bytes]
 
 
 class Progress(TypedDict):

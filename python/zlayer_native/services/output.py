@@ -14,11 +14,11 @@ from zlayer_native.errors import InvalidRequest
 from zlayer_native.services.cursors import Cursor, Cursors
 from zlayer_native.services.lines import MISSING, Output
 from zlayer_native.services.piece_runs import json_bytes
-from zlayer_native.services.replica_output import ReplicaOutput
+from zlayer_native.services.replica_output import ReplicaOutput, raw_of
 
 if TYPE_CHECKING:
     from zlayer_native._bridge.calls import Administers
-    from zlayer_native._bridge.generated.services import FormerReplica, ReplicaView
+    from zlayer_native._bridge.generated.services import FormerReplica, ReplicaView, ServiceView
 
 #: Most replicas whose output is read at once. Chosen: what a person can follow, and some more.
 _REPLICAS_MAX = 100
@@ -54,6 +54,7 @@ async def read_output(
     since_ms: int = 0,
     previous: bool = False,
     brief: bool = False,
+    found: ServiceView | None = None,
 ) -> Output:
     """Read the next part of what a service's replicas write.
 
@@ -68,12 +69,13 @@ async def read_output(
         since_ms: only output from this time on, Unix milliseconds.
         previous: read the last replica of each slot that has ended.
         brief: end the part early, for a browser.
+        found: the service, if the caller has it.
 
     Raises:
         ServiceNotFound: there is no such service.
         InvalidRequest: it has too many replicas.
     """
-    found = await core.admin_request({"service": {"name": name, "why": False}})
+    found = found or await core.admin_request({"service": {"name": name, "why": False}})
     before = Cursors.parse(cursors)
     known: list[ReplicaView | FormerReplica] = [*found["former"], *found["replicas"]]
     if fence is not None:
@@ -186,7 +188,7 @@ class _PartReader:
         if records and self._room <= 0:
             return  # Others have filled the part meanwhile; the next one reads this again.
         self._room -= sum(
-            _PIECE_CHARACTERS + len(record["text"]) + len(record.get("data") or "")
+            _PIECE_CHARACTERS + len(record["text"]) + len(record.get("data") or raw_of(record))
             for record in records
         )
         first = len(output.pieces)

@@ -2,9 +2,15 @@
 
 from __future__ import annotations
 
+import heapq
+from collections import defaultdict, deque
 from collections.abc import Callable, Iterator
+from operator import itemgetter
 
-from zlayer_native.services.lines import Output, OutputLines, Piece, Progress
+from zlayer_native.services.lines import MISSING, Output, OutputLines, Piece, Progress
+
+#: Most lines of a `tail`.
+TAIL_MAX = 100_000
 
 
 class OutputReader:
@@ -13,10 +19,16 @@ class OutputReader:
     Attributes:
         cursors: where the next part begins.
         is_at_end: each replica has been read up to where its log first ended, or can't be read.
+        tail: of what was written so far, only so many last lines of each replica are wanted; None
+            for all, and once they have been yielded.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, tail: int | None = None) -> None:
+        if tail is not None and not 0 <= tail <= TAIL_MAX:
+            raise ValueError(f"tail: expected 0 to {TAIL_MAX} lines, got {tail}")
         self.cursors = ""
+        self.tail = tail
+        self._last: dict[object, deque[Piece]] = defaultdict(lambda: deque(maxlen=tail))
         self.is_at_end = False
         self._lines = OutputLines()
         #: Where each log ended when it was first read, by fence: a busy one has no other end.
@@ -37,12 +49,29 @@ class OutputReader:
 
     def take_waiting(self, is_wanted: Callable[[Piece], bool]) -> list[Piece]:
         """Return the wanted lines that have had no end for a while, unless more can be read."""
-        if any(one["position"] < (one["end"] or 0) for one in self._replicas):
+        if self._last or any(one["position"] < (one["end"] or 0) for one in self._replicas):
             return []
         return [*self._lines.take_waiting(is_wanted)]
 
     def take(self, part: Output) -> Iterator[Piece]:
         """Yield the blocks of lines that end with a part; see `OutputLines.take_blocks`."""
+        if (tail := self.tail) is None:
+            yield from self._take(part)
+            return
+        for block in self._take(part):
+            if block["stream"] == MISSING:
+                yield block
+            else:
+                texts = block["text"].rsplit("\n", tail)
+                self._last[block.get("fence")].extend({**block, "text": one} for one in texts)
+        if self.is_at_end:
+            yield from self._end_tail()
+
+    def _end_tail(self) -> Iterator[Piece]:
+        last, self._last, self.tail = self._last, {}, None
+        return heapq.merge(*last.values(), key=itemgetter("at_ms"))
+
+    def _take(self, part: Output) -> Iterator[Piece]:
         self.cursors = part["cursors"]
         yield from self._lines.take_blocks(part["items"], part["errors"])
         if "replicas" not in part:  # A server of release 274068e.
@@ -62,19 +91,10 @@ class OutputReader:
             if one["ended"]:
                 yield from self._lines.end_replica(one["fence"])
 
-    def unfinished(self) -> list[Progress]:
-        """Return the replicas that have not been read to their end, for `take_last`."""
-        return [one for one in self._replicas if not one["ended"]]
-
-    def take_last(self, replica: Progress, part: Output) -> Iterator[Piece]:
-        """As `take`, for a part that was read from one replica after its service was removed."""
-        for one in (*part["items"], *part["errors"]):
-            one["node_name"] = replica["node_name"]
-        return self._lines.take_blocks(part["items"], part["errors"])
-
     def end(self) -> Iterator[Piece]:
         """Yield what has no end of line."""
-        return self._lines.end()
+        yield from self._end_tail()
+        yield from self._lines.end()
 
     def _is_behind(self, replica: Progress) -> bool:
         end, position = self._ends.get(replica["fence"]), replica["position"]

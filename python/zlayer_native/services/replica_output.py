@@ -5,11 +5,11 @@ from __future__ import annotations
 import base64
 import codecs
 import re
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, cast
 
 from zlayer_native.services import missing_logs, piece_runs
 from zlayer_native.services.cursors import Cursor, Shown
-from zlayer_native.services.lines import MISSING, Piece, Progress
+from zlayer_native.services.lines import MISSING, Piece, Progress, RawPiece
 
 if TYPE_CHECKING:
     from zlayer_native._bridge.calls import Administers
@@ -22,13 +22,18 @@ if TYPE_CHECKING:
     )
 
 #: A position beyond every log. A read there is answered with the position of the log's end.
-_BEYOND = (1 << 63) - 1
+BEYOND = (1 << 63) - 1
 
 #: States of a replica that may have no log yet.
 _NEW = ("fetching", "installing", "starting")
 
 #: The guard's note on output that the disk did not take.
 _DROPPED = re.compile(r"[0-9]+ bytes of output were dropped")
+
+
+def raw_of(record: LogLine) -> bytes:
+    """Return the bytes of a record that has come over a stream; none for one that was polled."""
+    return cast("bytes", record.get("raw", b""))
 
 
 class ReplicaOutput:
@@ -45,6 +50,7 @@ class ReplicaOutput:
         why_gone: what the reader is told if the log is not there.
         is_over: nothing more will be written, even if the replica has not ended yet.
         with_bytes: give `data` to the pieces whose text is not what was written.
+        is_raw: give pieces their bytes as `raw`, and no text, where a stream has brought them.
     """
 
     def __init__(
@@ -60,7 +66,9 @@ class ReplicaOutput:
         why_gone: str = missing_logs.OF_REPLICA,
         is_over: bool = False,
         with_bytes: bool = False,
+        is_raw: bool = False,
     ) -> None:
+        self._is_raw = is_raw
         self._why_gone, self._is_over, self._with_bytes = why_gone, is_over, with_bytes
         self._task = task
         self._may_lack_log = may_lack_log or replica.get("state") in _NEW
@@ -100,7 +108,7 @@ class ReplicaOutput:
         if part is None or part["error"]:
             return part
         if part["records"] and self._end is None:
-            last = await self._ask(_BEYOND, self._since_ms)
+            last = await self._ask(BEYOND, self._since_ms)
             if last is not None and not last["error"]:
                 self._end = last["next"]
         if part["skipped"] and self._since_ms:
@@ -167,6 +175,10 @@ class ReplicaOutput:
             if record["stream"] == "guard" and _DROPPED.match(record["text"]):
                 self._tell_gap(record["at_ms"], record["text"].rstrip("\n"))
                 self._has_gap = True
+            elif self._is_raw and record["stream"] != "guard" and "raw" in record:
+                self._finish_characters()
+                self._add(record["at_ms"], record["stream"], "?", record.get("task"))
+                cast("RawPiece", self.pieces[-1]).update({"text": "", "raw": raw_of(record)})
             else:
                 text, data = self._content_of(record)
                 self._add(record["at_ms"], record["stream"], text, record.get("task"), data)
@@ -183,9 +195,10 @@ class ReplicaOutput:
         """Return the text of a record, and its bytes if those are asked for and known."""
         unfinished, stream, encoded = self.cursor.unfinished, record["stream"], record.get("data")
         is_exact = "\ufffd" not in record["text"]
-        if not self._with_bytes or not (encoded or (is_exact and unfinished.get(stream))):
-            return self._text_of(record), None
-        own = base64.b64decode(encoded) if encoded else record["text"].encode()
+        if not (own := raw_of(record)):
+            if not self._with_bytes or not (encoded or (is_exact and unfinished.get(stream))):
+                return self._text_of(record), None
+            own = base64.b64decode(encoded) if encoded else record["text"].encode()
         data = unfinished.get(stream, b"") + own
         text, used = codecs.utf_8_decode(data, "replace", False)
         unfinished[stream] = data[used:]

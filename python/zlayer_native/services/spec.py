@@ -79,6 +79,7 @@ _FIELDS = (
     ("place.over", "place.over", _TEXT),
     ("place.max_per_node", "place.max_per_node", _SAME),
     ("place.max_per_zone", "place.max_per_zone", _SAME),
+    ("place.node", "place.node", _SAME),
     ("resources.cpu", "place.cpu_millicores", _THOUSANDTHS),
     ("resources.memory", "place.memory_bytes", _BYTES),
     ("resources.devices", "place.devices", _DEVICES),
@@ -147,6 +148,8 @@ def shared_spec(workload: Workload, declared: Mapping[str, Any]) -> dict[str, An
     spec.setdefault("health", None)
     if not spec["update"]["unready_first_ms"]:
         del spec["update"]["unready_first_ms"]  # As the core writes it.
+    if spec["place"]["node"] is None:
+        del spec["place"]["node"]
     return spec
 
 

@@ -22,12 +22,12 @@ from typing import TYPE_CHECKING, Protocol
 
 from zlayer_native._bridge.generated.session import (
     LogsAnswer,
-    LogsAsked,
     NodeReport,
     Plan,
     SessionEvent,
     SessionOptions,
     SessionState,
+    StreamAsked,
 )
 from zlayer_native._bridge.session import Session
 from zlayer_native._bridge.version import BUILD
@@ -40,7 +40,6 @@ from zlayer_native.replicas.attached_driver import AttachedDriver
 from zlayer_native.replicas.process_runner import process_runner
 from zlayer_native.replicas.runner import ServiceRunner
 from zlayer_native.replicas.settings import ServiceSettings, runnable
-from zlayer_native.supervision import start
 from zlayer_native.worker.enroll_subprocess import FailureCallback
 from zlayer_native.worker.enrollment import Enroller, LoadIdentity, Membership
 from zlayer_native.worker.guard_folder import GuardFolder
@@ -109,6 +108,7 @@ class SessionLike(Protocol):
     def set_replicas(self, report: NodeReport) -> None: ...  # noqa: D102
     def plan(self, running: Sequence[int]) -> Plan | None: ...  # noqa: D102
     def send_logs(self, answer: LogsAnswer, data: bytes) -> None: ...  # noqa: D102
+    def open_stream(self, asked: StreamAsked) -> int: ...  # noqa: D102
     async def next_event(self) -> SessionEvent: ...  # noqa: D102
     async def leave(self, timeout: float = 5.0) -> bool: ...  # noqa: D102
     def leave_blocking(self, timeout: float = 5.0) -> bool: ...  # noqa: D102
@@ -161,7 +161,7 @@ class Agent:
             on_change,
             self._server_list.save,
             self._wake_runner,
-            self._send_logs,
+            self._take_request,
             self._renewer.hurry,
         )
         self._guard_folder = GuardFolder(settings.data_dir)
@@ -255,9 +255,9 @@ class Agent:
         if self._runner is not None:
             self._runner.wake()
 
-    def _send_logs(self, asked: LogsAsked) -> None:
+    def _take_request(self, request: SessionEvent) -> None:
         if self._runner is not None:
-            start(self._runner.send_logs(asked), "zlayer-logs")
+            self._runner.take(request)
 
     def keep_replicas(self) -> None:
         """Let the replicas run on when this worker ends, for another process that follows soon.

@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
 from typing import Protocol
 
-from zlayer_native._bridge.generated.session import LogsAsked, SessionEvent, SessionState
+from zlayer_native._bridge.generated.session import SessionEvent, SessionState
 from zlayer_native.log import RepeatFilter, get_logger
 from zlayer_native.worker.enrollment import advice_to_enroll_anew, in_use_error, removed_error
 
@@ -37,7 +37,7 @@ class SessionMonitor:
         identity_dir: named in the advice to a removed node.
         on_change: called after each event.
         on_assignments: called when the cluster has other assignments for this worker.
-        on_logs: called when the cluster asks for output of a replica.
+        on_request: called when the cluster asks for output of a replica, or for a stream.
         on_renewal: called with seconds within which the certificate has to be renewed.
         on_servers: called with the servers that the cluster told of, on a thread that may block.
 
@@ -51,7 +51,7 @@ class SessionMonitor:
         on_change: Callable[[], None] = lambda: None,
         on_servers: Callable[[Sequence[str]], None] = lambda _: None,
         on_assignments: Callable[[], None] = lambda: None,
-        on_logs: Callable[[LogsAsked], None] = lambda _: None,
+        on_request: Callable[[SessionEvent], None] = lambda _: None,
         on_renewal: Callable[[float], None] = lambda _: None,
     ) -> None:
         self.is_connected = asyncio.Event()
@@ -59,7 +59,7 @@ class SessionMonitor:
         self._on_change = on_change
         self._on_servers = on_servers
         self._on_assignments = on_assignments
-        self._on_logs = on_logs
+        self._on_request = on_request
         self._on_renewal = on_renewal
 
     async def run(self, session: MonitoredSession) -> None:
@@ -76,8 +76,8 @@ class SessionMonitor:
                 _log.info("received the cluster's list of servers", servers=event["servers"])
                 # Not on the event loop: the disk may be slow.
                 await asyncio.to_thread(self._on_servers, event["servers"])
-            elif event["type"] == "logs":
-                self._on_logs(event)
+            elif event["type"] in ("logs", "stream"):
+                self._on_request(event)
             elif event["type"] == "renewal":
                 _log.info("the cluster is rotating its CA and requested a certificate renewal")
                 self._on_renewal(event["within_ms"] / 1000)

@@ -37,7 +37,9 @@ from zlayer_native.api.routes.servers import Servers
 from zlayer_native.api.routes.service_logs import ServiceLogs
 from zlayer_native.api.routes.services import Services
 from zlayer_native.api.routes.sign_in import SignIn
+from zlayer_native.api.routes.streams import Streams
 from zlayer_native.api.routes.tokens import Tokens
+from zlayer_native.api.routes.usage import Usages
 from zlayer_native.api.routes.values import Values
 from zlayer_native.api.routing import ApiRoute
 from zlayer_native.api.server_origins import ServerOrigins
@@ -125,6 +127,7 @@ def create_app(
         ApiRoute(
             "GET", "/api/v1/values", Scope.OPERATE, values.index, grant=needed_grants.read_values
         ),
+        ApiRoute("POST", "/api/v1/values", Scope.OPERATE, values.transact),
         ApiRoute("GET", value, Scope.OPERATE, values.show, grant=needed_grants.read_value),
         ApiRoute("PUT", value, Scope.OPERATE, values.put, grant=needed_grants.write_value),
         ApiRoute("DELETE", value, Scope.OPERATE, values.delete, grant=needed_grants.write_value),
@@ -166,6 +169,7 @@ def create_app(
         ApiRoute("POST", f"{job}/trigger", Scope.OPERATE, jobs.trigger),
         ApiRoute("POST", f"{job}/cancel", Scope.OPERATE, jobs.cancel),
         ApiRoute("POST", f"{job}/retry", Scope.OPERATE, jobs.retry),
+        ApiRoute("GET", "/api/v1/usage", Scope.READ, Usages(core, options).index),
         ApiRoute("GET", "/api/v1/artifacts", Scope.READ, artifacts.index),
         ApiRoute("GET", artifact, Scope.OPERATE, artifacts.download),
         ApiRoute("PUT", artifact, Scope.OPERATE, artifacts.upload),
@@ -180,7 +184,7 @@ def create_app(
         *_dashboard_routes(core, dashboard, options),
     ]
     app = Starlette(
-        routes=routes,
+        routes=[*routes, *Streams(core, options).routes()],
         middleware=[
             Middleware(
                 SecurityMiddleware,

@@ -5,10 +5,9 @@ A job is written and read in the job file's form, as JSON; the core's own form s
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Annotated, Any, TypeAlias, cast
+from typing import Annotated, Any, TypeAlias, cast
 
 from pydantic import Field
-from pydantic_core import to_json
 from starlette.requests import Request
 
 from zlayer_native._bridge.generated.jobs import JobDetails, JobsPage
@@ -28,9 +27,6 @@ from zlayer_native.jobs.runs import WAIT_MS_MAX
 from zlayer_native.jobs.spec import job_declaration_of
 from zlayer_native.operations.jobs import JobChanged, JobOperations, read_job
 from zlayer_native.services.cursors import PATTERN
-
-if TYPE_CHECKING:
-    from zlayer_native._bridge.documents import Document
 
 #: A job in the job file's form; `read_workload` checks it.
 JobDocument: TypeAlias = Annotated[dict[str, Any], DocumentedAs(Job)]
@@ -70,6 +66,8 @@ class JobParameters(RunParameters):
     why: fields.Switch = False
     #: Maximum number of lanes to list; running lanes come first.
     max_lanes: Annotated[int, fields.Whole(0, _LANES_MAX)] = 100
+    #: Include `stored`: the artifact with the outputs of each task, a tar archive.
+    outputs: fields.Switch = False
 
 
 class JobLogsParameters(RunParameters):
@@ -140,7 +138,7 @@ class Jobs:
         To follow a run, repeat the request with `after_revision` and `wait_ms` until the run has
         `ended_ms`.
         """
-        name = _job_name(request)
+        name = job_name(request)
         found = await read_job(self._core, name, **query.model_dump(exclude={"max_lanes"}))
         lanes = sorted(found["lanes"], key=lambda lane: lane["state"] is None)
         return Json(
@@ -157,10 +155,12 @@ class Jobs:
 
         With `wait_ms`, the request also waits for new output. The output is complete when the run
         has `ended_ms` and `more` is false.
+
+        A WebSocket at this path gets each part as soon as it is written.
         """
         position = cast("Position", query.model_dump(exclude_none=True))
-        part = await read_run_output(self._core, _job_name(request), position)
-        return Json(cast("Document[RunOutput]", to_json(part)))
+        part = await read_run_output(self._core, job_name(request), position)
+        return Json(part)
 
     async def apply(
         self, request: Request, query: JobApplyParameters, body: JobDocument
@@ -171,7 +171,7 @@ class Jobs:
         one cancels the runs that have not started, and lists them in `cancelled`. `name` and `kind`
         are optional in the body.
         """
-        name = _job_name(request)
+        name = job_name(request)
         job = read_workload(Job, name, body)
         change = JobOperations(
             self._core, actor.name(request), name, query.dry_run, query.if_revision
@@ -198,7 +198,7 @@ class Jobs:
         return Json(await self._as_caller(request).remove())
 
     def _as_caller(self, request: Request) -> JobOperations:
-        return JobOperations(self._core, actor.name(request), _job_name(request))
+        return JobOperations(self._core, actor.name(request), job_name(request))
 
 
 async def _check_no_body(request: Request, verb: str) -> None:
@@ -206,7 +206,8 @@ async def _check_no_body(request: Request, verb: str) -> None:
         raise parsing.invalid_field("body", f"{verb} takes no request body")
 
 
-def _job_name(request: Request) -> str:
+def job_name(request: Request) -> str:
+    """Return the name in the path."""
     name: str = request.path_params["name"]
     if not is_name(name):
         raise Problem(404, "job_not_found", f"there is no such job: a name must be {NAME_EXPECTED}")

@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-from functools import partial
-from typing import TYPE_CHECKING, Annotated, cast
+from typing import Annotated
 
 from pydantic import Field
-from pydantic_core import to_json
 from starlette.requests import Request
 
 from zlayer_native._bridge.server import Server
@@ -16,10 +14,6 @@ from zlayer_native.api.routes.services import service_name
 from zlayer_native.services.cursors import PATTERN
 from zlayer_native.services.lines import Output
 from zlayer_native.services.output import read_last_output, read_output
-from zlayer_native.services.read_ahead import ReadAhead
-
-if TYPE_CHECKING:
-    from zlayer_native._bridge.documents import Document
 
 #: Highest number that a slot can have.
 _SLOT_MAX = (1 << 32) - 1
@@ -51,29 +45,19 @@ class ServiceLogs:
 
     def __init__(self, core: Server) -> None:
         self._core = core
-        self._ahead = ReadAhead()
 
     async def show(self, request: Request, query: LogsParameters) -> Json[Output]:
         """Read the next part of a service's output, with the `cursors` to continue from.
 
         `slot` selects one replica, and `since_ms` a start time. `previous=true` reads the most
         recently ended replica in each slot, such as one that failed during an update.
+
+        A WebSocket at this path gets each part as soon as it is written.
         """
         if query.node_id is not None:
-            return _answer(await self._read_last(service_name(request), query.node_id, query))
-        name = service_name(request)
-        read = partial(
-            read_output,
-            self._core,
-            name,
-            slot=query.slot,
-            fence=query.fence,
-            since_ms=query.since_ms,
-            previous=query.previous,
-            brief=query.brief,
-        )
-        which = (name, *read.keywords.values())
-        return _answer(await self._ahead.read(which, query.cursors, read))
+            return Json(await self._read_last(service_name(request), query.node_id, query))
+        which = query.model_dump(exclude={"node_id"})
+        return Json(await read_output(self._core, service_name(request), **which))
 
     async def _read_last(self, name: str, node_id: int, query: LogsParameters) -> Output:
         if query.slot is None or query.fence is None or query.slot > _SLOT_MAX:
@@ -90,8 +74,3 @@ class ServiceLogs:
             since_ms=query.since_ms,
             brief=query.brief,
         )
-
-
-def _answer(part: Output) -> Json[Output]:
-    # Several times as fast as `json.dumps` on megabytes of text.
-    return Json(cast("Document[Output]", to_json(part)))

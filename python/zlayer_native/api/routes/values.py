@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import base64
 import binascii
+import contextlib
 from collections.abc import Iterator
 from typing import Annotated, TypedDict
 
+from pydantic import Field
 from starlette.requests import Request
 from starlette.types import Send
 
@@ -52,6 +54,24 @@ class NewValue(parsing.Body):
     value: str
     #: Write only if the key has this revision; 0 means that the key must not exist.
     if_revision: Annotated[int | None, fields.Whole(0, fields.ID_MAX)] = None
+
+
+class Transaction(parsing.Body):
+    """Writes that are made together, or not at all."""
+
+    #: New values by key, in Base64; null deletes the key. At most 128.
+    writes: dict[str, str | None]
+    #: Required revisions by key; 0 means that the key must not exist.
+    if_revisions: dict[str, Annotated[int, fields.Whole(0, fields.ID_MAX)]] = Field(
+        default_factory=dict
+    )
+
+
+class Transacted(TypedDict):
+    """A transaction that was made."""
+
+    #: The revision of all its writes.
+    revision: int
 
 
 class ValuesAnswer(TypedDict):
@@ -126,11 +146,14 @@ class Values:
     async def put(self, request: Request, body: NewValue) -> Json[ValueWritten]:
         """Write a value. On success, it is on disk on a majority of the servers."""
         key = request.path_params["key"]
-        if len(body.value) > _VALUE_CHARACTERS_MAX or (value := _decoded(body.value)) is None:
-            expected = f"expected base64 of at most {VALUE_BYTES_MAX // 1024} KiB"
-            raise parsing.invalid_field("value", expected)
-        revision = await self._core.put_value(key, value, body.if_revision)
+        revision = await self._core.put_value(key, _decoded(body.value), body.if_revision)
         return Json({"key": key, "revision": revision})
+
+    async def transact(self, request: Request, body: Transaction) -> Json[Transacted]:
+        """Write and delete several keys at once, if all conditions hold."""
+        values = body.writes.items()
+        writes = [(key, None if text is None else _decoded(text), None) for key, text in values]
+        return Json({"revision": await self._core.transact(writes, [*body.if_revisions.items()])})
 
     async def delete(self, request: Request, query: ValueParameters) -> Json[ValueWritten]:
         """Delete a key. Deleting a key that does not exist is not an error."""
@@ -162,10 +185,11 @@ def _frames(
         yield frame(position, "position", {})
 
 
-def _decoded(text: str) -> bytes | None:
-    """Decode base64; None if the text is not exactly what encoding would give."""
-    try:
+def _decoded(text: str) -> bytes:
+    """Decode base64; refuse a text that is not exactly what encoding would give."""
+    with contextlib.suppress(binascii.Error, ValueError):
         value = base64.b64decode(text, validate=True)
-    except (binascii.Error, ValueError):
-        return None
-    return value if base64.b64encode(value).decode() == text else None
+        if len(text) <= _VALUE_CHARACTERS_MAX and base64.b64encode(value).decode() == text:
+            return value
+    expected = f"expected base64 of at most {VALUE_BYTES_MAX // 1024} KiB"
+    raise parsing.invalid_field("value", expected)

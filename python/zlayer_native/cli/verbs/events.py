@@ -76,6 +76,7 @@ class Kind(enum.StrEnum):
     RUN_FAILED = "run_failed"
     RUN_CANCELLED = "run_cancelled"
     RUN_MISSED = "run_missed"
+    REPLICA_ENTERED = "replica_entered"
 
 
 class Class(enum.StrEnum):

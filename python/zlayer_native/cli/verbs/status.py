@@ -8,7 +8,7 @@ from typing import Annotated, Any
 
 import typer
 
-from zlayer_native.api_client.client import Api, is_passing
+from zlayer_native.api_client.client import Api
 from zlayer_native.api_client.compat import OlderServer
 from zlayer_native.api_client.connection import Remote
 from zlayer_native.cli import options, output
@@ -18,6 +18,7 @@ from zlayer_native.cli.verbs.clock import lacks_measurements, signed_span, wrong
 from zlayer_native.cli.verbs.compat import health_of_older
 from zlayer_native.cli.verbs.service.lookup import list_services
 from zlayer_native.errors import ApiError, Unreachable
+from zlayer_native.following.backend import is_passing
 from zlayer_native.process import exits, text
 from zlayer_native.verdicts import verdict_text
 
@@ -182,7 +183,7 @@ def _print(found: dict[str, Any]) -> None:
     servers, health = found["servers"], found["health"]
     judged = (each for each in (*servers["items"], *health["servers"]) if "verdict" in each)
     down = {each["id"] for each in judged if each["verdict"]["health"] == "down"}
-    workers, log = found["workers"], found["log"]
+    workers, log, gpus = found["workers"], found["log"], found.get("gpus")
     by_state = ", ".join(f"{workers[name]} {name}" for name in _STATES if workers[name])
     # The leader alone knows of the sessions and heartbeats of all workers.
     is_known = found["beats_per_second"] is not None
@@ -204,6 +205,7 @@ def _print(found: dict[str, Any]) -> None:
             *([("clocks", _clocks(found))] if "clock" in found else []),
             ("workers", Cell(f"{workers['total']}{connected}")),
             ("states", Cell(by_state)),
+            *([("gpus", Cell(text.gpus(gpus["total"], gpus["held"])))] if gpus else []),
             ("ttl", Cell(text.span(found["ttl_ms"])) if is_known else unknown),
             ("heartbeats", Cell(beats) if is_known else unknown),
             ("worker port", Cell(found["listen"])),

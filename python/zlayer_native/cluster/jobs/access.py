@@ -4,20 +4,21 @@ from __future__ import annotations
 
 import os
 from collections.abc import AsyncIterator, Mapping, Sequence
+from pathlib import Path
 from typing import Any
 
-from zlayer_native._bridge.server import Server
 from zlayer_native._process_bound import ProcessBound
 from zlayer_native._public import public
-from zlayer_native.cluster.jobs.following import check_succeeded, read_task_lines, wait_for_run
+from zlayer_native.cluster.backend import ClusterBackend
 from zlayer_native.cluster.jobs.model import JobChange, JobSummary, JobView
-from zlayer_native.cluster.lock import owner
-from zlayer_native.cluster.service_output import OutputLine
-from zlayer_native.cluster.services import prepared
+from zlayer_native.cluster.service_output import OutputLine, read_task_lines
+from zlayer_native.cluster.workloads import applied, listed
+from zlayer_native.errors import InvalidRequest, JobFailed, JobTimeout
+from zlayer_native.following.waits import Late, first, job_states
+from zlayer_native.jobs import runs
 from zlayer_native.jobs.declaration import Job
 from zlayer_native.jobs.output_reader import RunOutputReader
 from zlayer_native.log import get_logger
-from zlayer_native.operations.jobs import JobOperations, list_jobs, read_job
 
 _log = get_logger(__name__)
 
@@ -31,11 +32,11 @@ class ClusterJobs(ProcessBound):
     `OutcomeUnknown` when it may have been made.
     """
 
-    def __init__(self, core: Server) -> None:
-        self._core = core
+    def __init__(self, core: ClusterBackend) -> None:
+        self._backend = core
 
     def _describe(self) -> str:
-        return self._core.state
+        return self._backend.state
 
     async def apply(
         self,
@@ -62,36 +63,36 @@ class ClusterJobs(ProcessBound):
             RevisionMismatch: the job has a different revision.
             ArtifactError: its artifact could not be stored on a majority of the servers.
         """
-        declared, warnings = await prepared(self._core, Job, job, upload=not dry_run)
-        change = JobOperations(self._core, owner(), declared.name, dry_run, if_revision)
-        answer = await change.apply(declared)
-        if (cancelled := answer.get("cancelled")) and not dry_run:
-            _log.warning("a new version cancelled queued runs", job=declared.name, runs=cancelled)
-        return JobChange.of({**answer, "notes": [*warnings, *answer["notes"]]})
+        change = JobChange.of(await applied(self._backend, Job, job, dry_run, if_revision))
+        if change.cancelled and not dry_run:
+            _log.warning(
+                "a new version cancelled queued runs", job=change.name, runs=[*change.cancelled]
+            )
+        return change
 
     async def trigger(self, name: str) -> JobChange:
         """Start another run of a job."""
-        return JobChange.of(await self._operations(name).trigger())
+        return JobChange.of(await self._backend.change("jobs", name, "trigger"))
 
     async def cancel(self, name: str, run: int | None = None) -> JobChange:
         """Cancel a run, or by default all unfinished runs, and stop their tasks."""
-        return JobChange.of(await self._operations(name).cancel(run))
+        return JobChange.of(await self._backend.change("jobs", name, "cancel", run=run))
 
     async def retry(self, name: str, run: int | None = None) -> JobChange:
         """Retry the tasks that did not succeed in a run, by default the newest run."""
-        return JobChange.of(await self._operations(name).retry(run))
+        return JobChange.of(await self._backend.change("jobs", name, "retry", run=run))
 
     async def remove(self, name: str) -> JobChange:
         """Stop all tasks of a job, then delete it and its runs."""
-        return JobChange.of(await self._operations(name).remove())
+        return JobChange.of(await self._backend.change("jobs", name, "remove"))
 
     async def list(self) -> Sequence[JobSummary]:
         """Return all jobs, sorted by name."""
-        return [*map(JobSummary.of, await list_jobs(self._core))]
+        return [*map(JobSummary.of, await listed(self._backend, "jobs"))]
 
     async def get(self, name: str, run: int | None = None) -> JobView:
         """Return a job's declaration and runs, and one run's failures (default: the newest)."""
-        return JobView.of(await read_job(self._core, name, run=run))
+        return JobView.of(await self._backend.show("jobs", name, run=run, max_lanes=0))
 
     async def wait(
         self, job: str | JobChange, timeout: float | None = None, *, check: bool = True
@@ -109,13 +110,28 @@ class ClusterJobs(ProcessBound):
             InvalidRequest: the job has had no run.
         """
         name, run = (job, None) if isinstance(job, str) else (job.name, job.run)
-        found = await wait_for_run(self._core, name, run, timeout)
-        if check:
-            check_succeeded(found)
+        states = job_states(self._backend, name, run, timeout)
+        try:
+            found = await first(states, lambda one: not one["run"] or runs.has_ended(one["run"]))
+        except Late as late:
+            awaited = runs.progress(late.found["run"]) if late.found else late.trouble
+            told = f"{name} did not finish within {timeout:g} s; the run continues: {awaited}"
+            raise JobTimeout(told) from None
+        if (ended := found["run"]) is None:
+            raise InvalidRequest(f"{name} has not run yet", code="invalid")
+        if check and ended["state"] != "succeeded":
+            lines = [f"{name}: {runs.progress(ended)}", *map(runs.failure_text, found["failures"])]
+            raise JobFailed("\n".join(lines), run=ended["run"], state=ended["state"])
         return JobView.of(found)
 
     def logs(
-        self, name: str, task: int | None = None, *, run: int | None = None, follow: bool = False
+        self,
+        name: str,
+        task: int | None = None,
+        *,
+        run: int | None = None,
+        follow: bool = False,
+        tail: int | None = None,
     ) -> AsyncIterator[OutputLine]:
         """Yield the output of a run's tasks. A line's `replica` is job and task: `shards.7`.
 
@@ -124,12 +140,33 @@ class ClusterJobs(ProcessBound):
             task: only the task with this index, with all its attempts.
             run: number of the run; by default the newest.
             follow: keep streaming until the run has ended, even across a change of leader.
+            tail: of what was written so far, only so many last lines of each lane.
 
         Raises:
             InvalidRequest: the run has too many lanes to follow all at once; choose a `task`.
         """
-        reader = RunOutputReader(follow=follow, run=run, task=task)
-        return read_task_lines(self._core, name, reader, follow=follow)
+        reader = RunOutputReader(follow=follow, run=run, task=task, tail=tail)
+        return read_task_lines(self._backend, name, reader, follow=follow)
 
-    def _operations(self, name: str) -> JobOperations:
-        return JobOperations(self._core, owner(), name)
+    async def fetch(
+        self,
+        name: str,
+        to: str | os.PathLike[str],
+        task: int | None = None,
+        *,
+        run: int | None = None,
+    ) -> Sequence[int]:
+        """Download the `outputs` of a run into `to/INDEX/`; return the tasks that have some.
+
+        Args:
+            name: name of the job.
+            to: a folder; it is created if necessary.
+            task: only the outputs of this task, directly into `to`.
+            run: number of the run; by default the newest.
+
+        Raises:
+            Refused: no outputs are stored, or they can't be written.
+        """
+        from zlayer_native.inside.outputs import fetch
+
+        return (await fetch(self._backend, name, Path(to), task, run))[1]

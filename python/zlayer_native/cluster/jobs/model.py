@@ -45,7 +45,7 @@ class JobChange:
     @classmethod
     def of(cls, answer: Mapping[str, Any]) -> JobChange:
         """Create an instance from the answer to a change."""
-        lists = {key: tuple(answer[key]) for key in ("notes", "partial", "cancelled")}
+        lists = {key: tuple(answer.get(key, ())) for key in ("notes", "partial", "cancelled")}
         return cls(**of_view(cls, {**answer, **lists, "reasons": reasons_of(answer["reasons"])}))
 
 
@@ -73,6 +73,9 @@ class JobRun:
         message: why the run is waiting, or ended early.
         verdict: its health.
         notes: how its tasks run otherwise than declared, such as a limit that is not enforced.
+        busy_ms: sum of the run times of the attempts that have ended.
+        cpu_ms: sum of their CPU time; None if no worker has reported it.
+        peak_bytes: peak resident memory of their largest process; None likewise.
     """
 
     run: int
@@ -93,12 +96,16 @@ class JobRun:
     message: str | None
     verdict: Verdict = field(default=NOT_JUDGED, compare=False, kw_only=True)
     notes: tuple[str, ...] = field(default=(), compare=False, kw_only=True)
+    busy_ms: int = field(default=0, compare=False, kw_only=True)
+    cpu_ms: int | None = field(default=None, compare=False, kw_only=True)
+    peak_bytes: int | None = field(default=None, compare=False, kw_only=True)
 
     @classmethod
     def of(cls, view: Mapping[str, Any]) -> JobRun:
         """Create an instance from the core's view of a run."""
         given = {**view, "verdict": Verdict.of(view), "notes": tuple(view.get("notes", ()))}
-        return cls(**of_view(cls, given))
+        unknown = {"busy_ms": 0, "cpu_ms": None, "peak_bytes": None}
+        return cls(**of_view(cls, {**unknown, **given, **(view.get("usage") or {})}))
 
 
 @public
@@ -183,9 +190,10 @@ class JobView(JobSummary):
     @classmethod
     def of(cls, view: Mapping[str, Any]) -> JobView:
         """Create an instance from the core's view of a job."""
+        spec = view["spec"]  # In the file's form, unless it comes straight from a core.
         given = {
             **_with_run(view),
-            "job": Job(**job_declaration_of(view["name"], view["spec"])),
+            "job": Job(**(job_declaration_of(view["name"], spec) if "run" in spec else spec)),
             "runs": tuple(map(JobRun.of, view["runs"])),
             "failures": tuple(map(TaskFailure.of, view["failures"])),
             "reasons": reasons_of(view["reasons"]),

@@ -8,6 +8,7 @@ import resource
 import socket
 from collections.abc import Iterator
 from datetime import datetime
+from typing import cast
 
 from starlette.applications import Starlette
 from uvicorn.config import Config
@@ -23,6 +24,7 @@ from zlayer_native.daemon.http.protocol import GatedProtocol
 from zlayer_native.daemon.http.sockets import bind_all
 from zlayer_native.daemon.http.tls_files import TlsFiles
 from zlayer_native.errors import ConfigError, ZLayerError
+from zlayer_native.streams.frames import FRAME_BYTES_MAX
 from zlayer_native.supervision import start
 
 #: Connections that are admitted however few descriptors there are.
@@ -144,7 +146,10 @@ class HttpListener:
         config = Config(
             app,
             http="h11",
-            ws="none",
+            ws="none",  # `GatedProtocol` brings its own.
+            ws_max_size=FRAME_BYTES_MAX + 4,
+            ws_ping_interval=None,
+            ws_per_message_deflate=False,
             lifespan="off",
             log_config=None,
             access_log=False,
@@ -186,8 +191,7 @@ class HttpListener:
             began = loop.time()
             await asyncio.sleep(_SWEEP_SECS)
             for protocol in list(state.connections):
-                if isinstance(protocol, GatedProtocol):
-                    protocol.look()
+                cast("GatedProtocol", protocol).look()
             self.gate.sweep(began)
 
     async def wait_failed(self) -> ZLayerError:

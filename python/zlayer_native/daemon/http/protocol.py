@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from typing import Any
+from typing import Any, cast
 
 from uvicorn.config import Config
 from uvicorn.protocols.http.h11_impl import H11Protocol
@@ -25,6 +25,13 @@ class GatedProtocol(H11Protocol):
         self._connection = connection
         self._is_head_begun = False
         self._requests = 0
+        self.ws_protocol_class = cast("Any", self._upgrade)
+
+    def _upgrade(self, **arguments: Any) -> asyncio.Protocol:
+        from zlayer_native.daemon.http.websocket import GatedSocket  # Many servers never need it.
+
+        self.look = (upgraded := GatedSocket(self._gate, self._connection, **arguments)).look  # type: ignore[method-assign]
+        return upgraded
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
         """Take the connection over."""

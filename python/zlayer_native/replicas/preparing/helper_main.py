@@ -21,6 +21,7 @@ _STEPS = {
     "unpack": ("unpack", "unpacking the artifact"),
     "copy": ("trees", "copying the artifact"),
     "clone": ("trees", "copying the artifact"),
+    "collect": ("outputs", "packing the outputs"),
     "measure": ("trees", "measuring the cache"),
     "sweep": ("trees", "cleaning the cache"),
     "install": ("install", "installing the requirements"),

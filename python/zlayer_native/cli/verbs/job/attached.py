@@ -8,7 +8,7 @@ import math
 import sys
 import time
 from collections.abc import Iterable, Mapping
-from typing import TYPE_CHECKING, Any, TextIO
+from typing import TYPE_CHECKING, Any, TextIO, cast
 
 from zlayer_native.api_client.client import Api
 from zlayer_native.cli import output
@@ -18,12 +18,13 @@ from zlayer_native.cli.verbs.job.logs import parts
 from zlayer_native.cli.verbs.job.lookup import path_of
 from zlayer_native.cli.verbs.job.signals import Signalled, Signals
 from zlayer_native.cli.verbs.service.logs import writer_of
-from zlayer_native.errors import ApiError
+from zlayer_native.errors import ApiError, ZLayerError
+from zlayer_native.following.backend import RETRY_SECS
 from zlayer_native.jobs import runs
 from zlayer_native.jobs.output_reader import RunOutputReader
 from zlayer_native.jobs.restarts import is_restart_note
 from zlayer_native.process import exits
-from zlayer_native.services.lines import MISSING, Piece, is_progress_bar
+from zlayer_native.services.lines import LEFT_FILES, MISSING, Piece, RawPiece, is_progress_bar
 
 if TYPE_CHECKING:
     from zlayer_native.jobs.output_part import RunOutput
@@ -45,6 +46,7 @@ class AttachedRun:
         self._is_single = count == 1
         # With a start time, output that was rotated away before the first read counts as lost.
         self._reader = RunOutputReader(follow=True, run=1, since_ms=1)
+        self._reader.position |= {"hold": True, "raw": self._is_single and not label}
         self._began, self._told = time.monotonic(), told
         self._printer = LinePrinter(is_raw=True)
         #: When to stop waiting for output that can't be read.
@@ -124,7 +126,8 @@ class AttachedRun:
             if (stream := _stream_of(piece)) is None:
                 continue
             data = piece.get("data")
-            stream.buffer.write(base64.b64decode(data) if data else piece["text"].encode())
+            raw = cast("RawPiece", piece).get("raw")
+            stream.buffer.write(raw or (base64.b64decode(data) if data else piece["text"].encode()))
             stream.flush()
             if not data and "\ufffd" in piece["text"] and not self._is_altered:
                 self._is_altered = self._reader.has_gap = True
@@ -137,6 +140,9 @@ class AttachedRun:
             self._printer.note(f"{block['replica']}{where}: output is missing: {block['text']}")
         elif is_restart_note(block):
             self._printer.note(f"{block['replica']}: {block['text']}")
+        elif block["stream"] == "guard" and block["text"].startswith(LEFT_FILES):
+            if sys.stderr.isatty():
+                self._printer.note(f"{self._name} {block['text']}; --fetch PATH brings one here")
         elif with_lines and (stream := _stream_of(block)) is not None:
             self._printer.lines(writer_of(block), self._prefix(block), block["text"], stream)
 
@@ -151,7 +157,7 @@ class AttachedRun:
             if self._deadline is None:
                 self._deadline = time.monotonic() + _PATIENCE_SECS
             if time.monotonic() < self._deadline:
-                time.sleep(waiting.RETRY_SECS)
+                time.sleep(RETRY_SECS)
                 self._reader.is_done = False
             else:
                 self._reader.has_gap = True
@@ -185,3 +191,33 @@ def _stream_of(piece: Piece) -> TextIO | None:
 def _may_split(line: Piece) -> bool:
     """Whether a line is shown before its end. A program that reads the output needs it whole."""
     return line["stream"] == "stderr" or is_progress_bar(line) or sys.stdout.isatty()
+
+
+class InteractiveRun(AttachedRun):
+    """A run whose one task has this process's input and output, maybe through a terminal."""
+
+    def __init__(
+        self, api: Api, name: str, *, told: str, has_input: bool, has_terminal: bool
+    ) -> None:
+        super().__init__(api, name, count=1, label=False, told=told)
+        self._how = {"has_input": has_input, "has_terminal": has_terminal}
+
+    def _print_output(self) -> None:
+        from zlayer_native.cli.verbs.inside.terminal import converse
+        from zlayer_native.inside.targets import Target
+
+        if self._deadline is not None:  # It was cancelled.
+            return
+        jobs = waiting.states(self._api, self._name, 1, math.inf, max_lanes=9)
+        with contextlib.closing(jobs):
+            for job in jobs:
+                if runs.has_ended(job["run"]):
+                    return
+                if ready := [one for one in job["lanes"] if one["state"] == "healthy"]:
+                    break
+                self._tell_wait(job["run"])
+        try:
+            converse(self._api, Target.of(self._name, ready[0]), "attach", [], **self._how)
+        except ZLayerError:
+            self._cancel()  # It could not be given its input again.
+            raise

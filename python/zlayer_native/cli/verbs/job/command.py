@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from functools import partial
+from pathlib import Path
 from typing import Annotated, Any
 
 import typer
@@ -25,6 +26,7 @@ from zlayer_native.cli.verbs.job.lookup import (
     path_of,
     time_limit,
 )
+from zlayer_native.jobs import runs
 from zlayer_native.process import exits
 
 app = options.new_app("Run jobs: single tasks, arrays, gangs and schedules.", group=True)
@@ -124,6 +126,38 @@ def wait(
         job = waiting.wait_for_end(api, name, run, limit)
     output.show(form, job, [name], lambda _: None)
     if not waiting.report(job):
+        raise typer.Exit(exits.DEGRADED)
+
+
+@app.command()
+def get(
+    remote: Remote,
+    name: Name,
+    task: Annotated[
+        int | None,
+        typer.Argument(metavar="[INDEX]", min=0, help="Only this task, directly into the folder."),
+    ] = None,
+    to: Annotated[Path, options.folder("Folder to write to; it is created if necessary.")] = Path(),
+    run: Run = None,
+) -> None:
+    """Download the outputs of a run's tasks, each into a folder named by its index.
+
+    Files of the same name are replaced. The exit code is 3 if some tasks have not succeeded, or
+    not yet; the outputs of those that failed are written too.
+
+    Examples:
+        zlayerd job get sweep --to results/
+        zlayerd job get train 0
+    """
+    from zlayer_native.cli.following import backend_of, complete
+    from zlayer_native.inside.outputs import fetch
+
+    with remote.connect() as api:
+        job, tasks = complete(fetch(backend_of(api), name, to, task, run))
+    output.note(f"{name}: wrote the outputs of {len(tasks)} task{'s' * (len(tasks) != 1)} to {to}")
+    if (state := (job["task"] or job["run"])["state"]) != "succeeded":
+        told = runs.progress(job["run"]) if task is None else f"task {task} {state}"
+        output.note(f"{name}: {told}")
         raise typer.Exit(exits.DEGRADED)
 
 

@@ -103,6 +103,9 @@ def draw_run(job: Mapping[str, Any], wide: bool) -> None:
     """Print one run: its failures by cause, its tasks that run, and why others wait."""
     name, run = job["name"], job["run"]
     RUNS.draw([run] if run else [], wide)
+    if run and (used := run.get("usage")):
+        output.plain_line()
+        output.plain_line(_usage_text(run, used))
     if task := job["task"]:
         facts = (task["state"], task["attempt"] and f"attempt {task['attempt']}", task["text"])
         output.plain_line()
@@ -133,6 +136,17 @@ def draw_run(job: Mapping[str, Any], wide: bool) -> None:
         output.note(f"{name}: next run at {at}, by the schedule {rule}")
     if job["last_missed_ms"]:
         output.note(f"{name}: a scheduled run was missed {text.since(job['last_missed_ms'])}")
+
+
+def _usage_text(run: Mapping[str, Any], used: Mapping[str, int]) -> str:
+    """Describe what the attempts of a run have used, as far as they have ended."""
+    told = f"used: {text.span(used['cpu_ms'])} of CPU in {text.span(run['busy_ms'])} of run time"
+    told += f", peak memory {text.size(used['peak_bytes'])}"
+    if run["count"] > 1:
+        told += f"; slowest: task {used['slowest_task']}, {text.span(used['slowest_ms'])}"
+    return told + (
+        f"; outputs of {run['outputs']} of {run['count']} tasks" if run["outputs"] else ""
+    )
 
 
 def _failure_row(failure: Mapping[str, Any]) -> list[Cell]:

@@ -3,22 +3,18 @@
 from __future__ import annotations
 
 import contextlib
-import time
 from collections.abc import Iterable, Iterator
-from typing import TYPE_CHECKING, Annotated, cast
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from zlayer_native.api_client.client import Api, Query
+from zlayer_native.api_client.client import Api
 from zlayer_native.api_client.connection import Remote
-from zlayer_native.api_client.patient_reader import PatientReader
 from zlayer_native.cli import options, output
 from zlayer_native.cli.output import Format
 from zlayer_native.cli.output.line_printer import LinePrinter
-from zlayer_native.cli.verbs.job.lookup import Name, Run, Task, path_of
-from zlayer_native.cli.verbs.job.waiting import RETRY_SECS
-from zlayer_native.cli.verbs.service.logs import Since, print_blocks, print_waiting, since_ms
-from zlayer_native.jobs import runs
+from zlayer_native.cli.verbs.job.lookup import Name, Run, Task
+from zlayer_native.cli.verbs.service.logs import Since, Tail, print_blocks, print_waiting, since_ms
 from zlayer_native.jobs.output_reader import RunOutputReader
 from zlayer_native.jobs.restarts import is_restart_note
 from zlayer_native.process import exits
@@ -37,6 +33,7 @@ def logs(
         bool, typer.Option("--follow", "-f", help="Keep printing until the run has ended.")
     ] = False,
     since: Since = None,
+    tail: Tail = None,
     form: options.Output = Format.TABLE,
 ) -> None:
     """Print the output of a run's tasks, or of one task with all its attempts.
@@ -51,7 +48,7 @@ def logs(
         zlayerd job logs train --follow
     """
     start_ms = 0 if since is None else since_ms(since)
-    reader = RunOutputReader(follow=do_follow, run=run, task=task, since_ms=start_ms)
+    reader = RunOutputReader(follow=do_follow, run=run, task=task, since_ms=start_ms, tail=tail)
     printer = LinePrinter()
     with remote.connect() as api, contextlib.closing(printer):
         for part in parts(api, name, reader, follow=do_follow):
@@ -88,12 +85,7 @@ def _labelled(block: Piece, form: Format) -> Piece:
 
 def parts(api: Api, name: str, reader: RunOutputReader, *, follow: bool) -> Iterator[RunOutput]:
     """Yield each part that the reader asks for; with `follow`, also while servers are away."""
-    get = PatientReader(api).get if follow else api.get
-    while not reader.is_done:
-        found = get(f"{path_of(name)}/logs", cast("Query", reader.position))
-        if found is None:
-            time.sleep(RETRY_SECS)
-            continue
-        yield cast("RunOutput", found)
-        if follow and not found["more"]:
-            time.sleep(runs.pause(found["run"]))
+    from zlayer_native.cli.following import backend_of, each
+    from zlayer_native.following.output import run_output
+
+    return each(run_output(backend_of(api), name, reader, follow=follow))

@@ -2,15 +2,12 @@
 
 from __future__ import annotations
 
-from http import HTTPStatus
 from typing import Annotated
 
 import typer
 
-from zlayer_native.api_client.paths import JOBS
+from zlayer_native.api_client.paths import workload_path
 from zlayer_native.cli import options, suggestions
-from zlayer_native.config.labels import NAME_EXPECTED, is_name
-from zlayer_native.errors import ApiError
 
 Name = Annotated[
     str, typer.Argument(metavar="NAME", autocompletion=suggestions.jobs, help="Name of the job.")
@@ -34,18 +31,8 @@ WaitTimeout = Annotated[
 
 
 def path_of(name: str) -> str:
-    """Return the path of a job.
-
-    Raises:
-        ApiError: no job can have this name.
-    """
-    if not is_name(name):
-        raise ApiError(
-            f"there is no such job: a name is {NAME_EXPECTED}",
-            status=HTTPStatus.NOT_FOUND,
-            code="job_not_found",
-        )
-    return f"{JOBS}/{name}"
+    """Return the path of a job; raises as `workload_path`."""
+    return workload_path("jobs", name)
 
 
 def time_limit(timeout: str | None) -> float:

@@ -6,26 +6,20 @@ import contextlib
 import os
 import sys
 import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Generator, Iterator, Mapping
 from typing import Any
 
 import typer
 
 from zlayer_native.api_client.client import Api
-from zlayer_native.api_client.patient_reader import PatientReader
 from zlayer_native.cli import output
 from zlayer_native.cli.verbs.job.display import duration_ms
-from zlayer_native.cli.verbs.job.lookup import given, path_of
 from zlayer_native.errors import ApiError
 from zlayer_native.jobs import runs
 from zlayer_native.process import exits, text
 
-#: Seconds between two tries while no server answers.
-RETRY_SECS = 0.2
 #: Seconds between two lines of progress where there is no terminal. Chosen: a short CI log.
 _LINE_SECS = 10.0
-#: Longest wait of one request. Why a run waits may change without a new revision.
-_WAIT_MS = 2000
 
 
 def wait_for_success(api: Api, name: str, run: int | None, timeout: float) -> dict[str, Any]:
@@ -47,28 +41,36 @@ def wait_for_end(api: Api, name: str, run: int | None, timeout: float) -> dict[s
     Raises:
         ApiError: it takes longer than `timeout` seconds, or the job has had no run.
     """
-    reader, deadline = PatientReader(api), time.monotonic() + timeout
-    revision = wait_ms = 0
     noted: set[str] = set()
-    with _progress(name) as show:
+    with _progress(name) as show, contextlib.closing(states(api, name, run, timeout)) as jobs:
         while True:
-            query = given(run=run, after_revision=revision, wait_ms=wait_ms, max_lanes=0)
-            job = reader.get(path_of(name), query, within=deadline - time.monotonic() + 1)
-            if job is not None:
-                if job["run"] is None:
-                    hint = f"`zlayerd job trigger {name} --wait` starts one"
-                    raise ApiError(f"{name} has not run yet", code="no_run", hint=hint)
-                for told in set(job["run"].get("notes", ())) - noted:
-                    noted.add(told)
-                    output.note(f"{name}: {told}")
-                if runs.has_ended(job["run"]):
-                    return job
-                run, revision = job["run"]["run"], job["revision"]
-                show(job["run"])
-            if time.monotonic() >= deadline:
-                raise _late(name, timeout, runs.progress(job["run"]) if job else reader.trouble)
-            time.sleep(runs.pause(job["run"]) if job else RETRY_SECS)
-            wait_ms = int(max(0, min(_WAIT_MS, (deadline - time.monotonic()) * 1000)))
+            if (job := next(jobs))["run"] is None:
+                hint = f"`zlayerd job trigger {name} --wait` starts one"
+                raise ApiError(f"{name} has not run yet", code="no_run", hint=hint)
+            for told in set(job["run"].get("notes", ())) - noted:
+                noted.add(told)
+                output.note(f"{name}: {told}")
+            if runs.has_ended(job["run"]):
+                return job
+            show(job["run"])
+
+
+def states(
+    api: Api, name: str, run: int | None, timeout: float, **query: int
+) -> Generator[dict[str, Any]]:
+    """Yield a job now and after each change; after `timeout`, raise `ApiError`."""
+    from zlayer_native.cli.following import backend_of, each
+    from zlayer_native.following.waits import Late, job_states
+
+    try:
+        yield from each(job_states(backend_of(api), name, run, timeout, **query))
+    except Late as late:
+        state = late.trouble
+        if job := late.found:
+            state = "its tasks are stopping" if job["removing"] else runs.progress(job["run"])
+        message = f"timed out after {text.span(timeout * 1000)} waiting for {name}: {state}"
+        hint = f"the run continues; `zlayerd job ps {name}` shows its tasks"
+        raise ApiError(message, code="timeout", hint=hint) from None
 
 
 def wait_until_gone(api: Api, name: str, timeout: float) -> None:
@@ -77,22 +79,12 @@ def wait_until_gone(api: Api, name: str, timeout: float) -> None:
     Raises:
         ApiError: it takes longer than `timeout` seconds.
     """
-    reader, deadline, revision = PatientReader(api), time.monotonic() + timeout, 0
-    while time.monotonic() < deadline:
-        query = {"after_revision": revision, "wait_ms": _WAIT_MS, "max_lanes": 0}
-        try:
-            job = reader.get(path_of(name), query)
-        except ApiError as error:
-            if error.code != "job_not_found":
-                raise
-            return
-        if job is None:
-            time.sleep(RETRY_SECS)
-        elif job["removing"]:
-            revision = job["revision"]
-        else:
-            return  # A new job has its name.
-    raise _late(name, timeout, reader.trouble or "its tasks are stopping")
+    try:
+        with contextlib.closing(states(api, name, None, timeout)) as jobs:
+            next(job for job in jobs if not job["removing"])  # A new job has its name.
+    except ApiError as error:
+        if error.code != "job_not_found":
+            raise
 
 
 def report(job: Mapping[str, Any]) -> bool:
@@ -104,18 +96,14 @@ def report(job: Mapping[str, Any]) -> bool:
         output.note(f"{name}: {runs.failure_text(failure)}")
     for line in runs.avoided_texts(job):
         output.note(f"{name}: {line}")
+    if run.get("outputs"):
+        output.note(f"`zlayerd job get {name}` downloads the outputs")
     if job["failures"]:
         which = "" if run["run"] == job["runs"][0]["run"] else f" --run {run['run']}"
         task = job["failures"][0]["example"]["task"]
         output.note(f"`zlayerd job logs {name} {task}{which}` shows the output of a failed task")
         output.note(f"`zlayerd job retry {name}{which}` runs the failed tasks again")
     return bool(run["state"] == "succeeded")
-
-
-def _late(name: str, timeout: float, state: str) -> ApiError:
-    message = f"timed out after {text.span(timeout * 1000)} waiting for {name}: {state}"
-    hint = f"the run continues; `zlayerd job ps {name}` shows its tasks"
-    return ApiError(message, code="timeout", hint=hint)
 
 
 def _time_left(run: Mapping[str, Any]) -> str:

@@ -8,7 +8,8 @@ from typing import Annotated, Any
 import typer
 
 from zlayer_native.api_client.connection import Remote
-from zlayer_native.api_client.node_lookup import NODES, Directory, list_clients
+from zlayer_native.api_client.node_lookup import Directory, list_clients
+from zlayer_native.api_client.paths import NODES
 from zlayer_native.cli import options, suggestions
 from zlayer_native.cli.output import Cell, Format, watching
 from zlayer_native.cli.output.listing import Listing

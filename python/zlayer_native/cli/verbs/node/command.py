@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import time
+from collections import Counter
+from dataclasses import replace
 from functools import partial
 from typing import Annotated, Any
 
@@ -54,7 +56,7 @@ def list_command(
         return list_nodes(api, selector=selects, labels=labels, states=states, limit=limit)
 
     with remote.connect() as api:
-        watching.show(api, watch, form, fetch, partial(_NODES.show, form))
+        watching.show(api, watch, form, fetch, partial(_show_nodes, form))
 
 
 def _state(node: dict[str, Any]) -> Cell:
@@ -81,6 +83,28 @@ def _since_ms(node: dict[str, Any]) -> int:
     """Return when a node entered the state that is shown; its `since_ms` ignores drains."""
     drain = node["drain"] if node["state"] == "Draining" else None
     return int(max(node["since_ms"], drain["since_ms"]) if drain else node["since_ms"])
+
+
+def _gpus(node: dict[str, Any]) -> str:
+    """Say how many of a node's GPUs are in use, and who holds them; nothing if it has none."""
+    count = sum(one["kind"] == "gpu" for one in (node.get("inventory") or {}).get("devices", ()))
+    held: Counter[str] = Counter()
+    for one in node.get("devices_in_use", ()):
+        held[one["holder"]] += one["thousandths"] * (one["kind"] == "gpu")
+    return text.gpus(count, +held) if count else ""
+
+
+def _show_nodes(form: Format, page: dict[str, Any]) -> None:
+    """Print the nodes; with a last column for GPUs, if any of them has some."""
+    listing = _NODES
+    if any(map(_gpus, page["items"])):
+        at = len(_NODES.headers)
+
+        def row(node: dict[str, Any], wide: bool) -> list[Cell]:
+            return [*(cells := _row(node, wide))[:at], Cell(_gpus(node)), *cells[at:]]
+
+        listing = replace(_NODES, headers=(*_NODES.headers, "GPUS"), row=row)
+    listing.show(form, page)
 
 
 def _row(node: dict[str, Any], wide: bool) -> list[Cell]:

@@ -7,7 +7,8 @@ from typing import Annotated, Any
 import typer
 
 from zlayer_native.api_client.connection import Remote
-from zlayer_native.api_client.node_lookup import NODES, Directory
+from zlayer_native.api_client.node_lookup import Directory
+from zlayer_native.api_client.paths import NODES
 from zlayer_native.cli import options, suggestions
 from zlayer_native.cli.output import Format
 from zlayer_native.cli.verbs.node.choice import (

@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-import time
+from contextlib import closing, suppress
 from typing import Annotated, Any
 
 import typer
 
 from zlayer_native.api_client.client import Api
 from zlayer_native.api_client.connection import Remote
-from zlayer_native.api_client.node_lookup import NODES
-from zlayer_native.api_client.patient_reader import PatientReader
+from zlayer_native.api_client.paths import NODES
 from zlayer_native.cli import options, output, suggestions
 from zlayer_native.cli.output import Format
 from zlayer_native.cli.verbs.node.choice import (
@@ -25,9 +24,6 @@ from zlayer_native.cli.verbs.node.choice import (
     split,
 )
 from zlayer_native.process import exits
-
-#: Seconds between two looks at a drain. Chosen: a replica takes longer to move.
-_PERIOD_SECS = 0.5
 
 
 def drain(
@@ -78,24 +74,22 @@ def drain(
 
 def _wait_until_empty(api: Api, nodes: list[dict[str, Any]], limit: int | None) -> bool:
     """Wait until no replica is left on the nodes; return whether that came in time."""
-    end = None if limit is None else time.monotonic() + limit
-    told, reader = "", PatientReader(api)
-    while True:
-        within = None if end is None else end - time.monotonic()
-        looked = [reader.get(f"{NODES}/{int(node['id'])}", within=within) for node in nodes]
-        known = [node for node in looked if node is not None]
-        left = [node for node in known if node["replicas"]]
-        if not left and len(known) == len(nodes):
-            if told:
-                output.note("drained")
-            return True
-        counts = ", ".join(f"{node['replicas']} on {node['id']} ({node['name']})" for node in left)
-        if left and counts != told:
-            told = counts
-            output.note(f"replicas left: {counts}; see `zlayerd service ls` and `zlayerd job ls`")
-        if end is not None and time.monotonic() >= end:
-            return False
-        time.sleep(_PERIOD_SECS)
+    from zlayer_native.cli.following import backend_of, each
+    from zlayer_native.following.waits import Late, busy_nodes
+
+    told, ids = "", [int(node["id"]) for node in nodes]
+    with suppress(Late), closing(each(busy_nodes(backend_of(api), ids, limit))) as looks:
+        while left := next(looks):
+            counts = ", ".join(f"{one['replicas']} on {one['id']} ({one['name']})" for one in left)
+            if counts != told:
+                told = counts
+                output.note(
+                    f"replicas left: {counts}; see `zlayerd service ls` and `zlayerd job ls`"
+                )
+        if told:
+            output.note("drained")
+        return True
+    return False
 
 
 def undrain(

@@ -8,7 +8,8 @@ import typer
 
 from zlayer_native.api_client.client import Api
 from zlayer_native.api_client.connection import Remote
-from zlayer_native.api_client.node_lookup import FRESH, NODES, State, cluster_time_ms
+from zlayer_native.api_client.node_lookup import FRESH, State, cluster_time_ms
+from zlayer_native.api_client.paths import NODES
 from zlayer_native.cli import options, output
 from zlayer_native.cli.output import Format
 from zlayer_native.cli.output.confirm import check_can_ask, confirm

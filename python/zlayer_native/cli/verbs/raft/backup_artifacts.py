@@ -7,10 +7,11 @@ import shutil
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from zlayer_native.api_client.artifacts import ARTIFACTS
-from zlayer_native.api_client.client import Api, is_passing
+from zlayer_native.api_client.client import Api
+from zlayer_native.api_client.paths import ARTIFACTS
 from zlayer_native.cli import output
 from zlayer_native.errors import ApiError, ConfigError
+from zlayer_native.following.backend import is_passing
 from zlayer_native.process import text
 from zlayer_native.process.new_file import NewFile
 

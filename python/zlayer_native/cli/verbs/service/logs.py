@@ -4,26 +4,21 @@ from __future__ import annotations
 
 import sys
 import time
-from collections.abc import Callable, Hashable, Iterable, Iterator
-from typing import Annotated, Any, cast
+from collections.abc import Callable, Hashable, Iterable
+from contextlib import closing
+from typing import Annotated
 
 import typer
 
-from zlayer_native.api_client.client import Api, Query
 from zlayer_native.api_client.connection import Remote
-from zlayer_native.api_client.patient_reader import PatientReader
-from zlayer_native.cli import options, output
+from zlayer_native.cli import options, output, suggestions
 from zlayer_native.cli.output import Format
 from zlayer_native.cli.output.line_printer import LinePrinter
 from zlayer_native.cli.verbs.service.guard_notes import readable
-from zlayer_native.cli.verbs.service.lookup import Name, path_of
-from zlayer_native.errors import ApiError
+from zlayer_native.errors import ZLayerError
 from zlayer_native.process import exits
-from zlayer_native.services.lines import MISSING, Output, Piece, is_progress_bar, lines_of
-from zlayer_native.services.output_reader import OutputReader
-
-#: Seconds between two looks for more output. Chosen: people read no faster.
-_PERIOD_SECS = 0.5
+from zlayer_native.services.lines import MISSING, Piece, is_progress_bar, lines_of
+from zlayer_native.services.output_reader import TAIL_MAX, OutputReader
 
 Since = Annotated[
     str | None,
@@ -31,15 +26,32 @@ Since = Annotated[
         metavar="DURATION", help="Show only output newer than this duration, such as 10m."
     ),
 ]
+Tail = Annotated[
+    int | None,
+    typer.Option(
+        "--tail",
+        "-n",
+        metavar="N",
+        min=0,
+        max=TAIL_MAX,
+        help="Begin with the last N lines of each replica or lane.",
+    ),
+]
 
 
 def logs(
     remote: Remote,
-    name: Name,
+    names: Annotated[
+        list[str],
+        typer.Argument(
+            metavar="NAME...", autocompletion=suggestions.services, help="Names of the services."
+        ),
+    ],
     do_follow: Annotated[
         bool, typer.Option("--follow", "-f", help="Keep printing new output until Ctrl-C.")
     ] = False,
     since: Since = None,
+    tail: Tail = None,
     replica: Annotated[
         int | None, typer.Option(min=0, metavar="SLOT", help="Show only this replica: 3 for web.3.")
     ] = None,
@@ -52,84 +64,53 @@ def logs(
     ] = False,
     form: options.Output = Format.TABLE,
 ) -> None:
-    """Print the output of a service's replicas, merged by time. This works through any server.
+    """Print the output of the replicas of services. This works through any server.
 
-    -o json prints one JSON document per line; -o name prints the replica that wrote each line. Lost
-    or unreadable output is reported on standard error, and the exit code is then 3.
+    The lines of each service are merged by time. -o json prints one JSON document per line; -o name
+    prints the replica that wrote each line. Lost or unreadable output is reported on standard
+    error, and the exit code is then 3.
 
     Examples:
         zlayerd service logs web --follow --since 10m
         zlayerd service logs web --previous --replica 3
+        zlayerd service logs web mail --follow --tail 20
     """
-    query: dict[str, str | int] = {}
-    if since is not None:
-        query["since_ms"] = since_ms(since)
-    if replica is not None:
-        query["slot"] = replica
-    if previous:
-        query["previous"] = "true"
-    reader, printer = OutputReader(), LinePrinter()
+    from zlayer_native.cli.following import backend_of, each
+    from zlayer_native.following.output import merged, service_output
+
+    which = {"since_ms": since and since_ms(since), "slot": replica, "previous": previous}
+    readers = [(name, OutputReader(tail)) for name in dict.fromkeys(names)]
+    printer, errors = LinePrinter(), []
     with remote.connect() as api:
-        path = f"{path_of(name)}/logs"
+        flows = [service_output(backend_of(api), *one, which, follow=do_follow) for one in readers]
         try:
-            if do_follow:
-                _follow(api, path, query, reader, form, printer)
-            else:
-                _read_to_end(api, path, query, reader, form)
-        except ApiError as error:
-            if error.code == "service_not_found":
-                print_blocks(form, _last_blocks(api, path, query, reader), printer)
-                if not reader.cursors:
-                    output.note("if the service was removed, its logs went with it")
-            raise
+            with closing(each(merged(flows))) as parts:
+                for index, part in parts:
+                    name, reader = readers[index]
+                    if isinstance(part, ZLayerError):
+                        errors.append(part)
+                        if len(readers) > 1:
+                            printer.note(f"{name}: {part}")
+                        elif (
+                            getattr(part, "code", "") == "service_not_found" and not reader.cursors
+                        ):
+                            printer.note("if the service was removed, its logs went with it")
+                        continue
+                    print_blocks(form, reader.take(part), printer)
+                    if do_follow:
+                        print_waiting(form, reader.take_waiting, printer)
         finally:
-            print_blocks(form, reader.end(), printer)
-    if not reader.is_complete:
+            for _, reader in readers:
+                print_blocks(form, reader.end(), printer)
+    if errors:
+        raise errors[0] if len(readers) == 1 else typer.Exit(exits.code_of(errors[0]))
+    if not all(reader.is_complete for _, reader in readers):
         raise typer.Exit(exits.DEGRADED)
 
 
 def since_ms(since: str) -> int:
     """Return the time that `--since` stands for, in Unix milliseconds."""
     return max(0, int((time.time() - options.seconds(since, "--since")) * 1000))
-
-
-def _read_to_end(api: Api, path: str, query: Query, reader: OutputReader, form: Format) -> None:
-    """Print what has been written so far. The next part is fetched while one is printed."""
-    from concurrent.futures import ThreadPoolExecutor
-
-    blocks = [*reader.take(cast("Output", api.get(path, query)))]
-    with ThreadPoolExecutor(1) as fetcher:
-        while not reader.is_at_end:
-            fetching = fetcher.submit(api.get, path, {**query, "cursors": reader.cursors})
-            print_blocks(form, blocks)
-            blocks = [*reader.take(cast("Output", fetching.result()))]
-    print_blocks(form, blocks)
-
-
-def _follow(
-    api: Api, path: str, query: Query, reader: OutputReader, form: Format, printer: LinePrinter
-) -> None:
-    """Print what is written until the service is removed, also while servers are away."""
-    patient = PatientReader(api)
-    part: dict[str, Any] | None = api.get(path, query)
-    while True:
-        if part is not None:
-            print_blocks(form, reader.take(cast("Output", part)), printer)
-            print_waiting(form, reader.take_waiting, printer)
-        if part is None or not part["items"]:
-            time.sleep(_PERIOD_SECS)
-        part = patient.get(path, {**query, "cursors": reader.cursors})
-
-
-def _last_blocks(api: Api, path: str, query: Query, reader: OutputReader) -> Iterator[Piece]:
-    """Yield what the replicas of a service that was removed wrote last."""
-    for replica in reader.unfinished():
-        place = {"node_id": replica["node_id"], "slot": replica["slot"], "fence": replica["fence"]}
-        cursors, has_more = reader.cursors, True
-        while has_more:
-            part = cast("Output", api.get(path, {**query, **place, "cursors": cursors}))
-            yield from reader.take_last(replica, part)
-            cursors, has_more = part["cursors"], part["cursors"] != cursors
 
 
 def print_blocks(form: Format, blocks: Iterable[Piece], printer: LinePrinter | None = None) -> None:

@@ -2,22 +2,17 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable, Generator
 from contextlib import closing
-from http import HTTPStatus
 from typing import Annotated, Any
 
 import typer
 
-from zlayer_native.api_client.change_watch import ChangeWatch
 from zlayer_native.api_client.client import Api
 from zlayer_native.api_client.paging import read_list
-from zlayer_native.api_client.paths import SERVICES
-from zlayer_native.api_client.patient_reader import PatientReader
+from zlayer_native.api_client.paths import SERVICES, workload_path
 from zlayer_native.cli import output, suggestions
 from zlayer_native.cli.verbs.service.replica_causes import ReplicaCauses
-from zlayer_native.config.labels import NAME_EXPECTED, is_name
 from zlayer_native.errors import ApiError
 from zlayer_native.process import exits, text
 from zlayer_native.services import rollout
@@ -37,18 +32,8 @@ WaitTimeout = Annotated[
 
 
 def path_of(name: str) -> str:
-    """Return the path of a service.
-
-    Raises:
-        ApiError: no service can have this name.
-    """
-    if not is_name(name):
-        raise ApiError(
-            f"there is no such service: a name is {NAME_EXPECTED}",
-            status=HTTPStatus.NOT_FOUND,
-            code="service_not_found",
-        )
-    return f"{SERVICES}/{name}"
+    """Return the path of a service; raises as `workload_path`."""
+    return workload_path("services", name)
 
 
 def list_services(api: Api, limit: int | None = None) -> dict[str, Any]:
@@ -121,19 +106,15 @@ def _states(
     api: Api, name: str, timeout: float, on_late: Callable[[dict[str, Any]], None] | None = None
 ) -> Generator[dict[str, Any]]:
     """Yield a service now and after each change; after `timeout`, call `on_late` and raise."""
-    reader, deadline = PatientReader(api), time.monotonic() + timeout
-    with closing(ChangeWatch(api, path_of(name))) as watch:
-        while True:
-            found = reader.get(path_of(name), within=deadline - time.monotonic())
-            if found is not None:
-                yield found
-            if time.monotonic() >= deadline:
-                if found is not None and on_late is not None:
-                    on_late(found)
-                raise _late(name, timeout, found, reader.trouble)
-            least, most = rollout.pause(found)
-            time.sleep(least)
-            watch.wait(min(most - least, deadline - time.monotonic()))
+    from zlayer_native.cli.following import backend_of, each
+    from zlayer_native.following.waits import Late, service_states
+
+    try:
+        yield from each(service_states(backend_of(api), name, timeout))
+    except Late as late:
+        if late.found is not None and on_late is not None:
+            on_late(late.found)
+        raise _late(name, timeout, late.found, late.trouble) from None
 
 
 def _overruled(service: dict[str, Any], version: int, verb: str) -> str | None:

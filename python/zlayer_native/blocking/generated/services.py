@@ -1,4 +1,4 @@
-"""Services of a cluster, without asyncio."""
+"""Written by tools/gen_blocking.py from the asynchronous classes. Do not edit."""
 
 from __future__ import annotations
 
@@ -6,10 +6,10 @@ import os
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
+import zlayer_native.cluster.services as original
 from zlayer_native._process_bound import ProcessBound
 from zlayer_native._public import public_blocking
 from zlayer_native.blocking.loop import EventLoopThread
-from zlayer_native.cluster.base import Cluster as AsyncCluster
 from zlayer_native.cluster.endpoints import Endpoint
 from zlayer_native.cluster.lock import Duration
 from zlayer_native.cluster.service_model import (
@@ -25,14 +25,14 @@ from zlayer_native.services import Service
 
 @public_blocking
 class ClusterServices(ProcessBound):
-    """The cluster's services; see `zlayer_native.ClusterServices`."""
+    """The same as `zlayer_native.ClusterServices`, without asyncio; usable from any thread."""
 
-    def __init__(self, cluster: AsyncCluster, loop: EventLoopThread) -> None:
-        self._services = cluster.services
+    def __init__(self, cluster: Any, loop: EventLoopThread) -> None:
+        self._inner: original.ClusterServices = cluster.services
         self._loop = loop
 
     def _describe(self) -> str:
-        return self._services._describe()
+        return self._inner._describe()
 
     def apply(
         self,
@@ -41,76 +41,74 @@ class ClusterServices(ProcessBound):
         dry_run: bool = False,
         if_revision: int | None = None,
     ) -> ServiceChange:
-        """Create a service, or roll out changes to it."""
-        return self._loop.run(
-            self._services.apply(service, dry_run=dry_run, if_revision=if_revision)
-        )
+        """Create a service, or roll out changes to it. Use `wait` to wait for the rollout."""
+        return self._loop.run(self._inner.apply(service, dry_run=dry_run, if_revision=if_revision))
 
     def scale(
         self, name: str, replicas: int | None = None, *, by: int | None = None
     ) -> ServiceChange:
-        """Set the number of replicas of a service, or change it by a relative amount."""
-        return self._loop.run(self._services.scale(name, replicas, by=by))
+        """Change the number of replicas of a service. This does not create a new version."""
+        return self._loop.run(self._inner.scale(name, replicas, by=by))
 
     def restart(self, name: str) -> ServiceChange:
         """Replace all replicas, a few at a time, as an update does."""
-        return self._loop.run(self._services.restart(name))
+        return self._loop.run(self._inner.restart(name))
 
     def stop(self, name: str) -> ServiceChange:
         """Stop all replicas. The service stays declared, and `start` runs it again."""
-        return self._loop.run(self._services.stop(name))
+        return self._loop.run(self._inner.stop(name))
 
     def start(self, name: str) -> ServiceChange:
         """Run the replicas of a stopped service again."""
-        return self._loop.run(self._services.start(name))
+        return self._loop.run(self._inner.start(name))
 
     def pause(self, name: str) -> ServiceChange:
         """Pause the rollout until `resume` is called."""
-        return self._loop.run(self._services.pause(name))
+        return self._loop.run(self._inner.pause(name))
 
     def resume(self, name: str) -> ServiceChange:
         """Resume a paused or held rollout."""
-        return self._loop.run(self._services.resume(name))
+        return self._loop.run(self._inner.resume(name))
 
     def rollback(self, name: str, to: int | None = None) -> ServiceChange:
         """Roll back to version `to`, or by default to the previous version."""
-        return self._loop.run(self._services.rollback(name, to))
+        return self._loop.run(self._inner.rollback(name, to))
 
     def rebalance(self, name: str, max_moves: int = 10) -> ServiceChange:
         """Move replicas to other nodes where that spreads the service more evenly."""
-        return self._loop.run(self._services.rebalance(name, max_moves))
+        return self._loop.run(self._inner.rebalance(name, max_moves))
 
     def remove(self, name: str) -> ServiceChange:
         """Stop all replicas of a service, then delete it and its versions."""
-        return self._loop.run(self._services.remove(name))
+        return self._loop.run(self._inner.remove(name))
 
     def list(self) -> Sequence[ServiceSummary]:
         """Return all services, sorted by name."""
-        return self._loop.run(self._services.list())
+        return self._loop.run(self._inner.list())
 
     def get(self, name: str) -> ServiceView:
         """Return a service's declaration, versions and replicas, and what it is waiting for."""
-        return self._loop.run(self._services.get(name))
+        return self._loop.run(self._inner.get(name))
 
     def explain(self, name: str) -> Sequence[PlacementReason]:
         """Return, for each node, why no further replica of a service is placed there."""
-        return self._loop.run(self._services.explain(name))
+        return self._loop.run(self._inner.explain(name))
 
     def wait(self, service: str | ServiceChange, timeout: float | None = None) -> ServiceView:
         """Wait until every wanted replica is ready in the new version; return the service."""
-        return self._loop.run(self._services.wait(service, timeout))
+        return self._loop.run(self._inner.wait(service, timeout))
 
     def watch(self, *names: str) -> Iterator[ServiceState]:
         """Yield the current state of each service and its replicas, then every change."""
-        return self._loop.each(self._services.watch(*names))
+        return self._loop.each(self._inner.watch(*names))
 
     def endpoints(self, name: str, port: str | None = None) -> tuple[Endpoint, ...]:
         """Return the current endpoints of a service; `str()` of each is `host:port`."""
-        return self._loop.run(self._services.endpoints(name, port))
+        return self._loop.run(self._inner.endpoints(name, port))
 
     def watch_endpoints(self, name: str, port: str | None = None) -> Iterator[tuple[Endpoint, ...]]:
         """Yield the current endpoints of a service, and again whenever they change."""
-        return self._loop.each(self._services.watch_endpoints(name, port))
+        return self._loop.each(self._inner.watch_endpoints(name, port))
 
     def logs(
         self,
@@ -120,7 +118,11 @@ class ClusterServices(ProcessBound):
         since: Duration | None = None,
         slot: int | None = None,
         previous: bool = False,
+        tail: int | None = None,
     ) -> Iterator[OutputLine]:
         """Yield the output of a service's replicas, merged by time."""
-        lines = self._services.logs(name, follow=follow, since=since, slot=slot, previous=previous)
-        return self._loop.each(lines)
+        return self._loop.each(
+            self._inner.logs(
+                name, follow=follow, since=since, slot=slot, previous=previous, tail=tail
+            )
+        )

@@ -1,4 +1,4 @@
-"""Jobs of a cluster, without asyncio."""
+"""Written by tools/gen_blocking.py from the asynchronous classes. Do not edit."""
 
 from __future__ import annotations
 
@@ -6,10 +6,10 @@ import os
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
+import zlayer_native.cluster.jobs.access as original
 from zlayer_native._process_bound import ProcessBound
 from zlayer_native._public import public_blocking
 from zlayer_native.blocking.loop import EventLoopThread
-from zlayer_native.cluster.base import Cluster as AsyncCluster
 from zlayer_native.cluster.jobs.model import JobChange, JobSummary, JobView
 from zlayer_native.cluster.service_output import OutputLine
 from zlayer_native.jobs.declaration import Job
@@ -17,14 +17,14 @@ from zlayer_native.jobs.declaration import Job
 
 @public_blocking
 class ClusterJobs(ProcessBound):
-    """The cluster's jobs; see `zlayer_native.ClusterJobs`."""
+    """The same as `zlayer_native.ClusterJobs`, without asyncio; usable from any thread."""
 
-    def __init__(self, cluster: AsyncCluster, loop: EventLoopThread) -> None:
-        self._jobs = cluster.jobs
+    def __init__(self, cluster: Any, loop: EventLoopThread) -> None:
+        self._inner: original.ClusterJobs = cluster.jobs
         self._loop = loop
 
     def _describe(self) -> str:
-        return self._jobs._describe()
+        return self._inner._describe()
 
     def apply(
         self,
@@ -34,40 +34,57 @@ class ClusterJobs(ProcessBound):
         if_revision: int | None = None,
     ) -> JobChange:
         """Create or update a job, and start a run unless it has a schedule."""
-        return self._loop.run(self._jobs.apply(job, dry_run=dry_run, if_revision=if_revision))
+        return self._loop.run(self._inner.apply(job, dry_run=dry_run, if_revision=if_revision))
 
     def trigger(self, name: str) -> JobChange:
         """Start another run of a job."""
-        return self._loop.run(self._jobs.trigger(name))
+        return self._loop.run(self._inner.trigger(name))
 
     def cancel(self, name: str, run: int | None = None) -> JobChange:
         """Cancel a run, or by default all unfinished runs, and stop their tasks."""
-        return self._loop.run(self._jobs.cancel(name, run))
+        return self._loop.run(self._inner.cancel(name, run))
 
     def retry(self, name: str, run: int | None = None) -> JobChange:
         """Retry the tasks that did not succeed in a run, by default the newest run."""
-        return self._loop.run(self._jobs.retry(name, run))
+        return self._loop.run(self._inner.retry(name, run))
 
     def remove(self, name: str) -> JobChange:
         """Stop all tasks of a job, then delete it and its runs."""
-        return self._loop.run(self._jobs.remove(name))
+        return self._loop.run(self._inner.remove(name))
 
     def list(self) -> Sequence[JobSummary]:
         """Return all jobs, sorted by name."""
-        return self._loop.run(self._jobs.list())
+        return self._loop.run(self._inner.list())
 
     def get(self, name: str, run: int | None = None) -> JobView:
         """Return a job's declaration and runs, and one run's failures (default: the newest)."""
-        return self._loop.run(self._jobs.get(name, run))
+        return self._loop.run(self._inner.get(name, run))
 
     def wait(
         self, job: str | JobChange, timeout: float | None = None, *, check: bool = True
     ) -> JobView:
-        """Wait until a run has ended; return the job."""
-        return self._loop.run(self._jobs.wait(job, timeout, check=check))
+        """Wait until a run has ended; return the job. Survives a change of leader."""
+        return self._loop.run(self._inner.wait(job, timeout, check=check))
 
     def logs(
-        self, name: str, task: int | None = None, *, run: int | None = None, follow: bool = False
+        self,
+        name: str,
+        task: int | None = None,
+        *,
+        run: int | None = None,
+        follow: bool = False,
+        tail: int | None = None,
     ) -> Iterator[OutputLine]:
-        """Yield the output of a run's tasks."""
-        return self._loop.each(self._jobs.logs(name, task, run=run, follow=follow))
+        """Yield the output of a run's tasks. A line's `replica` is job and task: `shards.7`."""
+        return self._loop.each(self._inner.logs(name, task, run=run, follow=follow, tail=tail))
+
+    def fetch(
+        self,
+        name: str,
+        to: str | os.PathLike[str],
+        task: int | None = None,
+        *,
+        run: int | None = None,
+    ) -> Sequence[int]:
+        """Download the `outputs` of a run into `to/INDEX/`; return the tasks that have some."""
+        return self._loop.run(self._inner.fetch(name, to, task, run=run))

@@ -1,0 +1,124 @@
+"""Handlers of the WebSockets: output, watches, and streams to workers."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncGenerator
+from typing import Annotated, Any, cast
+
+from pydantic import Field
+from starlette.routing import WebSocketRoute
+
+from zlayer_native._bridge.coordination import watch_numbers
+from zlayer_native.api import actor, fields, needed_grants, parsing
+from zlayer_native.api.auth import Scope
+from zlayer_native.api.handlers import Handlers
+from zlayer_native.api.routes.jobs import JobLogsParameters, job_name
+from zlayer_native.api.routes.service_logs import LogsParameters
+from zlayer_native.api.routes.services import service_name
+from zlayer_native.api.routing import check_allowed
+from zlayer_native.api.sockets import Socket, Sockets
+from zlayer_native.cluster.events import events_of_core
+from zlayer_native.cluster.service_watch import services_of_core
+from zlayer_native.jobs.output_part import Position
+from zlayer_native.operations.output import run_parts, service_parts
+from zlayer_native.services.output_reader import TAIL_MAX
+from zlayer_native.streams.opening import open_stream
+from zlayer_native.supervision import first_of
+
+#: Seconds between two checks that a watch's server still reaches a leader.
+_LEADER_SECS = 15.0
+
+
+class _Tail(parsing.Parameters):
+    tail: Annotated[int | None, fields.Whole(0, TAIL_MAX)] = None
+
+
+class _ServiceOutput(LogsParameters, _Tail):
+    pass
+
+
+class _RunOutput(JobLogsParameters, _Tail):
+    raw: fields.Switch = False
+    hold: fields.Switch = False
+
+
+class _Names(parsing.Parameters):
+    name: list[str] = Field(default_factory=list)
+
+
+class _After(parsing.Parameters):
+    after: Annotated[int, fields.Whole(0, fields.ID_MAX)] = 0
+
+
+class _Values(_After):
+    prefix: str = ""
+    mark: Annotated[int, fields.Whole(0, 2**64 - 1)] = 0
+
+
+class _Worker(parsing.Parameters):
+    node: Annotated[int, fields.Whole(1, fields.ID_MAX)]
+    replica: Annotated[
+        str, Field(pattern=r"^[!-~]{0,200}$"), fields.Expected("NAME.SLOT.FENCE")
+    ] = ""
+
+
+class Streams(Handlers):
+    """Handlers of WebSockets."""
+
+    def routes(self) -> list[WebSocketRoute]:
+        """Return the routes."""
+        route, base = Sockets(self._options.stopping).route, "/api/v1"
+        return [
+            route(f"{base}/services/{{name}}/logs", Scope.READ, self._service_output),
+            route(f"{base}/jobs/{{name}}/logs", Scope.READ, self._run_output),
+            route(f"{base}/services", Scope.READ, self._services, needed_grants.read_services),
+            route(f"{base}/cluster/events", Scope.READ, self._events),
+            route(f"{base}/values", Scope.OPERATE, self._values, needed_grants.read_values),
+            route(f"{base}/streams/{{kind}}", Scope.OPERATE, self._stream),
+        ]
+
+    async def _service_output(self, socket: Socket, query: _ServiceOutput) -> None:
+        which = query.model_dump(exclude={"node_id"})
+        await socket.send_all(service_parts(self._core, service_name(socket.request), **which))
+
+    async def _run_output(self, socket: Socket, query: _RunOutput) -> None:
+        if query.hold:
+            check_allowed(socket.request, Scope.OPERATE, None)
+        position = cast("Position", query.model_dump(exclude_none=True))
+        await socket.send_all(run_parts(self._core, job_name(socket.request), position))
+
+    async def _services(self, socket: Socket, query: _Names) -> None:
+        await self._watch(socket, services_of_core(self._core, query.name))
+
+    async def _events(self, socket: Socket, query: _After) -> None:
+        await self._watch(socket, events_of_core(self._core, query.after))
+
+    async def _values(self, socket: Socket, query: _Values) -> None:
+        async def parts() -> AsyncGenerator[Any]:
+            watch = next(watch_numbers)
+            try:
+                while True:
+                    yield await self._core.next_values(watch, query.prefix, query.after, query.mark)
+            finally:
+                self._core.close_watch(watch)
+
+        await self._watch(socket, parts())
+
+    async def _watch(self, socket: Socket, parts: AsyncGenerator[Any]) -> None:
+        """End without a leader, so that silence is not taken for a cluster without changes."""
+
+        async def check_leader() -> None:
+            while True:
+                await asyncio.sleep(_LEADER_SECS)
+                await self._core.read_barrier()
+
+        await self._core.read_barrier()
+        await socket.accept()
+        await first_of(socket.send_all(parts), check_leader())
+
+    async def _stream(self, socket: Socket, query: _Worker) -> None:
+        socket.request.scope["method"] = "CONNECT"  # Audited as a write.
+        kind, caller = socket.request.path_params["kind"], actor.name(socket.request)
+        with await open_stream(self._core, query.node, kind, caller, query.replica) as stream:
+            await socket.relay(stream)

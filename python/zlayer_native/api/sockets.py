@@ -1,0 +1,165 @@
+"""WebSocket routes. docs/protocol.md has their messages.
+
+A refusal before the first message is an ordinary error response. After that, the last message is
+`{"end": PROBLEM}`.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections import Counter
+from collections.abc import AsyncGenerator, Callable
+from typing import Any, cast, get_type_hints
+
+from pydantic_core import to_json
+from starlette.requests import Request
+from starlette.routing import WebSocketRoute
+from starlette.websockets import WebSocket, WebSocketDisconnect, WebSocketState
+
+from zlayer_native.api.auth import Scope
+from zlayer_native.api.needed_grants import NeededGrant
+from zlayer_native.api.parsing import read_query
+from zlayer_native.api.problem import Problem, problem_of
+from zlayer_native.api.routing import check_allowed
+from zlayer_native.errors import Unreachable, ZLayerError
+from zlayer_native.streams.stream import Stream
+from zlayer_native.supervision import first_of
+
+#: WebSockets of one token at one server. Each is a connection, and up to 4 MiB of buffers.
+SOCKETS_MAX = 256
+#: Seconds between two checks of the token, and checks between two empty messages.
+_CHECK_SECS, _CHECKS_PER_SIGN = 1.0, 5
+#: Seconds that a caller has to take the last message.
+_END_SECS = 2.0
+#: A browser's handshake fails unless one of the subprotocols that it offers is chosen.
+_SUBPROTOCOL = "zlayer.v1"
+
+
+class Socket:
+    """The server's end of a WebSocket.
+
+    Attributes:
+        request: the handshake, for what reads paths, parameters and the caller.
+    """
+
+    def __init__(self, socket: WebSocket) -> None:
+        self._socket = socket
+        self.request = cast("Request", socket)
+
+    @property
+    def _is_open(self) -> bool:
+        return self._socket.application_state is WebSocketState.CONNECTED
+
+    async def accept(self) -> None:
+        """Complete the handshake, unless that is done."""
+        if not self._is_open:
+            offered = self._socket.scope["subprotocols"]
+            await self._socket.accept(_SUBPROTOCOL if _SUBPROTOCOL in offered else None)
+
+    async def send_all(self, parts: AsyncGenerator[Any]) -> None:
+        """Send each part as JSON, and then the `raw` bytes of its items, until the caller goes."""
+        async with contextlib.aclosing(parts):
+            if not self._is_open:
+                first = await anext(parts)
+                await self.accept()
+                await self._send(first)
+
+            async def send() -> None:
+                async for part in parts:
+                    await self._send(part)
+
+            await first_of(send(), self._pass_on(None))
+
+    async def _send(self, part: Any) -> None:
+        raws = []
+        for item in part.get("items", ()):
+            if "raw" in item:
+                raws.append(item.pop("raw"))
+                item["size"] = len(raws[-1])
+        await self._socket.send_text(to_json(part).decode())
+        if raws:
+            await self._socket.send_bytes(b"".join(raws))
+
+    async def relay(self, stream: Stream) -> None:
+        """Pass frames both ways, each as one binary message, until an end has gone."""
+
+        async def to_caller() -> None:
+            while True:
+                await self._socket.send_bytes(await stream.receive_frame())
+
+        await self.accept()
+        await first_of(to_caller(), self._pass_on(stream))
+
+    async def _pass_on(self, stream: Stream | None) -> None:
+        while (message := await self._socket.receive())["type"] == "websocket.receive":
+            if stream is not None and message.get("bytes"):
+                with contextlib.suppress(Unreachable):  # Its last frames are still passed on.
+                    await stream.send_frame(message["bytes"])
+
+    async def show_alive(self) -> None:
+        """Send empty messages, by which the caller tells silence from a server that hangs."""
+        while True:
+            await asyncio.sleep(_CHECK_SECS * _CHECKS_PER_SIGN)
+            if self._is_open:
+                await self._socket.send_text("{}")
+
+    async def end(self, problem: Problem) -> None:
+        """Tell the caller why it ends."""
+        self._socket.scope["state"]["code"] = problem.code  # For the audit line.
+        response = problem.response()
+        async with asyncio.timeout(_END_SECS):
+            if self._socket.application_state is WebSocketState.CONNECTING:
+                await self._socket.send_denial_response(response)
+            elif self._is_open:
+                await self._socket.send_text(f'{{"end":{bytes(response.body).decode()}}}')
+                await self._socket.close()
+
+
+class Sockets:
+    """Makes the WebSocket routes, and counts what is open of them."""
+
+    def __init__(self, stopping: asyncio.Event) -> None:
+        self._stopping = stopping
+        self._open: Counter[str] = Counter()
+
+    def route(
+        self,
+        path: str,
+        needed: Scope,
+        handler: Callable[..., Any],
+        grant: NeededGrant | None = None,
+    ) -> WebSocketRoute:
+        """Return a route whose handler takes a `Socket`, and as `query` a model of parameters."""
+
+        async def answer(connection: WebSocket) -> None:
+            socket, state = Socket(connection), connection.scope["state"]
+            state["is_audited"], name = grant is None, state["token"].name
+            self._open[name] += 1
+            # RuntimeError: Starlette's word for a message after the caller has gone.
+            with contextlib.suppress(WebSocketDisconnect, OSError, RuntimeError):
+                try:
+                    check_allowed(socket.request, needed, grant)
+                    if self._open[name] > SOCKETS_MAX:
+                        why = f"token {name} has {SOCKETS_MAX} open streams at this server"
+                        raise Problem(429, "too_many_streams", why, "close another stream")
+                    query = read_query(socket.request, get_type_hints(handler)["query"])
+                    watching = self._watch(state["check_token"])
+                    await first_of(handler(socket, query), watching, socket.show_alive())
+                except Problem as problem:
+                    await socket.end(problem)
+                except ZLayerError as error:
+                    await socket.end(problem_of(error))
+                finally:
+                    self._open -= Counter([name])
+
+        return WebSocketRoute(path, answer)
+
+    async def _watch(self, check_token: Callable[[], object]) -> None:
+        """Raise once the token is no longer valid, or the server stops."""
+        while not self._stopping.is_set():
+            check_token()
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(_CHECK_SECS):
+                    await self._stopping.wait()
+        raise Problem(503, "core_stopped", "the server is stopping", "ask another server")

@@ -1,0 +1,1 @@
+"""Written by tools/gen_blocking.py."""

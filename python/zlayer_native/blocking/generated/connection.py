@@ -1,0 +1,107 @@
+"""Written by tools/gen_blocking.py from the asynchronous classes. Do not edit."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import Any
+
+import zlayer_native.cluster.connection as original
+from zlayer_native._process_bound import ProcessBound
+from zlayer_native._public import public_blocking
+from zlayer_native.blocking.generated.jobs import ClusterJobs
+from zlayer_native.blocking.generated.secrets import ClusterSecrets
+from zlayer_native.blocking.generated.services import ClusterServices
+from zlayer_native.blocking.generated.values import KV
+from zlayer_native.blocking.loop import EventLoopThread
+from zlayer_native.cluster.events import Event, EventsCompacted, NodeEvent
+from zlayer_native.cluster.health import ClusterHealth
+from zlayer_native.cluster.model import ExecResult, Node, Usage
+from zlayer_native.inside.ports import PortForward
+
+
+@public_blocking
+class Connection(ProcessBound):
+    """The same as `zlayer_native.Connection`, without asyncio; usable from any thread."""
+
+    def __init__(self, cluster: Any, loop: EventLoopThread) -> None:
+        self._inner: original.Connection = cluster
+        self._loop = loop
+        self.values = KV(cluster, loop)
+        self.services = ClusterServices(cluster, loop)
+        self.jobs = ClusterJobs(cluster, loop)
+        self.secrets = ClusterSecrets(cluster, loop)
+
+    def _describe(self) -> str:
+        return self._inner._describe()
+
+    def nodes(self, selector: str = "", *, stale: bool = False) -> list[Node]:
+        """Return the nodes, sorted by id."""
+        return self._loop.run(self._inner.nodes(selector, stale=stale))
+
+    def watch_nodes(
+        self, selector: str = ""
+    ) -> tuple[list[Node], Iterator[NodeEvent | EventsCompacted]]:
+        """Return the current nodes and a stream of their subsequent events, without a gap."""
+        now, later = self._loop.run(self._inner.watch_nodes(selector))
+        return now, self._loop.each(later)
+
+    def events(self, after: int = 0, *, follow: bool = False) -> Iterator[Event]:
+        """Yield the events above the revision `after`; with `follow`, also new ones."""
+        return self._loop.each(self._inner.events(after, follow=follow))
+
+    def health(self) -> ClusterHealth:
+        """Return the cluster's health, and what needs attention, as `zlayerd status` shows it."""
+        return self._loop.run(self._inner.health())
+
+    def cordon(self, node_id: int) -> None:
+        """Stop placing new replicas on a node; its current replicas keep running."""
+        self._loop.run(self._inner.cordon(node_id))
+
+    def uncordon(self, node_id: int) -> None:
+        """Allow new replicas on a node again. Raises as `cordon`."""
+        self._loop.run(self._inner.uncordon(node_id))
+
+    def drain(
+        self,
+        node_id: int,
+        *,
+        force: bool = False,
+        reason: str = "",
+        detach: bool = False,
+        timeout: float | None = None,
+    ) -> None:
+        """Move a node's replicas to other nodes, and wait until none is left."""
+        self._loop.run(
+            self._inner.drain(node_id, force=force, reason=reason, detach=detach, timeout=timeout)
+        )
+
+    def undrain(self, node_id: int) -> None:
+        """Stop draining a node, and allow new replicas on it again. Raises as `cordon`."""
+        self._loop.run(self._inner.undrain(node_id))
+
+    def label(
+        self, node_id: int, labels: Mapping[str, str] | None = None, *, unset: Iterable[str] = ()
+    ) -> None:
+        """Set labels on a node, and remove the labels whose keys are in `unset`."""
+        self._loop.run(self._inner.label(node_id, labels, unset=unset))
+
+    def rename(self, node_id: int, name: str) -> None:
+        """Change the name of a worker or a client. Names need not be unique."""
+        self._loop.run(self._inner.rename(node_id, name))
+
+    def exec(self, target: str, command: Sequence[str], *, input: bytes = b"") -> ExecResult:
+        """Run a command in a replica, with its account, folder and variables."""
+        return self._loop.run(self._inner.exec(target, command, input=input))
+
+    def cp(self, source: str | os.PathLike[str], destination: str | os.PathLike[str]) -> None:
+        """Copy a file or folder to or from a replica, as `cp -r` does. Raises as `exec`."""
+        self._loop.run(self._inner.cp(source, destination))
+
+    def port_forward(self, target: str, port: str | int, local: int = 0) -> PortForward:
+        """Make a port of a replica reachable on 127.0.0.1. Raises as `exec`."""
+        return self._loop.run(self._inner.port_forward(target, port, local))
+
+    def usage(self, *names: str) -> list[Usage]:
+        """Return what the replicas and tasks of these services and jobs, or of all, use now."""
+        return self._loop.run(self._inner.usage(*names))

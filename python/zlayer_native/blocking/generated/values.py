@@ -1,0 +1,60 @@
+"""Written by tools/gen_blocking.py from the asynchronous classes. Do not edit."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+import zlayer_native.cluster.kv as original
+from zlayer_native._process_bound import ProcessBound
+from zlayer_native._public import public_blocking
+from zlayer_native.blocking.loop import EventLoopThread
+from zlayer_native.cluster.kv import Bound, KeyValue, ValueChange
+
+
+@public_blocking
+class KV(ProcessBound):
+    """The same as `zlayer_native.KV`, without asyncio; usable from any thread."""
+
+    def __init__(self, cluster: Any, loop: EventLoopThread) -> None:
+        self._inner: original.KV = cluster.values
+        self._loop = loop
+
+    def _describe(self) -> str:
+        return self._inner._describe()
+
+    def get(self, key: str, *, stale: bool = False) -> KeyValue | None:
+        """Return a key with its value, or None if the key does not exist."""
+        return self._loop.run(self._inner.get(key, stale=stale))
+
+    def put(
+        self,
+        key: str,
+        value: bytes | str,
+        *,
+        if_revision: int | None = None,
+        bound: bool | Bound = False,
+    ) -> int:
+        """Write a value; it is durable on a majority when this returns."""
+        return self._loop.run(self._inner.put(key, value, if_revision=if_revision, bound=bound))
+
+    def delete(self, key: str, *, if_revision: int | None = None) -> int:
+        """Delete a key; raises as `put`."""
+        return self._loop.run(self._inner.delete(key, if_revision=if_revision))
+
+    def transact(
+        self,
+        writes: Mapping[str, bytes | str | None],
+        *,
+        if_revisions: Mapping[str, int] | None = None,
+    ) -> int:
+        """Write several keys atomically if all conditions hold; raises as `put`."""
+        return self._loop.run(self._inner.transact(writes, if_revisions=if_revisions))
+
+    def items(self, prefix: str = "", *, stale: bool = False) -> Iterator[KeyValue]:
+        """Yield the keys that start with `prefix`, in sorted order. Raises as `get`."""
+        return self._loop.each(self._inner.items(prefix, stale=stale))
+
+    def watch(self, prefix: str = "", *, after: int = 0) -> Iterator[ValueChange]:
+        """Yield the current values, then every change."""
+        return self._loop.each(self._inner.watch(prefix, after=after))

@@ -1,0 +1,60 @@
+"""`connect`, without asyncio."""
+
+from __future__ import annotations
+
+import os
+from typing import Self
+
+from zlayer_native.api_client.connection import SERVICE_CHANGE_SECS
+from zlayer_native.blocking.generated.connection import Connection
+from zlayer_native.blocking.loop import EventLoopThread
+from zlayer_native.remote import connection
+
+
+class RemoteConnection(Connection):
+    """A `Connection` over HTTP."""
+
+    def __init__(self, cluster: connection.RemoteConnection) -> None:
+        super().__init__(cluster, EventLoopThread("call `connect` there"))
+        self._cluster = cluster
+        try:
+            self._loop.start()
+            self._loop.run(cluster.__aenter__())
+        except BaseException:
+            self._loop.end()
+            raise
+
+    def __repr__(self) -> str:
+        return repr(self._cluster)
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def close(self) -> None:
+        """End what is under way, and close the connections. Safe to call more than once."""
+        self._loop.end()
+        if not self._loop.is_inherited:
+            self._cluster._remote.close()
+
+
+def connect(
+    addr: str | None = None,
+    *,
+    context: str | None = None,
+    token: str | None = None,
+    token_file: str | os.PathLike[str] | None = None,
+    ca: str | os.PathLike[str] | None = None,
+    timeout: float = SERVICE_CHANGE_SECS,
+) -> RemoteConnection:
+    """Connect to a cluster's HTTP API; arguments and errors are those of `zlayer_native.connect`.
+
+    `with blocking.connect() as cluster: …`, or without `with`, and `cluster.close()` at the end.
+    """
+    return RemoteConnection(
+        connection.connect(
+            addr, context=context, token=token, token_file=token_file, ca=ca, timeout=timeout
+        )
+    )

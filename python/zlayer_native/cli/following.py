@@ -1,0 +1,49 @@
+"""Runs what the library waits for and follows, for verbs that print between the steps.
+
+The event loop runs only within a step. So a verb prints, and is interrupted, as any program is.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import AsyncGenerator, Coroutine, Generator, Iterator
+from typing import Any, TypeVar
+
+from zlayer_native.api_client.backend import HttpBackend
+from zlayer_native.api_client.client import Api
+from zlayer_native.process import text
+
+_T = TypeVar("_T")
+
+
+def backend_of(api: Api) -> HttpBackend:
+    """Return a backend that says on standard error when the servers are away."""
+    return HttpBackend(api, text.note)
+
+
+@contextlib.contextmanager
+def _loop() -> Iterator[asyncio.AbstractEventLoop]:
+    with contextlib.closing(asyncio.new_event_loop()) as loop:
+        loop.set_exception_handler(lambda *_: None)  # An interrupt leaves errors that nobody takes.
+        try:
+            yield loop
+        finally:
+            if tasks := asyncio.all_tasks(loop):
+                for task in tasks:
+                    task.cancel()
+                loop.run_until_complete(asyncio.wait(tasks))
+            loop.run_until_complete(loop.shutdown_asyncgens())
+
+
+def complete(work: Coroutine[Any, Any, _T]) -> _T:
+    """Run a coroutine to its end."""
+    with _loop() as loop:
+        return loop.run_until_complete(work)
+
+
+def each(items: AsyncGenerator[_T]) -> Generator[_T]:
+    """Yield what an asynchronous generator yields."""
+    with _loop() as loop, contextlib.suppress(StopAsyncIteration):
+        while True:
+            yield loop.run_until_complete(anext(items))

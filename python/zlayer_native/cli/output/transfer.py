@@ -1,0 +1,42 @@
+"""A progress bar for bytes, on a terminal."""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+import sys
+from collections.abc import Callable, Iterator
+from typing import Any
+
+#: Smaller transfers get no bar: it would be gone before anybody could read it.
+_BAR_BYTES_MIN = 1 << 20
+
+
+@contextlib.contextmanager
+def transfer_bar() -> Iterator[Callable[[str, int, int | None], None]]:
+    """Provide a function that shows a label, the bytes done, and the whole if that is known."""
+    is_terminal = sys.stderr.isatty()
+    with contextlib.ExitStack() as stack:
+
+        @functools.cache
+        def begun() -> tuple[Any, Any]:
+            from rich import progress
+            from rich.console import Console
+
+            bar = progress.Progress(
+                progress.TextColumn("{task.description}", markup=False),
+                progress.BarColumn(),
+                progress.DownloadColumn(binary_units=True),
+                progress.TransferSpeedColumn(),
+                progress.TimeRemainingColumn(),
+                console=Console(stderr=True),
+                transient=True,
+            )
+            return stack.enter_context(bar), bar.add_task("", total=None)
+
+        def show(label: str, done: int, whole: int | None) -> None:
+            if is_terminal and (whole or done) >= _BAR_BYTES_MIN:
+                bar, task = begun()
+                bar.update(task, completed=done, total=whole, description=label)
+
+        yield show

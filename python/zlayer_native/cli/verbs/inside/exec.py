@@ -1,0 +1,49 @@
+"""`zlayerd exec`."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+import typer
+
+from zlayer_native.api_client.connection import Remote
+from zlayer_native.cli import options, output
+from zlayer_native.cli.verbs.inside.options import Interactive, Target, Terminal, passes_input
+from zlayer_native.cli.verbs.job.signals import Signalled, Signals
+from zlayer_native.cli.verbs.job.unused_input import has_unused_input
+
+app = options.new_app()
+
+
+@app.command()
+def command(
+    remote: Remote,
+    target: Target,
+    words: Annotated[
+        list[str], typer.Argument(metavar="-- COMMAND", help="The program and its arguments.")
+    ],
+    interactive: Interactive = False,
+    terminal: Terminal = False,
+) -> None:
+    """Run a command in a replica or beside a task, with its account, folder and variables.
+
+    The exit code is the command's: 128+N after signal N, 127 if it could not be started. The
+    command is stopped when its replica stops, or when this process ends.
+
+    Examples:
+        zlayerd exec web -- python manage.py check
+        zlayerd exec -it sweep.7 -- bash
+        zlayerd exec -i db -- psql < dump.sql
+    """
+    from zlayer_native.cli.verbs.inside.terminal import converse
+
+    has_input, signals = passes_input(interactive, terminal), Signals()
+    if not has_input and has_unused_input():
+        output.note("standard input is not passed to the command: add -i")
+    with remote.connect() as api, signals.handled():
+        try:
+            signals.release()
+            code = converse(api, target, "exec", words, has_input=has_input, has_terminal=terminal)
+        except Signalled as signalled:
+            code = 128 + signalled.number
+    raise typer.Exit(code)

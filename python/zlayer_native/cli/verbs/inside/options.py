@@ -1,0 +1,31 @@
+"""What the verbs that reach into replicas share."""
+
+from __future__ import annotations
+
+import os
+from typing import Annotated
+
+import typer
+
+from zlayer_native.cli import suggestions
+
+Target = Annotated[
+    str,
+    typer.Argument(
+        metavar="TARGET",
+        autocompletion=suggestions.services,
+        help="A service or job, or one of its replicas or tasks, such as web.3.",
+    ),
+]
+Interactive = Annotated[bool, typer.Option("--interactive", "-i", help="Pass standard input on.")]
+Terminal = Annotated[
+    bool,
+    typer.Option(
+        "--tty", "-t", help="Give the command a terminal. On a terminal, this implies -i."
+    ),
+]
+
+
+def passes_input(interactive: bool, terminal: bool) -> bool:
+    """Whether standard input goes to the command: a terminal without keys is of no use."""
+    return interactive or (terminal and os.isatty(0))

@@ -1,0 +1,65 @@
+"""`zlayerd port-forward`."""
+
+from __future__ import annotations
+
+import re
+import sys
+from typing import Annotated
+
+import typer
+
+from zlayer_native.api_client.connection import Remote
+from zlayer_native.cli import options, output
+from zlayer_native.cli.verbs.inside.options import Target
+
+app = options.new_app()
+
+_PORTS = re.compile(r"(?:(?P<local>[0-9]{0,5}):)?(?P<far>[^:]+)")
+_PORT_MAX = 65_535
+
+
+@app.command()
+def command(
+    remote: Remote,
+    target: Target,
+    ports: Annotated[
+        list[str],
+        typer.Argument(
+            metavar="[LOCAL:]PORT...",
+            help="Name or number of a port that the replica declares. LOCAL is the same number by"
+            " default; 0 is any free port.",
+        ),
+    ],
+) -> None:
+    """Make ports of a replica or a running task reachable on 127.0.0.1, until Ctrl-C.
+
+    Each connection goes to the replica that runs at that time.
+
+    Example:
+        zlayerd port-forward notebook 8888:http
+    """
+    import asyncio
+
+    from zlayer_native.cli.following import backend_of, complete
+    from zlayer_native.inside.ports import forward
+
+    wanted = [*map(_parsed, ports)]
+
+    async def serve() -> None:
+        for local, far in wanted:
+            made = await forward(backend_of(api), target, far, local)
+            output.plain_line(f"127.0.0.1:{made.port} leads to port {far} of {target}")
+            sys.stdout.flush()
+        await asyncio.Event().wait()
+
+    with remote.connect() as api:
+        complete(serve())
+
+
+def _parsed(word: str) -> tuple[int | None, str]:
+    found = _PORTS.fullmatch(word)
+    if found is None or int(found["local"] or 0) > _PORT_MAX:
+        raise typer.BadParameter(
+            f"{word!r} is not of the form 8888:http, with a port up to {_PORT_MAX}"
+        )
+    return None if found["local"] is None else int(found["local"] or 0), found["far"]

@@ -1,0 +1,69 @@
+"""`zlayerd top`."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Annotated, Any
+
+import typer
+
+from zlayer_native.api_client.connection import Remote
+from zlayer_native.cli import options, suggestions
+from zlayer_native.cli.output import Cell, Format, watching
+from zlayer_native.cli.output.listing import Listing
+from zlayer_native.process import text
+
+app = options.new_app()
+
+
+def _row(one: dict[str, Any], wide: bool) -> list[Cell]:
+    cpu, memory = one["cpu"], one["memory_bytes"]
+    is_over = [
+        0 < one["asked_cpu"] < (cpu or 0) / 1.1,
+        0 < one["asked_memory_bytes"] < (memory or 0),
+    ]
+    return [
+        Cell(one["name"]),
+        Cell(one["node"]),
+        Cell(None if cpu is None else f"{cpu:.2f}", "yellow" * is_over[0]),
+        Cell(one["asked_cpu"] or None),
+        Cell(None if memory is None else text.size(memory), "yellow" * is_over[1]),
+        Cell(text.size(one["asked_memory_bytes"]) if one["asked_memory_bytes"] else None),
+        Cell(one["gpus"] or None),
+        Cell(one["detail"]),
+        *[Cell(one["node_id"])] * wide,
+    ]
+
+
+_USAGE = Listing(
+    headers=("NAME", "NODE", "CPU", "CPU ASKED", "MEMORY", "MEMORY ASKED", "GPUS", "DETAIL"),
+    wide_headers=("NODE ID",),
+    row=_row,
+    name="name",
+    empty="no replica or task is running",
+)
+
+
+@app.command()
+def command(
+    remote: Remote,
+    names: Annotated[
+        list[str] | None,
+        typer.Argument(
+            metavar="[NAME]...",
+            autocompletion=suggestions.services,
+            help="Services and jobs; all by default.",
+        ),
+    ] = None,
+    watch: options.Watch = False,
+    form: options.Output = Format.TABLE,
+) -> None:
+    """Show the cores and the memory that replicas and tasks use now, beside what they asked for.
+
+    Examples:
+        zlayerd top --watch
+        zlayerd top web sweep
+    """
+    with remote.connect() as api:
+        fetch = partial(api.get, "/api/v1/usage", {"name": names or []})
+        watching.show(api, watch, form, fetch, partial(_USAGE.show, form))

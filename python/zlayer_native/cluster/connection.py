@@ -1,0 +1,245 @@
+"""What a program can do with a cluster, whether it is one of its servers or connects to them."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
+from pathlib import Path
+
+from zlayer_native._bridge.selector import Selector
+from zlayer_native._process_bound import ProcessBound
+from zlayer_native._public import public
+from zlayer_native.cluster.backend import ClusterBackend
+from zlayer_native.cluster.events import Event, EventsCompacted, NodeEvent
+from zlayer_native.cluster.events import follow as follow_nodes
+from zlayer_native.cluster.health import ClusterHealth
+from zlayer_native.cluster.jobs.access import ClusterJobs
+from zlayer_native.cluster.kv import KV
+from zlayer_native.cluster.model import ExecResult, Node, Usage
+from zlayer_native.cluster.replica import of_view
+from zlayer_native.cluster.secrets import ClusterSecrets
+from zlayer_native.cluster.services import ClusterServices
+from zlayer_native.errors import DrainTimeout, LimitReached
+from zlayer_native.following.waits import Late, busy_nodes, first
+from zlayer_native.inside import targets
+from zlayer_native.inside.commands import Command, inputs_of
+from zlayer_native.inside.ports import PortForward, forward
+
+_PAGE = 1000
+#: Bytes of a command's output that `exec` keeps in memory.
+_OUTPUT_BYTES_MAX = 256 << 20
+
+
+@public
+class Connection(ProcessBound):
+    """A cluster, as `connect` returns it. Belongs to one event loop.
+
+    Attributes:
+        values: the replicated key-value store.
+        services: the cluster's services.
+        jobs: the cluster's jobs.
+        secrets: the secrets of services and jobs.
+    """
+
+    values: KV
+    services: ClusterServices
+    jobs: ClusterJobs
+    secrets: ClusterSecrets
+
+    def _use(self, backend: ClusterBackend, values: KV) -> None:
+        self._backend, self.values = backend, values
+        self.services, self.jobs = ClusterServices(backend), ClusterJobs(backend)
+        self.secrets = ClusterSecrets(backend)
+
+    async def nodes(self, selector: str = "", *, stale: bool = False) -> list[Node]:
+        """Return the nodes, sorted by id.
+
+        Args:
+            selector: such as `gpu=a100,zone in (eu-1,eu-2),!spot`; empty selects all.
+            stale: return one server's local view immediately, without waiting for all
+                acknowledged writes.
+
+        Raises:
+            ConfigError: the selector is not valid.
+            NoLeader: there is no leader, and `stale` is not set.
+        """
+        return (await self._read_nodes(Selector(selector), stale=stale))[0]
+
+    async def _read_nodes(self, selector: Selector, *, stale: bool) -> tuple[list[Node], int]:
+        """Return all nodes that are selected, and the revision of the first page of them."""
+        found: list[Node] = []
+        page = oldest = await self._backend.nodes(str(selector), 0, _PAGE, stale=stale)
+        while True:
+            found += map(Node.of, page["items"])
+            if len(page["items"]) < _PAGE:
+                return found, oldest["revision"]
+            page = await self._backend.nodes(str(selector), found[-1].id, _PAGE, stale=stale)
+
+    async def watch_nodes(
+        self, selector: str = ""
+    ) -> tuple[list[Node], AsyncIterator[NodeEvent | EventsCompacted]]:
+        """Return the current nodes and a stream of their subsequent events, without a gap.
+
+        A reader that is too slow gets one `EventsCompacted` in place of the events that were
+        dropped, and should list the nodes again. Raises as `nodes`.
+        """
+        selects = Selector(selector)
+        nodes, revision = await self._read_nodes(selects, stale=False)
+        parts, ids = self._backend.event_news(revision), [node.id for node in nodes]
+        return nodes, follow_nodes(parts, lambda node: selects.matches(dict(node.labels)), ids)
+
+    async def events(self, after: int = 0, *, follow: bool = False) -> AsyncIterator[Event]:
+        """Yield the events above the revision `after`; with `follow`, also new ones."""
+        while items := (await self._backend.events(after, _PAGE))["items"]:
+            for item in items:
+                yield Event(**of_view(Event, item))
+            after = items[-1]["revision"]
+        if follow:
+            async with contextlib.aclosing(self._backend.event_news(after)) as parts:
+                async for part in parts:
+                    for item in part["items"]:
+                        yield Event(**of_view(Event, item))
+
+    async def health(self) -> ClusterHealth:
+        """Return the cluster's health, and what needs attention, as `zlayerd status` shows it.
+
+        The leader gives the verdict. Without one it is `down`, after up to three seconds.
+
+        Raises:
+            Closed: the cluster was closed.
+        """
+        return ClusterHealth.of(await self._backend.health())
+
+    async def cordon(self, node_id: int) -> None:
+        """Stop placing new replicas on a node; its current replicas keep running.
+
+        Raises:
+            NodeNotFound: there is no such node.
+            NoLeader: there is no leader.
+            OutcomeUnknown: the change may have been made.
+        """
+        await self._backend.change_node(node_id, "cordon", cordoned=True)
+
+    async def uncordon(self, node_id: int) -> None:
+        """Allow new replicas on a node again. Raises as `cordon`."""
+        await self._backend.change_node(node_id, "cordon", cordoned=False)
+
+    async def drain(
+        self,
+        node_id: int,
+        *,
+        force: bool = False,
+        reason: str = "",
+        detach: bool = False,
+        timeout: float | None = None,
+    ) -> None:
+        """Move a node's replicas to other nodes, and wait until none is left.
+
+        Nothing new is placed there until `undrain`. Each replica stops once its successor is
+        healthy elsewhere. Cancelling stops waiting; the drain continues. Also raises the errors of
+        `cordon`.
+
+        Args:
+            node_id: id of the node.
+            force: stop all replicas at once, without waiting for replacements.
+            reason: a note for operators, stored with the node.
+            detach: do not wait.
+            timeout: longest wait in seconds; None waits indefinitely.
+
+        Raises:
+            DrainTimeout: replicas were left after `timeout`; the drain continues.
+        """
+        await self._backend.change_node(node_id, "drain", draining=True, force=force, reason=reason)
+        if detach:
+            return
+        try:
+            await first(busy_nodes(self._backend, [node_id], timeout), lambda busy: not busy)
+        except Late as late:
+            name, left, why = node_id, 0, late.trouble
+            if late.found:
+                name, left = late.found[0]["name"], late.found[0]["replicas"]
+                why = f"{left} replicas are left; see `services.list()` and `jobs.list()`"
+            told = f"node {name} was not drained within {timeout:g} s; the drain continues: {why}"
+            raise DrainTimeout(told, replicas=left) from None
+
+    async def undrain(self, node_id: int) -> None:
+        """Stop draining a node, and allow new replicas on it again. Raises as `cordon`."""
+        await self._backend.change_node(node_id, "drain", draining=False)
+
+    async def label(
+        self, node_id: int, labels: Mapping[str, str] | None = None, *, unset: Iterable[str] = ()
+    ) -> None:
+        """Set labels on a node, and remove the labels whose keys are in `unset`.
+
+        Running replicas stay, except those of `per_node` services that no longer match. Raises as
+        `cordon`, and `InvalidRequest` for an invalid label.
+        """
+        await self._backend.change_node(node_id, "labels", set=dict(labels or {}), unset=[*unset])
+
+    async def rename(self, node_id: int, name: str) -> None:
+        """Change the name of a worker or a client. Names need not be unique.
+
+        The node of a server is named in its configuration. Raises as `cordon`, and `InvalidRequest`
+        for an invalid name.
+        """
+        await self._backend.change_node(node_id, "name", name=name)
+
+    async def exec(self, target: str, command: Sequence[str], *, input: bytes = b"") -> ExecResult:
+        """Run a command in a replica, with its account, folder and variables.
+
+        Cancelling stops the command.
+
+        Args:
+            target: a service or job, or one of its replicas or tasks, such as `web.3`.
+            command: the program and its arguments.
+            input: its standard input.
+
+        Raises:
+            ServiceNotFound: no service or job has that name.
+            Refused: the replica is not running, or its worker does not allow this.
+            LimitReached: the command wrote more than 256 MiB, and was stopped.
+            Unreachable: the worker or the server went away.
+        """
+        if isinstance(command, str) or not command:
+            raise TypeError(f'command: expected a list such as ["ls", "-l"], got {command!r}')
+        found = await targets.find(self._backend, target)
+        written = {1: bytearray(), 2: bytearray()}
+        with await found.open(self._backend, "exec") as stream:
+            run = Command(stream, {"argv": [*map(str, command)]}, inputs_of([input]))
+            async with contextlib.aclosing(run.output()) as output:
+                async for fd, data in output:
+                    written[fd] += data
+                    if len(written[fd]) > _OUTPUT_BYTES_MAX:
+                        why = f"{found.label}: more than 256 MiB of output: use a file and `cp`"
+                        raise LimitReached(why, code="limit_reached")
+        return ExecResult(run.code, bytes(written[1]), bytes(written[2]))
+
+    async def cp(self, source: str | os.PathLike[str], destination: str | os.PathLike[str]) -> None:
+        """Copy a file or folder to or from a replica, as `cp -r` does. Raises as `exec`.
+
+        Args:
+            source: a local path, or text such as `web.0:report.csv`.
+            destination: the other of the two. A path object is always local.
+        """
+        from zlayer_native.inside.copying import copy
+
+        await copy(self._backend, _as_end(source), _as_end(destination))
+
+    async def port_forward(self, target: str, port: str | int, local: int = 0) -> PortForward:
+        """Make a port of a replica reachable on 127.0.0.1. Raises as `exec`.
+
+        Args:
+            target: as for `exec`.
+            port: name or number of a port that the replica declares.
+            local: the local port; by default a free one.
+        """
+        return await forward(self._backend, target, str(port), local)
+
+    async def usage(self, *names: str) -> list[Usage]:
+        """Return what the replicas and tasks of these services and jobs, or of all, use now."""
+        return [Usage(**of_view(Usage, one)) for one in await self._backend.usage(names)]
+
+
+def _as_end(path: str | os.PathLike[str]) -> str:
+    return path if isinstance(path, str) else str(Path(path).absolute())

@@ -1,0 +1,82 @@
+"""What services and jobs share in the library: applying them with their files, and listing them."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Any
+
+from zlayer_native.cluster.backend import ClusterBackend
+from zlayer_native.errors import ArtifactError, ConfigError
+from zlayer_native.following.backend import Document, Kind
+from zlayer_native.log import get_logger
+from zlayer_native.services.local_files import resolve
+from zlayer_native.services.reading import read_declared
+from zlayer_native.services.workload import W, Workload
+
+if TYPE_CHECKING:
+    from zlayer_native.services.packing import Contents
+
+_PAGE = 500
+
+_log = get_logger("zlayer_native.cluster.services")
+
+
+async def listed(backend: ClusterBackend, kind: Kind) -> list[Document]:
+    """Return all services or jobs."""
+    found: list[Document] = []
+    while True:
+        found += (page := await backend.listing(kind, found[-1]["name"] if found else "", _PAGE))
+        if len(page) < _PAGE:
+            return found
+
+
+async def applied(
+    backend: ClusterBackend,
+    model: type[W],
+    given: W | Mapping[str, Any] | str | os.PathLike[str],
+    dry_run: bool,
+    if_revision: int | None,
+) -> Document:
+    """Read the local files of a service or job, store its artifact, and apply it."""
+    loop = asyncio.get_running_loop()
+
+    def admit(contents: Contents) -> None:
+        asyncio.run_coroutine_threadsafe(_admit(backend, contents), loop).result()
+
+    declared, packed = await asyncio.to_thread(lambda: resolve(_declared(model, given), admit))
+    for warning in (warnings := packed.warnings if packed else ()):
+        _log.warning(warning, **{model.noun: declared.name})
+    if packed is not None and not dry_run:
+        await backend.store(packed)
+    answer = await backend.apply(declared, dry_run, if_revision)
+    return {**answer, "notes": [*warnings, *answer["notes"]]}
+
+
+async def _admit(backend: ClusterBackend, contents: Contents) -> None:
+    """Raise if an artifact is too large. Other faults are left to the upload."""
+    try:
+        await backend.admit(contents.size)
+    except ArtifactError as error:
+        if error.reason == "too_large":
+            largest = contents.largest("{} bytes".format)
+            raise ArtifactError(f"{error}; {largest}", reason=error.reason) from None
+
+
+def _declared(model: type[W], given: W | Mapping[str, Any] | str | os.PathLike[str]) -> W:
+    if isinstance(given, model):
+        return given
+    if isinstance(given, Workload):
+        raise ConfigError(f"{given.name} is a {given.noun}: use cluster.{given.noun}s.apply")
+    if isinstance(given, Mapping):
+        return model(**given)
+    path = os.fspath(given)
+    found = [one.service for one in read_declared([path], model)]
+    if len(found) > 1:
+        names = ", ".join(one.name for one in found)
+        raise ConfigError(
+            f"{path} has several {model.noun}s ({names}): load them with `read_{model.noun}s` and"
+            " apply each one"
+        )
+    return found[0]

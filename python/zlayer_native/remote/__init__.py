@@ -1,0 +1,1 @@
+"""`connect`: the classes of `Cluster`, over HTTP."""

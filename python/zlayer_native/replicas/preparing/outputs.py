@@ -1,0 +1,64 @@
+"""Packing the outputs of a task. Runs in the helper."""
+
+from __future__ import annotations
+
+import glob
+import hashlib
+import os
+import stat
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+from zlayer_native.errors import Refused
+from zlayer_native.inside import archives
+from zlayer_native.replicas.preparing.failure import Failure
+from zlayer_native.replicas.preparing.trees import as_user
+
+
+def collect(
+    folder: str,
+    patterns: list[str],
+    file: str,
+    ids: Mapping[str, Any] | None,
+    *,
+    max_bytes: int,
+    has_succeeded: bool,
+) -> dict[str, Any] | None:
+    """Write the archive of the outputs with the task's rights; return its hash and size.
+
+    Returns None if a task that has failed left none.
+
+    Raises:
+        Failure: with the blame `version` if it is the task's fault.
+    """
+    digest, root = hashlib.sha256(), Path(folder)
+    with Path(file).open("wb") as archive, as_user(ids):
+        try:
+            names = [name for one in patterns for name in _matches(root, one, has_succeeded)]
+            found = archives.entries(root, names)
+            size = sum(one.st_size for one in found.values() if stat.S_ISREG(one.st_mode))
+            if size > max_bytes:
+                limit = f"this node's services.max_unpacked_size is {max_bytes}"
+                raise Refused(f"they have {size} bytes, and {limit}")
+            if not (found or has_succeeded):
+                return None
+            for chunk in archives.pack(root, found):
+                digest.update(chunk)
+                archive.write(chunk)
+        except Refused as error:
+            raise Failure(str(error), "version") from None
+        except (PermissionError, FileNotFoundError, NotADirectoryError, RuntimeError) as error:
+            raise Failure(f"they can't be read: {error}", "version") from None
+        digest.update(archives.END)
+        archive.write(archives.END)
+        return {"sha256": digest.hexdigest(), "size": archive.tell()}
+
+
+def _matches(root: Path, pattern: str, must_exist: bool) -> list[str]:
+    if (root / pattern).exists():
+        return [os.path.normpath(pattern)]
+    if must_exist and glob.escape(pattern) == pattern:
+        raise Refused(f"the task did not write {pattern}")
+    found = glob.glob(pattern, root_dir=root, recursive=True, include_hidden=True)  # noqa: PTH207
+    return [os.path.normpath(name) for name in found if os.path.lexists(root / name)]

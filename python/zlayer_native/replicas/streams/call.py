@@ -1,0 +1,46 @@
+"""What a stream is opened for."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING, NamedTuple
+
+from zlayer_native.errors import Refused
+
+if TYPE_CHECKING:
+    from zlayer_native._bridge.generated.session import NewReplica
+    from zlayer_native.replicas.driver import Driver
+    from zlayer_native.replicas.guard_driver import GuardDriver
+
+
+class Call(NamedTuple):
+    """A caller's request, and what the worker has for it."""
+
+    kind: str
+    #: `NAME.SLOT.FENCE`; empty for a kind that is about all replicas.
+    replica: str
+    driver: Driver
+    #: Returns the assignment with a fence; None if there is none.
+    assignment: Callable[[int], NewReplica | None]
+
+    @property
+    def fence(self) -> int:
+        """The fence of the replica. Raises `Refused` unless that is there."""
+        fence = int(self.replica.rpartition(".")[2])
+        if self.driver.live_names().get(fence) != self.replica:
+            raise Refused(f"{self.label} is not running", code="not_running")
+        return fence
+
+    @property
+    def label(self) -> str:
+        """The replica, for a message."""
+        return self.replica.rpartition(".")[0]
+
+    @property
+    def processes(self) -> GuardDriver:
+        """The driver. Raises `Refused` unless its replicas are processes."""
+        from zlayer_native.replicas.guard_driver import GuardDriver
+
+        if not isinstance(self.driver, GuardDriver):
+            raise Refused("it is attached: it runs within its worker's program", code="invalid")
+        return self.driver

@@ -1,0 +1,90 @@
+"""The kinds `exec` and `attach`: a command beside a replica's program, or an interactive task."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import socket
+from pathlib import Path
+
+from zlayer_native.errors import Refused
+from zlayer_native.replicas.guard import STREAMS_FROM, VERSION, socket_path
+from zlayer_native.replicas.streams.call import Call
+from zlayer_native.replicas.streams.stdio import Stdio
+from zlayer_native.streams import frames
+from zlayer_native.streams.frames import Head
+from zlayer_native.streams.stream import Stream
+from zlayer_native.supervision import first_of, start
+
+#: As a shell has them: for a program that can't be started, and before the number of a signal.
+_NOT_STARTED, _SIGNALLED = 127, 128
+
+
+async def serve(stream: Stream, call: Call) -> None:
+    """Run what the first frame asks for."""
+    request, _ = await stream.receive()
+    await run(stream, call, request.get("argv", []), request.get("terminal"))
+
+
+async def run(stream: Stream, call: Call, argv: list[str], terminal: Head | None = None) -> None:
+    """Have the guard run a command, and pass its input and output on. The last frame is `exit`."""
+    driver, fence = call.processes, call.fence
+    if driver.spec_version < STREAMS_FROM:
+        raise Refused("its worker's guard is too old: see the worker's log", code="older_worker")
+    env = {"TERM": str(terminal["term"])} if terminal else {}
+    request: Head = {"do": "attach", "replica": call.replica, "fence": fence, "env": env}
+    if call.kind != "attach":
+        request |= {"do": "exec", "argv": argv}
+    with contextlib.closing(
+        Stdio(terminal["size"] if terminal else None, driver.uid_of(fence))
+    ) as stdio:
+        reader, writer = await _ask_guard(driver.folder, request, stdio.theirs)
+        stdio.hand_over()
+
+        async def end() -> int:
+            await _answer(reader, call)  # To the greeting.
+            if call.kind == "attach":
+                await _answer(reader, call)
+                driver.attended.note_caller(fence)
+            status = await _answer(reader, call)
+            if "error" in status:
+                await stream.send({"fd": 2}, f"{status['error']}\n".encode())
+            return int(status.get("Code", _SIGNALLED + status.get("Signal", 0)))
+
+        async def answer() -> None:
+            await stdio.send_output(stream, ended)
+            await stream.send({"exit": await ended})
+
+        ended = start(end())
+        try:
+            await first_of(stdio.take_input(stream), answer())
+        finally:
+            ended.cancel()
+            writer.close()  # By which the guard stops what is left.
+
+
+async def _ask_guard(
+    folder: Path, request: Head, descriptors: list[int]
+) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+    """Send a request with descriptors, on a connection of its own."""
+    hello = frames.pack({"id": 1, "do": "hello", "min_version": VERSION, "max_version": VERSION})
+    frame = frames.pack({"id": 2, **request})
+    with socket.socket(socket.AF_UNIX) as own, socket_path(folder) as path:
+        own.setblocking(False)
+        own.connect(path)
+        socket.send_fds(own, [hello], descriptors)
+        reader, writer = await asyncio.open_unix_connection(sock=own.dup())
+    writer.write(frame)
+    return reader, writer
+
+
+async def _answer(reader: asyncio.StreamReader, call: Call) -> Head:
+    try:
+        answer, _ = frames.unpack(await frames.read_whole(reader))
+    except asyncio.IncompleteReadError:
+        raise Refused(f"{call.label}: its worker's guard has ended", code="not_running") from None
+    if (error := answer.get("error")) is None:
+        return answer["ok"] or {}
+    if error["code"] == "spawn":
+        return {"Code": _NOT_STARTED, "error": f"{call.label}: {error['message']}"}
+    raise Refused(f"{call.label}: {error['message']}", code=error["code"])

@@ -1,0 +1,100 @@
+"""The kind `logs`: reads of this worker's logs, and waits for more in them, several at once."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections import deque
+from typing import TYPE_CHECKING, Any
+
+from zlayer_native.errors import Unreachable
+from zlayer_native.replicas.streams.call import Call
+from zlayer_native.streams.frames import CHUNK_BYTES
+from zlayer_native.streams.stream import ALIVE_SECS, Stream
+from zlayer_native.supervision import first_of, spawn
+
+if TYPE_CHECKING:
+    from zlayer_native.replicas.driver import Driver
+
+#: Requests of one stream at a time: a wait and a read for each replica that a reader may follow.
+_REQUESTS_MAX = 256
+#: Seconds between two looks for a log that is not there yet: at first, and at most.
+_LOOK_SECS_MIN, _LOOK_SECS_MAX = 0.005, 0.25
+
+
+async def serve(stream: Stream, call: Call) -> None:
+    """Answer each request under its `id`."""
+    driver = call.driver
+    held: dict[int, Any] = {}
+    tasks: set[asyncio.Task[None]] = set()
+    room = asyncio.Semaphore(_REQUESTS_MAX)
+
+    async def answer(asked: Any) -> None:
+        with contextlib.suppress(Unreachable):
+            if asked.get("wait_ms"):
+                await stream.send({"id": asked["id"], "news": await _wait(driver, asked)})
+                return
+            if (lines := asked.get("tail")) is not None:
+                asked["cursor"] = await _start_of_tail(driver, asked, lines)
+            hold = bool(asked.get("hold"))
+            await stream.send(*await driver.read_logs(asked, max_bytes=CHUNK_BYTES, hold=hold))
+
+    async def take_requests() -> None:
+        while await room.acquire():
+            asked, _ = await stream.receive()
+            if asked.get("hold"):
+                held[asked["fence"]] = asked
+            tasks.add(task := spawn(answer(asked), "zlayer-logs"))
+            task.add_done_callback(tasks.discard)
+            task.add_done_callback(lambda _: room.release())
+
+    async def keep_holding() -> None:
+        """A reader that has stalled is still there."""
+        while True:
+            await asyncio.sleep(ALIVE_SECS)
+            for fence in held.keys() - driver.live_names().keys():
+                del held[fence]
+            for asked in [*held.values()]:
+                await driver.read_logs(asked, max_bytes=1, hold=True)
+
+    try:
+        await first_of(take_requests(), keep_holding())
+    finally:
+        for task in tasks:
+            task.cancel()
+
+
+async def _wait(driver: Driver, asked: Any) -> bool:
+    """Return whether the log has more, or has ended, within `wait_ms`."""
+    pause, hold = _LOOK_SECS_MIN, bool(asked.get("hold"))
+    with contextlib.suppress(TimeoutError):
+        async with asyncio.timeout(asked["wait_ms"] / 1000):
+            while True:
+                found, _ = await driver.read_logs(
+                    asked, max_bytes=1, wait_ms=asked["wait_ms"], hold=hold
+                )
+                if found["error"]:
+                    await asyncio.sleep(pause := min(2 * pause, _LOOK_SECS_MAX))
+                elif found["records"] or found["skipped"] or found["ended"]:
+                    return True
+                else:
+                    asked = {**asked, "cursor": found["next"]}
+    return False
+
+
+async def _start_of_tail(driver: Driver, asked: Any, lines: int) -> int:
+    """Return a position after which the log has more than so many lines, or else its start."""
+    chunks: deque[tuple[int, int]] = deque()
+    cursor, count = 0, 0
+    asked = {**asked, "cursor": (1 << 63) - 1}
+    end = (await driver.read_logs(asked))[0]["next"]
+    while cursor < end:
+        asked["cursor"] = cursor
+        found, data = await driver.read_logs(asked, max_bytes=CHUNK_BYTES)
+        if not data:
+            break
+        chunks.append((cursor, data.count(b"\n")))
+        cursor, count = found["next"], count + chunks[-1][1]
+        while count - chunks[0][1] > lines:
+            count -= chunks.popleft()[1]
+    return chunks[0][0] if chunks else 0

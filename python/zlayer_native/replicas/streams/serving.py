@@ -1,0 +1,119 @@
+"""Hands each stream that a caller asks for to the module of its kind."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import importlib
+import math
+from collections.abc import Callable, Collection
+from typing import TYPE_CHECKING
+
+from zlayer_native.errors import Refused, Unreachable, ZLayerError
+from zlayer_native.log import get_logger
+from zlayer_native.replicas.streams.call import Call
+from zlayer_native.streams.stream import ALIVE_SECS, SocketStream
+from zlayer_native.supervision import first_of, spawn
+
+if TYPE_CHECKING:
+    from zlayer_native._bridge.generated.session import NewReplica
+    from zlayer_native.replicas.driver import Driver
+
+#: The module of each kind. It is imported at the first use: most workers never need it.
+_KINDS = {
+    "logs": "logs",
+    "usage": "usage",
+    "exec": "commands",
+    "attach": "commands",
+    "cp": "copying",
+    "port-forward": "ports",
+}
+#: Streams of one worker at a time. Each has two descriptors, and up to 2 MiB of buffers.
+STREAMS_MAX = 256
+#: Seconds in which a caller has to name the kind.
+_OPEN_SECS = 10.0
+#: Seconds after which a stream that has carried nothing is ended. A task may be silent for longer.
+_IDLE_SECS = 24 * 3600
+
+_log = get_logger(__name__)
+
+
+class StreamServer:
+    """The open streams of a worker.
+
+    Args:
+        driver: has the replicas.
+        assignment: as in `Call`.
+        refused: the kinds that the configuration turns off.
+    """
+
+    def __init__(
+        self,
+        driver: Driver,
+        assignment: Callable[[int], NewReplica | None],
+        refused: Collection[str],
+    ) -> None:
+        self._driver, self._assignment, self._refused = driver, assignment, refused
+        self._tasks: set[asyncio.Task[None]] = set()
+
+    def serve(self, descriptor: int) -> None:
+        """Serve a stream in the background."""
+        self._tasks.add(task := spawn(self._serve(descriptor), "zlayer-stream"))
+        task.add_done_callback(self._tasks.discard)
+
+    async def close(self) -> None:
+        """End all streams."""
+        for task in self._tasks:
+            task.cancel()
+        await asyncio.gather(*self._tasks, return_exceptions=True)
+
+    async def _serve(self, descriptor: int) -> None:
+        with await SocketStream.of(descriptor) as stream, contextlib.suppress(ZLayerError):
+            try:
+                await self._answer(stream)
+            except Unreachable:
+                raise
+            except (ZLayerError, OSError) as error:
+                await stream.send({"refused": str(error), "code": getattr(error, "code", "failed")})
+            except (KeyError, TypeError, ValueError) as error:
+                await stream.send({"refused": f"malformed request: {error!r}", "code": "invalid"})
+            # The caller closes first. Otherwise its next frame could cost it the last ones of ours.
+            await first_of(_discard(stream), _show_alive(stream, _IDLE_SECS))
+
+    async def _answer(self, stream: SocketStream) -> None:
+        async with asyncio.timeout(_OPEN_SECS):
+            opening, _ = await stream.receive()
+        self._check(kind := opening["kind"])
+        module = importlib.import_module(f"{__package__}.{_KINDS[kind]}")
+        call = Call(kind, opening["replica"], self._driver, self._assignment)
+        if call.replica:
+            _log.info(
+                "a caller opened a stream", kind=kind, replica=call.replica, by=opening["caller"]
+            )
+        await stream.send({"accepted": True})
+        idle_secs = math.inf if kind == "attach" else _IDLE_SECS
+        await first_of(module.serve(stream, call), _show_alive(stream, idle_secs))
+
+    def _check(self, kind: str) -> None:
+        if kind not in _KINDS:
+            raise Refused(f"its worker does not know {kind!r}: upgrade it", code="older_worker")
+        if kind in self._refused:
+            raise Refused(f"its worker has {kind} in services.refuse", code="not_granted")
+        if len(self._tasks) > STREAMS_MAX:
+            raise Refused(f"its worker has {STREAMS_MAX} open streams", code="limit_reached")
+
+
+async def _discard(stream: SocketStream) -> None:
+    while True:
+        await stream.receive_frame()
+
+
+async def _show_alive(stream: SocketStream, idle_secs: float) -> None:
+    """Send empty frames. A kind that is not reading finds out by them that its caller is gone."""
+    idle = 0.0
+    while idle < idle_secs:
+        before = stream.frames
+        await asyncio.sleep(ALIVE_SECS)
+        idle = idle + ALIVE_SECS if stream.frames == before else 0
+        await stream.send({})
+    raise Refused(f"the stream has carried nothing for {idle_secs / 3600:g} hours", code="idle")

@@ -1,0 +1,1 @@
+"""Streams between a caller and a worker: their frames, and how a server opens one."""

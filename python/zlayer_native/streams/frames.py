@@ -1,0 +1,65 @@
+"""Frames of streams and of the guard's socket: the twin of `rust/zlayer-guard/src/wire/frame.rs`.
+
+A frame is its length, the length of its head, the head in JSON, and then any bytes.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import struct
+from collections.abc import Mapping
+from typing import Any, TypeAlias
+
+from zlayer_native.errors import ZLayerError
+
+#: Most bytes after the first length.
+FRAME_BYTES_MAX = 1 << 20
+#: Bytes of data that a sender puts into one frame: at this size, each step costs little.
+CHUNK_BYTES = 512 << 10
+_LENGTHS = struct.Struct(">II")
+
+Head: TypeAlias = dict[str, Any]
+
+
+def pack(head: Mapping[str, Any], data: bytes = b"") -> bytes:
+    """Return a frame.
+
+    Raises:
+        ZLayerError: it is too long.
+    """
+    text = json.dumps(head, separators=(",", ":")).encode()
+    if (whole := len(text) + len(data) + 4) > FRAME_BYTES_MAX:
+        raise ZLayerError(
+            f"a request of {whole - 4} bytes is too large: at most {FRAME_BYTES_MAX} are allowed"
+        )
+    return b"".join((_LENGTHS.pack(whole, len(text)), text, data))
+
+
+def unpack(frame: bytes) -> tuple[Head, bytes]:
+    """Return the head of a frame, and the bytes after it.
+
+    Raises:
+        ZLayerError: it is no frame.
+    """
+    try:
+        whole, length = _LENGTHS.unpack_from(frame)
+        head = json.loads(frame[8 : 8 + length])
+        if whole == len(frame) - 4 >= length + 4 and isinstance(head, dict):
+            return head, frame[8 + length :]
+    except (struct.error, ValueError, RecursionError):
+        pass
+    raise ZLayerError(f"a frame of {len(frame)} bytes is malformed")
+
+
+async def read_whole(reader: asyncio.StreamReader) -> bytes:
+    """Read one frame, without looking into it.
+
+    Raises:
+        ZLayerError: it is too long.
+        asyncio.IncompleteReadError: the connection has ended.
+    """
+    first = await reader.readexactly(4)
+    if (whole := int.from_bytes(first)) > FRAME_BYTES_MAX:
+        raise ZLayerError(f"a frame of {whole} bytes is too large")
+    return first + await reader.readexactly(whole)

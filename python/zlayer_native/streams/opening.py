@@ -1,0 +1,58 @@
+"""Opens a stream from a server to a worker."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import secrets
+from typing import TYPE_CHECKING
+
+from zlayer_native.errors import FeatureLevelTooLow, Refused
+from zlayer_native.streams.stream import SocketStream, Stream, broken
+
+if TYPE_CHECKING:
+    from zlayer_native._bridge.generated.commands import NoteAccess
+    from zlayer_native._bridge.server import Server
+
+#: Seconds in which a worker has to bring a stream.
+_OPEN_SECS = 5.0
+#: Kinds that are an event. A forwarded port has a stream for each connection.
+_RECORDED = ("exec", "cp")
+
+
+async def open_stream(
+    core: Server, node_id: int, kind: str, caller: str = "", replica: str = ""
+) -> Stream:
+    """Return a stream of this kind once its worker has accepted it.
+
+    Raises:
+        Refused: the worker is too old, or does not serve this kind.
+        Unreachable: it is not connected, or does not answer.
+    """
+    number = secrets.randbits(63)
+    stream = await SocketStream.of(core.expect_stream(node_id, number))
+    try:
+        await stream.send({"kind": kind, "caller": caller, "replica": replica})
+        async with asyncio.timeout(_OPEN_SECS):
+            can = await core.admin_request(
+                {"open_stream": {"node_id": node_id, "server": core.node_id, "id": number}}
+            )
+            if can is None:
+                raise broken("its worker is not connected, or only to a server before 0.2.0")
+            if not can:
+                raise Refused("its worker is older than 0.2.0: upgrade it", code="older_worker")
+            await stream.receive()
+        if kind in _RECORDED:
+            await _record(core, node_id, f"{kind} {replica.rpartition('.')[0]}", caller)
+    except BaseException as error:
+        stream.close()
+        if isinstance(error, TimeoutError):
+            raise broken(f"its worker did not answer within {_OPEN_SECS:g} s") from None
+        raise
+    return stream
+
+
+async def _record(core: Server, node_id: int, detail: str, caller: str) -> None:
+    command: NoteAccess = {"type": "note_access", "node_id": node_id, "detail": detail}
+    with contextlib.suppress(FeatureLevelTooLow):  # The audit log has it all the same.
+        await core.propose({"type": "by", "actor": caller, "command": command})

@@ -1,0 +1,108 @@
+"""Write the classes of `zlayer_native.blocking` that only pass calls on to the asynchronous ones.
+
+Usage: gen_blocking.py [--check]
+"""
+
+from __future__ import annotations
+
+import ast
+import subprocess
+import sys
+from pathlib import Path
+
+PACKAGE = Path(__file__).parent.parent / "python/zlayer_native"
+#: Each class with its module below `cluster`, and the attribute of a cluster that has it.
+CLASSES = {
+    "KV": ("kv", "values"),
+    "ClusterServices": ("services", "services"),
+    "ClusterJobs": ("jobs/access", "jobs"),
+    "ClusterSecrets": ("secrets", "secrets"),
+}
+HEAD = """\"\"\"Written by tools/gen_blocking.py from the asynchronous classes. Do not edit.\"\"\"
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any
+
+from zlayer_native._public import public_blocking
+from zlayer_native.blocking.loop import EventLoopThread
+"""
+
+
+def _method(node: ast.FunctionDef | ast.AsyncFunctionDef) -> str:
+    own = node.args
+    given = [one.arg for one in own.args[1:]] + [f"*{one.arg}" for one in [own.vararg] if one]
+    given += [f"{one.arg}={one.arg}" for one in own.kwonlyargs]
+    call = f"self._inner.{node.name}({', '.join(given)})"
+    returns = ast.unparse(node.returns or ast.Constant(None))
+    body = f"{'return ' * (returns != 'None')}self._loop.run({call})"
+    if returns.startswith("AsyncIterator"):
+        body = f"return self._loop.each({call})"
+    elif "AsyncIterator" in returns:
+        body = f"now, later = self._loop.run({call})\n        return now, self._loop.each(later)"
+    summary = (ast.get_docstring(node) or "").partition("\n")[0]
+    signature = f"{node.name}({ast.unparse(own)}) -> {returns.replace('AsyncIterator', 'Iterator')}"
+    return f'\n    def {signature}:\n        """{summary}"""\n        {body}\n'
+
+
+def _module(name: str, source: str, attribute: str | None) -> str:
+    tree = ast.parse((PACKAGE / f"cluster/{source}.py").read_text())
+    classes = {one.name: one for one in tree.body if isinstance(one, ast.ClassDef)}
+    imports = [
+        ast.unparse(one) for one in tree.body if isinstance(one, ast.Import | ast.ImportFrom)
+    ]
+    imports = [one for one in imports if "__future__" not in one and one.split()[-1] not in CLASSES]
+    home = f"zlayer_native.cluster.{source.replace('/', '.')}"
+    imports += [f"from {home} import {one}" for one in classes if one != name]
+    imports.append(f"import {home} as original")
+    parts = ""
+    for part, (_, held_as) in () if attribute else CLASSES.items():
+        imports.append(f"from zlayer_native.blocking.generated.{held_as} import {part}")
+        parts += f"        self.{held_as} = {part}(cluster, loop)\n"
+    methods = (
+        _method(one)
+        for one in classes[name].body
+        if isinstance(one, ast.FunctionDef | ast.AsyncFunctionDef) and one.name[0] != "_"
+    )
+    return (
+        HEAD
+        + "\n".join(imports)
+        + f"""
+
+@public_blocking
+class {name}(ProcessBound):
+    \"\"\"The same as `zlayer_native.{name}`, without asyncio; usable from any thread.\"\"\"
+
+    def __init__(self, cluster: Any, loop: EventLoopThread) -> None:
+        self._inner: original.{name} = cluster{f".{attribute}" if attribute else ""}
+        self._loop = loop
+{parts}
+    def _describe(self) -> str:
+        return self._inner._describe()
+{"".join(methods)}"""
+    )
+
+
+def _tidied(text: str, path: Path) -> str:
+    for command in (["check", "--fix-only", "--select", "I,F401,F811"], ["format"]):
+        ruff = [sys.executable, "-m", "ruff", *command, "--quiet", "--stdin-filename", str(path)]
+        text = subprocess.run(ruff, input=text, capture_output=True, text=True, check=True).stdout
+    return text
+
+
+def main() -> int:
+    """Write the modules; with `--check`, fail if one of them differs."""
+    for name, (source, attribute) in {**CLASSES, "Connection": ("connection", None)}.items():
+        path = PACKAGE / f"blocking/generated/{attribute or source}.py"
+        text = _tidied(_module(name, source, attribute), path)
+        if "--check" not in sys.argv:
+            path.write_text(text)
+        elif not path.exists() or path.read_text() != text:
+            print(f"{path} is out of date: run `make bridge`", file=sys.stderr)
+            return 1
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
