@@ -70,8 +70,9 @@ class Tab:
         self.page.on("console", self._note)
 
     def _note(self, message: ConsoleMessage) -> None:
-        # A refused request is the page's to show.
-        if message.type == "error" and not message.text.startswith("Failed to load resource"):
+        # A refused request or handshake is the page's to show.
+        refusals = ("Failed to load resource", "WebSocket connection to")
+        if message.type == "error" and not message.text.startswith(refusals):
             self.errors.append(message.text)
 
     def sign_in(self, link: str) -> None:

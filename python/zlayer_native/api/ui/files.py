@@ -85,9 +85,10 @@ class PageFiles:
             hint = "the dashboard is at /ui/"
             return Problem(404, "not_found", "there is nothing at this path", hint).response()
         origins = self._other_servers() if name.endswith(".html") else ()
+        sockets = ["ws" + origin.removeprefix("http") for origin in origins]
         headers = {
             "cache-control": "no-cache",  # Always revalidated: an upgrade shows at once.
-            "content-security-policy": " ".join([_POLICY, *origins]),
+            "content-security-policy": " ".join([_POLICY, *origins, *sockets]),
             "cross-origin-resource-policy": "same-origin",
             "vary": "accept-encoding",
         }

@@ -26,13 +26,14 @@ export class Problem extends Error {
   }
 }
 
+/** Without an origin the URL is relative to the page, so that a proxy may put the whole server below a prefix. */
+export const apiUrl = (path, query, origin) => `${origin || ".."}/api/v1/${path}${queryString(query)}`;
+
 /** Send a request to `/api/v1/PATH`, and return the response if it is a success; otherwise throw a `Problem`. */
 export async function send(path, { method = "GET", query, body, signal, accept = "application/json", origin = server.value, token = secret.value } = {}) {
-  // Relative to the page, so that a proxy may put the whole server below a prefix.
-  const url = `${origin || ".."}/api/v1/${path}${queryString(query)}`;
   const headers = { accept, ...(token && { authorization: `Bearer ${token}` }), ...(body && { "content-type": "application/json" }) };
   const options = { method, headers, signal, body: body && JSON.stringify(body), cache: "no-store", credentials: "same-origin" };
-  const response = await fetch(url, options).catch(() => Promise.reject(new Problem()));
+  const response = await fetch(apiUrl(path, query, origin), options).catch(() => Promise.reject(new Problem()));
   if (response.ok) return response;
   const told = await response.json().catch(() => ({}));
   const problem = new Problem({ detail: `the server answered with status ${response.status}`, ...told, status: response.status });

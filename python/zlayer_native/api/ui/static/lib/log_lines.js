@@ -19,6 +19,8 @@ export class LogLines {
   add({ text, ...source }) {
     const key = `${source.replica} ${source.fence} ${source.stream}`;
     const parts = text.split("\n");
+    // Lines that would be dropped at once are not looked at.
+    if (parts.splice(0, parts.length - LINES_MAX - 2).length) this.#unfinished.delete(key);
     parts.forEach((part, index) => {
       const isEnded = index < parts.length - 1;
       if (!part && !isEnded) return;

@@ -25,9 +25,10 @@ export const serviceChanged = (name) => ({ services }) => services === null || s
  * Return `{data, problem}` of a path; neither while it loads, or if the path is null.
  *
  * `changed(update)` says whether an update concerns it. When only `query` changes, or after a problem that
- * may pass, the last data stay. A resource that `isFixed` is fetched until that succeeds, and then no more.
+ * may pass, the last data stay. A resource that `isFixed` is fetched until that succeeds, and then no more;
+ * any other at least every `ageMs`.
  */
-export function useResource(path, { query, changed, isFixed = false } = {}) {
+export function useResource(path, { query, changed, isFixed = false, ageMs = AGE_MS } = {}) {
   const [state, setState] = useState({});
   const concerns = useRef();
   concerns.current = changed;
@@ -53,7 +54,7 @@ export function useResource(path, { query, changed, isFixed = false } = {}) {
       setState((old) => ({ path, problem, data: problem?.isPassing && old.path === path ? old.data : data }));
       isFetching = false;
       isFinal = isFixed && !problem;
-      fetchAfter(isDue || problem?.isPassing ? GAP_MS : AGE_MS);
+      fetchAfter(isDue || problem?.isPassing ? GAP_MS : ageMs);
     }
     function fetchAfter(gap) {
       clearTimeout(timer);

@@ -1,7 +1,7 @@
 // One run of a job: a strip of its tasks, its failures and its output; and the job's other runs.
 
 import { path } from "../lib/api.js";
-import { capital, command, counted, dateTime, duration, number } from "../lib/format.js";
+import { bytes, capital, command, counted, dateTime, duration, number } from "../lib/format.js";
 import { now } from "../lib/live.js";
 import { jobsChanged, useResource } from "../lib/resource.js";
 import { go, link, linkWith, whole } from "../lib/route.js";
@@ -11,7 +11,9 @@ import { Bar, Card, Count, Heading, Health, Loaded, Notice, Reason, SameInCli, S
 import { Cells } from "../parts/cells.js";
 import { Log } from "../parts/log.js";
 import { PAGE_ROWS, Search, Table } from "../parts/table.js";
+import { Usage } from "../parts/usage.js";
 import { jobActions } from "./job_actions.js";
+import { OutputsTab } from "./job_outputs.js";
 import { Progress, runTime, taskParts } from "./jobs.js";
 import { Settings } from "./service_versions.js";
 import { ReasonTable } from "./service_why.js";
@@ -110,11 +112,24 @@ const SettingsTab = ({ job }) => html`<${Card} title="Settings of version ${job.
 const TABS = new Map([
   ["tasks", ["Tasks", TasksTab]],
   ["logs", ["Logs", LogsTab]],
+  ["usage", ["Usage", ({ job }) => html`<${Usage} name=${job.name} noun="Task" />`]],
+  ["outputs", ["Outputs", OutputsTab]],
   ["runs", ["Runs", RunsTab]],
   ["settings", ["Settings", SettingsTab]],
 ]);
 
-function Figures({ job: { run, schedule, next_run_ms, totals } }) {
+const span = (ms) => (ms < 1000 ? `${ms} ms` : duration(ms));
+
+/** What the attempts of a run have used, as far as they have ended. */
+function Used({ job, run: { usage, busy_ms, count } }) {
+  const slowest = usage && count > 1 && html`Slowest: <a href=${logLink(job, usage.slowest_task)}>task ${usage.slowest_task}</a>, ${span(usage.slowest_ms)}`;
+  return html`
+    ${busy_ms > 0 && html`<${Tile} title="Run time of ended attempts" value=${span(busy_ms)} note=${slowest} />`}
+    ${usage && html`<${Tile} title="CPU time" value=${span(usage.cpu_ms)} note="Peak memory ${bytes(usage.peak_bytes)}" />`}`;
+}
+
+function Figures({ job }) {
+  const { run, schedule, next_run_ms, totals } = job;
   const late = totals.missed + totals.skipped;
   const isWaiting = run && !run.started_ms && !run.ended_ms;
   return html`<div class="tiles">
@@ -123,7 +138,8 @@ function Figures({ job: { run, schedule, next_run_ms, totals } }) {
         <${Bar} parts=${taskParts(run)} total=${run.count} />
       <//>
       <${Tile} title=${run.ended_ms ? "Took" : isWaiting ? "Waiting for" : "Running for"} value=${isWaiting ? duration(now() - run.created_ms) : runTime(run)}
-        note=${run.ended_ms ? html`Ended <${When} ms=${run.ended_ms} />` : run.left_ms != null && `About ${duration(run.left_ms)} left`} />`}
+        note=${run.ended_ms ? html`Ended <${When} ms=${run.ended_ms} />` : run.left_ms != null && `About ${duration(run.left_ms)} left`} />
+      <${Used} job=${job} run=${run} />`}
     <${Tile} title="Runs that succeeded" value=${totals.succeeded} of=${totals.succeeded + totals.failed + totals.cancelled}
       note=${late > 0 && `${number(late)} missed or skipped`} />
     ${schedule && html`<${Tile} title="Next run" value=${next_run_ms ? `in ${duration(next_run_ms - now())}` : "–"}
@@ -147,7 +163,10 @@ export function JobPage({ name, query }) {
   const run = whole(query.run);
   const resource = useResource(path`jobs/${name}`, { query: { run, max_lanes: PAGE_ROWS }, changed: jobsChanged });
   const job = resource.data;
-  const tabs = [...TABS].map(([value, [label]]) => [value, label, value === "runs" && html`<${Count} count=${job?.runs.length} />`]);
+  const counts = { runs: job?.runs.length, outputs: job?.run?.outputs };
+  const tabs = [...TABS]
+    .filter(([value]) => value !== "outputs" || value === tab || counts.outputs || job?.spec.outputs?.length)
+    .map(([value, [label]]) => [value, label, html`<${Count} count=${counts[value]} />`]);
   return html`
     <${Heading} parent="Jobs" title=${name} state=${job && html`<${State} state=${job.run?.state ?? "scheduled"} />`}>
       ${job && jobActions(job).map((action) => html`<${ActionButton} key=${action.verb} action=${action} />`)}

@@ -9,6 +9,7 @@ import { ActionButton } from "../parts/action.js";
 import { Card, Facts, Heading, Loaded, Notice, SameInCli, State, When, serviceLink, toneOf, verdictOf } from "../parts/basics.js";
 import { EventTable, useEvents } from "../parts/events.js";
 import { NodeState } from "../parts/fleet.js";
+import { NodeGpus, gpuCount } from "../parts/gpus.js";
 import { PAGE_ROWS, Pager, Table, pageOffset } from "../parts/table.js";
 import { nodeActions } from "./node_actions.js";
 import { Labels, cpuUse, memoryUse, nodeNote, stateSince } from "./nodes.js";
@@ -51,6 +52,7 @@ const machine = ({ profile, inventory, labels, ...node }) => [
   ["Version", profile.commit ? `${profile.version}+${profile.commit}` : profile.version],
   ["CPU cores", cpuUse({ ...node, profile })],
   ["Memory", memoryUse({ ...node, profile })],
+  ["GPUs in use", gpuCount({ inventory }) > 0 && html`<${NodeGpus} node=${{ ...node, inventory }} most=${Infinity} />`],
   ["For replicas", inventory ? `${number(inventory.cpu_millicores / 1000)} cores, ${bytes(inventory.memory_bytes)}` : "This node runs no replicas"],
   ["Ports", inventory?.ports && `${inventory.ports.first}–${inventory.ports.last}`],
   ["Devices", inventory?.devices?.length > 0 && inventory.devices.map(({ kind, id }) => html`<span class="chip" title=${id}>${kind} ${id}</span>`)],

@@ -8,11 +8,13 @@ import { html, useState } from "../lib/view.js";
 import { ActionButton, canOperate } from "../parts/action.js";
 import { Card, Heading, Health, Loaded, Meter, SameInCli, State, When, nodeLink, verdictOf } from "../parts/basics.js";
 import { FleetMap, NoNodes, NodeState } from "../parts/fleet.js";
+import { NodeGpus, gpuCount } from "../parts/gpus.js";
 import { Filters, PAGE_ROWS, Pager, Search, Table, pageOffset } from "../parts/table.js";
 import { nodeActions } from "./node_actions.js";
 
 const STATES = ["Ready", "Suspect", "Unreachable", "Draining", "Left"];
 const LABELS_SHOWN = 2;
+const HOLDERS_SHOWN = 2;
 
 /** Return the reason of a node's health, and that of its drain; "" if there is none. */
 export function nodeNote(node) {
@@ -43,7 +45,7 @@ export const cpuUse = ({ resources, profile }) =>
 export const memoryUse = ({ resources, profile }) =>
   usage(resources?.memory_bytes, profile.memory_bytes, `${Math.round((100 * resources?.memory_bytes) / profile.memory_bytes)}% of ${bytes(profile.memory_bytes)}`);
 
-const COLUMNS = [
+const columns = (nodes) => [
   { name: "Name", sort: "name", isName: true, cell: (node) => nodeLink(node.id, node.name) },
   { name: "State", sort: "state", cell: (node) => html`<${NodeState} node=${node} />` },
   { name: "Health", cell: (node) => html`<span title=${nodeNote(node)}><${Health} health=${verdictOf(node).health} /></span>` },
@@ -52,6 +54,7 @@ const COLUMNS = [
   { name: "Replicas", sort: "replicas", kind: "number", cell: (node) => number(node.replicas) },
   { name: "CPU cores", kind: "wide", cell: cpuUse },
   { name: "Memory", kind: "wide", cell: memoryUse },
+  nodes.some(gpuCount) && { name: "GPUs in use", kind: "wide", cell: (node) => (gpuCount(node) ? html`<${NodeGpus} node=${node} most=${HOLDERS_SHOWN} />` : "–") },
   { name: "Devices", kind: "number wide", cell: (node) => node.inventory?.devices?.length || "–" },
   { name: "Version", sort: "version", kind: "muted wide", cell: (node) => node.profile.version },
   { name: "Labels", kind: "text wide", cell: (node) => html`<${Labels} labels=${node.labels} most=${LABELS_SHOWN} />` },
@@ -94,7 +97,7 @@ export function NodesPage({ query: { q, state, selector, sort = "state" } }) {
       </div>`}
     </div>
     <${Card}><${Loaded} resource=${nodes}>${({ total, next_offset }) => html`
-      <${Table} label="Nodes" columns=${[canOperate() && selection(items, chosen, setIds), ...COLUMNS]} rows=${items}
+      <${Table} label="Nodes" columns=${[canOperate() && selection(items, chosen, setIds), ...columns(items)]} rows=${items}
         rowKey=${(node) => node.id} order=${sort}>${q || state || selector ? "No node matches these filters." : html`<${NoNodes} />`}<//>
       <${Pager} total=${total} next=${next_offset} />`}
     <//><//>

@@ -9,6 +9,7 @@ import { Bar, Card, Heading, Health, Reason, State, Tile, nodeLink, serviceLink,
 import { Chart } from "../parts/chart.js";
 import { EventTable, useEvents } from "../parts/events.js";
 import { FleetMap } from "../parts/fleet.js";
+import { GpuTile } from "../parts/gpus.js";
 import { Table } from "../parts/table.js";
 import { quorum } from "./servers.js";
 
@@ -50,6 +51,7 @@ function Tiles({ servers, jobs }) {
       note=${others(jobs, ["queued", "failed"])}>
       <${Bar} parts=${[...parts(jobs, ["running", "succeeded"]), ["bad", health?.alarm_counts.job ?? 0]]} total=${jobs && sum(Object.values(jobs))} />
     <//>
+    ${status.gpus && html`<${GpuTile} gpus=${status.gpus} />`}
     ${mode !== "static" && html`
       <${Tile} title="Servers" href=${link(["servers"])} value=${servers.answering ?? servers.total}
         of=${servers.answering == null ? null : servers.total} note=${servers.note}>

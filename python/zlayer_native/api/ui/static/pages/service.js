@@ -10,6 +10,7 @@ import { Bar, Card, Count, Heading, Health, Loaded, Notice, Reason, SameInCli, S
 import { EventTable, useEvents } from "../parts/events.js";
 import { Log } from "../parts/log.js";
 import { Choice, Filters, PAGE_ROWS, Pager, Table, pageOffset } from "../parts/table.js";
+import { Usage } from "../parts/usage.js";
 import { serviceActions } from "./service_actions.js";
 import { RolloutTab, VersionsTab, rolloutParts } from "./service_versions.js";
 import { WhyTab, failingCount } from "./service_why.js";
@@ -95,6 +96,7 @@ function EventsTab({ service: { name } }) {
 
 const TABS = new Map([
   ["replicas", ["Replicas", ReplicasTab]],
+  ["usage", ["Usage", ({ service }) => html`<${Usage} name=${service.name} noun="Replica" />`]],
   ["endpoints", ["Endpoints", EndpointsTab]],
   ["why", ["Why", WhyTab]],
   ["rollout", ["Rollout", RolloutTab]],

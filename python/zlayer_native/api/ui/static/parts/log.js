@@ -1,18 +1,17 @@
 // The output of replicas or tasks, followed live.
 
-import { request, sleep } from "../lib/api.js";
 import { number, timeOfDay } from "../lib/format.js";
-import { isPaused, now } from "../lib/live.js";
+import { now } from "../lib/live.js";
 import { LINES_MAX, LogLines } from "../lib/log_lines.js";
+import { readLog } from "../lib/log_reader.js";
 import { queryString, route } from "../lib/route.js";
 import { usesUtc } from "../lib/settings.js";
 import { html, useEffect, useLayoutEffect, useMemo, useRef, useState } from "../lib/view.js";
 import { Notice, ProblemNotice } from "./basics.js";
 import { Search } from "./table.js";
 
-/** Milliseconds until the next part: at the log's end, and while there is more. */
-const POLL_MS = 1000;
-const CATCH_UP_MS = 50;
+/** Least time between two renderings, however fast the lines come. */
+const RENDER_MS = 250;
 const ERRORS_SHOWN = 3;
 const STREAM_CLASSES = { stderr: "ink warn", guard: "ink busy", missing: "ink bad" };
 
@@ -20,32 +19,23 @@ function useLog(path, query, lastMs) {
   const [state, setState] = useState({});
   useEffect(() => {
     const leaving = new AbortController();
-    const { signal } = leaving;
     const log = new LogLines();
-    const fixed = { ...query, brief: true, since_ms: lastMs ? Math.max(now() - lastMs, 0) : null };
-    async function read() {
-      let cursors = null;
-      while (!signal.aborted) {
-        let hasMore = false;
-        if (cursors === null || !(document.hidden || isPaused.value)) {
-          const { part, problem } = await request(path, { query: { ...fixed, cursors }, signal }).then(
-            (part) => ({ part }),
-            (problem) => ({ problem }),
-          );
-          if (signal.aborted) return;
-          for (const piece of part?.items ?? []) log.add(piece);
-          cursors = part?.cursors ?? cursors;
-          hasMore = part?.more ?? part?.replicas.some(({ position, end, failed, ended }) => !failed && !ended && (end == null || position < end));
-          hasMore &&= part.items.length > 0;
-          setState((old) => ({ log, problem, errors: part?.errors, lines: part?.items.length ? [...log.lines] : (old.lines ?? []) }));
-          if (problem && !problem.isPassing) return;
-        }
-        await sleep(hasMore ? CATCH_UP_MS : POLL_MS, signal);
-      }
+    let [timer, lines, shownAt, newest] = [null, null, 0, null];
+    function show() {
+      [timer, shownAt] = [null, performance.now()];
+      setState({ log, ...newest, lines: (lines ??= [...log.lines]) });
     }
     setState({});
-    read();
-    return () => leaving.abort();
+    readLog(path, { ...query, since_ms: lastMs ? Math.max(now() - lastMs, 0) : null }, leaving.signal, ({ part, problem }) => {
+      for (const piece of part?.items ?? []) log.add(piece);
+      if (part?.items.length) lines = null;
+      newest = { problem, errors: part?.errors };
+      timer ??= setTimeout(show, shownAt + RENDER_MS - performance.now());
+    });
+    return () => {
+      leaving.abort();
+      clearTimeout(timer);
+    };
   }, [path, queryString(query), lastMs]);
   return state;
 }

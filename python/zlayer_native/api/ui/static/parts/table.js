@@ -38,6 +38,12 @@ export function Table({ label, columns, rows, rowKey, order, children }) {
 /** Return the number of rows before the page that the URL names. */
 export const pageOffset = () => whole(route.value.query.offset) ?? 0;
 
+/** Return the `rows` of a whole list that are on this page, and what its `Pager` needs. */
+export function pageOf(all) {
+  const end = pageOffset() + PAGE_ROWS;
+  return { rows: all.slice(pageOffset(), end), total: all.length, next: end < all.length ? end : null };
+}
+
 /** Links to the pages before and after this one; `next` is the offset of the latter, or null. */
 export function Pager({ total, next }) {
   const offset = pageOffset();

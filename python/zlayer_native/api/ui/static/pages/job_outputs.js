@@ -1,0 +1,53 @@
+// The stored outputs of a run's tasks, each an archive to download.
+
+import { Problem, path, send } from "../lib/api.js";
+import { bytes, command } from "../lib/format.js";
+import { jobsChanged, useResource } from "../lib/resource.js";
+import { html, useState } from "../lib/view.js";
+import { canOperate } from "../parts/action.js";
+import { Card, Loaded, ProblemNotice, SameInCli } from "../parts/basics.js";
+import { Pager, Table, pageOf } from "../parts/table.js";
+
+/** Milliseconds that the browser has to begin saving a file. */
+const SAVE_MS = 60000;
+
+/** A link can't carry the session, so the page fetches the archive and hands it to the browser. */
+function Download({ sha256, file, onProblem }) {
+  const [isBusy, setBusy] = useState(false);
+  async function save() {
+    setBusy(true);
+    onProblem(null);
+    try {
+      const response = await send(path`artifacts/${sha256}`, { accept: "*/*" });
+      const blob = await response.blob().catch(() => Promise.reject(new Problem({ detail: `the download of ${file} did not finish` })));
+      const href = URL.createObjectURL(blob);
+      Object.assign(document.createElement("a"), { href, download: file }).click();
+      setTimeout(() => URL.revokeObjectURL(href), SAVE_MS);
+    } catch (problem) {
+      onProblem(problem);
+    }
+    setBusy(false);
+  }
+  return html`<button type="button" disabled=${isBusy} onClick=${save}>${isBusy ? "Downloading…" : "Download"}</button>`;
+}
+
+export function OutputsTab({ job: { name, run } }) {
+  const resource = useResource(path`jobs/${name}`, { query: { run: run?.run, outputs: true, max_lanes: 0 }, changed: jobsChanged });
+  const [problem, setProblem] = useState(null);
+  const { rows, ...pager } = pageOf(Object.entries(resource.data?.stored ?? {}).map(([task, output]) => ({ task, ...output })));
+  const file = (task) => `${name}-run${resource.data.run.run}-task${task}.tar`;
+  const columns = [
+    { name: "Task", isName: true, cell: ({ task }) => `Task ${task}` },
+    { name: "Size", kind: "number", cell: ({ size }) => bytes(size) },
+    canOperate() && { name: "Archive", kind: "tight", cell: ({ task, sha256 }) => html`<${Download} sha256=${sha256} file=${file(task)} onProblem=${setProblem} />` },
+  ];
+  return html`
+    <${Card} title="Outputs" aside=${!canOperate() && html`<span class="muted">A download needs the scope <code>operate</code></span>`}>
+      ${problem && html`<${ProblemNotice} problem=${problem} />`}
+      <${Loaded} resource=${resource}>${() => html`
+        <${Table} label="Outputs" columns=${columns} rows=${rows} rowKey=${({ task, sha256 }) => `${task} ${sha256}`}>No task has stored outputs.<//>
+        <${Pager} ...${pager} />`}
+      <//>
+    <//>
+    <${SameInCli} text=${command("job", "get", name, run && ["--run", run.run])} />`;
+}

@@ -1,0 +1,151 @@
+"""What the dashboard shows of running programs: logs, outputs, usage and GPUs."""
+
+from __future__ import annotations
+
+import os
+import re
+import tarfile
+
+import pytest
+from playwright.sync_api import expect
+
+from tests.ui.browser import Tab, chromium, sign_in_link
+from tests.ui.scene import scene
+
+pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300)]
+
+TWO_GPUS = """
+def nvmlInit(): pass
+def nvmlDeviceGetCount(): return 2
+def nvmlDeviceGetHandleByIndex(index): return index
+def nvmlDeviceGetUUID(index): return f"GPU-{index}"
+def nvmlDeviceGetMigMode(index): return 0, 0
+NVML_DEVICE_MIG_ENABLE = 1
+"""
+
+
+@pytest.fixture(scope="module")
+def fleet(tmp_path_factory):
+    with scene(tmp_path_factory.mktemp("workloads"), heartbeat_grace=600) as made:
+        made.add_workers(["w1"])
+        yield made
+
+
+@pytest.fixture(scope="module")
+def browser():
+    with chromium() as running:
+        yield running
+
+
+@pytest.fixture
+def tab(browser):
+    made = Tab(browser)
+    yield made
+    made.close()
+    assert made.errors == []
+
+
+def follow_file(fleet, tab, server, name, file):
+    """Shows the log of a service that prints a file as it grows; returns the lines."""
+    file.write_text("one\n")
+    fleet.apply(name, f"exec tail -n +1 -f {file}")
+    tab.sign_in(sign_in_link(server))
+    tab.show(f"services/{name}?tab=logs")
+    lines = tab.page.get_by_role("log").locator("div:not(:has(.ink)) > bdi")
+    expect(lines).to_have_text(["one"])
+    return lines
+
+
+def append(file, text):
+    with file.open("a") as opened:
+        opened.write(text)
+
+
+def test_a_log_comes_by_websocket_and_goes_on_at_another_server(fleet, tab, tmp_path):
+    file, server = tmp_path / "lines", fleet.cluster.follower()
+    fleet.cluster.wait_secret_shared(fleet.leader)
+    with tab.intercepting("**/logs?*", lambda route: route.abort()):  # It can't poll.
+        lines = follow_file(fleet, tab, server, "moved", file)
+        try:
+            server.kill()
+            append(file, "two\n")
+            expect(lines).to_have_text(["one", "two"])
+        finally:
+            fleet.cluster.restart(server)
+
+
+def test_a_log_is_polled_where_no_websocket_opens(fleet, tab, tmp_path):
+    file = tmp_path / "lines"
+    tab.page.route_web_socket("**/logs?*", lambda socket: socket.close())
+    lines = follow_file(fleet, tab, fleet.leader, "polled", file)
+    append(file, "two\n")
+    expect(lines).to_have_text(["one", "two"])
+
+
+def test_a_log_keeps_the_end_of_a_flood_that_began_during_a_pause(fleet, tab, tmp_path):
+    file = tmp_path / "lines"
+    with tab.page.expect_websocket() as socket:
+        lines = follow_file(fleet, tab, fleet.leader, "flood", file)
+    with socket.value.expect_event("close"):
+        tab.page.keyboard.press("p")
+        append(file, "".join(f"{number}\n" for number in range(500_000)))
+    expect(lines).to_have_text(["one"])
+    tab.page.keyboard.press("p")
+    expect(lines.last).to_have_text("499999")
+    assert lines.all_text_contents() == [str(number) for number in range(498_000, 500_000)]
+
+
+def test_a_run_shows_what_it_used_and_offers_its_outputs(fleet, tab):
+    fleet.apply_job("sweep", "sleep 0.1; echo $TASK_INDEX > result", count=2, outputs=["result"])
+    tab.sign_in(sign_in_link(fleet.cluster.follower()))
+    tab.show("jobs/sweep")
+    tab.page.get_by_role("link", name="Outputs").click()
+    expect(tab.row("Outputs", "Task")).to_have_count(2)
+    expect(tab.main).to_contain_text(re.compile(r"CPU time\d+ m?sPeak memory [\d.]+ [KM]iB"))
+    expect(tab.main).to_contain_text(re.compile(r"ended attempts\d+ m?sSlowest: task [01]"))
+    assert (tab.violations(), tab.overflow()) == ([], 0)
+    button = tab.row("Outputs", "Task 1").get_by_role("button", name="Download")
+    with tab.intercepting("**/artifacts/*", lambda route: route.abort()):
+        button.click()
+        expect(tab.main.get_by_role("alert")).to_contain_text("does not answer")
+    with tab.page.expect_download() as download:
+        button.click()
+    assert download.value.suggested_filename == "sweep-run1-task1.tar"
+    with tarfile.open(download.value.path()) as archive:
+        assert archive.extractfile("result").read() == b"1\n"
+
+    tab.sign_in(sign_in_link(fleet.leader, scope="read"))
+    tab.show("jobs/sweep?tab=outputs")
+    expect(tab.row("Outputs", "Task")).to_have_count(2)
+    expect(tab.main.get_by_role("button", name="Download")).to_have_count(0)
+
+
+def test_usage_is_shown_beside_what_was_asked_for(fleet, tab):
+    asked = {"cpu": 0.25, "memory": "64MiB"}
+    fleet.apply("idle", resources=asked)
+    fleet.apply_job("waits", "exec sleep 3600", resources=asked)
+    tab.sign_in(sign_in_link(fleet.cluster.follower()))
+    for kind, name in (("services", "idle"), ("jobs", "waits")):
+        tab.show(f"{kind}/{name}?tab=usage")
+        row = tab.row("Usage", f"{name}.0")
+        expect(row).to_contain_text(re.compile(r"[\d.]+ of 0.25[\d.]+ [KM]iB of 64 MiB"))
+    expect(row.locator(".spark path:not(.asked)").last).to_have_attribute("d", re.compile("L"))
+    assert (tab.violations(), tab.overflow()) == ([], 0)
+
+
+def test_gpus_and_their_holders_are_shown_where_there_are_some(fleet, tab, tmp_path, monkeypatch):
+    tab.sign_in(sign_in_link(fleet.cluster.follower()))
+    for route in ("", "nodes", f"nodes/{fleet.nodes()['w1']['id']}"):
+        tab.show(route)
+        expect(tab.main).not_to_contain_text("GPU")
+
+    (tmp_path / "pynvml.py").write_text(TWO_GPUS)
+    monkeypatch.setenv("PYTHONPATH", str(tmp_path), prepend=os.pathsep)
+    monkeypatch.delenv("CUDA_VISIBLE_DEVICES", raising=False)
+    fleet.add_workers(["g1"])
+    fleet.apply("train", replicas=2, resources={"devices": {"gpu": 0.25}})
+    fleet.wait_rolled_out("train")
+    for route in ("", "nodes", f"nodes/{fleet.nodes()['g1']['id']}"):
+        tab.show(route)
+        expect(tab.main).to_contain_text(re.compile(r"0.5 of 2train\s0.5"))
+        assert (tab.violations(), tab.overflow()) == ([], 0)
