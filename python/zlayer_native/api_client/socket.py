@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import json
 from typing import Any, Self
 from urllib.parse import urlencode
@@ -13,7 +14,7 @@ from websockets.exceptions import InvalidStatus, WebSocketException
 from zlayer_native.api_client.client import Api, Query
 from zlayer_native.api_client.compat import OlderServer
 from zlayer_native.api_client.target import Address
-from zlayer_native.errors import ApiError, Unreachable
+from zlayer_native.errors import ApiError, Unreachable, ZLayerError
 from zlayer_native.following.backend import is_passing
 from zlayer_native.streams.stream import Stream
 
@@ -33,6 +34,7 @@ class Socket(Stream):
 
     def __init__(self, api: Api, address: Address, connection: ClientConnection) -> None:
         self._api, self._address, self._connection = api, address, connection
+        self._ending: ZLayerError | None = None
 
     @classmethod
     async def open(cls, api: Api, path: str, query: Query) -> Self:
@@ -89,6 +91,12 @@ class Socket(Stream):
     def close(self) -> None:  # noqa: D102 - see Stream
         self._connection.transport.abort()
 
+    def end(self, error: ZLayerError) -> None:
+        """Close it under its users, who get this error."""
+        self._ending = error
+        with contextlib.suppress(RuntimeError):  # It has ended with its event loop.
+            self.close()
+
     async def _receive(self) -> Any:
         message: Any = None
         while not message:
@@ -113,6 +121,8 @@ class Socket(Stream):
                 break
         raise self._broken()
 
-    def _broken(self) -> Unreachable:
+    def _broken(self) -> ZLayerError:
+        if self._ending is not None:
+            return self._ending
         self._api.use_next_server(self._address)
         return Unreachable(f"the connection to {self._address.url} broke", code="stream_broken")

@@ -8,6 +8,7 @@ import base64
 import contextlib
 import os
 import time
+import weakref
 from collections.abc import AsyncGenerator, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
@@ -18,9 +19,11 @@ from zlayer_native.api_client.backend import HttpBackend, query_of
 from zlayer_native.api_client.client import Api
 from zlayer_native.api_client.event_stream import EVENTS
 from zlayer_native.api_client.paths import ARTIFACTS, NODES, SECRETS, secret_path, workload_path
+from zlayer_native.config.labels import NAME_EXPECTED, is_name
 from zlayer_native.following.backend import Document, Kind
 
 if TYPE_CHECKING:
+    from zlayer_native.api_client.socket import Socket
     from zlayer_native.services.packing import Packed
     from zlayer_native.services.workload import Workload
 
@@ -37,7 +40,7 @@ _ERRORS: dict[str, type[errors.ZLayerError]] = {
 
 def _translated(error: errors.ApiError) -> errors.ZLayerError:
     """Return the error that `Cluster` would raise; the same if it has none like it."""
-    code = "invalid" if error.code == "invalid_request" else error.code
+    code = "invalid" if error.code in ("invalid_request", "body_too_large") else error.code
     if code == "revision_mismatch":
         return errors.RevisionMismatch(str(error), revision=error.revision)
     if code.startswith("artifact_"):
@@ -54,10 +57,14 @@ class RemoteBackend(HttpBackend):
         super().__init__(api)
         self.state = "open"
         self._process = os.getpid()
+        self._sockets: weakref.WeakSet[Socket] = weakref.WeakSet()
 
     def close(self) -> None:
-        """Close the connections. Later calls raise `Closed`."""
+        """Close the connections. Calls raise `Closed`, also those that wait on a WebSocket."""
         self.state = "closed"
+        if self._process == os.getpid():  # A forked child shares them with its parent.
+            while self._sockets:
+                self._sockets.pop().end(errors.Closed(is_meanwhile=True))
         self.api.__exit__()
 
     def check(self) -> None:
@@ -71,11 +78,24 @@ class RemoteBackend(HttpBackend):
         try:
             yield
         except errors.ApiError as error:
+            self._check_meanwhile()
             if (translated := _translated(error)) is not error:
                 raise translated from None
             if error.hint and not hasattr(error, "__notes__"):
                 error.add_note(f"hint: {error.hint}")
             raise
+
+    def _check_meanwhile(self) -> None:
+        if self.state != "open":
+            raise errors.Closed(is_meanwhile=True) from None
+
+    async def _open(self, path: str, query: Mapping[str, Any]) -> Socket:
+        socket = await super()._open(path, query)
+        if self.state != "open":
+            socket.close()
+        self._check_meanwhile()
+        self._sockets.add(socket)
+        return socket
 
     def now(self) -> float:
         return time.time()
@@ -111,6 +131,8 @@ class RemoteBackend(HttpBackend):
         return [*(await self.get(SECRETS))["items"]]
 
     async def put_secret(self, name: str, value: bytes | None) -> Any:
+        if not is_name(name):  # It may not fit into a path.
+            raise errors.InvalidRequest(f"name: expected {NAME_EXPECTED}", code="invalid")
         if value is None:
             return await self.call(self.api.delete, secret_path(name))
         body = {"value": base64.b64encode(value).decode()}

@@ -9,6 +9,7 @@ from typing import Any, Self
 
 from zlayer_native.api_client.client import Api
 from zlayer_native.api_client.connection import SERVICE_CHANGE_SECS, Remote
+from zlayer_native.api_client.target import checked_secret
 from zlayer_native.cluster.connection import Connection
 from zlayer_native.cluster.kv import KV
 from zlayer_native.remote.backend import RemoteBackend
@@ -76,7 +77,10 @@ def connect(
 
     Raises:
         ConfigError: an address, the context or the CA file can't be used.
+        ApiError: there is no secret, or it may not be sent to that address.
     """
+    if token:  # The HTTP client's own error would quote it.
+        checked_secret(token.strip(), "the argument `token`")
     given = {"addr": addr, "token_file": token_file, "ca": ca}
     variables = {"addr": "ZLAYER_ADDR", "token_file": "ZLAYER_TOKEN_FILE", "ca": "ZLAYER_CACERT"}
     found = {

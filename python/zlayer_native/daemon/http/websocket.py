@@ -28,6 +28,12 @@ class GatedSocket(WebSocketsSansIOProtocol):
         self._gate.forget(self._connection)
         super().connection_lost(exc)
 
+    async def send(self, message: Any) -> None:
+        """Send a message. A refusal ends the handshake too: uvicorn would log it as an error."""
+        await super().send(message)
+        if self.initial_response is not None and self.close_sent:
+            self.handshake_complete = True
+
     def look(self) -> None:
         """Note the phase, and close the connection if the caller's machine is gone."""
         phase = Phase.CLOSING if self.transport.is_closing() else Phase.BUSY
