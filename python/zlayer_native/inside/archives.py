@@ -32,6 +32,7 @@ def entries(root: Path, names: Iterable[str]) -> dict[str, os.stat_result]:
         Refused: a link leads outside the folder, or there are too many.
     """
     found: dict[str, os.stat_result] = {}
+    links: set[Path] = set()
     root, waiting = root.resolve(), sorted(names, reverse=True)
     for name in waiting:
         if not (root / name).resolve().is_relative_to(root):
@@ -43,13 +44,15 @@ def entries(root: Path, names: Iterable[str]) -> dict[str, os.stat_result]:
         if stat.S_ISDIR(mode):
             waiting += sorted((str(Path(name, one.name)) for one in path.iterdir()), reverse=True)
         elif stat.S_ISLNK(mode):
+            links.add(Path(name))
             _check_link(root, path, name)
         elif not stat.S_ISREG(mode):
             continue
         found[name] = facts
         if len(found) > ENTRIES_MAX:
             raise _refused(f"{root} has more than {ENTRIES_MAX} files: pack them with tar first")
-    return found
+    # A link that is listed stands for what is below it.
+    return {name: facts for name, facts in found.items() if links.isdisjoint(Path(name).parents)}
 
 
 def _check_link(root: Path, link: Path, name: str) -> None:
@@ -135,7 +138,7 @@ def _below(folder: Path, name: str) -> Path:
 
 def _extract(archive: tarfile.TarFile, member: tarfile.TarInfo, folder: Path, path: Path) -> None:
     if member.isdir():
-        path.mkdir(exist_ok=True)
+        path.mkdir(member.mode & 0o777 | 0o700, exist_ok=True)
     elif member.islnk():
         path.hardlink_to(_below(folder, member.linkname))
     elif member.isfile() and (content := archive.extractfile(member)):

@@ -1,0 +1,234 @@
+"""`cp` to and from a replica."""
+
+from __future__ import annotations
+
+import os
+import pwd
+import random
+import shutil
+import signal
+import stat
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+
+import pytest
+
+from tests.cluster.inside.caller import AS_ROOT, Caller, open_folder, tree, write_tree
+from tests.folders import names_in
+from tests.harness import ZLAYERD, cluster, eventually
+from tests.patience import PATIENCE
+from zlayer_native.errors import InvalidRequest, Refused
+
+pytestmark = [pytest.mark.cluster, pytest.mark.timeout(240)]
+
+BYTES = random.Random(1).randbytes(2_050_000)
+ODD_NAMES = ["-rf", "a b", "a:b", "*", "$(x)'\"", "é€", "a\\tb", "line\n", "n" * 255]
+#: A `tar` that stalls shortly before the end of `BYTES`.
+STALLING_TAR = """#!/bin/sh
+stall() {{ head -c 2000000; sleep 600; }}
+case "$*" in *-cf*) {tar} "$@" | stall;; *) stall | {tar} "$@";; esac
+"""
+
+
+def with_small_disk(folder: Path, then: str = 'exec "$@"') -> Sequence[str]:
+    """`zlayerd` with a file system of 1 MiB at this folder."""
+    mount = f'mkdir -p "$0" && mount -t tmpfs -o size=1m none "$0" && {then}'
+    unshare = ["unshare", "--mount", *["--map-root-user"] * (os.geteuid() != 0)]
+    return [*unshare, "sh", "-c", mount, str(folder), *ZLAYERD]
+
+
+@pytest.fixture(scope="module")
+def root() -> Iterator[Path]:
+    with open_folder() as made:
+        yield made
+
+
+@pytest.fixture(scope="module")
+def caller(root: Path) -> Iterator[Caller]:
+    with cluster(root) as running, Caller(running) as found:
+        running.start_worker("a", running.token(), program=with_small_disk(root / "small"))
+        running.wait_placeable("a", within=PATIENCE)
+        found.service("web")
+        yield found
+
+
+@pytest.fixture
+def far(tmp_path: Path) -> Path:
+    """A folder that is named only as one of the replica."""
+    (tmp_path / "far").mkdir()
+    return tmp_path / "far"
+
+
+@pytest.fixture
+def near(tmp_path: Path) -> Path:
+    (tmp_path / "near").mkdir()
+    return tmp_path / "near"
+
+
+@pytest.fixture(params=["to", "from"])
+def copy(request: pytest.FixtureRequest, caller: Caller):
+    """Copies between two paths, of which the second or the first is the replica's."""
+
+    def run(source: Path | str, destination: Path | str) -> None:
+        if request.param == "to":
+            caller.api.cp(str(source), f"web:{destination}")
+        else:
+            caller.api.cp(f"web:{source}", str(destination))
+
+    return run
+
+
+def test_a_file_goes_there_and_back_by_relative_names(caller: Caller, near: Path) -> None:
+    (near / "tool").write_bytes(BYTES)
+    (near / "tool").chmod(0o750)
+    caller.shown("cp", "tool", "web:", cwd=near)
+    assert caller.sh("web", "stat -c '%s %a' tool") == f"{len(BYTES)} 750\n"
+    caller.shown("cp", "web.0:tool", "back", cwd=near)
+    assert (near / "back").read_bytes() == BYTES
+    assert stat.S_IMODE((near / "back").stat().st_mode) == 0o750
+    assert names_in(near) == ["back", "tool"]
+
+
+def test_a_folder_is_copied_and_merged_as_cp_does(copy, near: Path, far: Path) -> None:
+    files = {"a": "new", "deep/b": "b", "link": "-> deep/b"}
+    source = write_tree(near / "data", files)
+    (source / "private").mkdir(0o700)
+    copy(source, far / "renamed")
+    assert tree(far / "renamed") == files
+    assert stat.S_IMODE((far / "renamed/private").stat().st_mode) == 0o700
+
+    old = {"a": "old", "deep/kept": "kept", "link": "-> a"}
+    write_tree(far / "data", old)
+    copy(source, far)
+    assert tree(far / "data") == old | files
+
+    write_tree(far / "contents", old)
+    copy(f"{source}/.", far / "contents")
+    assert tree(far / "contents") == old | files
+    assert not list(far.rglob(".zlayer-*"))
+
+
+def test_odd_names_are_kept(copy, near: Path, far: Path) -> None:
+    files = {name: name for name in ODD_NAMES}
+    write_tree(near, files)
+    (folder := far / "each\\t").mkdir()
+    for name in ODD_NAMES:
+        copy(near / name, folder)
+    assert tree(folder) == files
+    files |= tree(write_tree(near, {os.fsdecode(b"\xff"): "not UTF-8"}))
+    copy(near, far / "all")
+    assert tree(far / "all") == files
+
+
+def test_a_name_that_is_not_utf_8_is_refused_with_a_way_out(caller: Caller, near: Path) -> None:
+    with pytest.raises(InvalidRequest, match="is not UTF-8: copy the folder"):
+        caller.api.cp(os.fsdecode(b"web:\xff"), near)
+
+
+def test_what_is_missing_or_in_the_way_is_named(copy, near: Path, far: Path) -> None:
+    write_tree(near, {"file": "new", "folder/file": "new"})
+    write_tree(far, before := {"file/kept": "old", "folder": "old"})
+    for source, destination, why in [
+        ("absent", far, "(?i)absent: no such file"),
+        ("file", far / "absent/file", "there is no folder .*absent"),
+        ("file", f"{far}/absent/", "there is no folder .*absent"),
+        ("file", far, "far/+file"),
+        ("folder", far, "far/+folder"),
+    ]:
+        with pytest.raises(Refused, match=why):
+            copy(near / source, destination)
+        assert tree(far) == before
+
+
+def test_exactly_one_end_is_a_replica(caller: Caller) -> None:
+    for ends in (("a", "b"), ("web:a", "web:b")):
+        with pytest.raises(InvalidRequest, match="one local path and one TARGET:PATH"):
+            caller.api.cp(*ends)
+
+
+@pytest.mark.parametrize("target", ["../other", "{near}/other", "up/../other"])
+def test_a_link_that_leads_outside_is_refused(copy, near: Path, far: Path, target: str) -> None:
+    links = {"data/up": "-> .", "data/link": f"-> {target.format(near=near)}"}
+    write_tree(near, {"other": "other", "data/file": "file"} | links)
+    with pytest.raises(Refused, match=r"link is a link to .* outside"):
+        copy(near / "data", far)
+    assert not names_in(far)
+
+
+def test_a_link_or_dots_in_the_source_do_not_move_the_destination(
+    copy, near: Path, far: Path
+) -> None:
+    write_tree(near, {"data/deep/file": "file", "latest": "-> data/deep/file"})
+    copy(near / "latest", far)
+    copy(f"{near}/data/deep/..", far)
+    assert tree(far) == {"latest": "file", "deep/file": "file"}
+    assert names_in(far.parent) == ["far", "near"]
+
+
+def test_nothing_is_written_through_a_link_in_the_callers_folder(
+    caller: Caller, near: Path, far: Path
+) -> None:
+    write_tree(far, {"data/deep/file": "new"})
+    write_tree(near, before := {"data/deep": "-> ../other", "other/file": "old"})
+    with pytest.raises(Refused, match="deep is a file or a link, and is in the way"):
+        caller.api.cp(f"web:{far}/data", near)
+    assert tree(near) == before
+
+
+@AS_ROOT
+def test_a_copy_has_the_rights_of_the_replicas_account(
+    caller: Caller, root: Path, near: Path
+) -> None:
+    caller.service("modest", user="nobody")
+    folder = write_tree(root / "of-root", files := {"open": "open", "private": "private"})
+    (folder / "private").chmod(0o600)
+    for ends in ((f"modest:{folder}", near), (folder / "private", f"modest:{folder}/open")):
+        with pytest.raises(Refused, match="Permission denied"):
+            caller.api.cp(*ends)
+    assert (tree(folder), names_in(near)) == (files, [])
+    caller.api.cp(folder, "modest:")
+    owners = caller.sh("modest", "stat -c %u of-root of-root/private")
+    assert owners == f"{pwd.getpwnam('nobody').pw_uid}\n" * 2
+
+
+def test_a_full_disk_of_the_replica_keeps_the_old_file(
+    caller: Caller, root: Path, near: Path
+) -> None:
+    (near / "file").write_bytes(BYTES)
+    caller.sh("web", f"echo old >{root}/small/file")
+    with pytest.raises(Refused, match=r"web\.0: .*(No space left|Wrote only)"):
+        caller.api.cp(near / "file", f"web:{root}/small")
+    assert caller.sh("web", f"cd {root}/small; ls -A; cat file") == "file\nold\n"
+
+
+def test_a_full_disk_of_the_caller_keeps_the_old_file(
+    caller: Caller, near: Path, far: Path
+) -> None:
+    (far / "file").write_bytes(BYTES)
+    then = 'cd "$0" && echo old >file && { "$@"; echo $?; ls -A; cat file; }'
+    _, out, err = caller.cli("cp", f"web:{far}/file", ".", program=with_small_disk(near, then))
+    assert out == b"1\nfile\nold\n"
+    assert "No space left on device" in err
+
+
+@pytest.fixture(scope="module")
+def stalling(caller: Caller, root: Path) -> str:
+    folder = write_tree(root / "bin", {"tar": STALLING_TAR.format(tar=shutil.which("tar"))})
+    (folder / "tar").chmod(0o755)
+    caller.service("stalling", env={"PATH": f"{folder}:/usr/bin:/bin"})
+    return "stalling"
+
+
+@pytest.mark.parametrize(("way", "number"), [("to", signal.SIGKILL), ("from", signal.SIGTERM)])
+def test_a_copy_that_is_cut_leaves_nothing(
+    caller: Caller, stalling: str, near: Path, far: Path, way: str, number: int
+) -> None:
+    (near / "file").write_bytes(BYTES)
+    (far / "file").write_text("old")
+    ends = [near / "file", f"{stalling}:{far}"] if way == "to" else [f"{stalling}:{near}/file", far]
+    with caller.started("cp", *ends) as verb:
+        eventually(lambda: list(far.glob(".zlayer-*/*")), within=PATIENCE, what="it is under way")
+        verb.send_signal(number)
+        assert verb.wait(PATIENCE) == (-number if number == signal.SIGKILL else 128 + number)
+    eventually(lambda: names_in(far) == ["file"], within=PATIENCE, what="nothing is left")
+    assert tree(far) == {"file": "old"}

@@ -1,0 +1,207 @@
+"""The outputs of tasks: from their folder to the servers, to the caller, and away again."""
+
+from __future__ import annotations
+
+import os
+import pwd
+import signal
+from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from tests.cluster.inside.caller import (
+    AS_ROOT,
+    Caller,
+    ServersWithLimits,
+    open_folder,
+    tree,
+    write_tree,
+)
+from tests.cluster.support.servers import Servers
+from tests.harness import Cluster, eventually
+from tests.patience import PATIENCE
+from zlayer_native.errors import Refused
+
+pytestmark = [pytest.mark.cluster, pytest.mark.timeout(240)]
+
+LIMITS = {"max_outputs_per_job": "1MiB", "keep_unused": 3}
+WORKER = ["--set", "services.max_unpacked_size=2MiB"]
+
+
+@pytest.fixture(scope="module")
+def running() -> Iterator[Servers]:
+    with open_folder() as root, closing(ServersWithLimits(root, 1, LIMITS)) as found:
+        found.form()
+        found.start_worker("a", found.token(), more=WORKER)
+        found.wait_settled()
+        yield found
+
+
+@pytest.fixture(scope="module")
+def caller(running: Servers) -> Iterator[Caller]:
+    with Caller(running[1]) as found:
+        yield found
+
+
+def fetched(caller: Caller, name: str, folder: Path) -> dict[str, str]:
+    caller.api.jobs.fetch(name, folder / name)
+    return tree(folder / name)
+
+
+def test_each_attempt_starts_in_an_empty_folder_with_an_empty_tmpdir(
+    caller: Caller, tmp_path: Path
+) -> None:
+    script = """
+    seen=$(ls -A . "$TMPDIR" | grep -v -e :$ -e ^$); echo "$TASK_INDEX $TASK_ATTEMPT $seen" >>out
+    mkdir -p other/deep; chmod 500 other; touch "$TMPDIR/scratch" && [ $TASK_ATTEMPT = 2 ]
+    """
+    job = caller.job("clean", script, count=2, parallel=1, retries=1, outputs=["out"])
+    assert job["run"]["state"] == "succeeded"
+    caller.shown("job", "get", "clean", "--to", tmp_path / "new")
+    assert tree(tmp_path / "new") == {"0/out": "0 2 \n", "1/out": "1 2 \n"}
+
+
+def test_tasks_without_outputs_have_a_tmpdir_of_their_own(caller: Caller, tmp_path: Path) -> None:
+    script = '[ -z "$(ls -A "$TMPDIR")" ] && touch "$TMPDIR/scratch" && echo "$TMPDIR" >>folders'
+    job = caller.job("scratch", script, count=4, parallel=2, workdir=str(tmp_path))
+    folders = set((tmp_path / "folders").read_text().split())
+    assert (job["run"]["state"], len(folders)) == ("succeeded", 4)
+    eventually(lambda: not any(map(os.path.exists, folders)), within=PATIENCE, what="they are gone")
+
+
+def test_each_attempt_starts_in_a_clean_copy_of_the_artifact(
+    caller: Caller, tmp_path: Path
+) -> None:
+    code = write_tree(tmp_path / "code", {"log": "shipped\n", "gone": ""})
+    script = "rm gone && mkdir new && echo $TASK_INDEX >>log && [ $TASK_ATTEMPT = 2 ]"
+    words = ("-n", "2", "--parallel", "1", "--retries", "1", "--artifact", code, "--fetch", "log")
+    (here := tmp_path / "here").mkdir()
+    caller.shown("run", *words, "--", "sh", "-c", script, cwd=here)
+    assert tree(here) == {"0/log": "shipped\n0\n", "1/log": "shipped\n1\n"}
+
+
+def test_a_workdir_is_never_cleaned(caller: Caller, tmp_path: Path) -> None:
+    own = write_tree(tmp_path / "own", {"kept": "kept"})
+    keys = {"count": 2, "parallel": 1, "outputs": ["out"], "workdir": str(own)}
+    caller.job("own-folder", "echo $TASK_INDEX >>out", **keys)
+    assert fetched(caller, "own-folder", tmp_path) == {"0/out": "0\n", "1/out": "0\n1\n"}
+    assert tree(own) == {"kept": "kept", "out": "0\n1\n"}
+
+
+def test_patterns_take_folders_and_links_and_may_match_nothing(
+    caller: Caller, tmp_path: Path
+) -> None:
+    script = "mkdir -p r/3; echo x >r/3/.x; ln -s 3 r/latest; echo a >a.csv; touch b.txt"
+    caller.job("patterns", script, outputs=["r/**", "*.csv", "*.none"])
+    wanted = {"0/r/3/.x": "x\n", "0/r/latest": "-> 3", "0/a.csv": "a\n"}
+    assert fetched(caller, "patterns", tmp_path) == wanted
+
+
+@pytest.mark.parametrize(
+    ("name", "script", "why"),
+    [
+        ("missing", "touch other", "the task did not write out"),
+        ("outside", "ln -s .. out", "out is a link that leads outside"),
+        ("large", "head -c 3000000 /dev/zero >out", "services.max_unpacked_size is 2097152"),
+    ],
+)
+def test_outputs_that_are_refused_fail_the_task(
+    caller: Caller, tmp_path: Path, name: str, script: str, why: str
+) -> None:
+    job = caller.job(name, script, outputs=["out"])
+    assert job["run"]["state"] == "failed"
+    assert why in str(job["failures"])
+    with pytest.raises(Refused, match=f"{name} has no stored outputs"):
+        fetched(caller, name, tmp_path)
+
+
+def test_the_task_that_exceeds_the_quota_fails_and_the_others_keep_theirs(
+    caller: Caller, tmp_path: Path
+) -> None:
+    script = "yes $TASK_INDEX | head -c 400000 >out"
+    job = caller.job("quota", script, count=3, parallel=1, outputs=["out"])
+    assert (job["run"]["succeeded"], job["run"]["failed"]) == (2, 1)
+    assert "artifacts.max_outputs_per_job" in str(job["failures"])
+    assert fetched(caller, "quota", tmp_path) == {f"{n}/out": f"{n}\n" * 200_000 for n in (0, 1)}
+
+
+def test_the_outputs_of_a_failed_last_attempt_are_kept(caller: Caller, tmp_path: Path) -> None:
+    words = ("--name", "failing", "--retries", "1", "--fetch", "log", "--fetch", "model")
+    script = "echo $TASK_ATTEMPT >log; exit 7"
+    assert caller.cli("run", *words, "--", "sh", "-c", script, cwd=tmp_path)[0] == 7
+    assert caller.cli("job", "get", "failing", "0", "--to", tmp_path / "again")[0] == 3
+    assert tree(tmp_path) == {"log": "2\n", "again/log": "2\n"}
+
+
+@AS_ROOT
+def test_outputs_are_read_with_the_rights_of_the_task(
+    running: Servers, caller: Caller, tmp_path: Path
+) -> None:
+    caller.job("modest", "id -u >out", outputs=["out"], user="nobody")
+    assert fetched(caller, "modest", tmp_path) == {"0/out": f"{pwd.getpwnam('nobody').pw_uid}\n"}
+    folder = write_tree(running.root / "of-root", {"out": "private"})
+    (folder / "out").chmod(0o600)
+    job = caller.job("denied", "true", outputs=["out"], user="nobody", workdir=str(folder))
+    assert "Permission denied" in str(job["failures"])
+    assert not job.get("stored")
+
+
+@pytest.mark.parametrize("number", [signal.SIGUSR2, signal.SIGKILL])
+def test_the_next_process_of_a_worker_stores_what_the_last_one_began(
+    running: Servers, caller: Caller, tmp_path: Path, number: signal.Signals
+) -> None:
+    name, worker = number.name.lower(), running.started_workers["a"]
+    script = f"""
+    echo $TASK_INDEX >>{tmp_path}/ran; until [ -e {tmp_path}/go ]; do sleep 0.02; done
+    echo {name} $TASK_INDEX >>out
+    """
+    caller.declare("jobs", name, script, count=2, parallel=1, outputs=["out"])
+    eventually((tmp_path / "ran").exists, within=PATIENCE, what="the task runs")
+    running[1].pause()
+    try:
+        (tmp_path / "go").touch()
+        eventually(lambda: list(worker.data.rglob("*.tar")), within=PATIENCE, what="it stores")
+        worker.signal(number)
+        eventually(lambda: not worker.is_up, within=PATIENCE, what="it has ended")
+    finally:
+        running[1].resume()
+    running.start_worker("a", None, more=WORKER)
+    assert caller.ended(name)["run"]["state"] == "succeeded"
+    assert fetched(caller, name, tmp_path) == {f"{n}/out": f"{name} {n}\n" for n in (0, 1)}
+    assert (tmp_path / "ran").read_text() == "0\n1\n"
+
+
+def test_a_backup_has_the_outputs(caller: Caller, tmp_path: Path) -> None:
+    caller.job("saved", "echo saved >out", outputs=["out"])
+    backup = (tmp_path / "backup", "--artifacts", tmp_path / "artifacts")
+    caller.shown("raft", "snapshot", "save", *backup)
+    with closing(Cluster(tmp_path)) as restored:
+        caller.shown("raft", "snapshot", "restore", *backup, "--data-dir", restored.data)
+        restored.start_server()
+        with Caller(restored) as other:
+            assert fetched(other, "saved", tmp_path) == {"0/out": "saved\n"}
+
+
+def test_only_the_removed_job_leaves_nothing_on_any_disk(
+    running: Servers, caller: Caller, tmp_path: Path
+) -> None:
+    caller.job("stays", "echo stays >out", outputs=["out"])
+    script = 'echo removed $TASK_INDEX | tee removed.out >"$TMPDIR/removed.out"'
+    job = caller.job("removed", script, count=2, outputs=["removed.out"])
+    copies = [running[1].data / "artifacts" / one["sha256"] for one in job["stored"].values()]
+    assert [one.exists() for one in copies] == [True, True]
+    caller.remove("jobs", "removed")
+
+    def left() -> list[str]:
+        on_worker = [
+            os.path.join(folder, name)  # noqa: PTH118 - `rglob` fails if a folder disappears
+            for folder, folders, files in os.walk(running.root / "a")
+            for name in (*folders, *files)
+            if name.startswith("removed") or folder.endswith("/tasks")
+        ]
+        return on_worker + [str(one) for one in copies if one.exists()]
+
+    eventually(lambda: not left(), within=PATIENCE, what=lambda: f"nothing is left: {left()}")
+    assert fetched(caller, "stays", tmp_path) == {"0/out": "stays\n"}

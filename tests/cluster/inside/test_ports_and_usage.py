@@ -1,0 +1,171 @@
+"""`port-forward`, and what `top`, `job ps`, `node ls` and `status` say of usage."""
+
+from __future__ import annotations
+
+import contextlib
+import hashlib
+import random
+import re
+import signal
+import socket
+import sys
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+import zlayer_native as zl
+from tests.cluster.inside.caller import Caller, write_tree
+from tests.harness import ZLAYERD, cluster, eventually
+from tests.patience import PATIENCE
+from tests.ports import free_ports_for_replicas
+from zlayer_native.errors import Refused
+
+pytestmark = [pytest.mark.cluster, pytest.mark.timeout(240)]
+
+#: The first byte of a connection chooses: `e` echoes, `h` answers the whole input with its hash,
+#: and `s` shuts its own side first, and stores the hash.
+SERVER = """
+import hashlib, os, pathlib, socket, socketserver
+
+class Handler(socketserver.StreamRequestHandler):
+    def handle(self):
+        kind = self.rfile.read(1)
+        if kind == b"e":
+            while data := self.rfile.read1():
+                self.wfile.write(data)
+        elif kind == b"h":
+            self.wfile.write(hashlib.sha256(self.rfile.read()).digest())
+        elif kind == b"s":
+            self.request.shutdown(socket.SHUT_WR)
+            digest = hashlib.sha256()
+            while data := self.rfile.read1(512):
+                digest.update(data)
+            pathlib.Path("stored").write_text(digest.hexdigest())
+
+class Server(socketserver.ThreadingTCPServer):
+    allow_reuse_address, request_queue_size = True, 64
+
+Server(("127.0.0.1", int(os.environ["PORT_MAIN"])), Handler).serve_forever()
+"""
+#: NVIDIA's library on a machine with four GPUs.
+NVML = """
+NVML_DEVICE_MIG_ENABLE = 1
+def nvmlInit(): pass
+def nvmlDeviceGetCount(): return 4
+def nvmlDeviceGetHandleByIndex(index): return index
+def nvmlDeviceGetMigMode(gpu): return 0, 0
+def nvmlDeviceGetUUID(gpu): return f"GPU-{gpu}"
+"""
+BYTES = random.Random(1).randbytes(8 << 20)
+
+
+@pytest.fixture(scope="module")
+def caller(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Caller]:
+    root = write_tree(tmp_path_factory.mktemp("ports"), {"nvml/pynvml.py": NVML, "echo.py": SERVER})
+    with cluster(root) as running, Caller(running) as found:
+        program = ["env", "-u", "CUDA_VISIBLE_DEVICES", f"PYTHONPATH={root}/nvml", *ZLAYERD]
+        ports = ["--set", f"services.ports={free_ports_for_replicas()}"]
+        running.start_worker("a", running.token(), ports, program)
+        running.wait_placeable("a", within=PATIENCE)
+        found.service(
+            "echo",
+            f"exec {sys.executable} {root}/echo.py",
+            ports={"main": "auto", "unused": "auto"},
+            health={"tcp": "main", "every": "100ms"},
+        )
+        yield found
+
+
+def connected(port: int, kind: bytes) -> socket.socket:
+    made = socket.create_connection(("127.0.0.1", port), PATIENCE)
+    made.sendall(kind)
+    return made
+
+
+def test_several_connections_are_carried_at_once_until_ctrl_c(caller: Caller) -> None:
+    with caller.started("port-forward", "echo", "0:main") as verb, contextlib.ExitStack() as stack:
+        told = verb.stdout.readline().decode()
+        port = int(re.fullmatch(r"127\.0\.0\.1:(\d+) leads to port main of echo\n", told)[1])
+        connections = [stack.enter_context(connected(port, b"e")) for _ in range(8)]
+        for number, one in enumerate(connections):
+            one.sendall(bytes([number]))
+        assert [one.recv(1)[0] for one in connections] == list(range(8))
+        verb.send_signal(signal.SIGINT)
+        assert verb.wait(PATIENCE) == 128 + signal.SIGINT
+        with pytest.raises(ConnectionResetError):
+            connections[0].recv(1)
+
+
+def test_the_answer_follows_the_callers_half_close(caller: Caller) -> None:
+    def hashed(data: bytes) -> bytes:
+        with connected(forward.port, b"h") as one, one.makefile("rb") as answer:
+            one.sendall(data)
+            one.shutdown(socket.SHUT_WR)
+            return answer.read()
+
+    inputs = [b"", BYTES, BYTES[::-1]]
+    with caller.api.port_forward("echo", "main") as forward, ThreadPoolExecutor() as pool:
+        assert list(pool.map(hashed, inputs)) == [hashlib.sha256(one).digest() for one in inputs]
+
+
+def test_all_input_arrives_after_the_replicas_half_close(caller: Caller) -> None:
+    with caller.api.port_forward("echo", "main") as forward:
+        with connected(forward.port, b"s") as one:
+            assert one.recv(1) == b""
+            one.sendall(BYTES * 4)
+        stored = caller.sh(
+            "echo", "timeout 30 sh -c 'until [ -s stored ]; do sleep 0.02; done'; cat stored"
+        )
+    assert stored == hashlib.sha256(BYTES * 4).hexdigest()
+
+
+def test_only_declared_ports_are_reached(caller: Caller) -> None:
+    main = caller.server.get("/api/v1/services/echo")["replicas"][0]["ports"]["main"]
+    for port in ("other", int(caller.server.http.rpartition(":")[2])):
+        with pytest.raises(Refused, match=rf"has no port {port}: choose one of main \({main}\)"):
+            caller.api.port_forward("echo", port)
+    with caller.api.port_forward("echo", main) as forward, connected(forward.port, b"e!") as one:
+        assert one.recv(1) == b"!"
+        with pytest.raises(Refused, match=f"can't listen on 127.0.0.1:{forward.port}"):
+            caller.api.port_forward("echo", main, forward.port)
+
+
+def test_a_port_on_which_nothing_listens_closes_the_connection_and_is_told(caller: Caller) -> None:
+    with caller.started("port-forward", "echo", "0:unused") as verb:
+        port = int(verb.stdout.readline().split()[0].partition(b":")[2])
+        with connected(port, b"") as one:
+            assert one.recv(1) == b""
+        assert b"echo.0 does not listen on its port" in verb.stderr.readline()
+
+
+def test_top_counts_the_children_and_gpus_are_shown_with_their_holders(caller: Caller) -> None:
+    child = f"{sys.executable} -c 'held = b\"x\" * (64 << 20)\nwhile True: pass'; true"
+    asked = {"cpu": 0.25, "memory": "128MiB", "devices": {"gpu": 2}}
+    caller.service("train", child, resources=asked)
+
+    def is_seen() -> bool:
+        (used,) = caller.api.usage("train")
+        return (used.cpu or 0) > 0 and used.memory_bytes > 64 << 20
+
+    eventually(is_seen, within=PATIENCE, what=lambda: str(caller.api.usage()))
+    head, echo, train = caller.shown("top").splitlines()
+    assert head.split()[:3] == ["NAME", "NODE", "CPU"]
+    assert echo.split()[:2] == ["echo.0", "a"]
+    assert re.fullmatch(r"train\.0 +a +[\d.]+ +0\.25 +[\d.]+ ?MiB +128(\.0)? ?MiB +2\b.*", train)
+    assert "2/4: train 2" in caller.shown("node", "ls")
+    assert re.search(r"gpus:? +2/4: train 2", caller.cli("status")[1].decode())
+    caller.remove("services", "train")
+    with pytest.raises(zl.ServiceNotFound, match="there is no service or job nothing"):
+        caller.api.usage("echo", "nothing")
+
+
+def test_job_ps_shows_what_the_tasks_have_used(caller: Caller) -> None:
+    work = "import time\nheld = b'x' * (64 << 20)\nwhile time.process_time() < 0.2: pass"
+    run = caller.job("used", f'{sys.executable} -c "{work}"; true', count=2)["run"]
+    used = run["usage"]
+    assert used["cpu_ms"] >= 380
+    assert used["peak_bytes"] > 64 << 20
+    assert 190 <= used["slowest_ms"] <= run["busy_ms"]
+    line = rf"used: .* of CPU in .*, peak memory .*MiB; slowest: task {used['slowest_task']}, "
+    assert re.search(line, caller.shown("job", "ps", "used"))
