@@ -280,6 +280,10 @@ bench-processes-compare: build-release $(VENV)/.bench-installed ## Many small pr
 bench-jobs-compare: build-release $(VENV)/.bench-installed ## Many short tasks here, in HyperQueue and in xargs, in one run; takes 6 minutes
 	$(BIN)/python benches/peers/jobs.py
 
+.PHONY: bench-streams
+bench-streams: build-release ## logs -f, exec, cp and run beside polling and OpenSSH, in turns; needs openssh-server
+	$(BIN)/python benches/streams.py
+
 .PHONY: bench-many-runs
 bench-many-runs: build-release ## The cost of the last of 20,000 runs (or RUNS) over the first, and what stays of them
 	$(BIN)/python benches/many_runs.py $(if $(RUNS),--runs $(RUNS))

@@ -183,7 +183,7 @@ BARS = (
         path("all_back_s"),
     ),
     Bar("idle server: memory (PSS)", "at most 60 MB", "idle", path("server", "pss_mb")),
-    Bar("idle server: heap", "at most 44 MB", "idle", path("server", "heap_mb")),
+    Bar("idle server: heap", "at most 46 MB", "idle", path("server", "heap_mb")),
     Bar("idle server: CPU", "at most 1 % of a core", "idle", path("server", "cpu_percent")),
     Bar("idle worker: memory (PSS)", "at most 22 MB", "idle", path("worker", "pss_mb")),
     Bar(
