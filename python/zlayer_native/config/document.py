@@ -52,6 +52,7 @@ from zlayer_native.config.single_node import SingleNode
 CONFIG_VERSION = 1
 
 _HOSTS = Items(0, 64)  # Chosen.
+_Entry = Annotated[str, choice("exec", "cp", "port-forward")]
 _NAME_CHARACTERS_MAX = 63
 _NAMELESS = "node"  # For a host whose own name has no character that a name may have.
 
@@ -157,7 +158,7 @@ class ServicesConfig(Model):
     max_unpacked_size: Bytes = 2 << 30
     max_unpacked_files: Count = 200_000
     cache_size: Bytes = 5 << 30
-    refuse: tuple[Annotated[str, choice("exec", "cp", "port-forward")], ...] = ()
+    refuse: Annotated[tuple[_Entry, ...], Items(0, 3)] = ()
 
 
 @registry.block("the document", place="the top of the document")
