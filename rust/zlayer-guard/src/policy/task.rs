@@ -14,7 +14,7 @@ const ATTEMPT_MARK: &str = "\0attempt\0";
 const DETAIL_MAX: usize = 200;
 
 /// Makes a replica a lane: it runs its program once for each task that it is handed.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Default, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct TaskPolicy {
     /// Number of the job's run.

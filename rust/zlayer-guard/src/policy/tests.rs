@@ -72,7 +72,7 @@ fn a_task_succeeds_only_if_it_exits_with_0_before_its_stop_signal() {
         (Some(999_000), vec![timed_out.clone(), done(999_001)], TaskEnd::TimedOut),
         (Some(999_000), vec![timed_out, stop(999_001), killed, done(1_001_001)], TaskEnd::TimedOut),
     ] {
-        let tasks = Some(TaskPolicy { run: 1, timeout_ms, return_after_ms: None, gang: false });
+        let tasks = Some(TaskPolicy { run: 1, timeout_ms, ..TaskPolicy::default() });
         let mut bench =
             Bench::new(Spec { tasks, fence_after_ms: Some(0), fence_grace_ms: 1_000, ..spec() });
         let ranges = vec![TaskRange { seq: 0, first: 0, count: 1, attempt: 1 }];

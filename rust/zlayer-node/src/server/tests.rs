@@ -1,4 +1,4 @@
-//! Tests of states that can't be reached from outside: dropped events, and an engine that panics.
+//! Tests of states that can't be reached from outside: dropped events, an engine that panics, and paused time.
 
 #![allow(clippy::unwrap_used)] // A test fails by panicking.
 
@@ -54,8 +54,8 @@ impl Bench {
             "cluster_id": CLUSTER, "node_id": 1, "listen": "127.0.0.1:0", "join_socket": "unused",
             "control_dir": dir.path(), "certificate_pem": pem, "key_pem": key.serialize_pem(),
             "ca_pem": pem,
-            "ttl": {"min_ttl_secs": 1, "max_ttl_secs": 1, "grace_secs": 1,
-                    "max_heartbeats_per_second": 50, "failover_ttl_secs": 300},
+            "ttl": {"min_ttl_secs": 600, "max_ttl_secs": 600, "grace_secs": 10,
+                    "max_heartbeats_per_second": 50, "failover_ttl_secs": 900},
         });
         let options = ServerOptions::from_json(options.to_string().as_bytes()).unwrap();
         let workers = client_verifier::of_workers(CLUSTER, &pem).unwrap();
@@ -160,7 +160,7 @@ async fn a_node_that_enrolled_a_moment_ago_is_served() {
     let open = |node| {
         bench.shared.sessions.leases.open_session(node, SessionId(1), 7).map(|(_, ack)| ack.ttl_ms)
     };
-    assert_eq!(open(node), Ok(1_000));
+    assert_eq!(open(node), Ok(600_000));
     assert_eq!(open(removed), Err(SessionOpenError::Refused(SessionRefusal::Removed)));
     assert_eq!(open(removed + 1), Err(SessionOpenError::Refused(SessionRefusal::Unknown)));
     assert_eq!(bench.shared.sessions.leases.engine.counts().nodes, 1);
@@ -236,8 +236,26 @@ async fn a_goodbye_is_answered_though_the_answer_to_its_proposal_was_lost() {
     ticking.await.unwrap();
 }
 
+/// A lease of ten minutes, in paused time.
+#[tokio::test(start_paused = true)]
+async fn a_lease_expires_after_its_ttl_and_grace_and_not_before() {
+    let (bench, effects) = Bench::new();
+    let (shared, node) = (Arc::clone(&bench.shared), 1_000);
+    let mut ticker = Ticker::new(Arc::clone(&shared.port), None, effects);
+    let leases = &shared.sessions.leases;
+    leases.engine.handle(Event::Enrolled { node, liveness: Liveness::Suspect, epoch: 0 });
+    leases.open_session(node, SessionId(1), 7).unwrap();
+    leases.session_ended(node, SessionId(1), ConnectionEnd::Reset, false);
+    while leases.engine.stats().expiries == 0 && shared.common.clock.now().0 < 2_000_000 {
+        sleep(Duration::from_millis(100)).await;
+        ticker.tick();
+    }
+    let expired_ms = shared.common.clock.now().0;
+    assert!((610_000..=610_300).contains(&expired_ms), "{expired_ms}");
+}
+
 /// One tick of the engine decides about a thousand nodes at most.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_tick_goes_on_until_all_that_is_due_is_decided() {
     const NODES: u64 = 3_000;
     let (bench, effects) = Bench::new();

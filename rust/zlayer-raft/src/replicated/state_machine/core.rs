@@ -49,6 +49,10 @@ const SERVICE_BYTES: u64 = 1_500;
 /// Removed services and jobs below which no snapshot is made for their sake.
 const REMOVALS_MIN: u64 = 1_000;
 
+fn is_half_gone(removed: u64, snapshot_bytes: impl FnOnce() -> u64) -> bool {
+    removed >= REMOVALS_MIN && 2 * removed * SERVICE_BYTES >= snapshot_bytes()
+}
+
 /// The state machine's shared part: the state, and what applying keeps beside it.
 pub(crate) struct StateMachineCore {
     pub(super) cluster_id: String,
@@ -157,8 +161,7 @@ impl StateMachineCore {
     fn has_shrunk(&self) -> bool {
         let count = self.view.with_state(State::service_count) as u64;
         let removed = self.most_services.fetch_max(count, Ordering::Relaxed).saturating_sub(count);
-        let newest = || self.snapshot_store.newest().map_or(0, |newest| newest.bytes);
-        removed >= REMOVALS_MIN && 2 * removed * SERVICE_BYTES >= newest()
+        is_half_gone(removed, || self.snapshot_store.newest().map_or(0, |newest| newest.bytes))
     }
 
     /// Returns the bytes after which a snapshot is begun. Long snapshots are made less often, so that at most half of what
@@ -245,5 +248,17 @@ impl StateMachineCore {
         self.last_index.store(index, Ordering::Release);
         self.unsaved_bytes.store(0, Ordering::Relaxed);
         self.note_revision(revision);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::is_half_gone;
+
+    #[test]
+    fn removals_bring_a_snapshot_only_if_they_are_many_and_much_of_the_state() {
+        assert!(is_half_gone(10_000, || 30_000_000));
+        assert!(!is_half_gone(9_000, || 30_000_000));
+        assert!(!is_half_gone(999, || 0));
     }
 }
