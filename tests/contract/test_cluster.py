@@ -70,8 +70,10 @@ async def test_all_servers_give_the_same_verdict(clusters: list[Cluster]) -> Non
     await clusters[-1].services.apply(parse_service(huge))
     await all_say("degraded", "service huge is down (0 of 1 ready)")
     for cluster in clusters:
-        (service,), (finding,) = await cluster.services.list(), (await cluster.health()).findings
-        assert service.verdict == finding.verdict
+        async for _ in looks():  # A node's inventory may arrive between the two reads.
+            (service,), health = await cluster.services.list(), await cluster.health()
+            if [service.verdict] == [finding.verdict for finding in health.findings]:
+                break
         assert "can never fit" in service.verdict.reason
 
 

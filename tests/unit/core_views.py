@@ -25,6 +25,7 @@ def node_view(node_id: int, name: str, state: str = "Ready", **fields: Any) -> d
         "drain": None,
         "verdict": {"health": _HEALTHS[state], "reason": "", "alarm": state in _ALARMS},
         "cordoned": False,
+        "devices_in_use": [],
         "pinned_services": [],
         "replicas": 0,
         "labels": {},

@@ -249,7 +249,7 @@ def _as_request(scope: AsgiScope) -> None:
     """Let a handshake pass the checks of requests. A browser can set no header but subprotocols."""
     scope["method"] = "GET"
     scope["headers"] = [(name.lower(), value) for name, value in scope["headers"]]
-    for offered in scope["subprotocols"]:
+    for offered in scope.get("subprotocols", ()):
         if (secret := offered.removeprefix("bearer.")) != offered:
             scope["headers"].append(
                 (b"authorization", b"Bearer " + secret.encode(errors="replace"))

@@ -13,7 +13,7 @@ from tests.unit.api.fake_values import FakeValues
 from tests.unit.core_views import event_view, health_view, status_view
 from tests.unit.jobs.fake_jobs import is_about_jobs, job_answer
 from tests.unit.services.fake_services import FakeServices
-from zlayer_native.errors import CoreStopped
+from zlayer_native.errors import CoreStopped, Refused
 
 
 class FakeCore(FakeValues):
@@ -112,6 +112,9 @@ class FakeCore(FakeValues):
         if "renew_locks" in request:
             return {"gone": []}
         return self.servers_view if "members" in request else {"type": "done"}
+
+    def expect_stream(self, node_id: int, number: int) -> int:
+        raise Refused("its worker is older than 0.2.0: upgrade it", code="older_worker")
 
     async def read_barrier(self) -> None:
         await self.admin_request({"barrier": {}})

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -11,6 +12,7 @@ from tests.unit.api.api import EVENTS, JTI, NODES, RAFT, TOKENS, Api, problem
 from tests.unit.core_views import node_view, token_view
 from zlayer_native.api import ApiTokens, Scope
 from zlayer_native.api.auth import PREFIX, ApiToken, new_secret
+from zlayer_native.services import Service, to_spec
 
 SERVICES, JOBS = "/api/v1/services", "/api/v1/jobs"
 
@@ -77,6 +79,7 @@ GUARDED = [
     ("POST", f"{SERVICES}/web/resume", Scope.OPERATE),
     ("POST", f"{SERVICES}/web/rollback", Scope.OPERATE),
     ("POST", f"{SERVICES}/web/rebalance", Scope.OPERATE),
+    ("GET", "/api/v1/usage", Scope.READ),
     ("GET", JOBS, Scope.READ),
     ("GET", f"{JOBS}/web", Scope.READ),
     ("GET", f"{JOBS}/web/logs", Scope.READ),
@@ -85,6 +88,14 @@ GUARDED = [
     ("POST", f"{JOBS}/web/trigger", Scope.OPERATE),
     ("POST", f"{JOBS}/web/cancel", Scope.OPERATE),
     ("POST", f"{JOBS}/web/retry", Scope.OPERATE),
+]
+SOCKETS = [
+    (f"{SERVICES}/{{name}}/logs", Scope.READ),
+    (f"{JOBS}/{{name}}/logs", Scope.READ),
+    (SERVICES, Scope.READ),
+    (EVENTS, Scope.READ),
+    ("/api/v1/values", Scope.OPERATE),
+    ("/api/v1/streams/{kind}", Scope.OPERATE),
 ]
 #: Their bodies are not JSON, so they have a test of their own.
 ARTIFACT_ROUTES = [
@@ -163,10 +174,42 @@ def test_every_route_is_in_the_table(api: Api) -> None:
     # Tested in test_sign_in.
     known |= {("POST", "/api/v1/sign-in"), ("POST", "/api/v1/sign-in/codes")}
     known |= {("GET", "/api/v1/whoami")}
+    known |= {("POST", "/api/v1/values")}  # Tested below.
+    known |= {("WebSocket", path) for path, _ in SOCKETS}
     routes = {
-        (method, route.path) for route in api.app.routes for method in route.methods - {"HEAD"}
+        (method, route.path)
+        for route in api.app.routes
+        for method in getattr(route, "methods", {"WebSocket"}) - {"HEAD"}
     }
     assert routes == known
+
+
+async def test_a_transaction_wants_operate(api: Api) -> None:
+    for scope in Scope:
+        response = await api.call("POST", "/api/v1/values", scope, json={"unknown": 1})
+        assert response.status_code == (400 if scope >= Scope.OPERATE else 403), response.text
+
+
+@pytest.mark.parametrize(("path", "least"), SOCKETS)
+async def test_a_websocket_wants_its_scope_and_no_more(api: Api, path: str, least: Scope) -> None:
+    """Who is let in gets as far as the unknown parameter."""
+
+    async def status(secret: str) -> int:
+        receive, send = AsyncMock(return_value={"type": "websocket.connect"}), AsyncMock()
+        handshake = {
+            "type": "websocket",
+            "path": path.format(name="web", kind="exec"),
+            "query_string": b"unknown=1",
+            "headers": [(b"host", b"localhost")],
+            "subprotocols": [f"bearer.{secret}"] if secret else [],
+            "extensions": {"websocket.http.response": {}},
+        }
+        await api.app(handshake, receive, send)
+        return send.call_args_list[0].args[0]["status"]
+
+    assert await status("") == 401
+    for scope in Scope:
+        assert await status(api.secrets[scope]) == (400 if scope >= least else 403)
 
 
 @pytest.mark.parametrize(("method", "path", "least"), ARTIFACT_ROUTES)
@@ -202,13 +245,19 @@ async def test_a_route_wants_its_scope_and_no_more(
         "changed_ms": 1,
     }
     for scope in Scope:
-        api.core.services.add("web")
+        api.core.services.add("web", dict(to_spec(Service(name="web", exec=["web"]))))
         api.core.proposed.clear()
         api.core.asked.clear()
         response = await api.call(method, path, scope, json=body_of(method, path))
         if scope >= least:
             assert response.status_code in (200, 201), response.text
-            is_of_leader = path in ("/metrics", TARGETS, f"{RAFT}/peers", f"{RAFT}/snapshot")
+            is_of_leader = path in (
+                "/metrics",
+                "/api/v1/usage",
+                TARGETS,
+                f"{RAFT}/peers",
+                f"{RAFT}/snapshot",
+            )
             is_of_leader |= SERVICES in path or JOBS in path or path.endswith("/cluster/health")
             reached = api.core.asked or api.core.proposed
             assert bool(reached) == (method != "GET" or is_of_leader)

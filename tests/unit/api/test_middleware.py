@@ -378,7 +378,7 @@ async def test_a_secret_is_in_no_audit_line(api: Api) -> None:
     assert api.secrets[Scope.ADMIN] not in str(line)
 
 
-async def test_a_websocket_is_closed(api: Api) -> None:
+async def test_a_websocket_without_a_token_is_refused(api: Api) -> None:
     sent: list[MutableMapping[str, Any]] = []
 
     async def receive() -> dict[str, Any]:
@@ -389,7 +389,7 @@ async def test_a_websocket_is_closed(api: Api) -> None:
 
     scope = {"type": "websocket", "path": EVENTS, "headers": [(b"host", b"localhost")]}
     await api.app(scope, receive, send)
-    assert sent == [{"type": "websocket.close", "code": 1008}]
+    assert (sent[0]["type"], sent[0]["status"]) == ("websocket.http.response.start", 401)
 
 
 # --- helpers --------------------------------------------------------------------------------------

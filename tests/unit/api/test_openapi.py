@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from starlette.routing import WebSocketRoute
 
 from tests.unit.api.api import JTI, Api, problem
 from tests.unit.api.documented import DOCUMENT, check, operation_of
@@ -51,7 +52,8 @@ async def test_it_is_served(api: Api) -> None:
 
 
 def test_every_route_is_in_it(api: Api) -> None:
-    routes = {(method, route.path_format) for route in api.app.routes for method in route.methods}
+    requests = [route for route in api.app.routes if not isinstance(route, WebSocketRoute)]
+    routes = {(method, route.path_format) for route in requests for method in route.methods}
     documented = {tuple(operation.values[:2]) for operation in OPERATIONS}
     assert {(method, path) for method, path in routes if method != "HEAD"} == documented
 

@@ -92,7 +92,7 @@ async def test_a_stranger_finds_the_routes_and_nothing_of_the_cluster(api: Api) 
     assert {(method, path) for method, path, _ in listed} == {
         (method, route.path_format)
         for route in api.app.routes
-        for method in route.methods - {"HEAD"}
+        for method in getattr(route, "methods", set()) - {"HEAD"}
     }
     assert ("DELETE", f"{NODES}/{{node_id}}", "operate") in listed
     assert ("GET", "/health", "-") in listed

@@ -42,7 +42,9 @@ async def test_the_page_needs_no_token_but_a_known_host(api: Api) -> None:
 async def test_only_the_page_may_call_the_other_servers(client: httpx.AsyncClient) -> None:
     page = await client.get("/ui", follow_redirects=True)
     assert page.url.path == "/ui/"
-    assert page.headers["content-security-policy"].endswith("connect-src 'self' https://b:1")
+    assert page.headers["content-security-policy"].endswith(
+        "connect-src 'self' https://b:1 wss://b:1"
+    )
     assert (await client.get("/api/v1/status")).text == "api"
 
 

@@ -18,7 +18,7 @@ from tests.unit.cli.fake_state import FakeState
 from zlayer_native.api import ApiOptions, ApiTokens, Scope, create_app, new_secret
 from zlayer_native.api.auth import ApiToken
 from zlayer_native.api.protocol import TokenIssuer
-from zlayer_native.errors import CoreStopped
+from zlayer_native.errors import CoreStopped, Refused
 
 JOIN_ADDRESS = "10.0.0.1:3670"
 
@@ -37,6 +37,9 @@ class FakeCore:
 
     async def admin_request(self, request: dict[str, Any]) -> dict[str, Any]:
         return self._state.ask(request)
+
+    def expect_stream(self, node_id: int, number: int) -> int:
+        raise Refused("its worker is older than 0.2.0: upgrade it", code="older_worker")
 
     async def read_barrier(self) -> None:
         self._state.ask({"barrier": {}})

@@ -44,6 +44,7 @@ def test_every_command_has_examples_that_it_takes(name: str) -> None:
 WITHOUT_OUTPUT = {
     "dev", "server", "worker", "lock", "elect", "run", "completion", "man", "raft recover",
     "service diff", "systemd print server", "systemd print worker",
+    "exec", "cp", "port-forward", "job get",
 }  # fmt: skip
 
 

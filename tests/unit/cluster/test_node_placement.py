@@ -12,9 +12,9 @@ import pytest
 from tests.unit.api.fake_core import FakeCore
 from tests.unit.cli.fake_state import node_view
 from zlayer_native._bridge.server import Server
-from zlayer_native.cluster import drain_wait
 from zlayer_native.cluster.core import CoreCluster
 from zlayer_native.errors import DrainTimeout, NodeNotFound, NoLeader
+from zlayer_native.following import waits
 from zlayer_native.identity.authority import Authority
 from zlayer_native.identity.server_certificates import ServerCertificates
 
@@ -34,7 +34,7 @@ class MovingCore(FakeCore):
 
 @pytest.fixture(autouse=True)
 def _quick(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(drain_wait, "_PERIOD_SECS", 0)
+    monkeypatch.setattr(waits, "DRAIN_SECS", 0)
 
 
 def cluster(core: FakeCore, root: Path) -> CoreCluster:

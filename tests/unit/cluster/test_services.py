@@ -25,7 +25,8 @@ from zlayer_native import (
 )
 from zlayer_native._bridge.generated import services as bridge
 from zlayer_native._bridge.server import Server
-from zlayer_native.cluster import service_output, services
+from zlayer_native.cluster import workloads
+from zlayer_native.cluster.local import LocalBackend
 from zlayer_native.errors import (
     ConfigError,
     NoLeader,
@@ -34,7 +35,8 @@ from zlayer_native.errors import (
     RolloutTimeout,
     ServiceNotFound,
 )
-from zlayer_native.services import parse_service, rollout, to_spec
+from zlayer_native.operations import output
+from zlayer_native.services import parse_service, rollout, streamed_logs, to_spec
 
 WEB = {"name": "web", "replicas": 3, "exec": ["web"], "ports": {"http": "auto"}}
 
@@ -42,7 +44,8 @@ WEB = {"name": "web", "replicas": 3, "exec": ["web"], "ports": {"http": "auto"}}
 @pytest.fixture(autouse=True)
 def _quick(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(rollout, "QUIET_SECS", 0)
-    monkeypatch.setattr(service_output, "_PERIOD_SECS", 0)
+    monkeypatch.setattr(output, "_SERVICE_SECS", 0)
+    monkeypatch.setattr(streamed_logs, "_POLL_SECS", 0)
 
 
 @pytest.fixture
@@ -55,7 +58,7 @@ async def core() -> FakeCore:
 
 @pytest.fixture
 def cluster(core: FakeCore) -> ClusterServices:
-    return ClusterServices(cast("Server", core))
+    return ClusterServices(LocalBackend(cast("Server", core)))
 
 
 def verbs(core: FakeCore) -> list[Any]:
@@ -137,7 +140,7 @@ async def test_every_verb_is_the_cores(core: FakeCore, cluster: ClusterServices)
 async def test_a_list_reads_all_pages(
     core: FakeCore, cluster: ClusterServices, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(services, "_PAGE", 2)
+    monkeypatch.setattr(workloads, "_PAGE", 2)
     for name in ("a", "b", "c"):
         core.services.add(name, ready=1)
     assert [(one.name, one.ready) for one in await cluster.list()] == [

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import signal
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
 from tests.unit.jobs.fake_jobs import RUN
+from zlayer_native.api_client.socket import Socket
 from zlayer_native.cli.verbs.job import attached
 from zlayer_native.cli.verbs.job.signals import Signalled
 from zlayer_native.errors import ApiError
@@ -60,6 +61,8 @@ def last_part(text="", *, failed=False):
 )
 def test_success_needs_all_of_the_output(monkeypatch, capsys, parts, patience, code, told):
     monkeypatch.setattr(attached, "_PATIENCE_SECS", patience)
+    # A server without WebSockets.
+    monkeypatch.setattr(Socket, "open", AsyncMock(side_effect=ApiError("no", code="not_found")))
     api = Mock(get=Mock(side_effect=parts))
     assert attached.AttachedRun(api, "one", count=1, label=False).follow(Mock()) == code
     assert api.get.call_count == len(parts)

@@ -12,6 +12,7 @@ from tests.unit.replicas.fake_session import replica
 from zlayer_native.errors import ConfigError, ZLayerError
 from zlayer_native.identity import files
 from zlayer_native.replicas.account import Ids, account_of
+from zlayer_native.replicas.cause import Unsupported
 from zlayer_native.replicas.guard_spec import guard_spec
 from zlayer_native.replicas.workdir import let_users_through, make_workdir
 from zlayer_native.services import Service, normalized
@@ -20,12 +21,14 @@ from zlayer_native.services.variables import variable_warnings
 needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="only root can give files away")
 
 
-def test_the_guard_gets_plain_fields_unchanged_and_none_of_a_later_version(tmp_path):
+def test_the_guard_gets_plain_fields_unchanged_and_no_key_is_dropped_in_silence(tmp_path):
     wanted = replica(7, exec=["a"], umask="0027")
-    wanted["spec"]["of_a_later_version"] = True
     spec = guard_spec(wanted, tmp_path, 1000)
     assert (spec["umask"], spec["logs"]) == (0o027, wanted["spec"]["logs"])
-    assert not spec.keys() & {"of_a_later_version", "kind", "place", "update", "stop_signal"}
+    assert not spec.keys() & {"kind", "place", "update", "stop_signal"}
+    wanted["spec"]["of_a_later_version"] = True
+    with pytest.raises(Unsupported, match=r"upgrade the worker.*of_a_later_version"):
+        guard_spec(wanted, tmp_path, 1000)
 
 
 def test_variables_are_put_into_env(tmp_path, monkeypatch):

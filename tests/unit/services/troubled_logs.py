@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from tests.unit.services.fake_services import replica_view
-from zlayer_native.errors import ServiceNotFound
+from zlayer_native.errors import Refused, ServiceNotFound
 
 STREAMS = ("stdout", "stderr")
 
@@ -64,6 +64,7 @@ class TroubledLogs:
         self.logs = [Log(slot, fence=slot + 1) for slot in range(2)]
         self.present, self.former = dict(enumerate(self.logs)), dict[int, Log]()
         self.lines = self.idle_looks = self.replaced = 0
+        self.is_lasting = False
 
     def step(self) -> None:
         log = self.random.choice([*self.present.values()])
@@ -88,6 +89,9 @@ class TroubledLogs:
             log.records.append((at_ms, stream, log.pipes[stream][:cut]))
             log.pipes[stream] = log.pipes[stream][cut:]
 
+    def expect_stream(self, node_id: int, number: int) -> int:
+        raise Refused("its worker is older than 0.2.0: upgrade it", code="older_worker")
+
     async def admin_request(self, request: dict[str, Any]) -> Any:
         return self.ask(request)
 
@@ -104,7 +108,7 @@ class TroubledLogs:
     def show(self) -> dict[str, Any]:
         self.replaced = 0
         self.idle_looks += self.steps == 0
-        if self.idle_looks > 2:
+        if self.idle_looks > 2 and not self.is_lasting:
             for log in self.present.values():
                 self.write(log)
                 log.has_ended = True

@@ -14,6 +14,7 @@ from tests.unit.cli.running import ZLAYERD, Zlayerd
 from tests.unit.cli.scripted import SILENCE, said, scripted
 from tests.unit.cli.terminal import terminal
 from tests.unit.services.fake_services import FakeServices
+from zlayer_native.api_client import backend
 from zlayer_native.cli.verbs.service import file as service_file
 from zlayer_native.errors import NoLeader
 from zlayer_native.services import parse_service, rollout, to_spec
@@ -277,6 +278,8 @@ def test_wait_tells_of_a_server_that_was_killed(
 
 
 def test_wait_tells_of_a_server_that_is_paused(zlayerd: Zlayerd, file: Path) -> None:
+    zlayerd.monkeypatch.setattr(backend, "TIMEOUT_SECS", 1)
+    zlayerd.monkeypatch.setattr(backend.HttpBackend, "least_secs", 600)
     file.write_text("name: web\nexec: [web]\n")
     counts = dict.fromkeys(("version", "wanted", "start", "stop", "move", "pending"), 1)
     changed = {"name": "web", "revision": 7, "is_new": True, "reasons": [], "notes": [], **counts}

@@ -3,19 +3,24 @@
 from __future__ import annotations
 
 import asyncio
+import copy
 import json
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
 from tests.unit.cli.running import Zlayerd
 from tests.unit.services.fake_services import FakeServices
 from tests.unit.services.troubled_logs import STREAMS, Log, TroubledLogs
-from zlayer_native.cli.verbs.service import logs as service_logs
+from zlayer_native.api.routes import streams
 from zlayer_native.cluster import service_output
+from zlayer_native.cluster.local import LocalBackend
 from zlayer_native.errors import ServiceNotFound
+from zlayer_native.operations import output as flow
+from zlayer_native.operations.output import service_parts
 from zlayer_native.process import exits, text
-from zlayer_native.services import output, read_ahead
+from zlayer_native.services import output, streamed_logs
 
 #: Node, stream and text.
 Line = tuple[str, str, str]
@@ -24,9 +29,8 @@ Line = tuple[str, str, str]
 @pytest.fixture(autouse=True)
 def small_parts_without_pauses(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(output, "_PART_CHARACTERS", 1_000)
-    monkeypatch.setattr(read_ahead, "_KEEP_SECS", 600)  # A second read would change the logs.
-    monkeypatch.setattr(service_logs, "_PERIOD_SECS", 0)
-    monkeypatch.setattr(service_output, "_PERIOD_SECS", 0)
+    monkeypatch.setattr(flow, "_SERVICE_SECS", 0)
+    monkeypatch.setattr(streamed_logs, "_POLL_SECS", 0)
 
 
 @pytest.fixture
@@ -35,10 +39,8 @@ def serve(monkeypatch: pytest.MonkeyPatch) -> Any:
     return lambda world: monkeypatch.setattr(FakeServices, "ask", staticmethod(world.ask))
 
 
-async def followed_in_python(world: Any) -> list[Line]:
-    lines = service_output.read_lines(
-        world, "web", follow=True, since=None, slot=None, previous=False
-    )
+async def followed_in_python(backend: Any) -> list[Line]:
+    lines = service_output.read_lines(backend, "web", {}, follow=True, tail=None)
     found: list[Line] = []
     try:
         while True:
@@ -77,7 +79,7 @@ def test_a_follower_in_python_has_everything_or_is_told_of_each_gap() -> None:
     told = set()
     for seed in range(150):
         world = TroubledLogs(seed, steps=100)
-        lines = asyncio.run(followed_in_python(world))
+        lines = asyncio.run(followed_in_python(LocalBackend(world)))
         missing = [line for _, stream, line in lines if stream == "missing"]
         told |= {line.split()[-1] for line in missing}
         assert world.troubles or not missing, f"seed {seed}"
@@ -93,10 +95,23 @@ def test_a_follower_in_python_has_everything_or_is_told_of_each_gap() -> None:
 def test_the_command_follows_as_python_does(
     zlayerd: Zlayerd, serve: Any, monkeypatch: pytest.MonkeyPatch, seed: int
 ) -> None:
-    monkeypatch.setattr(output.random, "sample", lambda outputs, _: outputs)
-    expected = asyncio.run(followed_in_python(TroubledLogs(seed, steps=60)))
+    sent = []
+
+    async def recorded(*arguments: Any, **options: Any) -> Any:
+        async for part in service_parts(*arguments, **options):
+            sent.append(copy.deepcopy(part))
+            yield part
+
+    async def repeated(*_: Any) -> Any:
+        for part in sent:
+            yield part
+        raise ServiceNotFound("there is no service web")
+
+    monkeypatch.setattr(streams, "service_parts", recorded)
     serve(TroubledLogs(seed, steps=60))
     done = zlayerd("service", "logs", "web", "-f", "-o", "json", code=exits.NOT_FOUND)
+    expected = asyncio.run(followed_in_python(Mock(output=repeated)))
+    assert len(expected) > 20
     documents = map(json.loads, done.out.splitlines())
     lines = [(one["node_name"], one["stream"], one["text"]) for one in documents]
     assert lines == [line for line in expected if line[1] != "missing"]
@@ -106,7 +121,7 @@ def test_the_command_follows_as_python_does(
 
 def quiet_world() -> TroubledLogs:
     world = TroubledLogs(seed=0, steps=0)
-    world.idle_looks = -1_000
+    world.is_lasting = True
     world.logs[0].records = [(n, "stdout", b"%d\n" % n) for n in range(100)]
     return world
 
