@@ -290,7 +290,10 @@ class Bench:
             ours, theirs = os.openpty()
             tty.setraw(theirs)  # The near terminal echoes nothing.
             ends = {"stdin": theirs, "stdout": theirs, "start_new_session": True}
-            with open(ours, "r+b", buffering=0) as keys, running(command, env=self.env, **ends):
+            with (
+                os.fdopen(ours, "r+b", buffering=0) as keys,
+                running(command, env=self.env, **ends),
+            ):
                 os.close(theirs)
                 while keys.read(1) != b"\n":
                     pass

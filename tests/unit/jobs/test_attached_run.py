@@ -9,8 +9,8 @@ import pytest
 
 from tests.unit.jobs.fake_jobs import RUN
 from zlayer_native.api_client.socket import Socket
+from zlayer_native.cli.verbs.inside.signals import Signalled
 from zlayer_native.cli.verbs.job import attached
-from zlayer_native.cli.verbs.job.signals import Signalled
 from zlayer_native.errors import ApiError
 from zlayer_native.process import exits
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from zlayer_native.cli.verbs.job import unused_input
+from zlayer_native.cli.verbs.inside import unused_input
 
 
 @pytest.mark.parametrize(

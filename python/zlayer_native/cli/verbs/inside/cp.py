@@ -9,7 +9,7 @@ import typer
 from zlayer_native.api_client.connection import Remote
 from zlayer_native.cli import options
 from zlayer_native.cli.output.transfer import transfer_bar
-from zlayer_native.cli.verbs.job.signals import Signals
+from zlayer_native.cli.verbs.inside.signals import Signals
 
 app = options.new_app()
 

@@ -9,8 +9,8 @@ import typer
 from zlayer_native.api_client.connection import Remote
 from zlayer_native.cli import options, output
 from zlayer_native.cli.verbs.inside.options import Interactive, Target, Terminal, passes_input
-from zlayer_native.cli.verbs.job.signals import Signalled, Signals
-from zlayer_native.cli.verbs.job.unused_input import has_unused_input
+from zlayer_native.cli.verbs.inside.signals import Signalled, Signals
+from zlayer_native.cli.verbs.inside.unused_input import has_unused_input
 
 app = options.new_app()
 

@@ -13,10 +13,10 @@ from typing import TYPE_CHECKING, Any, TextIO, cast
 from zlayer_native.api_client.client import Api
 from zlayer_native.cli import output
 from zlayer_native.cli.output.line_printer import LinePrinter
+from zlayer_native.cli.verbs.inside.signals import Signalled, Signals
 from zlayer_native.cli.verbs.job import waiting
 from zlayer_native.cli.verbs.job.logs import parts
 from zlayer_native.cli.verbs.job.lookup import path_of
-from zlayer_native.cli.verbs.job.signals import Signalled, Signals
 from zlayer_native.cli.verbs.service.logs import writer_of
 from zlayer_native.errors import ApiError, ZLayerError
 from zlayer_native.following.backend import RETRY_SECS

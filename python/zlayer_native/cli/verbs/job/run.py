@@ -21,10 +21,10 @@ from zlayer_native.api_client.paths import workload_path
 from zlayer_native.cli import options, output
 from zlayer_native.cli.connection_options import ChangingRemote
 from zlayer_native.cli.verbs.inside.options import Interactive, Terminal, passes_input
+from zlayer_native.cli.verbs.inside.signals import Signals
+from zlayer_native.cli.verbs.inside.unused_input import has_unused_input
 from zlayer_native.cli.verbs.job.attached import AttachedRun, InteractiveRun
 from zlayer_native.cli.verbs.job.lookup import path_of
-from zlayer_native.cli.verbs.job.signals import Signals
-from zlayer_native.cli.verbs.job.unused_input import has_unused_input
 from zlayer_native.cli.verbs.service.display import draw_notes
 from zlayer_native.config.labels import NAME_EXPECTED, is_name
 from zlayer_native.errors import ApiError, ZLayerError

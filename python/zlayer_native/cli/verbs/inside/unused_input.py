@@ -1,4 +1,4 @@
-"""Notices input that was meant for the command of `zlayerd run`, without reading any of it."""
+"""Notices input that was meant for the command of `run` or `exec`, without reading any of it."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Signals that ask `zlayerd run` to end, as exceptions."""
+"""Signals that ask a verb to end, as exceptions."""
 
 from __future__ import annotations
 
