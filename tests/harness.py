@@ -163,6 +163,8 @@ class Cluster(Server, Folder):
 
     def __init__(self, root: Path, *, config: dict[str, Any] | None = None) -> None:
         Server.__init__(self, "server", root / "server", root / "server.log")
+        #: As `wait_states` saw them last: a killed worker's node is still Ready for a while.
+        self._incarnations: dict[str, int] = {}
         Folder.__init__(self, root)
         self.http_port, self.worker_port = (
             int(address.rpartition(":")[2]) for address in (self.http, self.workers)
@@ -223,6 +225,7 @@ class Cluster(Server, Folder):
     ) -> Process:
         """Starts a worker with its own data folder; it keeps its identity over restarts."""
         worker = LocalWorker(self.root, name, [self.workers], token, args)
+        worker.former = self._incarnations.get(name, 0)
         return self.launch_worker(worker, program)
 
     # --- looking ------------------------------------------------------------------------------
@@ -248,6 +251,7 @@ class Cluster(Server, Folder):
             ) and all(worker.is_settled(nodes.values()) for worker in ready)
 
         eventually(reached, within=within, what=lambda: f"states {want}, now {self.nodes()}")
+        self._incarnations |= {name: int(one["incarnation"]) for name, one in self.nodes().items()}
 
     def wait_placeable(self, *names: str, within: float) -> None:
         """Waits until replicas can be placed on each named node."""

@@ -26,7 +26,8 @@ def recorded(beginning: str) -> set[str]:
 @pytest.mark.filterwarnings("ignore::DeprecationWarning")
 def test_a_removed_method_and_a_changed_signature(monkeypatch: pytest.MonkeyPatch) -> None:
     thing = "python zlayer_native.blocking.Cluster"
-    monkeypatch.delattr(blocking.Cluster, "nodes")
+    (owner,) = (one for one in blocking.Cluster.__mro__ if "nodes" in vars(one))
+    monkeypatch.delattr(owner, "nodes")
     monkeypatch.setattr(blocking.Cluster, "wait_ready", lambda self, timeout: None)
     today = set(python_names(["zlayer_native.blocking"], recorded(thing)))
     assert facts.lost(recorded(f"{thing}."), today) == [

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import contextlib
+import os
 from collections.abc import AsyncGenerator, AsyncIterable, Iterable
 from typing import TypeAlias
 
-from zlayer_native.errors import Unreachable
+from zlayer_native.errors import InvalidRequest, Unreachable
 from zlayer_native.streams.frames import CHUNK_BYTES, Head
 from zlayer_native.streams.stream import Stream
 from zlayer_native.supervision import start
@@ -23,6 +24,10 @@ class Command:
     """
 
     def __init__(self, stream: Stream, request: Head, inputs: AsyncIterable[Input]) -> None:
+        for word in (*request.get("argv", ()), *map(request.get, ("from", "to", "name"))):
+            if word and word != word.encode(errors="replace").decode():
+                way = "pass it as input" if "argv" in request else "copy the folder that has it"
+                raise InvalidRequest(f"{os.fsencode(word)!r} is not UTF-8: {way}", code="invalid")
         self._stream, self._request, self._inputs = stream, request, inputs
         self.code = -1
 

@@ -23,7 +23,6 @@ from typing import TYPE_CHECKING, Any, cast
 
 from zlayer_native.errors import ArtifactError, ZLayerError
 from zlayer_native.replicas import workdir
-from zlayer_native.replicas.preparing.failure import Failure
 from zlayer_native.services.lines import LEFT_FILES
 from zlayer_native.supervision import spawn
 
@@ -166,6 +165,8 @@ class AttendedLanes:
                 lane.work.cancel()
 
     def _begin(self, lane: _Lane, step: Callable[[], Coroutine[Any, Any, None]]) -> None:
+        from zlayer_native.replicas.preparing.failure import Failure
+
         async def until_done() -> None:
             pause = _RETRY_SECS_MIN
             while True:
@@ -208,6 +209,7 @@ class AttendedLanes:
         lane.done = outcome["seq"], additions
 
     async def _store(self, facts: Mapping[str, Any], outcome: TaskOutcome) -> dict[str, Any]:
+        from zlayer_native.replicas.preparing.failure import Failure
         from zlayer_native.replicas.preparing.helper import run_step
 
         fence, has_succeeded = outcome["fence"], outcome["end"] == "succeeded"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import socket
 from abc import ABC, abstractmethod
 from collections.abc import Mapping
@@ -92,6 +93,12 @@ class SocketStream(Stream):
             raise broken() from None
         self.frames += 1
         return frame
+
+    async def discard(self) -> None:
+        """Drop all that arrives, up to the end. A cancelled reader may have left half a frame."""
+        with contextlib.suppress(OSError):
+            while await self._reader.read(frames.CHUNK_BYTES):
+                pass
 
     def close(self) -> None:  # noqa: D102 - see Stream
         self._writer.transport.abort()

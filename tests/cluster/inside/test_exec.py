@@ -63,6 +63,12 @@ def test_a_command_ends_as_in_a_shell(
     assert err in done.stderr
 
 
+def test_the_exit_code_arrives_wherever_the_input_is_cut(caller: Caller) -> None:
+    for size in range(0, len(BYTES), 100_003):
+        done = caller.api.exec("web", ["head", "-c", str(size)], input=BYTES)
+        assert (done.exit_code, done.stdout) == (0, BYTES[:size])
+
+
 def test_a_command_has_the_folder_and_the_variables_of_the_replica_that_is_named(
     caller: Caller,
 ) -> None:
@@ -213,7 +219,7 @@ def test_run_gives_a_shell_job_control(caller: Caller) -> None:
         screen.read("40 120")
         screen.type("\x1a")
         screen.read("Stopped")
-        screen.type("kill -KILL %1; wait; exit 9\r")
+        screen.type("kill -KILL %1; disown -a; exit 9\r")
         assert screen.end() == 9
 
 

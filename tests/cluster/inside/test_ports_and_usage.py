@@ -72,7 +72,7 @@ def caller(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Caller]:
             "echo",
             f"exec {sys.executable} {root}/echo.py",
             ports={"main": "auto", "unused": "auto"},
-            health={"tcp": "main", "every": "100ms"},
+            health={"tcp": True, "port": "main", "every": "100ms"},
         )
         yield found
 

@@ -6,18 +6,21 @@ from zlayer_native.replicas.streams.call import Call
 from zlayer_native.replicas.streams.commands import run
 from zlayer_native.streams.stream import Stream
 
-#: Writes an archive whose one entry is $1, or what a link of that name leads to.
+#: GNU tar would read `\t` in a name as a tab; others ignore the variable.
+_SETUP = "unset CDPATH; export TAR_OPTIONS=--no-unquote"
+
+#: Writes an archive whose one entry is $1, or what a link of that name leads to. The dot keeps
+#: a line break at the end of the name.
 _FROM = """
-unset CDPATH TAR_OPTIONS
 [ -e "$1" ] || { printf '%s: no such file or folder in %s\\n' "${1#./}" "$PWD" >&2; exit 1; }
-path=$(realpath "$1") && cd "${path%/*}/" && exec tar -b 256 -cf - "./${path##*/}"
+path=$(realpath "$1" && echo .) && path=${path%??} &&
+    cd "${path%/*}/" && exec tar -b 256 -cf - "./${path##*/}"
 """
 
 #: Reads an archive with the entries `data` and, last, `complete`; then `data` becomes $1, or
 #: $1/$2 if that is a folder.
 _TO = """
 set -e
-unset CDPATH TAR_OPTIONS
 to=$1
 if [ -d "$to" ]; then to=$to/$2; fi
 if [ -d "$to" ]; then folder=$to; else folder=${to%/*}; fi
@@ -40,4 +43,5 @@ async def serve(stream: Stream, call: Call) -> None:
     request, _ = await stream.receive()
     script, path = (_FROM, request["from"]) if "from" in request else (_TO, request["to"])
     path = path if path.startswith("/") else f"./{path}"  # No option, whatever it begins with.
-    await run(stream, call, ["/bin/sh", "-c", script, "cp", path, request.get("name", "")])
+    words = ["/bin/sh", "-c", _SETUP + script, "cp", path, request.get("name", "")]
+    await run(stream, call, words)

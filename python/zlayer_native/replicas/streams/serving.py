@@ -78,7 +78,7 @@ class StreamServer:
             except (KeyError, TypeError, ValueError) as error:
                 await stream.send({"refused": f"malformed request: {error!r}", "code": "invalid"})
             # The caller closes first. Otherwise its next frame could cost it the last ones of ours.
-            await first_of(_discard(stream), _show_alive(stream, _IDLE_SECS))
+            await first_of(stream.discard(), _show_alive(stream, _IDLE_SECS))
 
     async def _answer(self, stream: SocketStream) -> None:
         async with asyncio.timeout(_OPEN_SECS):
@@ -101,11 +101,6 @@ class StreamServer:
             raise Refused(f"its worker has {kind} in services.refuse", code="not_granted")
         if len(self._tasks) > STREAMS_MAX:
             raise Refused(f"its worker has {STREAMS_MAX} open streams", code="limit_reached")
-
-
-async def _discard(stream: SocketStream) -> None:
-    while True:
-        await stream.receive_frame()
 
 
 async def _show_alive(stream: SocketStream, idle_secs: float) -> None:

@@ -98,7 +98,7 @@ fn connections_beyond_the_limit_are_closed_and_the_others_stay() {
         });
         client.expect("it was admitted")
     };
-    let mut crowd: Vec<Client> = (0..64).map(|_| admitted()).collect();
+    let mut crowd: Vec<Client> = (0..320).map(|_| admitted()).collect();
     let mut one_more = Client::raw(guarded.dir.path());
     assert!(one_more.frame().is_none());
     crowd.pop();

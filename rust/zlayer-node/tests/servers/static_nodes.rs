@@ -1,6 +1,7 @@
 //! Nodes without a vote, and the links between them, which can be cut one by one.
 
 use std::net::{SocketAddr, TcpListener};
+use std::sync::atomic::{AtomicU16, Ordering};
 
 use serde_json::Value;
 use tempfile::TempDir;
@@ -33,9 +34,11 @@ pub(crate) fn apply(replicas: u32) -> ServiceVerb {
     ServiceVerb::Apply { replicas: Some(replicas), spec }
 }
 
-/// An address that nothing else uses: no connection of another test comes from it.
+/// An address on a host of its own, so that no other test is given it or connects from it.
 pub(crate) fn free_address() -> SocketAddr {
-    TcpListener::bind("127.77.0.1:0").unwrap().local_addr().unwrap()
+    static GIVEN: AtomicU16 = AtomicU16::new(1);
+    let [high, low] = GIVEN.fetch_add(1, Ordering::Relaxed).to_be_bytes();
+    TcpListener::bind(SocketAddr::from(([127, 78, high, low], 0))).unwrap().local_addr().unwrap()
 }
 
 impl Nodes {

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Annotated
 
 import typer
@@ -9,7 +10,7 @@ import typer
 from zlayer_native.api_client.connection import Remote
 from zlayer_native.cli import options
 from zlayer_native.cli.output.transfer import transfer_bar
-from zlayer_native.cli.verbs.inside.signals import Signals
+from zlayer_native.cli.verbs.inside.signals import Signalled, Signals
 
 app = options.new_app()
 
@@ -39,5 +40,8 @@ def command(
 
     signals = Signals()
     with remote.connect() as api, transfer_bar() as show, signals.handled():
-        signals.release()
-        complete(copy(backend_of(api), source, destination, lambda *sizes: show(source, *sizes)))
+        try:
+            signals.release()
+            complete(copy(backend_of(api), source, destination, partial(show, source)))
+        except Signalled as signalled:
+            raise typer.Exit(128 + signalled.number) from None

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import signal
 from typing import Annotated
 
 import typer
@@ -46,4 +47,6 @@ def command(
             code = converse(api, target, "exec", words, has_input=has_input, has_terminal=terminal)
         except Signalled as signalled:
             code = 128 + signalled.number
+        except BrokenPipeError:
+            code = 128 + signal.SIGPIPE
     raise typer.Exit(code)
