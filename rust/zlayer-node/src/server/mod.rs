@@ -18,7 +18,7 @@
 //! A folder uses only those to its right. Its state is the struct in its `state.rs`; `shared` puts these together.
 //!
 //! ```text
-//! lead > port > coordination > relay > admin > streams > artifacts > dns > services > static_cluster > session > leases > common
+//! lead > port > coordination > relay > admin > streams > artifacts > dns > services > static_cluster > session > leases > mode > common
 //! ```
 
 mod admin;
@@ -32,6 +32,7 @@ mod disks;
 mod dns;
 mod lead;
 mod leases;
+mod mode;
 mod port;
 mod relay;
 mod services;
@@ -429,7 +430,7 @@ impl ServerNode {
     pub fn hand_over(&self, timeout: Duration) -> bool {
         let (done, handed) = channel();
         let task: Pin<Box<dyn Future<Output = bool> + Send>> =
-            match (&self.parts.replicated, &self.shared().admin.static_cluster) {
+            match (&self.parts.replicated, &self.shared().static_cluster) {
                 (Some(replicated), _) => {
                     Box::pin(members::hand_over(Arc::clone(replicated), timeout))
                 }

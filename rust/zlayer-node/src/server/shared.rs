@@ -9,6 +9,7 @@ use super::artifacts::state::Artifacts;
 use super::common::Common;
 use super::leases::engine::SharedLiveness;
 use super::leases::state::Leases;
+use super::mode::{CommonLog, Mode};
 use super::port::state::Port;
 use super::services::state::Services;
 use super::session::metrics::Metrics;
@@ -24,6 +25,8 @@ pub(super) struct Shared {
     pub(super) services: Arc<Services>,
     pub(super) admin: Arc<Admin>,
     pub(super) port: Arc<Port>,
+    /// For the start and the end of its tasks. All others use `sessions.mode`.
+    pub(super) static_cluster: Option<Arc<StaticCluster>>,
 }
 
 impl Shared {
@@ -35,15 +38,19 @@ impl Shared {
         metrics: Metrics,
     ) -> Self {
         let leases = Leases::new(&common, options, engine);
-        let sessions = Arc::new(Sessions::new(common.clone(), options, leases, metrics));
         let static_cluster = options.static_cluster.clone();
         let static_cluster =
             static_cluster.map(|others| Arc::new(StaticCluster::new(options.node_id, others)));
-        let services = Arc::new(Services::new(&sessions, static_cluster));
+        let mode: Arc<dyn Mode> = match &static_cluster {
+            Some(cluster) => cluster.clone(),
+            None => Arc::new(CommonLog),
+        };
+        let sessions = Arc::new(Sessions::new(common.clone(), mode, options, leases, metrics));
+        let services = Arc::new(Services::new(&sessions));
         let artifacts = Arc::new(Artifacts::new(&common, options));
         let admin = Arc::new(Admin::new(&services, &artifacts));
         let streams = Arc::new(Streams::new(options.node_id, artifacts));
         let port = Arc::new(Port::new(&sessions, streams, options, tls));
-        Self { common, sessions, services, admin, port }
+        Self { common, sessions, services, admin, port, static_cluster }
     }
 }

@@ -157,6 +157,7 @@ pub(super) fn start(options: &ServerOptions) -> Result<Started, NodeError> {
     let control = runtime.handle().clone();
     let (ending, ended) = channel();
     let forwarder = Arc::new(Forwarder {
+        static_cluster: shared.static_cluster.clone(),
         admin: Arc::clone(&shared.admin),
         others: others
             .as_ref()
@@ -164,7 +165,7 @@ pub(super) fn start(options: &ServerOptions) -> Result<Started, NodeError> {
     });
     let control_loop = ControlThread {
         forwarder: Arc::clone(&forwarder),
-        ticker: Ticker::new(Arc::clone(&shared.port), shared.admin.static_cluster.clone(), effects),
+        ticker: Ticker::new(Arc::clone(&shared.port), effects),
         shared: Arc::clone(&shared),
         shards,
         listener,
@@ -185,7 +186,7 @@ pub(super) fn start(options: &ServerOptions) -> Result<Started, NodeError> {
     if let (Some(others), Some(raft)) = (&others, &options.raft) {
         others.begin(&shared, &forwarder, raft, &options);
     }
-    if let (Some(cluster), Some(net)) = (&shared.admin.static_cluster, &net) {
+    if let (Some(cluster), Some(net)) = (&shared.static_cluster, &net) {
         begin_static(cluster, net, &shared);
     }
     begin_transfers(&shared, &forwarder, net.as_deref(), &control);
@@ -257,7 +258,7 @@ fn begin_tasks(
     let software = SoftwareRelay { forwarder: Arc::clone(forwarder) };
     supervision::supervise(control, &shared.common, "the recording of versions", software.run());
     supervision::supervise(control, &shared.common, "the sync of feature levels", level_sync.run());
-    let (sessions, cluster) = (Arc::clone(&shared.sessions), shared.admin.static_cluster.clone());
+    let (sessions, cluster) = (Arc::clone(&shared.sessions), shared.static_cluster.clone());
     let confirm = async move {
         let Common { clock, log, stopping, .. } = &sessions.common;
         if let Some(cluster) = cluster

@@ -178,7 +178,7 @@ async fn events_that_were_dropped_before_they_were_followed_are_made_up_for() {
     for (node, connection) in [(gone, &of_gone), (stays, &of_stays)] {
         shared.sessions.leases.open_session(node, SessionId(connection.id), 7).unwrap();
     }
-    let ticker = Ticker::new(Arc::clone(&shared.port), None, effects);
+    let ticker = Ticker::new(Arc::clone(&shared.port), effects);
     bench.propose(Command::RemoveNode { node_id: gone, force: false }).await;
     bench
         .propose(Command::SetDraining {
@@ -229,7 +229,7 @@ async fn a_goodbye_is_answered_though_the_answer_to_its_proposal_was_lost() {
     };
     let committed = bench.propose(Command::Transition { items: vec![left] }).await;
     assert_eq!(committed, Outcome::Transitioned { epochs: vec![Some(epoch + 1)] });
-    let ticking = tokio::spawn(Ticker::new(Arc::clone(&shared.port), None, effects).run());
+    let ticking = tokio::spawn(Ticker::new(Arc::clone(&shared.port), effects).run());
     shared.sessions.leases.engine.handle(Event::Committed { node, epoch: None });
     until("the worker is answered", || connection.has_left()).await;
     shared.common.stopping.cancel();
@@ -241,7 +241,7 @@ async fn a_goodbye_is_answered_though_the_answer_to_its_proposal_was_lost() {
 async fn a_lease_expires_after_its_ttl_and_grace_and_not_before() {
     let (bench, effects) = Bench::new();
     let (shared, node) = (Arc::clone(&bench.shared), 1_000);
-    let mut ticker = Ticker::new(Arc::clone(&shared.port), None, effects);
+    let mut ticker = Ticker::new(Arc::clone(&shared.port), effects);
     let leases = &shared.sessions.leases;
     leases.engine.handle(Event::Enrolled { node, liveness: Liveness::Suspect, epoch: 0 });
     leases.open_session(node, SessionId(1), 7).unwrap();
@@ -260,7 +260,7 @@ async fn a_tick_goes_on_until_all_that_is_due_is_decided() {
     const NODES: u64 = 3_000;
     let (bench, effects) = Bench::new();
     let shared = Arc::clone(&bench.shared);
-    let mut ticker = Ticker::new(Arc::clone(&shared.port), None, effects);
+    let mut ticker = Ticker::new(Arc::clone(&shared.port), effects);
     for node in 1_000..1_000 + NODES {
         let (liveness, epoch) = (Liveness::Suspect, 0);
         shared.sessions.leases.engine.handle(Event::Enrolled { node, liveness, epoch });
@@ -283,7 +283,7 @@ async fn a_tick_goes_on_until_all_that_is_due_is_decided() {
 async fn an_engine_that_panicked_stops_the_server_by_name() {
     let (bench, effects) = Bench::new();
     let shared = Arc::clone(&bench.shared);
-    let ticking = tokio::spawn(Ticker::new(Arc::clone(&shared.port), None, effects).run());
+    let ticking = tokio::spawn(Ticker::new(Arc::clone(&shared.port), effects).run());
     assert_eq!(shared.common.failure(), None);
     shared.sessions.leases.engine.poison();
     until("the server stops", || shared.common.failure().is_some()).await;

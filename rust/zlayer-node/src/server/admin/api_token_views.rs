@@ -53,7 +53,7 @@ pub(crate) fn api_tokens(admin: &Admin) -> Vec<u8> {
             .servers()
             .filter(|server| !server.removed && !server.secret_hash.is_empty())
             .map(|server| ApiTokenView::of_server(server.id, server.enrolled_ms));
-        let nodes = admin.static_cluster.iter().flat_map(|cluster| cluster.secrets.holders());
+        let nodes = admin.sessions.mode.secret_holders(None).into_iter();
         let nodes = nodes.filter_map(|id| ApiTokenView::of_static_node(state, id));
         let items = tokens.chain(servers).chain(nodes).collect();
         bytes(&ApiTokensPage(Page {
@@ -73,7 +73,7 @@ pub(crate) fn secret_holder(admin: &Admin, hash: &str) -> Option<Vec<u8>> {
                 ApiTokenView::of_server(server.id, server.enrolled_ms)
             }
             None => {
-                let id = admin.static_cluster.as_ref()?.secrets.holder(hash)?;
+                let id = admin.sessions.mode.secret_holders(Some(hash)).pop()?;
                 ApiTokenView::of_static_node(state, id)?
             }
         };

@@ -1,6 +1,5 @@
 //! The cluster's health: the leader gathers the facts for the core's verdict, and any server asks it.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tokio::time::timeout;
@@ -35,7 +34,7 @@ pub(crate) async fn ask(
     admin: &Admin,
     asking: impl Future<Output = Result<AdminResponse, AdminError>>,
 ) -> Result<AdminResponse, AdminError> {
-    let health = if is_leader_too_old(admin) {
+    let health = if admin.sessions.mode.is_leader_below(&admin.common, VERDICTS_FROM) {
         cluster_facts(admin, None).under_older_leader()
     } else {
         match timeout(ANSWER_LIMIT, asking).await {
@@ -49,23 +48,12 @@ pub(crate) async fn ask(
     Ok(AdminResponse::document(&health))
 }
 
-fn is_leader_too_old(admin: &Admin) -> bool {
-    let Admin { common, static_cluster, .. } = admin;
-    if let Some(cluster) = static_cluster {
-        return cluster.answers(cluster.leader(&common.state))
-            && cluster.leader_level(&common.state) < VERDICTS_FROM;
-    }
-    let leader = common.log.leadership().borrow().leader.filter(|id| *id != common.node_id);
-    common.state.with_state(|state| {
-        leader.and_then(|id| state.server(id)).is_some_and(|it| it.levels.max < VERDICTS_FROM)
-    })
-}
-
 /// Whether a server is known to act as the leader. In mode `static`, one that answers its probes but gives no verdict does not act.
 fn has_leader(admin: &Admin) -> bool {
     let leadership = *admin.services.leadership.borrow();
     let other = leadership.leader.filter(|id| *id != admin.common.node_id);
-    let is_idle = |id| admin.static_cluster.as_ref().is_some_and(|cluster| cluster.answers(id));
+    let nodes = admin.sessions.mode.probed(&admin.common).map(|all| all.nodes).unwrap_or_default();
+    let is_idle = |id| nodes.iter().any(|node| node.id == id && node.answers);
     leadership.own.is_some() || other.is_some_and(|id| !is_idle(id))
 }
 
@@ -127,16 +115,13 @@ fn with_nodes(admin: &Admin, mut survey: Survey) -> Survey {
 
 /// What this server knows of the cluster as a whole; `replicated` is given on the leader alone.
 fn cluster_facts(admin: &Admin, replicated: Option<&Replicated>) -> ClusterFacts {
-    let (mut leaders, cluster) = (BTreeSet::new(), admin.static_cluster.as_ref());
-    if let Some(cluster) = cluster {
-        leaders.extend(cluster.other_leaders());
-        leaders.insert(cluster.leader(&admin.common.state));
-    }
+    let probed = admin.sessions.mode.probed(&admin.common);
+    let leaders = probed.iter().flat_map(|all| all.other_leaders.iter().chain([&all.leader]));
     let joining = replicated.map(|log| joining(admin, log)).unwrap_or_default();
     ClusterFacts {
         is_expiry_held: admin.sessions.leases.engine.counts().expiry_held,
-        leaders,
-        do_peers_differ: cluster.is_some_and(|cluster| cluster.lists.view().is_some()),
+        leaders: leaders.copied().collect(),
+        do_peers_differ: probed.is_some_and(|all| all.lists.is_some()),
         joining: joining.into_iter().map(|server| (server.id, server.raft_addr)).collect(),
     }
 }

@@ -11,6 +11,7 @@ use zlayer_raft::{ControlLog, LogHealth, MembershipError, PeerHealth, Replicated
 use super::state::Admin;
 use crate::answers::members::{JoiningServer, Member, MemberRole, MembersView};
 use crate::options::MemberOptions;
+use crate::server::mode::{Probed, ProbedNode};
 use crate::server::software::Software;
 
 /// Time between two tries to form the cluster. Chosen: the other servers start within seconds.
@@ -98,7 +99,9 @@ pub(crate) fn members_json(admin: &Admin, replicated: Option<&Arc<Replicated>>) 
 
 /// The members of a cluster without a common log: the nodes that probe each other, or none.
 pub(crate) fn local_document(admin: &Admin) -> MembersView {
-    let Some(cluster) = &admin.static_cluster else {
+    let Some(Probed { leader, nodes, peers, lists, .. }) =
+        admin.sessions.mode.probed(&admin.common)
+    else {
         return MembersView {
             items: Vec::new(),
             is_changing: false,
@@ -108,9 +111,8 @@ pub(crate) fn local_document(admin: &Admin) -> MembersView {
             joining: None,
         };
     };
-    let leader = cluster.leader(&admin.common.state);
-    let mut others = cluster.peers(admin.common.clock.now()).into_iter();
-    let mut item = |id: u64, api_addr: &str| {
+    let mut others = peers.into_iter();
+    let item = |ProbedNode { id, api_addr, sight, .. }| {
         let seen = if id == admin.common.node_id { None } else { others.next() };
         let (silent_ms, refused) =
             seen.map_or((Some(0), None), |peer| (peer.silent_ms, peer.refused));
@@ -124,8 +126,8 @@ pub(crate) fn local_document(admin: &Admin) -> MembersView {
                 .state
                 .with_state(|state| state.node(id).map(|node| node.name.clone()))
                 .unwrap_or_default(),
-            raft_addr: api_addr.to_owned(),
-            api_addr: api_addr.to_owned(),
+            raft_addr: api_addr.clone(),
+            api_addr,
             worker_addr: String::new(),
             voter: false,
             role: if id == leader { MemberRole::Leader } else { MemberRole::Node },
@@ -133,17 +135,21 @@ pub(crate) fn local_document(admin: &Admin) -> MembersView {
             lag: None,
             silent_ms,
             refused,
-            view: cluster.sight_of(id, leader),
+            view: sight,
             verdict: Verdict::ok(),
             can_lead: false,
         }
         .judged(admin, true)
     };
-    let items: Vec<_> =
-        cluster.options.peers.iter().map(|peer| item(peer.id, &peer.api_addr)).collect();
-    let peer_lists = cluster.lists.view();
-    let is_changing = peer_lists.is_some();
-    MembersView { items, is_changing, peer_lists, leader: Some(leader), term: 0, joining: None }
+    let (items, is_changing) = (nodes.into_iter().map(item).collect(), lists.is_some());
+    MembersView {
+        items,
+        is_changing,
+        peer_lists: lists,
+        leader: Some(leader),
+        term: 0,
+        joining: None,
+    }
 }
 
 impl Member {

@@ -12,7 +12,6 @@ use crate::server::artifacts::state::Artifacts;
 use crate::server::common::Common;
 use crate::server::services::state::Services;
 use crate::server::session::state::Sessions;
-use crate::server::static_cluster::cluster::StaticCluster;
 
 /// The parts of a server that requests and views work with.
 #[derive(Clone)]
@@ -22,8 +21,6 @@ pub(crate) struct Admin {
     pub(crate) services: Arc<Services>,
     pub(crate) artifacts: Arc<Artifacts>,
     pub(super) sign_in_codes: Arc<SignInCodes>,
-    /// The other nodes of a cluster without a vote; `None` in any other.
-    pub(crate) static_cluster: Option<Arc<StaticCluster>>,
     /// The last verdict on the cluster, with the leadership that gave it and the time until which it is used again.
     pub(crate) last_health: Arc<Mutex<Option<(LeaderId, MonoMs, AdminResponse)>>>,
 }
@@ -36,7 +33,6 @@ impl Admin {
             services: Arc::clone(services),
             artifacts: Arc::clone(artifacts),
             sign_in_codes: Arc::default(),
-            static_cluster: services.static_cluster.clone(),
             last_health: Arc::default(),
         }
     }

@@ -26,6 +26,7 @@ use crate::answers::status::{
     CommitTimes, LevelView, LogStatus, PeerView, ReadFrom, ServerLevels, StatusView, WorkerCounts,
 };
 use crate::requests::NodesQuery;
+use crate::server::mode::Probed;
 use crate::server::software::Software;
 
 /// Nodes on one page when the query names no limit.
@@ -308,7 +309,7 @@ pub(crate) fn events(admin: &Admin, query: &EventsQuery) -> Vec<u8> {
 pub(crate) fn status(admin: &Admin, version: &str, listen: &str) -> Vec<u8> {
     let counts = admin.sessions.leases.engine.counts();
     let health = cluster_health(admin);
-    let other_leaders = admin.static_cluster.as_ref().map(|all| all.other_leaders());
+    let other_leaders = admin.sessions.mode.probed(&admin.common).map(|all| all.other_leaders);
     let (mut workers, revision) = admin.common.state.with_state(|state| {
         let mut workers = WorkerCounts::default();
         for record in state.nodes() {
@@ -376,13 +377,12 @@ fn commit_stages(stages: &CommitStages) -> CommitTimes {
 /// The health of the log. In a cluster without a vote the leader and the peers are those that the probes found.
 fn cluster_health(admin: &Admin) -> LogHealth {
     let mut health = admin.common.log.health();
-    if let Some(cluster) = &admin.static_cluster {
-        let leader = cluster.leader(&admin.common.state);
+    if let Some(Probed { leader, peers, .. }) = admin.sessions.mode.probed(&admin.common) {
         health.leader = Some(leader);
         if leader != admin.common.node_id && health.role == Role::Leader {
             health.role = Role::Follower;
         }
-        health.peers = cluster.peers(admin.common.clock.now());
+        health.peers = peers;
     }
     health
 }
@@ -422,8 +422,8 @@ pub(crate) fn metrics(admin: &Admin, port_gauges: &[(&str, u64)]) -> Vec<u8> {
         admin.sessions.leases.engine.stats(),
         cluster_health(admin),
     );
-    let leads = admin.sessions.leases.engine.is_leader()
-        && (admin.static_cluster.is_none() || health.leader == Some(admin.common.node_id));
+    let leads =
+        admin.sessions.leases.engine.is_leader() && admin.sessions.mode.may_lead(&admin.common);
     let (members, events, level) = admin.common.state.with_state(|state| {
         (state.node_count() as u64, state.event_counts(), state.feature_level())
     });

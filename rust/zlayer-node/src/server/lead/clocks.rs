@@ -1,27 +1,19 @@
 //! Checks of the servers' clocks, and of the log's stamps against them.
 
-use std::collections::BTreeSet;
-
-use zlayer_core::record::NodeId;
 use zlayer_core::state::State;
 use zlayer_core::time::UnixMs;
-use zlayer_raft::Role;
 
 use crate::cluster_clock::{ClockChange, TOLERANCE_MS};
 use crate::server::common::Common;
-use crate::server::static_cluster::cluster::StaticCluster;
+use crate::server::mode::Mode;
 
 /// The log's newest stamp is corrected when it is ahead of the cluster's time by more, milliseconds. Chosen: twice the
 /// difference of two clocks that agree.
 const STAMP_AHEAD_MS: u64 = 2 * TOLERANCE_MS;
 
 /// Compare the servers' clocks, and log what operators should know of.
-pub(super) fn evaluate(common: &Common, static_cluster: Option<&StaticCluster>) {
-    let voters = match static_cluster {
-        Some(cluster) => cluster.clock_voters(common.clock.now()),
-        None => voters(common),
-    };
-    for change in common.cluster_clock.evaluate(&voters) {
+pub(super) fn evaluate(common: &Common, mode: &dyn Mode) {
+    for change in common.cluster_clock.evaluate(&mode.clock_voters(common)) {
         match change {
             ClockChange::Stepped(by_ms) => {
                 tracing::warn!(by_ms, "the cluster's time jumped to follow the servers' clocks");
@@ -34,12 +26,6 @@ pub(super) fn evaluate(common: &Common, static_cluster: Option<&StaticCluster>) 
             }
         }
     }
-}
-
-fn voters(common: &Common) -> BTreeSet<NodeId> {
-    let health = common.log.health();
-    let others = health.peers.iter().filter(|peer| peer.is_voter).map(|peer| peer.id);
-    others.chain((health.role != Role::Learner).then_some(common.node_id)).collect()
 }
 
 /// Return by how many milliseconds the newest stamp of the log is ahead of the cluster's time, and that time; `None`

@@ -25,7 +25,6 @@ use crate::server::leases::silence::{self, AwaitedServers};
 use crate::server::port::state::Port;
 use crate::server::session::connection::Connection;
 use crate::server::session::state::Sessions;
-use crate::server::static_cluster::cluster::StaticCluster;
 
 /// Time between ticks. The default of the engine, whose time bounds are derived from it.
 const TICK: Duration = Duration::from_millis(100);
@@ -51,7 +50,6 @@ type Commit =
 pub(crate) struct Ticker {
     sessions: Arc<Sessions>,
     port: Arc<Port>,
-    static_cluster: Option<Arc<StaticCluster>>,
     effects: UnboundedReceiver<EngineEffect>,
     leadership: watch::Receiver<Leadership>,
     state: LeadershipState,
@@ -68,11 +66,7 @@ pub(crate) struct Ticker {
 
 impl Ticker {
     /// Make the task. On a single server this fills the engine from the control state, before a worker can connect.
-    pub(crate) fn new(
-        port: Arc<Port>,
-        static_cluster: Option<Arc<StaticCluster>>,
-        effects: UnboundedReceiver<EngineEffect>,
-    ) -> Self {
+    pub(crate) fn new(port: Arc<Port>, effects: UnboundedReceiver<EngineEffect>) -> Self {
         let sessions = Arc::clone(&port.sessions);
         let events = EventFollower::new(Arc::clone(&port));
         let mut leadership = sessions.common.log.leadership();
@@ -86,13 +80,12 @@ impl Ticker {
             }
             None => LeadershipState::Follower,
         };
-        clocks::evaluate(&sessions.common, static_cluster.as_deref());
+        clocks::evaluate(&sessions.common, &*sessions.mode);
         port.refresh_join_open();
         sessions.refresh_server_list();
         Self {
             sessions,
             port,
-            static_cluster,
             effects,
             leadership,
             state,
@@ -187,7 +180,7 @@ impl Ticker {
     }
 
     fn evaluate_clocks(&self) {
-        clocks::evaluate(&self.sessions.common, self.static_cluster.as_deref());
+        clocks::evaluate(&self.sessions.common, &*self.sessions.mode);
     }
 
     /// Release the locks whose leases have expired, if this server still leads in the same term when that is committed.

@@ -69,8 +69,7 @@ impl AddressWatch {
         }
         let own = self.services.common.node_id;
         let servers = state.servers().filter(|server| !server.removed && server.id != own);
-        let peers = self.services.static_cluster.iter().flat_map(|cluster| &cluster.options.peers);
-        let peers = peers.filter(|peer| peer.id != own).map(|peer| peer.api_addr.clone());
+        let peers = self.services.sessions.mode.other_addresses();
         servers.map(|server| server.raft_addr.clone()).chain(peers).collect()
     }
 }

@@ -24,6 +24,7 @@ use crate::requests::{AdminError, AdminRequest, AdminResponse};
 use crate::server::admin::health;
 use crate::server::admin::state::Admin;
 use crate::server::control_request::{ANNOUNCE_LIMIT, ControlRequest, decode_answer};
+use crate::server::static_cluster::cluster::StaticCluster;
 
 /// Time to wait for a leader. Chosen: several elections, and less than a user waits.
 const LEADER_WAIT: Duration = Duration::from_secs(5);
@@ -43,6 +44,8 @@ pub(crate) struct Forwarder {
     pub(crate) admin: Arc<Admin>,
     /// The other servers, and the transport to them; `None` on a single server.
     pub(crate) others: Option<(Arc<Replicated>, Arc<PeerTransport>)>,
+    /// In their place, in a cluster without a vote.
+    pub(crate) static_cluster: Option<Arc<StaticCluster>>,
 }
 
 /// What became of a request to another server.
@@ -97,7 +100,7 @@ impl Forwarder {
 
     /// Bring a request to the server that carries it out.
     async fn route(&self, request: ControlRequest) -> Result<AdminResponse, AdminError> {
-        if let Some(cluster) = &self.admin.static_cluster {
+        if let Some(cluster) = &self.static_cluster {
             return static_requests::submit(cluster, &self.admin, request).await;
         }
         if request.worker().is_some() {
@@ -140,7 +143,7 @@ impl Forwarder {
 
     /// Whether all servers know batches, and commands in `MessagePack`.
     fn has_batches(&self) -> bool {
-        self.admin.static_cluster.is_none()
+        self.admin.sessions.mode.has_common_log()
             && self.admin.common.state.with_state(State::feature_level) >= BATCH_LEVEL
     }
 

@@ -7,7 +7,6 @@ use futures_util::future::join_all;
 use tokio::time::{interval, sleep};
 use zlayer_core::command::{Command, Outcome};
 use zlayer_core::feature_level::ANNOUNCED_FROM;
-use zlayer_core::feature_level::FeatureLevel;
 use zlayer_core::job::HISTORY_LEVEL;
 use zlayer_core::record::{Inventory, NodeId};
 
@@ -39,7 +38,7 @@ impl ReportRelay {
     pub(crate) async fn run(self) {
         let mut leadership = self.services.leadership.clone();
         let reports = &self.services.sessions.worker_reports;
-        let has_vote = self.services.static_cluster.is_none();
+        let has_vote = self.services.sessions.mode.has_common_log();
         let mut again = interval(REPEAT_INTERVAL);
         loop {
             tokio::select! {
@@ -61,22 +60,13 @@ impl ReportRelay {
         self.services.common.state.with_state(|state| state.feature_level() >= ANNOUNCED_FROM)
     }
 
-    /// The level of the fields that the leader reads in a report. It refuses the whole request for a later one.
-    fn leader_level(&self) -> FeatureLevel {
-        let state = &self.services.common.state;
-        match &self.services.static_cluster {
-            Some(cluster) => cluster.leader_level(state),
-            None => state.with_state(zlayer_core::state::State::feature_level),
-        }
-    }
-
     /// Send the next reports; return whether more may be there.
     async fn send_reports(&self) -> bool {
         let mut reports = self.services.sessions.worker_reports.take();
         if reports.is_empty() || self.services.common.stopping.is_cancelled() {
             return false;
         }
-        let level = self.leader_level();
+        let level = self.services.sessions.mode.level_of_leader(&self.services.common);
         if level < HISTORY_LEVEL {
             for outcome in reports.iter_mut().flat_map(|(_, report)| &mut report.outcomes) {
                 outcome.usage = None;

@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 use zlayer_core::command::{Outcome, Refusal};
 use zlayer_core::record::NodeId;
 use zlayer_core::scheduling::{Decision, NodeReport, Undecided};
-use zlayer_core::state::{State, desired_key_of};
+use zlayer_core::state::State;
 use zlayer_raft::{LeaderId, ProposeError};
 
 use super::planner::Fate;
@@ -82,7 +82,13 @@ impl Scheduler {
                 let services = Arc::clone(services);
                 tokio::spawn(async move {
                     match commit(&services, leader, &decision).await {
-                        Ok(_) => drop(copy_to_others(&services, &decision).await),
+                        Ok(_) => drop(
+                            services
+                                .sessions
+                                .mode
+                                .spread(&services.common, &decision.command)
+                                .await,
+                        ),
                         Err(error) => {
                             let service = &decision.service.name;
                             tracing::debug!(service, %error, "a change of replicas was not committed");
@@ -134,8 +140,7 @@ pub(crate) async fn plan<T: Send + 'static>(
 /// Id of this server's leadership, while a quorum confirms it.
 pub(crate) fn leader(services: &Services) -> Option<LeaderId> {
     let own = services.leadership.borrow().own;
-    let leads =
-        services.static_cluster.as_ref().is_none_or(|all| all.leads(&services.common.state));
+    let leads = services.sessions.mode.may_lead(&services.common);
     own.filter(|_| leads && services.sessions.leases.engine.is_leader())
 }
 
@@ -149,10 +154,7 @@ async fn commit(
     leader: LeaderId,
     decision: &Decision,
 ) -> Result<Outcome, ProposeError> {
-    let decided = |command| match &services.static_cluster {
-        Some(cluster) => cluster.decided(&services.common, command),
-        None => command,
-    };
+    let decided = |command| services.sessions.mode.entry_of(&services.common, command);
     let command = decided(decision.command.clone());
     let mut outcome = services.common.log.propose_if_leader(leader, command.clone()).await;
     let mut unknown = None;
@@ -187,14 +189,6 @@ async fn commit(
 async fn pause_if_full(outcome: &Result<Outcome, ProposeError>) {
     if matches!(outcome, Err(ProposeError::LogFull { .. } | ProposeError::Overloaded)) {
         sleep(RETRY_INTERVAL).await;
-    }
-}
-
-/// In a cluster without a vote, copy a committed decision to the other nodes; return the ids of those that lack it.
-async fn copy_to_others(services: &Services, decision: &Decision) -> Vec<NodeId> {
-    match (&services.static_cluster, desired_key_of(&decision.command)) {
-        (Some(cluster), Some(key)) => cluster.copy_to_others(&services.common, &key).await,
-        _ => Vec::new(),
     }
 }
 
@@ -253,7 +247,8 @@ async fn decide_and_commit(
         match commit(services, leader, &decision).await? {
             Outcome::Written { revision } => {
                 document.revision = revision;
-                document.partial = copy_to_others(services, &decision).await;
+                document.partial =
+                    services.sessions.mode.spread(&services.common, &decision.command).await;
                 return Ok(AdminResponse::document(&document));
             }
             // A node that was lost is back.

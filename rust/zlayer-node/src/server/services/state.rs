@@ -10,14 +10,11 @@ use super::feed::ServiceFeed;
 use super::planner::SharedPlanner;
 use crate::server::common::Common;
 use crate::server::session::state::Sessions;
-use crate::server::static_cluster::cluster::StaticCluster;
 
 /// The planner of services, the changes that wait for it, and the feed of its results.
 pub(crate) struct Services {
     pub(crate) common: Common,
     pub(crate) sessions: Arc<Sessions>,
-    /// The other nodes of a cluster without a vote; `None` in any other.
-    pub(crate) static_cluster: Option<Arc<StaticCluster>>,
     /// Who decides what runs where: the leader of the log, or that of a cluster without a vote.
     pub(crate) leadership: watch::Receiver<Leadership>,
     /// Decides what services run where, on the leader.
@@ -35,19 +32,13 @@ pub(crate) struct Services {
 }
 
 impl Services {
-    pub(crate) fn new(
-        sessions: &Arc<Sessions>,
-        static_cluster: Option<Arc<StaticCluster>>,
-    ) -> Self {
+    pub(crate) fn new(sessions: &Arc<Sessions>) -> Self {
         let common = sessions.common.clone();
-        let leadership = static_cluster
-            .as_deref()
-            .map_or_else(|| common.log.leadership(), StaticCluster::leadership);
+        let leadership = sessions.mode.leadership(&common);
         Self {
             planner: SharedPlanner::new(Arc::clone(&common.cluster_clock)),
             common,
             sessions: Arc::clone(sessions),
-            static_cluster,
             leadership,
             planner_wake: Notify::new(),
             changes: ChangeQueue::default(),

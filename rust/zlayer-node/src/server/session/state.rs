@@ -1,5 +1,6 @@
 //! The connections and sessions of a server.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
 use zlayer_core::feature_level::FeatureLevel;
@@ -23,6 +24,7 @@ use crate::refusal::SessionRefusal;
 use crate::requests::StreamQuery;
 use crate::server::common::Common;
 use crate::server::leases::state::Leases;
+use crate::server::mode::Mode;
 
 /// Feature level from which workers bring streams.
 const STREAMS_FROM: FeatureLevel = 5;
@@ -31,6 +33,7 @@ const STREAMS_FROM: FeatureLevel = 5;
 /// reaches all that it needs through one pointer.
 pub(crate) struct Sessions {
     pub(crate) common: Common,
+    pub(crate) mode: Arc<dyn Mode>,
     pub(crate) leases: Leases,
     pub(crate) metrics: Metrics,
     pub(crate) registry: Registry,
@@ -61,6 +64,7 @@ pub(crate) struct Sessions {
 impl Sessions {
     pub(crate) fn new(
         common: Common,
+        mode: Arc<dyn Mode>,
         options: &ServerOptions,
         leases: Leases,
         metrics: Metrics,
@@ -68,6 +72,7 @@ impl Sessions {
         let worker_addr = options.raft.as_ref().map_or("", |raft| &raft.worker_addr);
         Self {
             common,
+            mode,
             leases,
             metrics,
             registry: Registry::default(),

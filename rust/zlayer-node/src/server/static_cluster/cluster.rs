@@ -19,7 +19,6 @@ use super::observations::Observations;
 use super::peer_lists::PeerLists;
 use crate::answers::members::MemberSight;
 use crate::clock::Clock;
-use crate::cluster_clock::FRESH_MS;
 use crate::options::StaticOptions;
 use crate::peers::PeerTransport;
 
@@ -156,15 +155,6 @@ impl StaticCluster {
             is_new
         });
         leader
-    }
-
-    /// The nodes whose wall clocks decide on the time: this one, and those that it has heard of lately. A wrong clock would
-    /// give a node a certificate that no other one takes.
-    pub(crate) fn clock_voters(&self, now: MonoMs) -> BTreeSet<NodeId> {
-        let within = self.options.threshold_ms.min(FRESH_MS);
-        let view = self.observations.view();
-        let ids = self.options.peers.iter().map(|peer| peer.id);
-        ids.filter(|id| *id == self.node_id || view.is_heard(*id, now, within)).collect()
     }
 
     /// Ids of the nodes that healthy ones have taken for the leader for a while, and this one has not.

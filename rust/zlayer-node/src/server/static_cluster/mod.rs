@@ -15,6 +15,7 @@ mod declaration;
 mod departures;
 pub(super) mod desired;
 pub(super) mod health;
+mod mode;
 mod observations;
 mod peer_lists;
 mod probe;

@@ -31,7 +31,7 @@ impl Locks {
         let (bench, effects) = Bench::new();
         let shared = Arc::clone(&bench.shared);
         // Begins the leases of locks; nothing here needs its ticks.
-        drop(Ticker::new(Arc::clone(&shared.port), None, effects));
+        drop(Ticker::new(Arc::clone(&shared.port), effects));
         let clock_ms = Arc::new(AtomicU64::new(0));
         let (read, reads) = (Arc::clone(&clock_ms), AtomicU64::new(0));
         let began = std::time::Instant::now();
@@ -41,7 +41,11 @@ impl Locks {
             let moved = read.fetch_add(jump, Ordering::Relaxed) + jump;
             began.elapsed() + Duration::from_millis(moved)
         });
-        let forwarder = Arc::new(Forwarder { admin: Arc::clone(&shared.admin), others: None });
+        let forwarder = Arc::new(Forwarder {
+            admin: Arc::clone(&shared.admin),
+            others: None,
+            static_cluster: None,
+        });
         let (client, keeping) = LockClient::new(Arc::new(ServerLocks::new(&forwarder)), clock);
         tokio::spawn(keeping);
         let completions = Completions::new(10_000, Arc::clone(&shared.common.wake));

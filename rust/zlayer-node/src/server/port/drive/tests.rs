@@ -23,7 +23,11 @@ use crate::server::shared::Shared;
 use crate::server::tests::Bench;
 
 fn services(shared: &Shared) -> PortServices {
-    let forwarder = Arc::new(Forwarder { admin: Arc::clone(&shared.admin), others: None });
+    let forwarder = Arc::new(Forwarder {
+        admin: Arc::clone(&shared.admin),
+        others: None,
+        static_cluster: None,
+    });
     let (control_plane, coordination) =
         (control_plane(&shared.sessions), coordination(&shared.services, &forwarder));
     PortServices { control_plane, coordination }

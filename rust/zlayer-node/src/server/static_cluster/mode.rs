@@ -1,0 +1,90 @@
+//! What the rest of a server asks of a cluster without a vote.
+
+use std::collections::BTreeSet;
+
+use futures_util::future::BoxFuture;
+use tokio::sync::watch;
+use zlayer_core::command::Command;
+use zlayer_core::feature_level::FeatureLevel;
+use zlayer_core::record::NodeId;
+use zlayer_core::state::desired_key_of;
+use zlayer_raft::Leadership;
+
+use super::cluster::StaticCluster;
+use crate::cluster_clock::FRESH_MS;
+use crate::server::common::Common;
+use crate::server::mode::{Mode, Probed, ProbedNode};
+
+impl Mode for StaticCluster {
+    fn has_common_log(&self) -> bool {
+        false
+    }
+
+    fn leadership(&self, _: &Common) -> watch::Receiver<Leadership> {
+        self.leadership()
+    }
+
+    fn may_lead(&self, common: &Common) -> bool {
+        self.leads(&common.state)
+    }
+
+    fn level_of_leader(&self, common: &Common) -> FeatureLevel {
+        self.leader_level(&common.state)
+    }
+
+    fn is_leader_below(&self, common: &Common, level: FeatureLevel) -> bool {
+        self.answers(self.leader(&common.state)) && self.leader_level(&common.state) < level
+    }
+
+    /// This node, and those that it has heard of lately. A wrong clock would give a node a certificate that no other one takes.
+    fn clock_voters(&self, common: &Common) -> BTreeSet<NodeId> {
+        let (now, within) = (common.clock.now(), self.options.threshold_ms.min(FRESH_MS));
+        let view = self.observations.view();
+        let ids = self.options.peers.iter().map(|peer| peer.id);
+        ids.filter(|id| *id == self.node_id || view.is_heard(*id, now, within)).collect()
+    }
+
+    fn entry_of(&self, common: &Common, command: Command) -> Command {
+        self.decided(common, command)
+    }
+
+    fn spread<'a>(
+        &'a self,
+        common: &'a Common,
+        command: &'a Command,
+    ) -> BoxFuture<'a, Vec<NodeId>> {
+        Box::pin(async move {
+            let Some(key) = desired_key_of(command) else { return Vec::new() };
+            self.copy_to_others(common, &key).await
+        })
+    }
+
+    fn probed(&self, common: &Common) -> Option<Probed> {
+        let leader = self.leader(&common.state);
+        let nodes = self.options.peers.iter().map(|peer| ProbedNode {
+            id: peer.id,
+            api_addr: peer.api_addr.clone(),
+            answers: self.answers(peer.id),
+            sight: self.sight_of(peer.id, leader),
+        });
+        Some(Probed {
+            leader,
+            other_leaders: self.other_leaders(),
+            nodes: nodes.collect(),
+            peers: self.peers(common.clock.now()),
+            lists: self.lists.view(),
+        })
+    }
+
+    fn other_addresses(&self) -> Vec<String> {
+        let others = self.options.peers.iter().filter(|peer| peer.id != self.node_id);
+        others.map(|peer| peer.api_addr.clone()).collect()
+    }
+
+    fn secret_holders(&self, hash: Option<&str>) -> Vec<NodeId> {
+        match hash {
+            Some(hash) => self.secrets.holder(hash).into_iter().collect(),
+            None => self.secrets.holders(),
+        }
+    }
+}
