@@ -155,10 +155,15 @@ class Api:
         return self._call("GET", path, query=query, timeout=timeout)
 
     def post(
-        self, path: str, body: Mapping[str, Any], query: Query | None = None
+        self,
+        path: str,
+        body: Mapping[str, Any],
+        query: Query | None = None,
+        *,
+        within: float | None = None,
     ) -> dict[str, Any]:
         """Create something; raises as `get`."""
-        return self._call("POST", path, query=query, body=body)
+        return self._call("POST", path, query=query, body=body, timeout=within)
 
     def put(self, path: str, body: Mapping[str, Any], query: Query | None = None) -> dict[str, Any]:
         """Change something; raises as `get`."""

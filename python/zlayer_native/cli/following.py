@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import sys
 from collections.abc import AsyncGenerator, Coroutine, Generator, Iterator
 from typing import Any, TypeVar
 
@@ -29,11 +30,19 @@ def _loop() -> Iterator[asyncio.AbstractEventLoop]:
         try:
             yield loop
         finally:
-            if tasks := asyncio.all_tasks(loop):
-                for task in tasks:
-                    task.cancel()
-                loop.run_until_complete(asyncio.wait(tasks))
+            _end_tasks(loop, sys.exception())
             loop.run_until_complete(loop.shutdown_asyncgens())
+
+
+def _end_tasks(loop: asyncio.AbstractEventLoop, cause: BaseException | None) -> None:
+    for task in (tasks := asyncio.all_tasks(loop)):
+        task.cancel()
+    while not all(task.done() for task in tasks):
+        try:
+            loop.run_until_complete(asyncio.wait(tasks))
+        except KeyboardInterrupt as interrupt:
+            if interrupt is not cause:  # That one stops the loop again in each task that it passes.
+                raise
 
 
 def complete(work: Coroutine[Any, Any, _T]) -> _T:

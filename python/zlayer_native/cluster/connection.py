@@ -185,7 +185,9 @@ class Connection(ProcessBound):
         """
         await self._backend.change_node(node_id, "name", name=name)
 
-    async def exec(self, target: str, command: Sequence[str], *, input: bytes = b"") -> ExecResult:
+    async def exec(
+        self, target: str, command: Sequence[str], *, input: bytes | str = b""
+    ) -> ExecResult:
         """Run a command in a replica, with its account, folder and variables.
 
         Cancelling stops the command.
@@ -193,7 +195,7 @@ class Connection(ProcessBound):
         Args:
             target: a service or job, or one of its replicas or tasks, such as `web.3`.
             command: the program and its arguments.
-            input: its standard input.
+            input: its standard input; text is sent as UTF-8.
 
         Raises:
             ServiceNotFound: no service or job has that name.
@@ -204,9 +206,10 @@ class Connection(ProcessBound):
         if isinstance(command, str) or not command:
             raise TypeError(f'command: expected a list such as ["ls", "-l"], got {command!r}')
         found = await targets.find(self._backend, target)
+        given = input.encode() if isinstance(input, str) else input
         written = {1: bytearray(), 2: bytearray()}
         with await found.open(self._backend, "exec") as stream:
-            run = Command(stream, {"argv": [*map(str, command)]}, inputs_of([input]))
+            run = Command(stream, {"argv": [*map(str, command)]}, inputs_of([given]))
             async with contextlib.aclosing(run.output()) as output:
                 async for fd, data in output:
                     written[fd] += data

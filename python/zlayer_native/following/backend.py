@@ -46,7 +46,7 @@ class Backend(Protocol):
         """Write an artifact to a file."""
 
     def note(self, text: str) -> None:
-        """Tell whoever waits that the servers are away, or back."""
+        """Tell a person who waits, for example that the servers are away."""
 
 
 def is_passing(error: ZLayerError) -> bool:

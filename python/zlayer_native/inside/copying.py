@@ -8,6 +8,7 @@ import io
 import tarfile
 from collections.abc import AsyncGenerator, Callable, Iterator
 from pathlib import Path
+from stat import S_ISDIR
 from typing import IO, Any, TypeAlias, cast
 
 from zlayer_native.errors import InvalidRequest, Refused
@@ -36,6 +37,9 @@ async def copy(
     if (far := far_source or far_destination) is None or (far_source and far_destination):
         why = "expected one local path and one TARGET:PATH, such as web.0:report.csv"
         raise InvalidRequest(f"{why}; write a local name with a colon as ./NAME", code="invalid")
+    if "-" in (source, destination):
+        why = "`-` is no file here: pipe through `zlayerd exec -i`, or write ./-"
+        raise InvalidRequest(why, code="invalid")
     target = await targets.find(backend, far[0])
     try:
         if far_source:
@@ -92,6 +96,8 @@ async def _send(
             await asyncio.sleep(0)  # A fast link never makes it wait.
 
     with await target.open(backend, "cp") as stream:
+        # A folder may be given a new name that ends with a slash.
+        path = (path.rstrip("/") or "/") if S_ISDIR(found[""].st_mode) else path
         request = {"to": path, "name": _name_in_folder(source)}
         async for _ in _data(Command(stream, request, inputs()), target.label):
             pass
@@ -107,6 +113,8 @@ async def _fetch(
             archives.unpack(file, folder, _only_entry)
             while file.read(1 << 16):  # Up to the exit code.
                 pass
+            if destination.endswith("/") and not Path(destination).is_dir():
+                _check_folder(_only_entry(folder), destination.rstrip("/"))
             archives.publish(_only_entry(folder), final)
 
     with await target.open(backend, "cp") as stream:
@@ -123,9 +131,13 @@ async def _fetch(
 def _final(path: str, destination: str) -> Path:
     if (final := Path(destination)).is_dir():
         return final.resolve() / _name_in_folder(path)
-    if destination.endswith("/") or not final.parent.is_dir():
-        raise Refused(f"there is no folder {destination.rpartition('/')[0]}", code="invalid")
+    _check_folder(final.parent, str(final.parent))
     return final
+
+
+def _check_folder(path: Path, name: str) -> None:
+    if not path.is_dir():
+        raise Refused(f"there is no folder {name}", code="invalid")
 
 
 def _only_entry(folder: Path) -> Path:

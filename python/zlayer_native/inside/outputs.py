@@ -35,6 +35,8 @@ async def fetch(
             why = "name them with the key `outputs`, or with `zlayerd run --fetch`"
         which = name if task is None else f"task {task} of {name}"
         raise Refused(f"{which} has no stored outputs: {why}", code="no_outputs")
+    if all(stored[index]["size"] == len(archives.END) for index in wanted):
+        backend.note(f"{name}: no file matched {', '.join(job['spec'].get('outputs', ()))}")
     waiting = iter(wanted)
 
     async def download() -> None:

@@ -38,6 +38,7 @@ UNKNOWN_CODE = "outcome_unknown"
 _BY_CLASS: tuple[tuple[type[errors.ZLayerError], int], ...] = (
     (errors.NotSupported, USAGE),
     (errors.NodeNotFound, NOT_FOUND),
+    (errors.ServiceNotFound, NOT_FOUND),
     (errors.TokenNotFound, NOT_FOUND),
     (errors.ServerNotFound, NOT_FOUND),
     (errors.TokenInvalid, NOT_ALLOWED),

@@ -34,6 +34,8 @@ if TYPE_CHECKING:
 CALLER_SECS = 30.0
 #: Seconds between two tries of a step that may succeed later: at first, and at most.
 _RETRY_SECS_MIN, _RETRY_SECS_MAX = 0.25, 10.0
+#: Seconds that the times of files may lag behind.
+_FILE_CLOCK_SECS = 0.01
 #: Ends of an attempt that was not its own, or that it had without having run.
 _WITHOUT_OUTPUTS = ("returned", "interrupted", "not_started")
 
@@ -204,6 +206,8 @@ class AttendedLanes:
             additions = await self._store(lane.facts, outcome)
         elif lane.facts["is_own"]:
             folder, since = Path(lane.facts["folder"]), lane.facts["since"]
+            if not lane.facts["artifact"]:  # Which is unpacked just before.
+                since -= _FILE_CLOCK_SECS
             if names := await asyncio.to_thread(workdir.new_files, folder, since):
                 await self._write_log(outcome["fence"], f"{LEFT_FILES}{names}\n")
         lane.done = outcome["seq"], additions

@@ -69,7 +69,7 @@ def new_files(folder: Path, since: float) -> str:
     names, walked = [], itertools.islice(_visible_files(folder), 10_000)
     for path in walked:
         with contextlib.suppress(OSError):
-            if path.lstat().st_mtime >= since - 0.004:  # Files have a coarser clock.
+            if path.lstat().st_mtime > since:
                 names.append(str(path.relative_to(folder)))
     names.sort()
     return ", ".join(names[:3]) + (f" and {len(names) - 3} more" if names[3:] else "")

@@ -28,13 +28,18 @@ async def tunnel(
             await writer.drain()
         writer.write_eof()
 
+    _reset_at_close(writer, is_on=True)  # From the start, since this process may be killed.
     try:
         await all_of(send(), receive())
+        _reset_at_close(writer, is_on=False)
     except BaseException:
-        with contextlib.suppress(OSError, ValueError, AttributeError):  # It is closed.
-            linger = struct.pack("ii", 1, 0)
-            writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, linger)
         writer.transport.abort()
         raise
     finally:
         writer.close()
+
+
+def _reset_at_close(writer: asyncio.StreamWriter, *, is_on: bool) -> None:
+    with contextlib.suppress(OSError, ValueError, AttributeError):  # It is closed.
+        linger = struct.pack("ii", is_on, 0)
+        writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, linger)

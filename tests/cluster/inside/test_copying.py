@@ -93,7 +93,7 @@ def test_a_folder_is_copied_and_merged_as_cp_does(copy, near: Path, far: Path) -
     files = {"a": "new", "deep/b": "b", "link": "-> deep/b"}
     source = write_tree(near / "data", files)
     (source / "private").mkdir(0o700)
-    copy(source, far / "renamed")
+    copy(source, f"{far}/renamed/")
     assert tree(far / "renamed") == files
     assert stat.S_IMODE((far / "renamed/private").stat().st_mode) == 0o700
 

@@ -172,6 +172,7 @@ def test_a_target_that_does_not_run_is_named(caller: Caller) -> None:
     for target in ("nothing", "nothing.0", "../web", ""):
         with pytest.raises(zl.ServiceNotFound, match="there is no service or job"):
             caller.api.exec(target, ["true"])
+    assert caller.cli("exec", "nothing", "--", "true")[0] == 4
 
 
 def test_a_terminal_has_its_size_and_its_keys(caller: Caller) -> None:
@@ -204,6 +205,27 @@ def test_the_terminal_is_restored_after_sigterm(caller: Caller) -> None:
         assert screen.end() == 128 + signal.SIGTERM
         assert termios.tcgetattr(screen.master) == usual
         wait_gone(command)
+
+
+def test_the_escape_ends_a_session_and_the_screen_is_restored(caller: Caller) -> None:
+    script = r"printf '\033[?1049;1000h\033[?25l\033[?1000l'; echo runs; sed -u 's/^/got /'"
+    with caller.terminal("exec", "-t", "web", "--", "sh", "-c", script) as screen:
+        screen.read("runs")
+        screen.type("~~.~.\r~a\r")
+        assert "got ~.~.\n" in screen.read("got ~a")
+        screen.type("~.")
+        assert screen.end() == 1
+        assert "\x1b[?1049l\x1b[?25h\x1b[m" in screen.text
+        assert "ended with ~." in screen.text
+
+
+def test_an_interactive_run_is_cancelled_when_its_caller_dies(caller: Caller) -> None:
+    with caller.started("run", "-i", "--name", "orphan", "--", *WITH_CHILD) as verb:
+        child = int(verb.stdout.readline())
+        verb.kill()
+        wait_gone(child)
+    job = caller.ended("orphan")
+    assert (job["run"]["state"], job["failures"], len(job["lanes"])) == ("cancelled", [], 1)
 
 
 def test_run_passes_its_input_on(caller: Caller) -> None:

@@ -97,6 +97,19 @@ def test_patterns_take_folders_and_links_and_may_match_nothing(
     caller.job("patterns", script, outputs=["r/**", "*.csv", "*.none"])
     wanted = {"0/r/3/.x": "x\n", "0/r/latest": "-> 3", "0/a.csv": "a\n"}
     assert fetched(caller, "patterns", tmp_path) == wanted
+    code, _, err = caller.cli("run", "--fetch", "*.pth", "--", "touch", "m.pt", cwd=tmp_path)
+    assert (code, "no file matched *.pth" in err) == (0, True)
+
+
+def test_a_change_stands_for_its_run(caller: Caller, tmp_path: Path) -> None:
+    jobs = caller.api.jobs
+    job = {"name": "twice", "exec": ["sh", "-c", "echo $RANDOM$$ | tee out"], "outputs": ["out"]}
+    jobs.wait(first := jobs.apply(job))
+    jobs.wait(second := jobs.trigger("twice"))
+    for change in (first, second):
+        jobs.fetch(change, tmp_path, 0)
+        (line,) = (line.text for line in jobs.logs(change) if line.stream == "stdout")
+        assert (tmp_path / "out").read_text() == f"{line}\n"
 
 
 @pytest.mark.parametrize(

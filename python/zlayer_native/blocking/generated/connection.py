@@ -90,7 +90,7 @@ class Connection(ProcessBound):
         """Change the name of a worker or a client. Names need not be unique."""
         self._loop.run(self._inner.rename(node_id, name))
 
-    def exec(self, target: str, command: Sequence[str], *, input: bytes = b"") -> ExecResult:
+    def exec(self, target: str, command: Sequence[str], *, input: bytes | str = b"") -> ExecResult:
         """Run a command in a replica, with its account, folder and variables."""
         return self._loop.run(self._inner.exec(target, command, input=input))
 

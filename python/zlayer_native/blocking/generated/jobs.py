@@ -68,7 +68,7 @@ class ClusterJobs(ProcessBound):
 
     def logs(
         self,
-        name: str,
+        name: str | JobChange,
         task: int | None = None,
         *,
         run: int | None = None,
@@ -80,7 +80,7 @@ class ClusterJobs(ProcessBound):
 
     def fetch(
         self,
-        name: str,
+        name: str | JobChange,
         to: str | os.PathLike[str],
         task: int | None = None,
         *,

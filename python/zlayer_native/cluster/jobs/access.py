@@ -109,7 +109,7 @@ class ClusterJobs(ProcessBound):
             JobTimeout: the timeout expired; the run continues.
             InvalidRequest: the job has had no run.
         """
-        name, run = (job, None) if isinstance(job, str) else (job.name, job.run)
+        name, run = _run_of(job, None)
         states = job_states(self._backend, name, run, timeout)
         try:
             found = await first(states, lambda one: not one["run"] or runs.has_ended(one["run"]))
@@ -126,7 +126,7 @@ class ClusterJobs(ProcessBound):
 
     def logs(
         self,
-        name: str,
+        name: str | JobChange,
         task: int | None = None,
         *,
         run: int | None = None,
@@ -136,7 +136,7 @@ class ClusterJobs(ProcessBound):
         """Yield the output of a run's tasks. A line's `replica` is job and task: `shards.7`.
 
         Args:
-            name: name of the job.
+            name: name of the job, or the change that began a run.
             task: only the task with this index, with all its attempts.
             run: number of the run; by default the newest.
             follow: keep streaming until the run has ended, even across a change of leader.
@@ -145,12 +145,13 @@ class ClusterJobs(ProcessBound):
         Raises:
             InvalidRequest: the run has too many lanes to follow all at once; choose a `task`.
         """
+        name, run = _run_of(name, run)
         reader = RunOutputReader(follow=follow, run=run, task=task, tail=tail)
         return read_task_lines(self._backend, name, reader, follow=follow)
 
     async def fetch(
         self,
-        name: str,
+        name: str | JobChange,
         to: str | os.PathLike[str],
         task: int | None = None,
         *,
@@ -159,7 +160,7 @@ class ClusterJobs(ProcessBound):
         """Download the `outputs` of a run into `to/INDEX/`; return the tasks that have some.
 
         Args:
-            name: name of the job.
+            name: name of the job, or the change that began a run.
             to: a folder; it is created if necessary.
             task: only the outputs of this task, directly into `to`.
             run: number of the run; by default the newest.
@@ -169,4 +170,9 @@ class ClusterJobs(ProcessBound):
         """
         from zlayer_native.inside.outputs import fetch
 
+        name, run = _run_of(name, run)
         return (await fetch(self._backend, name, Path(to), task, run))[1]
+
+
+def _run_of(job: str | JobChange, run: int | None) -> tuple[str, int | None]:
+    return (job, run) if isinstance(job, str) else (job.name, run or job.run)

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use crate::job::{
-    Firing, GangAttempt, JobRecord, JobSpec, JobStep, JobVerb, LANE_TASKS_MAX, Lane, LanePlace,
-    LaneTrace, NewLane, Output, RunRecord, TaskOutcome, UNFINISHED_RUNS_MAX,
+    Firing, GangAttempt, Halt, JobRecord, JobSpec, JobStep, JobVerb, LANE_TASKS_MAX, Lane,
+    LanePlace, LaneTrace, NewLane, Output, RunRecord, TaskEnd, TaskOutcome, UNFINISHED_RUNS_MAX,
 };
 use crate::time::UnixMs;
 
@@ -141,6 +141,12 @@ impl ServiceRecord {
                 run.history.iter_mut().for_each(|history| history.add_results(tasks, outcome));
             }
             run.record(tasks, &outcome.end, place, &policy, at_ms);
+        }
+        // Another start would have no caller.
+        if outcome.end == TaskEnd::Interrupted
+            && version.spec.job.as_ref().is_some_and(|job| job.interactive)
+        {
+            run.halt.get_or_insert(Halt::Cancelled);
         }
     }
 

@@ -25,6 +25,9 @@ def command(
     destination: Annotated[
         str, typer.Argument(metavar="DESTINATION", help="The other of the two.")
     ],
+    _recursive: Annotated[
+        bool, typer.Option("--recursive", "-r", help="Has no effect: it is implied.")
+    ] = False,
 ) -> None:
     """Copy a file or folder to or from a replica or a running task, as `cp -r` does.
 

@@ -8,6 +8,7 @@ from typing import Annotated
 import typer
 
 from zlayer_native.cli import suggestions
+from zlayer_native.process.text import note
 
 Target = Annotated[
     str,
@@ -28,4 +29,6 @@ Terminal = Annotated[
 
 def passes_input(interactive: bool, terminal: bool) -> bool:
     """Whether standard input goes to the command: a terminal without keys is of no use."""
+    if interactive and terminal and not os.isatty(0):
+        note("standard input is not a terminal, so the command may miss its end: leave out -t")
     return interactive or (terminal and os.isatty(0))

@@ -9,10 +9,12 @@ import select
 import signal
 import termios
 import tty
-from collections.abc import AsyncGenerator, Iterator
+from collections.abc import AsyncGenerator, AsyncIterable, Iterator
 
 from zlayer_native.api_client.client import Api
 from zlayer_native.cli.following import backend_of, complete
+from zlayer_native.cli.verbs.inside.screen_modes import ScreenModes
+from zlayer_native.errors import Refused
 from zlayer_native.inside import targets
 from zlayer_native.inside.commands import Command, Input
 from zlayer_native.streams.descriptors import ready
@@ -37,11 +39,18 @@ def converse(
     async def run() -> int:
         found = await targets.find(backend, target) if isinstance(target, str) else target
         with await found.open(backend, kind) as stream, contextlib.ExitStack() as stack:
+            inputs, modes = _inputs(has_input, has_terminal), None
             if has_terminal and has_input and os.isatty(0):
                 stack.enter_context(_raw_terminal())
-            command = Command(stream, request, _inputs(has_input, has_terminal))
+                inputs = _until_escape(inputs)
+            if has_terminal and os.isatty(1):
+                modes = ScreenModes()
+                stack.callback(_reset, modes)
+            command = Command(stream, request, inputs)
             async with contextlib.aclosing(command.output()) as output:
                 async for fd, data in output:
+                    if modes is not None:
+                        modes.note(data)
                     _write(fd, memoryview(data))
         return command.code
 
@@ -66,6 +75,31 @@ def _raw_terminal() -> Iterator[None]:
     finally:
         with contextlib.suppress(termios.error):  # The terminal has hung up.
             termios.tcsetattr(0, termios.TCSADRAIN, before)
+
+
+def _reset(modes: ScreenModes) -> None:
+    with contextlib.suppress(OSError):  # The terminal has hung up.
+        _write(1, memoryview(modes.reset()))
+
+
+async def _until_escape(inputs: AsyncIterable[Input]) -> AsyncGenerator[Input]:
+    """End the session at `~.` at the start of a line, as ssh does. There, `~~` is one `~`."""
+    is_at_start, held = True, b""
+    async for item in inputs:
+        if isinstance(item, tuple):
+            yield item
+            continue
+        keys = b""
+        for key in map(bytes, zip(item)):
+            if held and key == b".":
+                raise Refused("the session was ended with ~.", code="failed")
+            if is_at_start and key == b"~":
+                held = key
+            else:
+                keys, held = keys + (held if held == key else held + key), b""
+            is_at_start = key in b"\r\n"
+        if keys:
+            yield keys
 
 
 async def _inputs(has_input: bool, has_terminal: bool) -> AsyncGenerator[Input]:

@@ -33,6 +33,8 @@ if TYPE_CHECKING:
 _QUIET_SECS = 1.0
 #: Seconds for which an ended run's output is asked for again: its worker may be restarting.
 _PATIENCE_SECS = 15.0
+#: Seconds for the cancellation of an interactive run whose stream has ended.
+_CANCEL_SECS = 3.0
 
 
 class AttachedRun:
@@ -86,10 +88,10 @@ class AttachedRun:
                 return exits.DEGRADED if self._reader.has_gap else exits.OK
         return self._exit_code(waiting.wait_for_end(self._api, self._name, 1, math.inf))
 
-    def _cancel(self) -> None:
+    def _cancel(self, within: float | None = None) -> None:
         hint = f"the run may still be active: cancel it with `zlayerd job cancel {self._name}`"
         try:
-            self._api.post(f"{path_of(self._name)}/cancel", {})
+            self._api.post(f"{path_of(self._name)}/cancel", {}, within=within)
         except ApiError as error:
             error.add_note(hint)
             raise
@@ -219,5 +221,7 @@ class InteractiveRun(AttachedRun):
         try:
             converse(self._api, Target.of(self._name, ready[0]), "attach", [], **self._how)
         except ZLayerError:
-            self._cancel()  # It could not be given its input again.
+            # A worker that has lost its caller ends the task too, so this is not waited for long.
+            with contextlib.suppress(ApiError):
+                self._cancel(_CANCEL_SECS)
             raise

@@ -111,6 +111,14 @@ fn below_level_5_nothing_new_is_stored_and_a_run_goes_on_when_the_level_rises() 
 }
 
 #[test]
+fn an_interactive_task_that_is_interrupted_is_cancelled() {
+    let mut rig = Rig::new(&[1, 1], 0);
+    rig.program = Box::new(|_| (200, TaskEnd::Interrupted));
+    rig.apply("shell", job(1, JobSpec { interactive: true, ..array(1) }));
+    assert_eq!((rig.finish("shell", 5_000).state(), rig.starts.len()), (RunState::Cancelled, 1));
+}
+
+#[test]
 fn the_task_of_a_lost_lane_does_not_wait_for_the_end_of_an_older_one() {
     let mut rig = Rig::new(&[1, 1], 500);
     rig.apply("work", job(1, array(1_000)));
