@@ -44,6 +44,11 @@ impl StateView {
         look(&self.read())
     }
 
+    /// Calls [`State::repack_events`]. Entries wait meanwhile.
+    pub fn repack_events(&self) {
+        self.write().repack_events();
+    }
+
     /// Waits for the turn of locks with these fences. To be called before the state is read: it wakes for what comes after.
     pub fn lock_turn(&self, fences: Vec<u64>) -> LockTurn<'_> {
         self.lock_turns.wait(fences)

@@ -173,6 +173,12 @@ impl State {
         self.events.read(query)
     }
 
+    /// Move the events together in memory; nothing else changes. Where much else was freed, each of them would keep a page of
+    /// the heap resident.
+    pub fn repack_events(&mut self) {
+        self.events.repack();
+    }
+
     /// Return how much of each class of events is kept.
     pub fn event_counts(&self) -> [ClassCount; EventClass::ALL.len()] {
         self.events.counts()

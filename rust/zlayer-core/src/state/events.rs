@@ -181,6 +181,29 @@ impl EventLog {
         self.last_revision
     }
 
+    /// Free all events, and allocate them again side by side. See [`super::State::repack_events`].
+    pub(super) fn repack(&mut self) {
+        fn texts(event: &mut EventRecord) -> [&mut String; 4] {
+            [&mut event.node_name, &mut event.service, &mut event.detail, &mut event.actor]
+        }
+        let (mut all, mut bare) = (String::new(), Vec::new());
+        for event in self.rings.iter_mut().flat_map(|ring| ring.events.drain(..)) {
+            let mut event = Arc::unwrap_or_clone(event);
+            let places = texts(&mut event).map(|text| {
+                let start = all.len();
+                all.push_str(&std::mem::take(text));
+                start..all.len()
+            });
+            bare.push((event, places));
+        }
+        for (mut event, places) in bare {
+            for (text, place) in texts(&mut event).into_iter().zip(places) {
+                text.push_str(&all[place]);
+            }
+            self.rings[event.kind.class().index()].events.push_back(Arc::new(event));
+        }
+    }
+
     /// Append an event and set its revision. Of its class, at most `capacity` are kept.
     pub(super) fn push(&mut self, mut event: EventRecord, capacity: usize) -> &EventRecord {
         self.last_revision += 1;

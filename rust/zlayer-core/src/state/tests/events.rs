@@ -45,6 +45,17 @@ fn the_newest_events_of_a_class_are_kept() {
 }
 
 #[test]
+fn repacking_changes_no_event_and_no_copy_of_the_state() {
+    let (mut log, id) = Log::with_node();
+    audit(&mut log, id, MIN + 500);
+    let (copy, before) = (log.state.clone(), log.state.events_after(0, usize::MAX));
+    log.state.repack_events();
+    log.state.check_invariants();
+    assert_eq!(log.state.events_after(0, usize::MAX), before);
+    assert_eq!(copy.events_after(0, usize::MAX), before);
+}
+
+#[test]
 fn an_empty_event_log_has_a_page() {
     let page = State::new("zl".into()).events_after(0, 10);
     assert_eq!((page.events.len(), page.first_kept, page.last_revision), (0, 1, 0));

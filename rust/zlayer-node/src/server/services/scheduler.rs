@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 use zlayer_core::command::{Outcome, Refusal};
 use zlayer_core::record::NodeId;
 use zlayer_core::scheduling::{Decision, NodeReport, Undecided};
-use zlayer_core::state::State;
+use zlayer_core::state::{EVENTS_KEPT_MIN, events_kept};
 use zlayer_raft::{LeaderId, ProposeError};
 
 use super::planner::Fate;
@@ -45,6 +45,9 @@ const NEWS_MAX: usize = 5_000;
 /// Removed services and jobs whose memory is worth giving back: about a megabyte.
 const REMOVALS_MIN: usize = 100;
 
+/// Services and jobs after which the events are repacked too. That holds up commits, so a large fleet's many are left alone.
+const REPACK_PEAK_MIN: usize = 2_000;
+
 /// The task that looks at services for which something has changed.
 pub(crate) struct Scheduler {
     pub(crate) services: Arc<Services>,
@@ -55,9 +58,9 @@ impl Scheduler {
     pub(crate) async fn run(self) {
         let services = &self.services;
         let mut events = services.common.log.watch();
-        let mut most_services = 0;
+        let mut peaks = Peaks::default();
         loop {
-            trim_after_removals(services, &mut most_services);
+            trim_after_removals(services, &mut peaks);
             let now = services.common.clock.now();
             let wait = services.planner.next_look().map(|at| Duration::from_millis(at.since(now)));
             let idle = services.common.checks.next(IDLE_INTERVAL);
@@ -103,13 +106,25 @@ impl Scheduler {
     }
 }
 
-/// Give memory back to the system once half of the services and jobs are gone. `most`: their peak number since the last time.
-fn trim_after_removals(services: &Services, most: &mut usize) {
-    let count = services.common.state.with_state(State::service_count);
-    *most = count.max(*most);
+/// The peak number of services and jobs: since memory was last given back, and since there were only a few.
+#[derive(Default)]
+struct Peaks(usize, usize);
+
+/// Give memory back to the system once half of the services and jobs are gone.
+fn trim_after_removals(services: &Services, Peaks(most, highest): &mut Peaks) {
+    let state = &services.common.state;
+    let (count, nodes) = state.with_state(|state| (state.service_count(), state.node_count()));
+    (*most, *highest) = (count.max(*most), count.max(*highest));
     if *most - count >= count.max(REMOVALS_MIN) {
-        *most = count;
-        spawn_blocking(crate::memory::trim_heap);
+        let is_scattered = *highest >= REPACK_PEAK_MIN && events_kept(nodes) == EVENTS_KEPT_MIN;
+        (*most, *highest) = (count, if count < REMOVALS_MIN { 0 } else { *highest });
+        let state = Arc::clone(state);
+        spawn_blocking(move || {
+            if is_scattered {
+                state.repack_events();
+            }
+            crate::memory::trim_heap();
+        });
     }
 }
 
