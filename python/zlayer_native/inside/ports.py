@@ -72,6 +72,7 @@ class PortForward:
                     await stream.send({"port": self._far})
                     await stream.receive()
                     await tunnel(stream, reader, writer)
+                    await stream.receive()  # Closing earlier would drop what is still on its way.
             except ZLayerError as error:
                 self._backend.note(f"a connection to port {self.port} failed: {error}")
 

@@ -37,4 +37,5 @@ async def serve(stream: Stream, call: Call) -> None:
         raise Refused(f"{call.label} does not listen on its port {number}", code="failed")
     with contextlib.closing(writer):
         await stream.send({"port": number})
-        return await tunnel(stream, reader, writer)
+        await tunnel(stream, reader, writer)
+    return await stream.send({"done": True})
