@@ -224,14 +224,21 @@ async def test_a_token_has_a_limit_and_connections_are_given_back(server: OneSer
     secret, path = new_secret(server, "many"), "/api/v1/values?prefix=none"
     options = {"additional_headers": {"Authorization": f"Bearer {secret}"}, "proxy": None}
     wait_connections(1)  # The one that asks.
-    sockets = await asyncio.gather(
-        *(
-            connect_async(f"ws://{server.http}{path}", open_timeout=PATIENCE, **options)
-            for _ in range(SOCKETS_MAX)
-        )
-    )
+
+    async def open_one() -> Any:
+        async with asyncio.timeout(PATIENCE):
+            while True:
+                try:
+                    url = f"ws://{server.http}{path}"
+                    return await connect_async(url, open_timeout=PATIENCE, **options)
+                except InvalidStatus as refused:
+                    if refused.response.status_code != 503:  # An election, on a busy machine.
+                        raise
+                await asyncio.sleep(0.1)
+
+    sockets = await asyncio.gather(*(open_one() for _ in range(SOCKETS_MAX)))
     try:
-        assert connections() == 1 + SOCKETS_MAX
+        wait_connections(1 + SOCKETS_MAX)
         assert refusal(server, path, secret) == (429, "too_many_streams")
         assert refusal(server, path, new_secret(server, "another")) == (101, "")
         for socket in sockets[::2]:  # Half of them end without a closing handshake.
@@ -254,7 +261,8 @@ def test_a_followers_death_loses_and_repeats_no_line(
         try:
             # Lines that were written after its death have arrived before the counter stops.
             with library(cluster.leader()) as connection:
-                *_, newest = connection.services.logs("counter", tail=2)
+                lines = connection.services.logs("counter", tail=1, follow=True)
+                newest = next(line for line in lines if line.stream == "stdout")
             while numbers[-1] <= int(newest.text):
                 numbers.append(int(next(texts)))
             stop.touch()
