@@ -144,7 +144,7 @@ async def test_services_from_apply_to_remove(cluster: zl.Connection, name: str) 
         assert mismatch.value.revision >= change.revision
         assert (await services.scale(name, by=1)).wanted == 2
         assert (await services.stop(name)).version == 1
-        assert (await services.wait(name, PATIENCE)).replicas == ()
+        assert (await services.wait(name, PATIENCE)).running == 0
         assert (await services.apply({**declared, "env": {"A": "b"}})).version == 2
         await services.rollback(name, 1)
         assert (await services.get(name)).declared.env == {}

@@ -144,7 +144,7 @@ class ClusterServices(ProcessBound):
     async def wait(self, service: str | ServiceChange, timeout: float | None = None) -> ServiceView:
         """Wait until every wanted replica is ready in the new version; return the service.
 
-        For a stopped service, wait until no replica is left. Survives a change of leader.
+        For a stopped service, wait until no replica runs. Survives a change of leader.
 
         Args:
             service: the result of a change, or a service name. With a result, the wait fails if the
