@@ -51,6 +51,8 @@ def entries(root: Path, names: Iterable[str]) -> dict[str, os.stat_result]:
         found[name] = facts
         if len(found) > ENTRIES_MAX:
             raise _refused(f"{root} has more than {ENTRIES_MAX} files: pack them with tar first")
+    if not links:
+        return found
     # A link that is listed stands for what is below it.
     return {name: facts for name, facts in found.items() if links.isdisjoint(Path(name).parents)}
 

@@ -9,6 +9,7 @@ import pytest
 
 from tests.unit.jobs.fake_jobs import RUN
 from zlayer_native.api_client.socket import Socket
+from zlayer_native.cli.verbs.inside import terminal
 from zlayer_native.cli.verbs.inside.signals import Signalled
 from zlayer_native.cli.verbs.job import attached
 from zlayer_native.errors import ApiError
@@ -37,6 +38,19 @@ def test_a_second_signal_during_the_cancellation_says_that_the_run_may_go_on(mon
     with pytest.raises(Signalled):
         follow(monkeypatch, api, Signalled(signal.SIGINT))
     assert "zlayerd job cancel many" in capsys.readouterr().err
+
+
+def test_an_interactive_run_that_can_not_be_cancelled_is_said_to_go_on(monkeypatch):
+    lane = {"state": "healthy", "slot": 0, "node_id": 1, "fence": 1}
+    states = (
+        job for job in [{"run": {**RUN, "state": "running", "ended_ms": None}, "lanes": [lane]}]
+    )
+    monkeypatch.setattr(attached.waiting, "states", Mock(return_value=states))
+    monkeypatch.setattr(terminal, "converse", Mock(side_effect=ApiError("it broke")))
+    api = Mock(post=Mock(side_effect=ApiError("no answer")))
+    run = attached.InteractiveRun(api, "shell", told="", has_input=True, has_terminal=True)
+    with pytest.raises(ApiError, match=r"(?s)it broke.*zlayerd job cancel shell"):
+        run.follow(Mock())
 
 
 def last_part(text="", *, failed=False):

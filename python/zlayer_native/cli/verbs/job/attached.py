@@ -220,8 +220,10 @@ class InteractiveRun(AttachedRun):
                 self._tell_wait(job["run"])
         try:
             converse(self._api, Target.of(self._name, ready[0]), "attach", [], **self._how)
-        except ZLayerError:
+        except ZLayerError as error:
             # A worker that has lost its caller ends the task too, so this is not waited for long.
-            with contextlib.suppress(ApiError):
+            try:
                 self._cancel(_CANCEL_SECS)
+            except ApiError as failed:
+                error.add_note(failed.__notes__[-1])
             raise
