@@ -28,7 +28,15 @@ def _as_list(value: Any) -> Any:
 
 
 class JobSchedule(Block):
-    """A job's schedule. A string is shorthand for `cron`; the servers validate it and the zone."""
+    """A job's schedule. A string is shorthand for `cron`; the servers validate it and the zone.
+
+    Attributes:
+        cron: five fields as in a crontab, six with the second first, or a name such as `@daily`.
+        zone: IANA time zone, such as `Europe/Berlin`.
+        overlap: if the previous run has not ended: `skip` the new one, `queue` it, `replace` the
+            old one, or `allow` both.
+        catch_up: how late a run may still start, for example after an outage.
+    """
 
     cron: Line
     zone: Line = "UTC"
@@ -44,7 +52,13 @@ class JobSchedule(Block):
 
 
 class Backoff(Block):
-    """How long a failed task waits before its next attempt."""
+    """How long a failed task waits before its next attempt.
+
+    Attributes:
+        delay: delay before the second attempt.
+        factor: factor by which the delay grows with each attempt.
+        max_delay: longest delay.
+    """
 
     delay: Duration = default("restart.delay_ms")
     factor: Annotated[int | float, decimal(1000, 1_000_000)] = default("restart.factor_thousandths")
@@ -58,23 +72,26 @@ class Job(Workload):
     The keys that define what to run, and where, are the same as in `Service`.
 
     Attributes:
-        name: name of the job. Jobs and services share one namespace.
-        count: number of tasks per run; each gets a `TASK_INDEX`, starting at 0.
-        parallel: maximum number of tasks that run at once; 0 means as many as fit.
+        kind: must be `job` in a file.
+        count: number of tasks in a run; each gets a `TASK_INDEX`, starting at 0.
+        parallel: maximum number of tasks that run at once. 0 means as many as fit, or one for each
+            core of the cluster if the job asks for no resources.
         retries: how many times a failed task is retried. Losing a node does not use up a retry.
-        backoff: the delay before a retry.
-        timeout: time limit of one attempt.
-        priority: runs with a higher priority get free nodes first.
+        timeout: time limit of one attempt. The task then gets `stop.signal`, is killed after
+            `stop.timeout`, and counts as failed.
+        priority: runs with a higher priority are scheduled first; can be negative.
         gang: all tasks start together or not at all, and if one fails, all start again.
-        schedule: a cron expression, or `{cron, zone, overlap, catch_up}`.
-        keep_runs: number of finished runs to keep; as many failed runs outlive newer successes.
-        keep_for: how long a finished run is kept, unless it is the newest.
-        temporary: remove the job automatically once `keep_for` has passed since its last run.
+        schedule: when runs start automatically; a string is short for `schedule.cron`.
+        keep_runs: number of finished runs that are kept. The same number of failed runs is kept,
+            however many others follow them.
+        keep_for: how long a finished run is kept; the newest is kept regardless.
+        temporary: the job removes itself `keep_for` after its last run has ended.
         outputs: files and folders that are kept of each task: paths or patterns, relative to where
             it starts.
-        interactive: the task waits for a caller's input, as that of `zlayerd run -i` does.
-        wait_for_reader: tasks wait while the caller that follows their output is behind, as those
-            of `zlayerd run` do.
+        interactive: the one task waits up to 30 s for a caller, and has its input and output.
+            `zlayerd run -i` sets it.
+        wait_for_reader: tasks wait while the caller that holds their output is behind. `zlayerd
+            run` sets it.
     """
 
     noun: ClassVar[str] = "job"

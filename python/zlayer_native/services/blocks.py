@@ -63,7 +63,17 @@ class Block(Model):
 
 
 class Place(Block):
-    """Placement preferences for replicas."""
+    """Placement preferences for replicas.
+
+    Attributes:
+        affinity: `spread` over many nodes, `pack` onto few, or `pin`: a slot stays on its node and
+            waits for that node, even after a drain or a failure, until the node is removed. Jobs
+            can't be pinned.
+        over: node label that defines the zones to spread over, such as `zone`.
+        max_per_node: maximum number of replicas on a node; 0 means no limit.
+        max_per_zone: maximum number of replicas in a zone; 0 means no limit.
+        node: id of the only node that it may run on.
+    """
 
     affinity: Annotated[Literal["spread", "pack", "pin"], choice("spread", "pack", "pin")] = (
         "spread"
@@ -75,7 +85,16 @@ class Place(Block):
 
 
 class Resources(Block):
-    """The resources that one replica needs."""
+    """The resources that one replica needs.
+
+    Attributes:
+        cpu: cores, such as `2`, `0.5` or `500m`.
+        memory: memory, as a size.
+        devices: whole devices by kind, or a share of one: `{gpu: 0.25}`.
+        limit: `hard`: the kernel limits a replica to its `cpu` and `memory`, without swap. This
+            needs cgroup v2 controllers; `apply --wait` and `ps` report replicas and runs whose
+            limits are not enforced.
+    """
 
     cpu: Cores = 0
     memory: Size = "0B"
@@ -84,7 +103,20 @@ class Resources(Block):
 
 
 class Health(Block):
-    """A replica's health check: one of `http`, `https`, `tcp` or `exec`."""
+    """A replica's health check: one of `http`, `https`, `tcp` or `exec`.
+
+    Attributes:
+        http: path that must answer with a status from 200 to 399.
+        https: the same over TLS; the certificate is not checked.
+        tcp: the port must accept connections.
+        exec: command that must exit with code 0.
+        port: name of the port to probe; can be omitted if the service has only one.
+        address: IP address to probe; by default the address that the replica listens on.
+        every: interval between probes.
+        timeout: timeout of one probe.
+        start_within: time allowed between the start and the first successful probe.
+        failures: consecutive failures that make a replica unhealthy.
+    """
 
     http: UrlPath | None = None
     https: UrlPath | None = None
@@ -108,7 +140,19 @@ class Health(Block):
 
 
 class Restart(Block):
-    """When a replica that has exited is restarted on its node."""
+    """When a replica that has exited is restarted on its node.
+
+    Attributes:
+        on: `always`, `failure` or `never`: when a replica that exits is restarted on the same node.
+            A replica that is not restarted is replaced, on that node or another, so use a job to
+            run a program just once. `restart: always` is short for `restart: {on: always}`.
+        delay: delay before the first restart.
+        factor: factor by which the delay grows with each failure.
+        max_delay: longest delay.
+        jitter: fraction by which a delay varies at random.
+        reset_after: the delay is reset once a replica has run for this long.
+        give_up: number of consecutive restarts after which a replica counts as failed.
+    """
 
     on: Annotated[Literal["always", "failure", "never"], choice("always", "failure", "never")] = (
         "always"
@@ -131,7 +175,20 @@ class Restart(Block):
 
 
 class Update(Block):
-    """How a new version is rolled out."""
+    """How a new version is rolled out.
+
+    Attributes:
+        parallel: number of replicas to update at a time.
+        order: `start_first` or `stop_first`. If the old and the new replica can't run at the same
+            time, or there is no room for both, the old one stops first regardless, and `apply`
+            reports this.
+        healthy_for: how long a new replica must stay healthy.
+        healthy_within: deadline for a new replica to become healthy; one that keeps exiting fails
+            sooner.
+        max_failures: number of failures of the new version to tolerate; faults of a node do not
+            count.
+        on_failure: `rollback` returns to the previous version; `hold` waits for an operator.
+    """
 
     parallel: Count = default("update.parallel")
     order: Annotated[Literal["start_first", "stop_first"], choice("start_first", "stop_first")] = (
@@ -144,7 +201,14 @@ class Update(Block):
 
 
 class Stop(Block):
-    """How a replica is asked to stop, and when it is killed."""
+    """How a replica is asked to stop, and when it is killed.
+
+    Attributes:
+        signal: signal that asks a replica to stop.
+        timeout: time after which all of the replica's remaining processes are killed.
+        unready_first: time between a replica's removal from the endpoints and its signal; it is not
+            part of `stop.timeout`. Not for jobs.
+    """
 
     signal: Signal = "SIGTERM"
     timeout: Duration = default("update.stop_within_ms")
@@ -152,7 +216,14 @@ class Stop(Block):
 
 
 class Disconnect(Block):
-    """What happens to replicas when their node is lost."""
+    """What happens to replicas when their node is lost.
+
+    Attributes:
+        lost_after: how long after a node's lease expires its replicas count as lost.
+        stop_on_worker_after: how long after its lease expires, by its own clock, a worker stops the
+            replicas; a lease expires one TTL after the last contact.
+        replace: start lost replicas on other nodes.
+    """
 
     lost_after: Duration = default("disconnect.lost_after_ms")
     stop_on_worker_after: DurationOrNever = "never"
@@ -160,7 +231,13 @@ class Disconnect(Block):
 
 
 class Logs(Block):
-    """How much of a replica's output is kept."""
+    """How much of a replica's output is kept.
+
+    Attributes:
+        max_bytes: maximum size of one log file.
+        files: number of log files to keep for each replica.
+        keep_stopped: how long logs are kept after the replica has stopped.
+    """
 
     max_bytes: LogSize = default("logs.max_bytes")
     files: LogFiles = default("logs.files")

@@ -37,20 +37,18 @@ _OF_PROCESSES = (
 class Service(Workload):
     """A service: its name, how to run a replica, and the rules for managing its replicas.
 
+    It also has the keys of `Workload`, which say what to run and where.
+
     Attributes:
-        name: name of the service in the cluster.
-        kind: `service` runs the number of replicas in `replicas`; `per_node` runs one on each
-            eligible node.
-        replicas: number of replicas; if unset, the current number, or 1 for a new service.
-        artifact: the folder or file that holds the program; replicas start in it.
-        requirements: Python packages that each worker installs: a file in the artifact, or a list.
-        exec: the program and its arguments; they are not passed through a shell.
-        python: `module:function`, in place of `exec`.
+        kind: `service` runs `replicas` copies. `per_node` runs one replica on each matching node,
+            and stops it when the node no longer matches.
+        replicas: number of replicas; if omitted, an existing service keeps its number and a new one
+            gets 1.
+        singleton: two replicas never run at the same time, except during a partition in mode
+            `static`.
         attached: programs that embed a `Worker` run the replicas, in place of `exec`.
-        env_from_secret: environment variables set from secrets, each mapped to a secret's name.
-        files: files in `$REPLICA_FILES`, by name: `{from: PATH}`, `{secret: NAME}`, `{text: …}` or
-            `{base64: …}`.
-        allow: grants of each replica's own identity, such as `services:read` or `kv:rw:api/`.
+        health: the health probe, one of `http`, `https`, `tcp` and `exec`; without a probe, a
+            replica is healthy as long as it runs.
     """
 
     noun: ClassVar[str] = "service"

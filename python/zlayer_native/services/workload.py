@@ -40,7 +40,32 @@ Errors: TypeAlias = Iterator[tuple[Path, PydanticCustomError]]
 
 
 class Workload(Block):
-    """Base of `Service` and `Job`."""
+    """Base of `Service` and `Job`.
+
+    Attributes:
+        name: unique name; services and jobs share one set of names.
+        artifact: the folder or file that holds the program, relative to the service or job file;
+            replicas start in it. A string is short for `artifact.path`.
+        requirements: Python packages that each worker installs: a requirements file or
+            `pyproject.toml` in the artifact, or a list.
+        exec: the program and its arguments; they are not passed through a shell.
+        python: `module:function` in place of `exec`; it runs in a separate process with the
+            worker's interpreter.
+        user: the account that replicas run as, with its groups and home folder; by default the
+            worker's own.
+        workdir: working directory, as an absolute path; by default a folder for each slot.
+        umask: octal digits such as `027`.
+        env: environment variables.
+        env_from_secret: variables whose values are secrets: `{DB_PASSWORD: db}`.
+        files: files in `$REPLICA_FILES`, by name: `{from: PATH}`, `{secret: NAME}`, `{text: …}` or
+            `{base64: …}`.
+        allow: grants of each replica's own identity: `[services:read, "kv:rw:api/"]`.
+        select: selector of node labels, as in `zlayerd node ls --selector`.
+        os: operating system of the node, such as `linux`.
+        arch: architecture of the node, such as `x86_64` or `aarch64`; `amd64` and `arm64` mean the
+            same.
+        ports: ports by name: a number, or `auto` for a port from the worker's range.
+    """
 
     #: What messages call it.
     noun: ClassVar[str]
