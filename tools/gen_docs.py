@@ -27,7 +27,9 @@ _SOURCES = (
     "benches/README.md",
     "docs",
     "examples",
+    "rust/zlayer-guard/README.md",
     "tests/README.md",
+    "tests/faults.md",
 )
 _REFERENCES = {
     "command-line": command_line.page,

@@ -28,6 +28,7 @@ PAGES = [
         "docs/decisions",
         "docs/guides",
         "docs/reference",
+        "rust/zlayer-guard",
         "tests",
     )
     for page in (ROOT / folder).glob("*.md")

@@ -1,4 +1,4 @@
-"""docs/faults.md names tests that exist."""
+"""tests/faults.md names tests that exist."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from tests.declared_tests import declared_tests
 
 ROOT = Path(__file__).parents[2]
 #: The column of tests, by the number of the fault.
-ROWS = dict(re.findall(r"^\| (W\d+) \|.*\|(.*)\|$", (ROOT / "docs/faults.md").read_text(), re.M))
+ROWS = dict(re.findall(r"^\| (W\d+) \|.*\|(.*)\|$", (ROOT / "tests/faults.md").read_text(), re.M))
 #: A file, and the tests that are named right after it.
 FILE = re.compile(r"`([\w/-]+\.(?:py|rs))`(?:: (`\w+`(?:, `\w+`)*))?")
 

@@ -1,4 +1,4 @@
-"""Client of a worker's guard, which runs the replicas: `docs/guard.md`."""
+"""Client of a worker's guard, which runs the replicas: `rust/zlayer-guard/README.md`."""
 
 from __future__ import annotations
 

@@ -36,7 +36,7 @@ def guard_spec(
     user: str | None = None,
     additions: Additions = NOTHING,
 ) -> dict[str, Any]:
-    """Return the guard's specification of a replica: docs/guard.md.
+    """Return the guard's specification of a replica: rust/zlayer-guard/README.md.
 
     Args:
         replica: the assignment.

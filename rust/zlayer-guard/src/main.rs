@@ -1,6 +1,6 @@
 //! The guard of a worker: the one parent of its replicas, which outlive the daemon and end with the guard.
 //!
-//! A worker's daemon starts it, and talks to it over a socket: docs/guard.md. It has one thread and one loop. What it
+//! A worker's daemon starts it, and talks to it over a socket: README.md. It has one thread and one loop. What it
 //! decides is in `policy`, which knows no clock and no kernel.
 
 mod guard;

@@ -1,4 +1,4 @@
-//! The part of the guard's specification that follows from a declaration: `docs/guard.md`. The worker's Python adds what depends
+//! The part of the guard's specification that follows from a declaration: `rust/zlayer-guard/README.md`. The worker's Python adds what depends
 //! on the machine: the account, the folders, the variables, and the command with those filled in.
 
 use serde_json::{Map, Value, json};

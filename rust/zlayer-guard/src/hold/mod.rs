@@ -22,7 +22,7 @@ use stop::Stop;
 
 const USAGE: &str = "hold: expected DESCRIPTOR STOP-TIMEOUT-MS STOP-AT-MS KILL-AT-MS COMMAND...";
 
-/// Runs the mode; docs/guard.md has its arguments and messages. The command's arguments need not be UTF-8.
+/// Runs the mode; README.md has its arguments and messages. The command's arguments need not be UTF-8.
 pub(crate) fn run(arguments: &[OsString]) -> Result<u8, String> {
     let [descriptor, timeout, stop_at, kill_at, program, rest @ ..] = arguments else {
         return Err(USAGE.into());

@@ -1,4 +1,4 @@
-//! What the guard and a daemon say to each other over the socket: docs/guard.md.
+//! What the guard and a daemon say to each other over the socket: README.md.
 
 pub(crate) mod frame;
 pub(crate) mod message;

@@ -1,7 +1,7 @@
 """The command of `zlayerd lock`, run by the guard: it never outlives the lock.
 
 The guard knows when the lock's lease ends, and stops the command by itself if this process is
-killed or suspended. `docs/guard.md` has its arguments and messages.
+killed or suspended. `rust/zlayer-guard/README.md` has its arguments and messages.
 """
 
 from __future__ import annotations
