@@ -6,7 +6,7 @@ Every failure is an `ApiError` with the way out in its `hint`; the secret is in 
 from __future__ import annotations
 
 import json
-import ssl
+import re
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
@@ -15,16 +15,16 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from zlayer_native.api_client import compat
+from zlayer_native.api_client.dialling import Dialler
 from zlayer_native.api_client.target import Address, Secret
+from zlayer_native.api_client.transport import Response, Transport, TransportError
 from zlayer_native.errors import ApiError, ConfigError, Unreachable
-from zlayer_native.machine.proxies import find_proxy
 from zlayer_native.process import collector, text
 from zlayer_native.process.exits import UNKNOWN_CODE
-from zlayer_native.process.lean_imports import without
 from zlayer_native.process.limited_input import PEM_BYTES_MAX, check_size, read_limited
 
 if TYPE_CHECKING:
-    import httpx
+    import ssl
 
 #: Bytes of one answer. Twin of the core's limit, so that a command need not load the extension.
 _ANSWER_BYTES_MAX = 256 << 20
@@ -33,9 +33,6 @@ SILENCE_MAX = 45.0
 
 #: Shortest time for an answer at the end of a wait, seconds. Chosen: one on its way still counts.
 _ANSWER_SECS_MIN = 1.0
-
-#: Longest time for a connection, seconds. Chosen: it needs no leader, and the next server waits.
-_CONNECT_SECS_MAX = 10.0
 
 #: Statuses of proxies for a server that they can't reach.
 _GATEWAY = frozenset({502, 503, 504})
@@ -50,7 +47,7 @@ class Way(NamedTuple):
 
     address: Address
     headers: dict[str, str]
-    tls: ssl.SSLContext
+    tls: ssl.SSLContext | None
     proxy: str | None
 
 
@@ -73,8 +70,15 @@ class Api:
         self._timeout = timeout
         self._ca = ca
         self._addresses = deque(addresses)
+        self._headers = {
+            "Authorization": f"Bearer {secret.value}",
+            "Accept-Encoding": "identity",  # What is counted is what is held.
+            "User-Agent": "zlayerd",
+        }
+        self._tls: ssl.SSLContext | None = None
         #: By server. They stay open until the end: another thread may be using one.
-        self._clients = {self._address: self._client(self._address)}
+        self._clients: dict[Address, Transport] = {}
+        self._client(self._address)
         collector.started()
 
     @property
@@ -95,38 +99,16 @@ class Api:
     def way_to(self, address: Address | None = None) -> Way:
         """Return what a connection to a server needs, by default to the one that is called now."""
         address = address or self._address
-        headers = {
-            "Authorization": f"Bearer {self._secret.value}",
-            "Accept-Encoding": "identity",  # What is counted is what is held.
-            "User-Agent": "zlayerd",
-        }
-        context = tls_context(self._ca) if address.is_tls else _no_tls()
-        # A proxy for the outside has no business between a machine and itself.
-        return Way(
-            address, headers, context, None if address.is_loopback else find_proxy(address.url)
-        )
+        dialler = self._client(address).dialler
+        return Way(address, self._headers, dialler.tls, dialler.proxy)
 
-    def _client(self, address: Address) -> httpx.Client:
-        with without("httpx._main"):  # Its own command line, which loads rich, click and pygments.
-            import httpx
-
-        from zlayer_native.api_client.racing_transport import RacingTransport
-
-        try:
-            _, headers, context, proxy = self.way_to(address)
-            return httpx.Client(
-                base_url=address.url,
-                headers=headers,
-                timeout=_limits(self._timeout),
-                verify=context,
-                trust_env=False,
-                proxy=proxy,
-                # A proxy resolves the name itself, and an unused loopback address refuses at once.
-                transport=None if proxy or address.is_loopback else RacingTransport(context),
-                follow_redirects=False,
-            )
-        except (httpx.InvalidURL, ValueError, ImportError) as error:
-            raise ConfigError(f"{address.url}, or a proxy variable: {error}") from error
+    def _client(self, address: Address) -> Transport:
+        if address not in self._clients:
+            if address.is_tls and self._tls is None:
+                self._tls = tls_context(self._ca)
+            dialler = Dialler(address, self._tls if address.is_tls else None)
+            self._clients.setdefault(address, Transport(dialler, self._headers))
+        return self._clients[address]
 
     def __enter__(self) -> Api:
         return self
@@ -236,7 +218,7 @@ class Api:
     @contextmanager
     def stream(
         self, path: str, query: Query, mark: str = "", *, timeout: float | None = None
-    ) -> Iterator[httpx.Response]:
+    ) -> Iterator[Response]:
         """Open an event stream; raises as `get`, also while the stream is read.
 
         Args:
@@ -245,14 +227,11 @@ class Api:
             mark: the one that came with the revision in the query, if any.
             timeout: seconds to connect and for each read, in place of the usual limits.
         """
-        limits = _limits(timeout or self._timeout)
-        limits.read = timeout or SILENCE_MAX
+        limits: Any = {"timeout": timeout or self._timeout, "read_timeout": timeout or SILENCE_MAX}
         headers = {"Accept": "text/event-stream", "zlayer-mark": mark or "0"}
         with (
             self._mapped_errors(is_write=False),
-            self._sent(
-                "GET", path, params=dict(query), headers=headers, timeout=limits
-            ) as response,
+            self._sent("GET", path, params=dict(query), headers=headers, **limits) as response,
         ):
             if response.status_code != HTTPStatus.OK:
                 raise self.problem(response.status_code, _content(response))
@@ -270,7 +249,7 @@ class Api:
         **options: Any,
     ) -> dict[str, Any]:
         timeout = timeout or self._timeout
-        options |= {"params": dict(query or {}), "json": body, "timeout": _limits(timeout)}
+        options |= {"params": dict(query or {}), "body": body, "timeout": timeout}
         with (
             self._mapped_errors(is_write=method != "GET", timeout=timeout),
             self._sent(method, path, is_repeatable, **options) as response,
@@ -287,22 +266,20 @@ class Api:
     @contextmanager
     def _sent(
         self, method: str, path: str, is_repeatable: bool = False, **options: Any
-    ) -> Iterator[httpx.Response]:
+    ) -> Iterator[Response]:
         """Send a request to one server after another, while it can't be done twice by that."""
-        import httpx
-
-        # Nothing was sent without a connection, and a read changes nothing.
-        late = httpx.TimeoutException if method == "GET" or is_repeatable else httpx.ConnectTimeout
+        options.setdefault("timeout", self._timeout)
         refusal = None
         with ExitStack() as stack:
             for others in reversed(range(len(self._addresses))):
-                if (address := self._address) not in self._clients:
-                    self._clients[address] = self._client(address)
+                client = self._client(address := self._address)
                 try:
-                    response = stack.enter_context(
-                        self._clients[address].stream(method, path, **options)
-                    )
-                except (httpx.ConnectError, late):
+                    response = stack.enter_context(client.request(method, path, **options))
+                except TransportError as error:
+                    # Nothing was sent without a connection, and a read changes nothing.
+                    is_harmless = error.is_late and (method == "GET" or is_repeatable)
+                    if error.is_connected and not is_harmless:
+                        raise
                     if not others:
                         if refusal is None:
                             raise
@@ -310,8 +287,8 @@ class Api:
                 else:
                     if response.status_code != HTTPStatus.SERVICE_UNAVAILABLE:
                         break
-                    response = httpx.Response(response.status_code, content=_content(response))
-                    if _problem_document(response.content).get("code") not in _LEADERLESS:
+                    response = Response(response.status_code, [content := _content(response)])
+                    if _problem_document(content).get("code") not in _LEADERLESS:
                         break
                     refusal = response
                 if others:
@@ -321,25 +298,22 @@ class Api:
     @contextmanager
     def _mapped_errors(self, *, is_write: bool, timeout: float | None = None) -> Iterator[None]:
         """Map the transport's errors to `Unreachable`."""
-        import httpx
-
         again = "it may have been done anyway: check before you retry" if is_write else ""
         code = UNKNOWN_CODE if is_write else ""
         try:
             yield
-        except httpx.ConnectError as error:
-            raise Unreachable(
-                f"can't connect to {self._where}: {_reason(error)}", hint=self._connect_hint(error)
-            ) from error
-        except httpx.ConnectTimeout as error:
-            raise Unreachable(f"{self._where} does not answer", hint=_WHERE) from error
-        except httpx.TimeoutException as error:
-            raise Unreachable(
-                f"{self._address.url} did not answer within {timeout or self._timeout:g} s",
-                code=code,
-                hint=again or "wait longer with --timeout",
-            ) from error
-        except httpx.RequestError as error:
+        except TransportError as error:
+            if error.is_late and not error.is_connected:
+                raise Unreachable(f"{self._where} does not answer", hint=_WHERE) from error
+            if not error.is_connected:
+                why = f"can't connect to {self._where}: {_reason(error)}"
+                raise Unreachable(why, hint=self._connect_hint(error)) from error
+            if error.is_late:
+                raise Unreachable(
+                    f"{self._address.url} did not answer within {timeout or self._timeout:g} s",
+                    code=code,
+                    hint=again or "wait longer with --timeout",
+                ) from error
             tls = "" if self._address.is_tls else "does the server use https?"
             raise Unreachable(
                 f"the connection to {self._address.url} broke: {_reason(error)}",
@@ -391,23 +365,14 @@ class Api:
 _WHERE = "is `zlayerd server` running there? set its address with --addr or ZLAYER_ADDR"
 
 
-def _limits(timeout: float) -> httpx.Timeout:
-    import httpx
-
-    return httpx.Timeout(timeout, connect=min(timeout, _CONNECT_SECS_MAX))
-
-
-def _no_tls() -> ssl.SSLContext:
-    """Make a context without CAs: loading the system's takes longer than a command over http."""
-    return ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-
-
 def tls_context(ca: Path | None) -> ssl.SSLContext:
     """Make a context that trusts this CA alone, or those of the system.
 
     Raises:
         ConfigError: the file can't be used.
     """
+    import ssl
+
     # Not `create_default_context`: it writes the session keys to the file that SSLKEYLOGFILE names.
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
@@ -425,7 +390,7 @@ def tls_context(ca: Path | None) -> ssl.SSLContext:
         raise ConfigError(f"--ca {ca}: {error.strerror or error}") from error
 
 
-def _content(response: httpx.Response) -> bytes:
+def _content(response: Response) -> bytes:
     content = bytearray()
     for piece in response.iter_bytes():
         content += piece
@@ -447,8 +412,8 @@ def _problem_document(content: bytes) -> dict[str, Any]:
 
 
 def _reason(error: Exception) -> str:
-    """Extract the innermost reason of a transport's error, without its number."""
-    text = str(error).rpartition("] ")[2] or type(error).__name__
+    """Return the reason of a transport's error, without its number."""
+    text = re.sub(r"\[(Errno|SSL)[^]]*\] ", "", str(error))
     return text[:1].lower() + text[1:]
 
 

@@ -49,7 +49,7 @@ class Socket(Stream):
             connection = await _Connect(
                 f"ws{address.url.removeprefix('http')}{path}?{urlencode(query, doseq=True)}",
                 additional_headers=headers,
-                ssl=tls if address.is_tls else None,
+                ssl=tls,
                 proxy=proxy,
                 compression=None,
                 open_timeout=min(api.timeout, _SILENCE_SECS),

@@ -77,7 +77,7 @@ def parse_addresses(text: str) -> tuple[Address, ...]:
 
 
 def _is_bare(parts: SplitResult) -> bool:
-    has_user = "@" in parts.netloc  # httpx would send it in the place of our secret.
+    has_user = "@" in parts.netloc
     return not has_user and parts.path in ("", "/") and not parts.query and not parts.fragment
 
 

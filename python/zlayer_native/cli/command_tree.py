@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import importlib
 import inspect
 import os
 import re
@@ -13,6 +12,7 @@ from typing import Any, cast
 import typer
 from typer.core import TyperCommand, TyperGroup, TyperOption
 
+from zlayer_native.cli.app import App
 from zlayer_native.process.option_variables import (
     UNKNOWN,
     has_variable,
@@ -30,16 +30,10 @@ KEEP_LINES = "\b\n"
 
 
 def load(module: str) -> Command:
-    """Import the module of a verb, and return its command.
-
-    Args:
-        module: name below `verbs`; it has the verb as `app`. A folder has it in `command.py`.
-    """
-    found = importlib.import_module(f"zlayer_native.cli.verbs.{module}")
-    if hasattr(found, "__path__"):
-        found = importlib.import_module(f"{found.__name__}.command")
-    _add_connection_options(found.app)
-    command = cast("Command", typer.main.get_command(found.app))
+    """Import the module of a verb, given by its name below `verbs`; return its command."""
+    app = App.of_verb(module).build()
+    _add_connection_options(app)
+    command = cast("Command", typer.main.get_command(app))
     _prepare_help(command)
     return command
 

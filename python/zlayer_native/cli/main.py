@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import os
+import sys
 from typing import Any
 
+import typer
 from typer.core import TyperCommand, TyperGroup
 
 from zlayer_native.cli.command_tree import KEEP_LINES, check_repeats, load, name_variables
 from zlayer_native.cli.verb_table import HELP_OPTIONS, PROGRAM, SUMMARY, VERBS, exit_codes
+from zlayer_native.process import exits
 
 #: Set by completion scripts that ask for words instead of running a verb.
 COMPLETE_VARIABLE = "_ZLAYERD_COMPLETE"
@@ -19,12 +22,12 @@ class _Verb(TyperCommand):
 
     def __init__(self, name: str, module: str, summary: str) -> None:
         super().__init__(name=name, help=summary, short_help=summary, callback=None)
-        self._module = module
+        self.module = module
 
     def make_context(
         self, info_name: str | None, args: list[str], parent: Any = None, **extra: Any
     ) -> Any:
-        command = load(self._module)
+        command = load(self.module)
         command.name = self.name
         name_variables(command, str(self.name))
         if not extra.get("resilient_parsing"):  # Not while a shell asks for words.
@@ -58,3 +61,26 @@ def run_verb() -> Any:
     if COMPLETE_VARIABLE in os.environ:
         register_shells()
     return command().main(prog_name=PROGRAM)
+
+
+def report(error: Exception) -> Any:
+    """Take an error of a verb that ran without typer; return the exit code, or raise it again."""
+    if isinstance(error, typer.Exit):
+        return error.exit_code
+    if isinstance(error, EOFError | typer.Abort):
+        print("\nAborted!", file=sys.stderr)
+        return exits.ERROR
+    if not isinstance(error, typer.BadParameter):
+        raise error
+    # Its message begins with the usage of the command.
+    found: Any = command()
+    context = found.context_class(found, info_name=PROGRAM, **found.context_settings)
+    for word in sys.argv[1:]:
+        if not isinstance(found, TyperGroup):
+            break
+        below = found.commands[word]
+        found = load(below.module) if isinstance(below, _Verb) else below
+        context = found.context_class(found, info_name=word, parent=context)
+    error.ctx, error.cmd = context, found
+    error.show()
+    return error.exit_code

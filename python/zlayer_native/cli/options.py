@@ -8,6 +8,7 @@ from typing import Annotated, Any
 
 import typer
 
+from zlayer_native.cli.app import App
 from zlayer_native.cli.output import Format
 
 
@@ -69,15 +70,8 @@ Settings = Annotated[
 Yes = Annotated[bool, typer.Option("--yes", "-y", help="Do not ask for confirmation.")]
 
 
-def new_app(help_text: str = "", *, group: bool = False) -> typer.Typer:
-    """Make the `app` of a verb: a group of sub-verbs, or one command."""
-    return typer.Typer(
-        help=help_text or None,
-        add_completion=False,
-        rich_markup_mode=None,
-        pretty_exceptions_enable=False,
-        no_args_is_help=group,
-    )
+#: Makes the `app` of a verb.
+new_app = App
 
 
 def labels(values: Sequence[str] | None, option: str) -> dict[str, str]:

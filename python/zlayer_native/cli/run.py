@@ -18,6 +18,14 @@ _NOT_OF_WORKERS = frozenset(
     {"httpx", "prometheus_client", "rich", "starlette", "typer", "uvicorn", "websockets"}
 )
 
+#: Modules that libraries import at their start, and that few verbs use.
+_SELDOM_USED = ("bz2", "lzma", "platform")
+#: The same of `http.client` and websockets. A server needs these.
+_SELDOM_USED_BY_CLIENTS = (
+    "calendar", "datetime", "email.header", "importlib.metadata", "random", "shutil", "ssl",
+    "urllib.request", "uuid",
+)  # fmt: skip
+
 #: Set by a developer who wants the traceback of an unexpected error.
 _TRACEBACK_VARIABLE = "ZLAYERD_TRACEBACK"
 
@@ -66,10 +74,12 @@ def _run_verb() -> Any:
 
         print(overview(), flush=True)
         return exits.OK
-    from zlayer_native.process.child_process import die_with_parent
     from zlayer_native.process.lean_imports import defer_init, without
 
-    die_with_parent()
+    if "ZLAYER_PARENT_PID" in os.environ:
+        from zlayer_native.process.child_process import die_with_parent
+
+        die_with_parent()
     verb = sys.argv[1] if len(sys.argv) > 1 else ""
     if verb == "worker":
         with without("ssl"):  # The core has the connections; 3 MB.
@@ -77,12 +87,11 @@ def _run_verb() -> Any:
         from zlayer_native.daemon.worker import run_worker
 
         return run_worker(sys.argv[2:])
-    for module in ("bz2", "lzma", "platform"):  # Importing typer would load them; few verbs do.
+    for module in _SELDOM_USED + (() if verb == "server" else _SELDOM_USED_BY_CLIENTS):
         defer_init(module)
+    defer_init("typer", Option="params", Argument="params", Context="models")
     try:
-        from zlayer_native.cli.main import run_verb
-
-        return run_verb()
+        return _run_declared()
     except ModuleNotFoundError as error:
         if error.name not in _NOT_OF_WORKERS:
             raise
@@ -90,6 +99,24 @@ def _run_verb() -> Any:
             f"`{f'zlayerd {verb}'.strip()}` needs {error.name}, which is not installed:"
             " `pip install zlayer-native` adds it"
         ) from error
+
+
+def _run_declared() -> Any:
+    from zlayer_native.cli import direct
+
+    if (call := direct.read(sys.argv[1:])) is None:
+        from zlayer_native.cli.main import run_verb
+
+        return run_verb()
+    try:
+        call.run()
+    except (ZLayerError, OSError):
+        raise
+    except Exception as error:
+        from zlayer_native.cli.main import report
+
+        return report(error)
+    return exits.OK
 
 
 def fail(error: ZLayerError) -> NoReturn:

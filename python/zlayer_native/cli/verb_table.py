@@ -2,9 +2,6 @@
 
 from __future__ import annotations
 
-import shutil
-import textwrap
-
 from zlayer_native.process import exits
 
 PROGRAM = "zlayerd"
@@ -74,6 +71,9 @@ def exit_codes() -> str:
 
 def overview() -> str:
     """Return the text of `zlayerd --help`, in the layout of the verbs' own help."""
+    import shutil
+    import textwrap
+
     width = max(_WIDTH_MIN, min(shutil.get_terminal_size().columns - 2, _WIDTH_MAX))
 
     def wrapped(first: str, text: str) -> str:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import ipaddress
-import urllib.request
+import os
 from urllib.parse import urlsplit
 
 
@@ -14,6 +14,10 @@ def find_proxy(url: str) -> str | None:
     or `fd00::/8`, each with `:port` where it has one, and `*`. One that is none of these matches
     nothing.
     """
+    if not any(name.lower().endswith("_proxy") for name in os.environ):
+        return None
+    import urllib.request  # Slow to load.
+
     parts = urlsplit(url)
     host, port = (parts.hostname or "").lower(), parts.port
     found = urllib.request.getproxies_environment()

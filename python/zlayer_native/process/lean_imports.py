@@ -41,6 +41,8 @@ def defer_init(name: str, **homes: str) -> None:
         return
     if spec is None or (loader := spec.loader) is None or name in sys.modules:
         return
+    if homes and spec.submodule_search_locations is None:  # It is no package.
+        return
     module = importlib.util.module_from_spec(spec)
     names, running, has_begun = vars(module), threading.RLock(), False
 
@@ -48,8 +50,9 @@ def defer_init(name: str, **homes: str) -> None:
         nonlocal has_begun
         if attribute in homes:
             return getattr(importlib.import_module(f"{name}.{homes[attribute]}"), attribute)
-        # `inspect` and the like ask every module for such names.
-        if not attribute.startswith("__") or attribute in ("__all__", "__version__"):
+        # `inspect` and the like ask every module for such names, and `from . import _x` a package.
+        skipped = "_" if homes else "__"
+        if not attribute.startswith(skipped) or attribute in ("__all__", "__version__"):
             with running:  # Other threads wait for the whole module.
                 if not has_begun:
                     has_begun = True

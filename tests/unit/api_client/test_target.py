@@ -91,7 +91,7 @@ def test_a_secret_never_crosses_a_network_in_the_clear(
     def refuse(*_: object, **__: object) -> None:
         raise AssertionError("a client was made")
 
-    monkeypatch.setattr("httpx.Client", refuse)
+    monkeypatch.setattr("zlayer_native.api_client.client.Transport", refuse)
     if source == "variable":
         monkeypatch.delenv("ZLAYER_TOKEN_FILE")
         monkeypatch.setenv("ZLAYER_TOKEN", cluster.secret)

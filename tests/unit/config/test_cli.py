@@ -30,7 +30,7 @@ def _clean(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def _run(*args: object) -> Result:
-    return CliRunner().invoke(app, [str(arg) for arg in args])
+    return CliRunner().invoke(app.build(), [str(arg) for arg in args])
 
 
 def _write(tmp_path: Path, cluster: dict[str, Any], **document: Any) -> Path:

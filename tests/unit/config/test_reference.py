@@ -50,7 +50,7 @@ def test_a_key_with_different_meanings_is_there_for_each(keys: list[Key]) -> Non
 
 def test_the_command_lists_all_or_a_block() -> None:
     def run(*args: str) -> str:
-        done = CliRunner().invoke(app, ["reference", *args])
+        done = CliRunner().invoke(app.build(), ["reference", *args])
         assert done.exit_code == 0, done.output
         return done.stdout
 
@@ -64,6 +64,6 @@ def test_the_command_lists_all_or_a_block() -> None:
 
 
 def test_an_unknown_key_is_an_error_that_names_it() -> None:
-    done = CliRunner().invoke(app, ["reference", "cluster.nope"])
+    done = CliRunner().invoke(app.build(), ["reference", "cluster.nope"])
     assert isinstance(done.exception, ConfigError)
     assert "'cluster.nope'" in str(done.exception)

@@ -38,7 +38,7 @@ def validate(tmp_path: Path, cluster: dict[str, Any], *options: str, **document:
     whole = {"data_dir": str(tmp_path / "data"), **document, "cluster": cluster}
     path.write_text(json.dumps(whole, indent=1))
     before = tree(tmp_path)
-    result = CliRunner().invoke(app, ["validate", str(path), *options])
+    result = CliRunner().invoke(app.build(), ["validate", str(path), *options])
     assert tree(tmp_path) == before
     assert isinstance(result.exception, SystemExit | None), result.exception
     return result

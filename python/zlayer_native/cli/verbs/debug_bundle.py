@@ -152,7 +152,7 @@ def _services(api: Api) -> dict[str, Any]:
 
 def _metrics(api: Api) -> str:
     with api.stream("/metrics", {}) as response:
-        return response.read().decode(errors="replace")
+        return b"".join(response.iter_bytes()).decode(errors="replace")
 
 
 def _machine() -> dict[str, Any]:

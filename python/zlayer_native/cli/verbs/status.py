@@ -15,8 +15,6 @@ from zlayer_native.cli import options, output
 from zlayer_native.cli.output import Cell, Format, watching
 from zlayer_native.cli.output.health import verdict_cell
 from zlayer_native.cli.verbs.clock import lacks_measurements, signed_span, wrong_clocks
-from zlayer_native.cli.verbs.compat import health_of_older
-from zlayer_native.cli.verbs.service.lookup import list_services
 from zlayer_native.errors import ApiError, Unreachable
 from zlayer_native.following.backend import is_passing
 from zlayer_native.process import exits, text
@@ -104,6 +102,8 @@ def _wait_until_ready(remote: Remote, limit: int) -> None:
 
 def _leader_answers(api: Api) -> bool:
     """Whether the leader serves requests. In mode static, a node is ready before that."""
+    from zlayer_native.cli.verbs.service.lookup import list_services
+
     try:
         list_services(api, limit=1)
     except ApiError as error:
@@ -114,7 +114,10 @@ def _leader_answers(api: Api) -> bool:
 def _fetch(api: Api) -> dict[str, Any]:
     """Read the status, the servers and the cluster's health, as one document."""
     found, servers = api.get("/api/v1/status"), api.get("/api/v1/raft/peers")
-    health = _health(api) or health_of_older(api, found, servers)
+    if (health := _health(api)) is None:
+        from zlayer_native.cli.verbs.compat import health_of_older
+
+        health = health_of_older(api, found, servers)
     alarms = [_FOR_PROGRAMS.get(each, each) for each in health["alarms"]]
     if not api.is_ready():
         alarms.append("the server is not ready")

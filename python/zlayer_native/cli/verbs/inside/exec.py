@@ -49,4 +49,4 @@ def command(
             code = 128 + signalled.number
         except BrokenPipeError:
             code = 128 + signal.SIGPIPE
-    raise typer.Exit(code)
+    raise SystemExit(code)

@@ -230,7 +230,7 @@ def run(
             code = attached.follow(signals)
         if fetch:
             _fetch(api, chosen, count, has_failed=code != 0)
-    raise typer.Exit(code)
+    raise SystemExit(code)
 
 
 def _look_up(api: Api, job: dict[str, Any], node: str | None, like: str | None) -> None:

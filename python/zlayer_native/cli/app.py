@@ -1,0 +1,80 @@
+"""The commands of a verb, as they are declared. It has the decorators of `typer.Typer`."""
+
+from __future__ import annotations
+
+import importlib
+from collections.abc import Callable
+from typing import Any, TypeVar
+
+import typer
+
+Function = Callable[..., Any]
+_F = TypeVar("_F", bound=Function)
+
+
+class App:
+    """A group of sub-verbs, or one command. Only `build` loads typer's parser.
+
+    Attributes:
+        commands: each function with the keywords of `Typer.command`, by name.
+        groups: the groups below this one, by name.
+    """
+
+    def __init__(self, help_text: str = "", *, group: bool = False) -> None:
+        self._help, self.is_group = help_text, group
+        self.commands: dict[str, tuple[Function, dict[str, Any]]] = {}
+        self.groups: dict[str, App] = {}
+        self.before: Function | None = None
+
+    @classmethod
+    def of_verb(cls, module: str) -> App:
+        """Import a module below `verbs`, and return its `app`. A folder has it in `command.py`."""
+        found = importlib.import_module(f"zlayer_native.cli.verbs.{module}")
+        if hasattr(found, "__path__"):
+            found = importlib.import_module(f"{found.__name__}.command")
+        app: App = found.app
+        return app
+
+    @property
+    def is_single(self) -> bool:
+        """Whether it is one command, whose name is not typed."""
+        return len(self.commands) == 1 and not self.groups and self.before is None
+
+    def command(self, name: str | None = None, **settings: Any) -> Callable[[_F], _F]:
+        """Declare a command."""
+
+        def declare(function: _F) -> _F:
+            self.commands[name or function.__name__.replace("_", "-")] = function, settings
+            return function
+
+        return declare
+
+    def callback(self) -> Callable[[_F], _F]:
+        """Declare what runs before each command. With it, a single command keeps its name."""
+
+        def declare(function: _F) -> _F:
+            self.before = function
+            return function
+
+        return declare
+
+    def add_typer(self, group: App, *, name: str) -> None:
+        """Add a group of commands."""
+        self.groups[name] = group
+
+    def build(self) -> typer.Typer:
+        """Return the same as typer has it."""
+        built = typer.Typer(
+            help=self._help or None,
+            add_completion=False,
+            rich_markup_mode=None,
+            pretty_exceptions_enable=False,
+            no_args_is_help=self.is_group,
+        )
+        if self.before is not None:
+            built.callback()(self.before)
+        for name, (function, settings) in self.commands.items():
+            built.command(name, **settings)(function)
+        for name, group in self.groups.items():
+            built.add_typer(group.build(), name=name)
+        return built
