@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import socket
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, cast
 from urllib.parse import SplitResult, unquote, urlsplit
 
 from zlayer_native.api_client.target import Address
@@ -43,9 +43,9 @@ class Dialler:
     def dial(self, timeout: float) -> socket.socket:
         """Return a new connection; raises `OSError`."""
         if self.proxy and self.proxy.startswith("http"):
-            return self._tunnel(urlsplit(self.proxy), timeout)
+            return cast("socket.socket", self._tunnel(urlsplit(self.proxy), timeout))
         if self.proxy:
-            plain = self._over_socks(urlsplit(self.proxy), timeout)
+            plain: socket.socket = self._over_socks(urlsplit(self.proxy), timeout)
         else:
             host: Any = self._choose(timeout).encode()  # As text, it would load the codec of IDNA.
             plain = socket.create_connection((host, self.port), timeout)

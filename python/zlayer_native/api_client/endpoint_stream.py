@@ -9,9 +9,9 @@ from typing import Any
 
 from zlayer_native.api_client.client import Api
 from zlayer_native.api_client.event_stream import frames
-from zlayer_native.api_client.patient_reader import PatientReader
 from zlayer_native.errors import ApiError
-from zlayer_native.following.backend import is_passing
+from zlayer_native.following.backend import Trouble, is_passing
+from zlayer_native.process import text
 
 #: Seconds until a stream that ended is opened again. Chosen: well below a usual `unready_first`.
 _RETRY_SECS = 0.25
@@ -27,7 +27,7 @@ def follow_endpoints(api: Api, path: str, port: str | None) -> Iterator[dict[str
     """
     told = api.get(path, {"port": port or ""})
     yield told
-    port, reader = told["port"], PatientReader(api)
+    port, trouble = told["port"], Trouble(text.note)
     while True:
         try:
             with api.stream(path, {"port": port or ""}) as response:
@@ -42,7 +42,7 @@ def follow_endpoints(api: Api, path: str, port: str | None) -> Iterator[dict[str
         found = None
         while found is None:
             time.sleep(_RETRY_SECS)
-            found = reader.read(partial(_get, api, path, {**told, "port": port}))
+            found = trouble.attempt(partial(_get, api, path, {**told, "port": port}))
         port = found["port"]
         if found["items"] != told["items"]:
             told = found

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, BinaryIO, Literal, Protocol, TypeAlias
+from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
+from typing import TYPE_CHECKING, Any, BinaryIO, Literal, Protocol, TypeAlias, TypeVar
 
 from zlayer_native.errors import PASSING, ApiError, Unreachable, ZLayerError
 
@@ -13,6 +13,7 @@ if TYPE_CHECKING:
 
 Kind: TypeAlias = Literal["services", "jobs"]
 Document: TypeAlias = dict[str, Any]
+_T = TypeVar("_T")
 
 #: Seconds between two tries while no server can answer.
 RETRY_SECS = 0.2
@@ -63,8 +64,8 @@ def code_of(error: ZLayerError) -> str:
 class Trouble:
     """Why there is no answer at present. Its beginning and its end are told once."""
 
-    def __init__(self, backend: Backend) -> None:
-        self._backend = backend
+    def __init__(self, note: Callable[[str], None]) -> None:
+        self._note = note
         self.text = ""
 
     def take(self, error: ZLayerError) -> None:
@@ -72,11 +73,21 @@ class Trouble:
         if not is_passing(error):
             raise error
         if not self.text:
-            self._backend.note(f"{error}; trying again")
+            self._note(f"{error}; trying again")
         self.text = str(error)
 
     def end(self) -> None:
         """Note an answer."""
         if self.text:
-            self._backend.note("the server answers again")
+            self._note("the server answers again")
         self.text = ""
+
+    def attempt(self, fetch: Callable[[], _T]) -> _T | None:
+        """Return what a blocking request does; None after an error that may pass."""
+        try:
+            found = fetch()
+        except ZLayerError as error:
+            self.take(error)
+            return None
+        self.end()
+        return found

@@ -48,7 +48,7 @@ async def run_output(
 async def _parts(
     backend: Backend, kind: Kind, name: str, position: Callable[[], Mapping[str, Any]], follow: bool
 ) -> AsyncGenerator[Any]:
-    trouble, has_begun = Trouble(backend), False
+    trouble, has_begun = Trouble(backend.note), False
     while True:
         try:
             async with contextlib.aclosing(backend.output(kind, name, {**position()})) as parts:

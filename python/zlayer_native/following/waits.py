@@ -44,7 +44,7 @@ async def _looks(
 ) -> AsyncGenerator[_T]:
     """Yield what `look` returns, given its last result, again and again; at last raise `Late`."""
     deadline = time.monotonic() + (math.inf if timeout is None else timeout)
-    trouble, found, least = Trouble(backend), None, backend.least_secs
+    trouble, found, least = Trouble(backend.note), None, backend.least_secs
 
     def limit(least: float) -> asyncio.Timeout:
         left = max(deadline - time.monotonic(), least)

@@ -8,20 +8,21 @@ JSON and YAML are the API's own documents.
 from __future__ import annotations
 
 import enum
+import functools
 import json
 import os
+import shutil
 import sys
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from zlayer_native.process import text
-from zlayer_native.text_table import aligned, display_width, padded_row
-
-if TYPE_CHECKING:
-    from rich.console import Console
+from zlayer_native.text_table import display_width
 
 _GAP = "  "
+#: The number of each style in an escape sequence; colours are from 30 on.
+_SGR = {"bold": 1, "dim": 2, "red": 31, "green": 32, "yellow": 33, "cyan": 36}
 
 
 class Format(enum.StrEnum):
@@ -45,7 +46,7 @@ class Cell:
     value: object
     style: str = ""
 
-    @property
+    @functools.cached_property
     def text(self) -> str:
         """Printable text of the value."""
         return text.plain(text.word(self.value))
@@ -136,79 +137,62 @@ def table(
         gives_way: columns that a narrow terminal does without, the first ones first. The others are
             folded where that is not enough.
     """
-    if not on_terminal():
-        _write("\n".join(aligned([headers, *([cell.text for cell in row] for row in rows)])))
-        return
-    from rich.table import Table
-    from rich.text import Text
+    rows = [[Cell(header, "bold") for header in headers], *rows]
+    widths = [max(display_width(cell.text) for cell in one) for one in zip(*rows, strict=True)]
+    room = shutil.get_terminal_size().columns if on_terminal() else sys.maxsize
+    kept, left_out = list(range(len(headers))), []
 
-    console = _console()
-    left_out = _without_room(headers, rows, gives_way, console.width)
-    drawn = Table(box=None, pad_edge=False, header_style="bold")
-    for header in headers:
-        if header not in left_out:
-            drawn.add_column(header, overflow="fold")
-    for row in rows:
-        cells = zip(headers, row, strict=True)
-        drawn.add_row(
-            *(Text(cell.text, cell.style) for header, cell in cells if header not in left_out)
-        )
-    console.print(drawn)
+    def fits() -> bool:
+        return bool(sum(widths[index] + len(_GAP) for index in kept) - len(_GAP) <= room)
+
+    for header in gives_way:
+        if not fits():
+            kept.remove(headers.index(header))
+            left_out.append(header)
+    rows = [[row[index] for index in kept] for row in rows]
+    if fits():
+        widths = [widths[index] for index in kept]
+        _write("\n".join(_row(row, widths) for row in rows))
+    else:
+        _fold(rows)
     if left_out:
         note(f"no room for {', '.join(left_out)}; -o wide prints all")
 
 
-def _without_room(
-    headers: Sequence[str], rows: Sequence[Sequence[Cell]], gives_way: Sequence[str], width: int
-) -> list[str]:
-    """Return the columns that have to go, so that the others fit into `width`."""
-    widths = {
-        header: max(display_width(header), *(display_width(row[index].text) for row in rows), 0)
-        for index, header in enumerate(headers)
-    }
-    left_out: list[str] = []
-    for header in gives_way:
-        if sum(widths.values()) + len(_GAP) * (len(widths) - 1) <= width:
-            break
-        del widths[header]
-        left_out.append(header)
-    return left_out
+def _fold(rows: Sequence[Sequence[Cell]]) -> None:
+    """Print a table that is too wide. Only this needs rich, which is slow to load."""
+    from rich.console import Console
+    from rich.table import Table
+    from rich.text import Text
+
+    drawn = Table(box=None, pad_edge=False, header_style="bold")
+    for header in rows[0]:
+        drawn.add_column(Text(header.text), overflow="fold")
+    for row in rows[1:]:
+        drawn.add_row(*(Text(cell.text, cell.style) for cell in row))
+    Console(file=sys.stdout).print(drawn)
+
+
+def _row(cells: Sequence[Cell], widths: Sequence[int]) -> str:
+    parts = []
+    for cell, width in zip(cells, widths, strict=True):
+        shown, style = cell.text, _SGR.get(cell.style)
+        spaces = " " * (width - display_width(shown))
+        if style and shown and on_terminal() and (style < 30 or not os.environ.get("NO_COLOR")):
+            shown = f"\x1b[{style}m{shown}\x1b[0m"
+        parts.append(shown + spaces)
+    return _GAP.join(parts).rstrip()
 
 
 def fixed(cells: Sequence[Cell], widths: Sequence[int]) -> None:
     """Print one line of a table that has no end: columns of given widths, longer cells push on."""
-    if not on_terminal():
-        _write(padded_row([cell.text for cell in cells], _at_least(cells, widths)))
-        return
-    from rich.text import Text
-
-    drawn = Text(end="")
-    for cell, wanted in zip(cells, _at_least(cells, widths), strict=True):
-        drawn.append(cell.text, cell.style)
-        drawn.append(" " * (wanted - display_width(cell.text)) + _GAP)
-    drawn.rstrip()
-    _console().print(drawn, soft_wrap=True)
-    sys.stdout.flush()
-
-
-def _at_least(cells: Sequence[Cell], widths: Sequence[int]) -> list[int]:
-    return [
-        max(wanted, display_width(cell.text)) for cell, wanted in zip(cells, widths, strict=True)
-    ]
+    _write(_row(cells, widths))
 
 
 def facts(pairs: Sequence[tuple[str, Cell]]) -> None:
     """Print what is known of one thing, a line each."""
-    longest = max(len(name) for name, _ in pairs)
-    if not on_terminal():
-        _write("\n".join(aligned([(name, cell.text) for name, cell in pairs])))
-        return
-    from rich.text import Text
-
-    for name, cell in pairs:
-        drawn = Text.assemble((f"{name:<{longest}}{_GAP}", "bold"), (cell.text, cell.style))
-        _console().print(drawn, soft_wrap=True)
-    sys.stdout.flush()
+    widths = max(display_width(name) for name, _ in pairs), 0
+    _write("\n".join(_row((Cell(name, "bold"), cell), widths) for name, cell in pairs))
 
 
 def plain_line(content: object = "") -> None:
@@ -222,13 +206,6 @@ note = text.note
 def on_terminal() -> bool:
     """Whether standard output is a terminal that draws; a dumb one gets what a pipe gets."""
     return sys.stdout.isatty() and os.environ.get("TERM") != "dumb"
-
-
-def _console() -> Console:
-    from rich.console import Console
-
-    # Neither markup nor emoji codes nor guessed highlights: values are printed as they are.
-    return Console(file=sys.stdout, markup=False, emoji=False, highlight=False)
 
 
 def _write(content: str) -> None:

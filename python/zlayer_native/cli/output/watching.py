@@ -12,9 +12,9 @@ from time import sleep
 from typing import TypeVar
 
 from zlayer_native.api_client.client import Api
-from zlayer_native.api_client.patient_reader import PatientReader
 from zlayer_native.cli import output
 from zlayer_native.cli.output import Format
+from zlayer_native.following.backend import Trouble
 
 _Found = TypeVar("_Found")
 
@@ -47,7 +47,7 @@ def show(
     if not watch:
         draw(fetch())
         return
-    reader, screen = PatientReader(api), _Screen()
+    trouble, screen = Trouble(output.note), _Screen()
     found: _Found | None = fetch()
     while True:
         if found is None:
@@ -57,7 +57,7 @@ def show(
         else:
             screen.show(functools.partial(draw, found))
         sleep(_PERIOD_SECS)
-        found = reader.read(fetch)
+        found = trouble.attempt(fetch)
 
 
 class _Screen:

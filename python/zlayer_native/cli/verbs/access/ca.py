@@ -10,11 +10,11 @@ import typer
 
 from zlayer_native.api_client.client import Api
 from zlayer_native.api_client.connection import Remote
-from zlayer_native.api_client.patient_reader import PatientReader
 from zlayer_native.cli import options, output
 from zlayer_native.cli.output import Cell, Format, watching
 from zlayer_native.cli.output.confirm import check_can_ask, confirm
 from zlayer_native.errors import ApiError
+from zlayer_native.following.backend import Trouble
 from zlayer_native.process import exits, text
 
 app = options.new_app("Show and replace the CA. Nodes do not have to enrol again.", group=True)
@@ -83,11 +83,13 @@ def rotate(
 
 def _wait_for_end(api: Api, begun: dict[str, Any], limit: int) -> tuple[dict[str, Any], str]:
     """Wait up to `limit` seconds; return the last answer, and why the CA is not replaced, if so."""
-    reader, end = PatientReader(api), time.monotonic() + limit
+    trouble, end = Trouble(output.note), time.monotonic() + limit
     last, told = begun, ""
     while True:
         # To a server that lags, a rotation that has just begun looks like one that has ended.
-        found = reader.get(_PATH, {"consistency": "linearizable"}, within=end - time.monotonic())
+        found = trouble.attempt(
+            lambda: api.get(_PATH, {"consistency": "linearizable"}, within=end - time.monotonic())
+        )
         if found is not None:
             last, rotation = found, found["rotation"]
             if rotation is None and len(found["certificates"]) == 1:
