@@ -23,7 +23,7 @@ def config(tmp_path: Path) -> zl.Config:
 
 
 async def test_a_lone_write_crosses_at_once_and_those_of_one_turn_together() -> None:
-    completions = Completions()
+    completions = Completions("server 1")
     crossings: list[int] = []
 
     def send(writes: list[tuple[int, ValueWrite]]) -> Sequence[tuple[int, str]]:
@@ -36,6 +36,14 @@ async def test_a_lone_write_crosses_at_once_and_those_of_one_turn_together() -> 
     for _ in range(2):
         await asyncio.gather(*(queue.write(("a", b"", None)) for _ in range(10)))
     assert crossings == [1, 9, 10]
+
+
+async def test_a_write_at_a_core_that_has_stopped_names_the_server() -> None:
+    completions = Completions("server 2")
+    ticket, answer = completions.open()
+    completions.resolve([(ticket, None, '{"code": "stopped", "message": "the log has stopped"}')])
+    with pytest.raises(zl.CoreStopped, match="server 2: the log has stopped"):
+        await answer
 
 
 async def test_a_wrong_argument_fails_its_own_write_alone(config: zl.Config) -> None:

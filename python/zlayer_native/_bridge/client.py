@@ -39,7 +39,7 @@ class Client(Requests):
     """Owner of a `ClusterClient` on one event loop."""
 
     def __init__(self, client: ClusterClient) -> None:
-        super().__init__(client)
+        super().__init__(client, "this client")
         self._client = client
 
     @classmethod

@@ -21,9 +21,14 @@ Completion = tuple[int, object, str | None]
 
 
 class Completions:
-    """Futures of the calls in flight, of the event loop that it is made on."""
+    """Futures of the calls in flight, of the event loop that it is made on.
 
-    def __init__(self) -> None:
+    Args:
+        subject: what an error calls the core when that has stopped, such as `server 2`.
+    """
+
+    def __init__(self, subject: str) -> None:
+        self._subject = subject
         self._loop = asyncio.get_running_loop()
         self._process = os.getpid()
         self._tickets = itertools.count(1)
@@ -96,9 +101,13 @@ class Completions:
                 future.set_result(_decode(outcome.decode()) if type(outcome) is bytes else outcome)
             else:
                 why = error_of(json.loads(error or "{}"))
-                # A core that ends because the program closes it says only that it ends.
-                is_closed = self._closed and isinstance(why, CoreStopped)
-                _fail(future, Closed(is_meanwhile=True) if is_closed else why)
+                _fail(future, self._stopped(why) if isinstance(why, CoreStopped) else why)
+
+    def _stopped(self, error: CoreStopped) -> CoreStopped:
+        # A core says only that it ends: not which one it is, or that the program has closed it.
+        if self._closed:
+            return Closed(is_meanwhile=True)
+        return CoreStopped(f"{self._subject}: {error}")
 
     def fail(self, ticket: int, error: Exception) -> None:
         """Fail one call, unless it has ended."""

@@ -40,9 +40,9 @@ class CoreCalls(Protocol):
 class Requests:
     """Calls of a core whose answers come under their tickets."""
 
-    def __init__(self, core: CoreCalls) -> None:
+    def __init__(self, core: CoreCalls, subject: str) -> None:
         self._core = core
-        self._completions = Completions()
+        self._completions = Completions(subject)
         self._writes = WriteQueue(core.write, self._completions)
         #: Name and fence of each lock that is held, by the ticket of its end.
         self._held: dict[int, tuple[str, int]] = {}

@@ -56,8 +56,8 @@ _HAND_OVER_SECS = 2.0
 class Server(Requests):
     """Owner of a `ServerNode` on one event loop. Make it with `await Server.start(options)`."""
 
-    def __init__(self, node: ServerNode) -> None:
-        super().__init__(node)
+    def __init__(self, node: ServerNode, node_id: int) -> None:
+        super().__init__(node, f"server {node_id}")
         self._node = node
         self._changed = asyncio.Event()
         self._stopped = False
@@ -73,7 +73,7 @@ class Server(Requests):
             CoreError: the address, the data directory, a certificate or an option can't be used.
         """
         payload = json.dumps(options).encode()
-        return cls(await asyncio.to_thread(ServerNode.start, payload))
+        return cls(await asyncio.to_thread(ServerNode.start, payload), options["node_id"])
 
     @property
     def address(self) -> str:

@@ -152,7 +152,7 @@ class Session:
         self._drain()
         while not self._events:
             if self._has_ended:
-                raise CoreStopped("the session has ended")
+                raise CoreStopped("this worker's session with the servers has ended")
             self._arrived.clear()
             await self._arrived.wait()
         return self._events.popleft()

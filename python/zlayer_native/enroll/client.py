@@ -125,7 +125,10 @@ async def enroll(
         identity = _identity(response.certificate_der, response.ca_der, key, trust)
         _check_valid_now(identity)
         if (response.node_id, response.cluster_id) != (identity.node_id, identity.cluster_id):
-            raise EnrollmentError("the answer and its certificate name different nodes")
+            raise EnrollmentError(
+                f"the server's answer is for node {response.node_id}, but its certificate is for"
+                f" node {identity.node_id} of cluster {identity.cluster_id}"
+            )
         return Enrolled(
             identity,
             dict(response.labels),
@@ -168,7 +171,10 @@ async def renew(
         response = await stub.Renew(_renew_request(old, key, challenge.nonce))
         identity = _identity(response.certificate_der, response.ca_der, key, trust)
         if identity.node_id != old.node_id:
-            raise EnrollmentError("the new certificate belongs to another node")
+            raise EnrollmentError(
+                f"the new certificate for node {old.node_id} belongs to another node,"
+                f" {identity.node_id}"
+            )
         if _is_valid_now(old):
             _check_valid_now(identity)
         return identity

@@ -76,7 +76,9 @@ class MemberChanges:
             signed.certificate, content, signed.nonce, signed.signature, domain
         )
         if datetime.fromtimestamp(self._now(), UTC) > worker.not_after:
-            raise ProofRefused("the certificate has expired", code="UNAUTHENTICATED")
+            raise ProofRefused(
+                f"the certificate of node {worker.node_id} has expired", code="UNAUTHENTICATED"
+            )
         await self._state.read_barrier()
         node = self._state.node(worker.node_id)
         if node is None:

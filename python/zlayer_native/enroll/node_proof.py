@@ -62,5 +62,7 @@ class NodeProofs:
         proof.verify(worker.public_key, signature, signed)
         wait_s = self._rates.take(worker.node_id, self._monotonic())
         if wait_s:
-            raise RateLimited("this node sends too many requests", retry_after_s=wait_s)
+            raise RateLimited(
+                f"node {worker.node_id} sends too many requests", retry_after_s=wait_s
+            )
         return worker

@@ -127,7 +127,8 @@ class CertificateRenewer:
         now = datetime.fromtimestamp(self._now(), UTC)
         if now > old.not_after + self._grace:
             raise EnrollmentError(
-                "the certificate expired too long ago; enrol again with a token",
+                f"the certificate of node {old.node_id} expired too long ago;"
+                " enrol again with a token",
                 code="FAILED_PRECONDITION",
             )
 

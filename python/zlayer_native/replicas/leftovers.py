@@ -104,7 +104,9 @@ class Leftovers:
             self._without_log.add(fence)
         used = slot if chosen is None else workdir.slot_around(self._folder, chosen)
         if used in self._removing:
-            raise CannotStart("waiting for a removed job's folder to be deleted", is_early=True)
+            raise CannotStart(
+                f"waiting for a removed job's folder {used} to be deleted", is_early=True
+            )
         if used is not None and (chosen is not None or not is_lane):
             self._record(used, _FOLDER).unlink(missing_ok=True)
         elif used is not None and self._is_loaded and workdir.is_empty(self._folder, used):
