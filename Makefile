@@ -145,6 +145,7 @@ lint: build $(VENV)/.dev-installed ## The part of check that runs no tests
 	$(BIN)/python tools/gen_protos.py --check
 	$(BIN)/python tools/gen_bridge.py --check
 	$(BIN)/python tools/gen_openapi.py --check
+	$(BIN)/python tools/gen_tables.py --check
 	$(BIN)/mypy
 	$(BIN)/python -m mypy.stubtest zlayer_native._native
 	$(CARGO) clippy --quiet --locked --workspace --all-targets -- -D warnings
@@ -168,8 +169,9 @@ bridge: build $(VENV)/.dev-installed ## Regenerate Python's types of the bridge 
 	$(BIN)/python tools/gen_blocking.py
 
 .PHONY: openapi
-openapi: build $(VENV)/.dev-installed ## Regenerate the OpenAPI document of the HTTP API
+openapi: build $(VENV)/.dev-installed ## Regenerate the OpenAPI document of the HTTP API, and the manual's tables of keys and limits
 	$(BIN)/python tools/gen_openapi.py
+	$(BIN)/python tools/gen_tables.py
 
 .PHONY: guides
 guides: test-setup ## Run the commands of the tutorial again, and write down what they print

@@ -14,10 +14,10 @@ from benches.figures import (
     jobs_by,
     kills,
     memory_kib,
-    paced_by,
     paced_cpu,
     path,
     per_python,
+    probes_cpu,
     spread_of,
     watches_by,
 )
@@ -34,9 +34,10 @@ BARS = (
         "at least 4.5 x",
         "heartbeats",
         beats_by(NEWEST),
+        is_main=True,
     ),
     Bar(
-        "the same over gRPC, which older and foreign workers use",
+        "heartbeats for each server CPU-second over gRPC, relative to etcd 3.7",
         "at least 2.4 x",
         "heartbeats",
         beats_by(NEWEST, GRPC),
@@ -46,6 +47,7 @@ BARS = (
         "at least 0.71 x",
         "heartbeats",
         beats_by("echo.*"),
+        is_main=True,
     ),
     Bar(
         "server CPU for a heartbeat, saturated",
@@ -64,12 +66,14 @@ BARS = (
         "at most 8 KiB",
         "heartbeats",
         beats_figure("zlayer", memory_kib),
+        is_main=True,
     ),
     Bar(
         "the same over gRPC, or with locks or watches",
         "at most 30 KiB",
         "heartbeats",
         beats_figure(GRPC, memory_kib),
+        is_main=True,
     ),
     Bar(
         "server CPU for an enrolment",
@@ -94,9 +98,10 @@ BARS = (
         "at least 5 x",
         "clients-compare",
         client_commits_by(NEWEST_TLS, 64),
+        is_main=True,
     ),
     Bar(
-        "the same, relative to etcd 3.7 without TLS",
+        "durable puts a second by a client, 64 in flight, relative to etcd 3.7 without TLS",
         "at least 3 x",
         "clients-compare",
         client_commits_by(NEWEST, 64),
@@ -106,6 +111,7 @@ BARS = (
         "at most 0.4 x",
         "clients-compare",
         client_commits_by(NEWEST_TLS, 1, "p50_ms"),
+        is_main=True,
     ),
     Bar(
         "commits a second in the leader's own process, 64 in flight, relative to etcd 3.7's client",
@@ -118,9 +124,10 @@ BARS = (
         "at most 0.5 x",
         "watches",
         watches_by(NEWEST),
+        is_main=True,
     ),
     Bar(
-        "the same for clients, which like etcd's watchers have no session",
+        "time until 1,000 clients without a session have a change, relative to etcd 3.7: p50",
         "at most 0.5 x",
         "watches",
         watches_by(NEWEST, "zlayer clients"),
@@ -134,7 +141,13 @@ BARS = (
         )
         for phase in ("saving", "sending", "installing")
     ),
-    Bar("leader killed until writes flow again: p50", "at most 0.15 s", "failover", kills),
+    Bar(
+        "leader killed until writes flow again: p50",
+        "at most 0.15 s",
+        "failover",
+        kills,
+        is_main=True,
+    ),
     Bar(
         "leader killed until writes flow again: p99", "at most 0.5 s", "failover", kills, share=0.99
     ),
@@ -143,6 +156,7 @@ BARS = (
         "at most 1.5 s",
         "lost-hosts",
         path("leader_host_gone_s"),
+        is_main=True,
     ),
     Bar(
         "ten minutes on busy cores with a slow disk, no failure",
@@ -168,14 +182,22 @@ BARS = (
         "at most 10 s",
         "lossy-ten-thousand",
         lambda result: (each for run in result["runs"] for each in run["host_gone_s"]),
+        is_main=True,
     ),
     Bar(
         "10,000 workers at the default cap: server CPU",
         "at most 1 % of a core",
         "ten-thousand",
         paced_cpu,
+        is_main=True,
     ),
-    Bar("the same, relative to release 274068e", "at most 0.5 x", "paced", paced_by("274068e")),
+    Bar(
+        "10,000 workers: the kernel's keepalive probes",
+        "at most 1.5 % of a core",
+        "paced",
+        probes_cpu,
+        is_main=True,
+    ),
     Bar(
         "10,000 workers back after the loss of their server",
         "at most 30 s",
@@ -213,6 +235,7 @@ BARS = (
         "at most 10 ms",
         "dispatch",
         path("scale", "first_byte_p50_ms"),
+        is_main=True,
     ),
     Bar(
         "scale up by one, until its process's first byte: p99",
@@ -255,8 +278,15 @@ BARS = (
         "at least 1.5 x",
         "jobs",
         jobs_by("hyperqueue"),
+        is_main=True,
     ),
-    Bar("the same, relative to `xargs -P 4`", "at least 0.5 x", "jobs", jobs_by("xargs")),
+    Bar(
+        "the same, relative to `xargs -P 4`",
+        "at least 0.5 x",
+        "jobs",
+        jobs_by("xargs"),
+        is_main=True,
+    ),
     Bar(
         "`zlayerd run -- true`, more than `zlayerd status`",
         "at most 100 ms",

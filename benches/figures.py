@@ -27,6 +27,8 @@ class Bar:
     values: Values
     #: Share of the values that the figure is not below: the median, unless the bar says otherwise.
     share: float = 0.5
+    #: Whether it is one of the few figures that `docs/performance.md` opens with.
+    is_main: bool = False
 
     @property
     def at_least(self) -> bool:
@@ -173,14 +175,10 @@ def paced_cpu(result: Result) -> Iterator[float]:
         yield 100 * report["paced"]["server_cpu_seconds"] / report["paced"]["seconds"]
 
 
-def paced_by(other: str) -> Values:
-    """Return what reads our server's CPU time for a paced fleet by another installation's."""
-
-    def values(result: Result) -> Iterator[float]:
-        for own, theirs in _rounds(result, result["runs"], other):
-            yield own["cpu_percent"] / theirs["cpu_percent"]
-
-    return values
+def probes_cpu(result: Result) -> Iterator[float]:
+    """Read the kernel's CPU time for a paced fleet's keepalive probes, % of a core."""
+    if (percent := paced_costs(result, "zlayer")["probes_percent"]) is not None:
+        yield percent
 
 
 def paced_costs(result: Result, name: str) -> dict[str, float | None]:

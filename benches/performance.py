@@ -1,4 +1,4 @@
-"""Writes the figures of the README and `docs/performance.md`, and charts, from result files.
+"""Writes the figures and charts of the README and of the pages on performance, from result files.
 
 `make performance` runs it. The pages' text is written by hand; what stands between the markers
 `<!-- results: NAME -->` and `<!-- end of NAME -->` is replaced by what the newest files say.
@@ -6,6 +6,7 @@
 
 from __future__ import annotations
 
+import os
 import statistics
 import sys
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -16,7 +17,7 @@ from typing import Any
 ROOT = Path(__file__).resolve().parents[1]
 sys.path.insert(0, str(ROOT))
 
-from benches.bars import BARS, NEWEST, NEWEST_TLS  # noqa: E402 - after the path is set
+from benches.bars import BARS, GRPC, NEWEST, NEWEST_TLS  # noqa: E402 - after the path is set
 from benches.charts import Line, Row, lines_chart, number, rows_chart  # noqa: E402
 from benches.figures import (  # noqa: E402
     Bar,
@@ -65,17 +66,25 @@ Charts = dict[str, str]
 
 
 def summary(_: Charts) -> str:
-    """Return the table of all figures, and that of their result files."""
-    seen = [(bar, look(bar)) for bar in BARS]
-    lines = ["| what | result | range | runs |", "|---|---|---|---|"]
-    lines += [_summary_line(bar, found) for bar, found in seen]
-    sources = {found.file: found for _, found in seen if found}
+    """Return the table of the main figures."""
+    return "\n".join(_table(bar for bar in BARS if bar.is_main))
+
+
+def further(_: Charts) -> str:
+    """Return the table of the other figures, and that of all result files."""
+    lines = _table(bar for bar in BARS if not bar.is_main)
+    sources = {found.file: found for found in map(look, BARS) if found}
     lines += ["", "| result file | command | commit |", "|---|---|---|"]
     lines += [
         f"| `{name}` | `{found.command}` | `{found.commit}` |"
         for name, found in sorted(sources.items())
     ]
     return "\n".join(lines)
+
+
+def _table(bars: Iterable[Bar]) -> list[str]:
+    head = ["| what | result | range | runs |", "|---|---|---|---|"]
+    return head + [_summary_line(bar, look(bar)) for bar in bars]
 
 
 def _summary_line(bar: Bar, found: Seen | None) -> str:
@@ -108,11 +117,10 @@ def paced(_: Charts) -> str:
         "|---" * 6 + "|",
     ]
     units = (" %", "", " %", " µs", " µs")
-    for name in result["runs"]:
-        costs = zip(paced_costs(result, name).values(), units, strict=True)
-        lines.append(f"| {name}, paced | {' | '.join(_cell(*cost) for cost in costs)} |")
+    costs = zip(paced_costs(result, "zlayer").values(), units, strict=True)
+    lines.append(f"| paced | {' | '.join(_cell(*cost) for cost in costs)} |")
     least = number(statistics.median(beats_figure("zlayer", beat_us)(saturated)))
-    lines.append(f"| zlayer, saturated | - | 0 | 0 % | {least} µs | {least} µs |")
+    lines.append(f"| saturated | - | 0 | 0 % | {least} µs | {least} µs |")
     return "\n".join([*lines, "", _source(result)])
 
 
@@ -143,12 +151,7 @@ def failover(charts: Charts) -> str:
     ]
     title = "Leader killed until writes flow again"
     charts["failover"] = rows_chart(title, "seconds: median, least and most", rows, log=True)
-    text = _with_source("failover", title, result)
-    alone = newest("failover")
-    if alone and alone["date"] > result["date"]:
-        took = f"{number(alone['report']['p50_s'])} s at the median"
-        text += f"\n\nOurs alone, of a newer version: {took}. {_source(alone)}"
-    return text
+    return _with_source("failover", title, result)
 
 
 def lost_leaders(_: Charts) -> str:
@@ -203,22 +206,27 @@ def _clients_table(source: str) -> str:
 
 def headline(_: Charts) -> str:
     """Return the README's figures; those beside etcd compare like with like."""
-    names = ("heartbeats", "clients-compare", "ten-thousand", "failover")
-    beats, puts, many, killed = map(newest, names)
-    if beats is None or puts is None or many is None or killed is None:
+    names = ("heartbeats", "clients-compare", "ten-thousand", "failover", "paced")
+    beats, puts, many, killed, fleet = map(newest, names)
+    if beats is None or puts is None or many is None or killed is None or fleet is None:
         return _missing("make bench-compare bench-clients-compare bench-bars")
     (report,) = reports(many)
     phase, took = report["paced"], killed["report"]
     cpu = 100 * phase["server_cpu_seconds"] / phase["seconds"]
-    memory = number(statistics.median(beats_figure("zlayer", memory_kib)(beats)))
+    probes = _cell(paced_costs(fleet, "zlayer")["probes_percent"], " %")
+    memory, with_lock = (
+        number(statistics.median(beats_figure(name, memory_kib)(beats)))
+        for name in ("zlayer", GRPC)
+    )
     wrongly_lost = report["false_suspects"] + report["false_expiries"]
     beats_ratio = statistics.median(beats_by(NEWEST)(beats))
     puts_ratio = statistics.median(client_commits_by(NEWEST_TLS, 64)(puts))
     rows = {
         f"10,000 workers for {phase['seconds'] / 60:.0f} minutes": (
-            f"{cpu:.2f} % of a server core; {wrongly_lost} wrongly marked as down"
+            f"{cpu:.2f} % of a server core, and {probes} for the kernel's keepalive probes;"
+            f" {wrongly_lost} wrongly marked as down"
         ),
-        "server memory for each worker": f"{memory} KiB",
+        "server memory for each worker": f"{memory} KiB; {with_lock} KiB if it holds a lock",
         "heartbeats per server CPU-second": f"{beats_ratio:.1f} times etcd 3.7's lease keepalives",
         "durable puts by a client, 64 in flight, over TLS": f"{puts_ratio:.1f} times etcd 3.7's",
         f"leader killed under load, {took['rounds']} times": (
@@ -289,7 +297,7 @@ def _row(name: str, values: Sequence[float], unit: str = "") -> Row:
 
 
 def _image(name: str, title: str) -> str:
-    return f"![{title}](performance/{name}.svg)"
+    return f"![{title}]({CHARTS}/{name}.svg)"
 
 
 def _source(result: Mapping[str, Any]) -> str:
@@ -307,9 +315,9 @@ def _missing(how: str) -> str:
 #: What stands between the markers of each page.
 PAGES: dict[Path, Sequence[Callable[[Charts], str]]] = {
     Path("README.md"): [headline],
-    Path("docs/performance.md"): [
-        summary,
-        heartbeats,
+    Path("docs/performance.md"): [summary, heartbeats],
+    Path("benches/results/README.md"): [
+        further,
         paced,
         commits,
         clients,
@@ -338,7 +346,9 @@ def render() -> dict[Path, str]:
             _, found_end, after = rest.partition(end)
             if not (found and found_end):
                 raise SystemExit(f"{page}: {begin} or {end} is missing")
-            text = f"{before}{begin}\n{block(charts)}\n{end}{after}"
+            charts_from_page = os.path.relpath(CHARTS, page.parent)
+            made = block(charts).replace(f"]({CHARTS}/", f"]({charts_from_page}/")
+            text = f"{before}{begin}\n{made}\n{end}{after}"
         files[page] = text
     return {**files, **{CHARTS / f"{name}.svg": chart for name, chart in charts.items()}}
 

@@ -77,7 +77,7 @@ BENCHES = {
         repeats=1,
     ),
     "ten-thousand": Bench(
-        "10,000 real mTLS workers at the default cap for ten minutes",
+        "10,000 real mTLS workers at the default cap",
         "zlayerd bench heartbeats --workers 10000 --seconds 600 --phase paced --json",
         repeats=1,
     ),

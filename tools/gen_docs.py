@@ -25,6 +25,7 @@ _SOURCES = (
     "CONTRIBUTING.md",
     "SECURITY.md",
     "benches/README.md",
+    "benches/results/README.md",
     "docs",
     "examples",
     "rust/zlayer-guard/README.md",

@@ -24,6 +24,7 @@ PAGES = [
     for folder in (
         ".",
         "benches",
+        "benches/results",
         "docs",
         "docs/decisions",
         "docs/guides",

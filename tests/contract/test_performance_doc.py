@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 
+from benches.bars import BARS
 from benches.performance import CHARTS, PAGES, ROOT, render
 
 
@@ -16,7 +17,11 @@ def test_the_pages_and_the_charts_come_from_the_result_files() -> None:
 
 
 def test_the_commands_name_files_that_exist() -> None:
-    page = (ROOT / "docs" / "performance.md").read_text()
+    page = "".join((ROOT / path).read_text() for path in PAGES)
     named = set(re.findall(r"(?<= )(?:tests|benches)/[\w/]+\.py", page))
     assert named
     assert not [path for path in named if not (ROOT / path).exists()]
+
+
+def test_the_page_opens_with_few_figures() -> None:
+    assert 0 < sum(bar.is_main for bar in BARS) <= 15

@@ -35,7 +35,7 @@ class Command:
     @property
     def reads(self) -> bool:
         """Whether it changes nothing, so that it can be repeated."""
-        return bool(_READS & set(self.text.split()))
+        return bool(_READS & set(self.text.split())) or self.text.startswith("zlayerd kv get ")
 
     def prints(self, printed: str) -> bool:
         """Whether these are the page's lines, in any order, but for numbers, times and widths.

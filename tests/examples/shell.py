@@ -59,10 +59,11 @@ class Shell:
             self._ports = {3669: cluster.http_port, 3670: cluster.worker_port}
             env["ZLAYER_TOKEN_FILE"] = str(cluster.data / "admin.token")
         env["ZLAYER_ADDR"] = self._here("http://127.0.0.1:3669")
-        program = root / "bin" / "zlayerd"
-        program.parent.mkdir()
-        program.write_text(f'#!/bin/sh\nexec {sys.executable} -m zlayer_native.cli "$@"\n')
-        program.chmod(0o700)
+        (root / "bin").mkdir()
+        for name, options in (("zlayerd", "-m zlayer_native.cli"), ("python", "")):
+            program = root / "bin" / name
+            program.write_text(f'#!/bin/sh\nexec {sys.executable} {options} "$@"\n')
+            program.chmod(0o700)
         env["PATH"] = f"{program.parent}{os.pathsep}{env['PATH']}"
         self._bash = subprocess.Popen(
             ["bash", "--norc", "--noprofile"],
@@ -97,7 +98,7 @@ class Shell:
         """
         words = command.text.split()
         if words[0] == "cat" and len(words) == 2:
-            (self.folder / words[1]).write_text(command.printed)
+            (self.folder / words[1]).write_text(self._here(command.printed))
         end = time.monotonic() + _WITHIN
         while True:
             code, printed = self._type(command.text.strip())

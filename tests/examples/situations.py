@@ -80,6 +80,7 @@ _GOES_ON = [_READY, _voters(1), "zlayerd kv put new yes", "zlayerd kv get kept |
 #: One for each slow block of a page, in their order.
 SITUATIONS = {
     "docs/guides/backups.md": [
+        Situation([*_join(2), _LOSE_ALL], [_START, *_GOES_ON]),
         Situation(
             ["zlayerd raft snapshot save backup.zlb", _LOSE_ALL, "mv s1 lost"],
             _GOES_ON,
@@ -95,18 +96,15 @@ SITUATIONS = {
             {"--spread 10m --wait 1h": "--spread 0 --wait 3m"},
         ),
     ],
-    "docs/guides/lost-majority.md": [Situation([*_join(2), _LOSE_ALL], [_START, *_GOES_ON])],
-    "docs/guides/move-a-server.md": [
+    "docs/guides/servers.md": [
+        Situation([_SERVER_TOKEN], [_voters(2)], {"--raft 10.0.0.4:3671": f"{_place(2)} &"}),
+        Situation([*_join(2), *_join(3), "kill -9 $!"], [_voters(2)], {"remove": "remove --yes"}),
+        Situation(_join(2), [_voters(2)]),
         Situation(
             [*_join(2), "kill $!; wait $!"],
             [_voters(2), "zlayerd raft peers | grep 127.0.0.1:3691", "zlayerd kv put new yes"],
             {"--raft 10.0.0.7:3671": f"{_place(2).replace(':3681', ':3691')} &"},
         ),
-    ],
-    "docs/guides/replace-a-server.md": [
-        Situation([_SERVER_TOKEN], [_voters(2)], {"--raft 10.0.0.4:3671": f"{_place(2)} &"}),
-        Situation([*_join(2), *_join(3), "kill -9 $!"], [_voters(2)], {"remove": "remove --yes"}),
-        Situation(_join(2), [_voters(2)]),
     ],
     "docs/guides/set-up.md": [
         Situation(

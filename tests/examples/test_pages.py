@@ -18,8 +18,6 @@ PAGES = {
     str(page.relative_to(ROOT)): page.read_text()
     for page in [ROOT / "README.md", *sorted(ROOT.glob("docs/**/*.md"))]
 }
-#: Its commands need the Python code between them: `test_guide.py` runs both.
-_WITH_PYTHON = "docs/guides/clients.md"
 
 
 def _marked(mark: str) -> dict[str, list[Block]]:
@@ -27,7 +25,7 @@ def _marked(mark: str) -> dict[str, list[Block]]:
     return {
         name: found
         for name, text in PAGES.items()
-        if name != _WITH_PYTHON and (found := [each for each in blocks(text) if each.mark == mark])
+        if (found := [each for each in blocks(text) if each.mark == mark])
     }
 
 

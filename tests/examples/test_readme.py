@@ -1,4 +1,4 @@
-"""The Python code of the README, the Python guide and docs/services.md does what it says."""
+"""The Python code of the README and of the Python guide does what it says."""
 
 from __future__ import annotations
 
@@ -24,8 +24,8 @@ pytestmark = [pytest.mark.cluster, pytest.mark.timeout(180)]
 ROOT = Path(__file__).parents[2]
 README = ROOT / "README.md"
 (WORKER,) = python_blocks(README)
-CLIENT, EMBEDDED, LEASES = python_blocks(ROOT / "docs" / "guides" / "python.md")
-SERVICES = python_blocks(ROOT / "docs" / "services.md")[0]
+# `test_embedded_signals.py` runs the two that handle SIGTERM.
+CLIENT, _, _, EMBEDDED, SERVICES, LEASES = python_blocks(ROOT / "docs" / "guides" / "python.md")
 
 
 class Printed(list[tuple[Any, ...]]):
@@ -149,7 +149,7 @@ async def test_a_program_of_the_cluster_declares_a_service(
     program.chmod(0o700)
     monkeypatch.setenv("PATH", f"{program.parent}{os.pathsep}{os.environ['PATH']}")
     printed = Printed()
-    await asyncio.wait_for(run_cell(SERVICES, {"print": printed}), 2 * PATIENCE)
+    await asyncio.wait_for(run_cell(SERVICES, {"zl": zl, "print": printed}), 2 * PATIENCE)
     assert [text for _, text in printed].count("serving") == 3
 
 

@@ -43,5 +43,6 @@ def test_the_examples_of_engines_are_valid_and_name_the_tested_versions(name: st
 def test_the_guide_to_engines_shows_its_files_as_they_are():
     text = GUIDE.with_name("engines.md").read_text()
     shown = dict(re.findall(r"^```yaml\n# (\S+)\n(.*?)^```", text, flags=re.M | re.S))
-    assert len(shown) == 4
+    linked = re.findall(r"\(\.\./\.\./examples/(\S+\.yaml)\)", text)
+    assert len({*shown, *linked} & set(ENGINE_FILES)) == 4
     assert shown == {name: (EXAMPLES.parent / name).read_text() for name in shown}

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import inspect
 import re
 import textwrap
 from collections.abc import Iterable, Sequence
@@ -41,15 +40,6 @@ def docstring(text: str) -> str:
             parts.append(paragraph)
     # What is indented stays one block over its empty lines.
     return "\n\n".join(parts).replace("\n```\n\n```text\n", "\n\n") + "\n\n"
-
-
-def attributes(cls: type) -> dict[str, str]:
-    """Return what the docstrings of a class and its bases say of each attribute."""
-    found: dict[str, str] = {}
-    for base in reversed(cls.__mro__):
-        _, _, block = inspect.cleandoc(base.__doc__ or "").partition("\nAttributes:\n")
-        found |= dict(_ITEM.findall("\n".join(_items(block.partition("\n\n")[0]))))
-    return found
 
 
 def _items(block: str) -> list[str]:

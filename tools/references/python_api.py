@@ -9,11 +9,12 @@ from typing import Any
 
 import zlayer_native
 from references.markdown import docstring
+from zlayer_native.pytest_plugin import TemporaryCluster
 
 #: Headings, each with the packages that define what stands below it.
 _GROUPS = {
     "Cluster, clients and workers": ("cluster", "remote", "inside", "worker"),
-    "Services": ("services",),
+    "Services and jobs": ("services", "jobs"),
     "Configuration": ("config",),
     "Leases and logging": ("_bridge",),
     "Errors": ("errors",),
@@ -44,6 +45,7 @@ def page() -> str:
     parts.append(f"## Without asyncio\n\n{docstring(inspect.getdoc(zlayer_native.blocking) or '')}")
     for name in dir(zlayer_native.blocking):
         parts += _of(f"blocking.{name}", getattr(zlayer_native.blocking, name))
+    parts += ["## The pytest fixture\n\n", *_of("TemporaryCluster", TemporaryCluster)]
     return "".join(parts)
 
 

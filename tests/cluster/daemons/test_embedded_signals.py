@@ -1,4 +1,4 @@
-"""SIGTERM to programs that embed a worker, as docs/operations.md shows them."""
+"""SIGTERM to programs that embed a worker, as docs/guides/python.md shows them."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ from tests.harness import Process, cluster
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(120)]
 
-PAGE = Path(__file__).parents[3] / "docs" / "operations.md"
+PAGE = Path(__file__).parents[3] / "docs" / "guides" / "python.md"
 
 
 def test_the_programs_of_the_page_leave_the_cluster(tmp_path: Path) -> None:
-    section = PAGE.read_text().partition("### A program that embeds a worker")[2]
+    section = PAGE.read_text().partition("## When the program exits")[2].partition("\n## ")[0]
     programs = re.findall(r"^```python\n(.*?)^```", section, re.MULTILINE | re.DOTALL)
     assert len(programs) == 2
     with cluster(tmp_path) as running:

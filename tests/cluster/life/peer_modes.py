@@ -16,25 +16,29 @@ _BACKUP = "backup.zlb"
 
 
 class _WithKeysFile(Life):
-    page: ClassVar[str]
+    #: Heading of the section that is about this mode alone.
+    heading: ClassVar[str]
 
-    def guide(self, heading: str) -> Section:
-        return Section(f"guides/{self.page}", heading)
+    def guide(self, heading: str | None = None) -> Section:
+        return Section("guides/other-modes.md", heading or self.heading)
 
     def configure(self, machine: Machine) -> None:
         """Writes the guide's file, with the machine's id and the current servers as `peers`."""
-        path, document = self.guide("Set up").file()
+        path, document = self.guide().file()
         cluster = document["cluster"]
         first = cluster["peers"][0]
         cluster["node_id"] = machine.id
         cluster["peers"] = [_entry(first, each) for each in self.servers]
         machine.write(path, document)
 
-    def install(self, machine: Machine, lines: list[str]) -> None:
+    def install(self, machine: Machine, lines: list[str] | None = None) -> None:
         """Sets up a further machine."""
         self.configure(machine)
         self.desk.copy(_KEYS, machine)
-        machine.follow(lines)
+        machine.follow(lines or self.guide("Set up").commands(1))
+
+    def check_status(self, machine: Machine) -> None:
+        machine.run(self.guide("Set up").quote("zlayerd status --wait 30s"))
 
     def create(self) -> None:
         self.servers = [self.machines[number] for number in (1, 2, 3)]
@@ -46,9 +50,8 @@ class _WithKeysFile(Life):
         first.follow(guide.commands(0))
         first.copy(_KEYS, self.desk)
         for other in others:
-            self.install(other, guide.commands(1))
-        for block in range(2, len(guide.blocks)):
-            first.follow(guide.commands(block))
+            self.install(other)
+        self.check_status(first)
 
     def back_up(self) -> None:
         server = self.servers[-1]
@@ -74,12 +77,12 @@ def _for(machine: Machine, line: str, example: int) -> str:
 
 
 class SingleNode(_WithKeysFile):
-    mode, page, hosts = "single-node", "single-node.md", 3
+    mode, heading, hosts = "single-node", "A single node", 3
     #: What the operator has added to the guide's file.
     _added = "{}"
 
     def configure(self, machine: Machine) -> None:
-        path, document = self.guide("Set up").file()
+        path, document = self.guide().file()
         machine.write(path, document | yaml.safe_load(self._added))
 
     def create(self) -> None:
@@ -88,10 +91,11 @@ class SingleNode(_WithKeysFile):
         server.build = self.first_build
         self.configure(server)
         server.follow(self.guide("Set up").commands())
+        self.check_status(server)
         server.copy(_KEYS, self.desk)
 
     def reach_the_api(self) -> None:
-        self._added = self.guide("Set up").quote('http: {bind: "0.0.0.0:3669"}')
+        self._added = self.guide().quote('http: {bind: "0.0.0.0:3669"}')
         with self.undisturbed():
             self.configure(self.server)
             self.server.restart()
@@ -99,8 +103,8 @@ class SingleNode(_WithKeysFile):
 
     def add_a_member(self) -> None:
         """Refused; `grow` follows the way out."""
-        self.guide("Add a node").quote("Mode `single-node` has no other members")
-        done = self.server.attempt(self.guide("Add a node").commands(1)[0])
+        self.guide().quote("Mode `single-node` has no other members")
+        done = self.server.attempt(self.guide("Raft mode").commands(0)[0])
         assert done.returncode != 0
         assert "on a single node, switch to another mode first" in done.stderr
 
@@ -114,7 +118,7 @@ class SingleNode(_WithKeysFile):
         server.start()
 
     def replace_a_member(self) -> None:
-        self.guide("Replace the machine").quote("stop the server with SIGTERM")
+        self.guide().quote("stop the server with SIGTERM")
         self.back_up()
         old = self.server
         old.stop()
@@ -127,14 +131,14 @@ class SingleNode(_WithKeysFile):
         self.restore_on(self.servers[0])
 
     def shrink(self) -> None:
-        Section("modes.md", "Operating each mode").quote("| shrink | refused |")
+        Section("modes.md", "Operating each mode").quote("A single node can't shrink")
         with self.undisturbed():
             assert "the only one" in self.desk.attempt("zlayerd node remove 1 --yes").stderr
 
     def grow(self) -> None:
         first, second = self.servers = [self.machines[1], self.machines[2]]
-        path, document = Section("guides/raft-mode.md", "Set up").file()
-        guide = self.guide("Add a node")
+        path, document = self.guide("Raft mode").file()
+        guide = self.guide()
         second.id = int(guide.quote("201"))  # This node has been restored.
         example = document["cluster"]["peers"][0]
         document["cluster"]["peers"] = [_entry(example, each) for each in self.servers]
@@ -144,20 +148,20 @@ class SingleNode(_WithKeysFile):
             document["cluster"]["node_id"] = second.id
             second.write(path, document)
             self.desk.copy(_KEYS, second)
-            second.follow(guide.commands(0))
-            first.follow(_for(second, line, 2) for line in guide.commands(1))
+            second.follow(self.guide("Set up").commands(1))
+            first.follow(_for(second, line, 2) for line in self.guide("Raft mode").commands(0))
         self.check_gets_work(second)
 
 
 class Raft(_WithKeysFile):
-    mode, page, hosts = "raft", "raft-mode.md", 6
+    mode, heading, hosts = "raft", "Raft mode", 6
 
     def _add(self, new: Machine) -> None:
-        guide = self.guide("Add a server")
+        guide = self.guide()
         member = self.server
         self.servers.append(new)
-        self.install(new, guide.commands(0))
-        member.follow(_for(new, line, 4) for line in guide.commands(1))
+        self.install(new)
+        member.follow(_for(new, line, 4) for line in guide.commands(0))
         for server in self.servers:
             self.configure(server)
 
@@ -173,13 +177,13 @@ class Raft(_WithKeysFile):
 
     def replace_a_member(self) -> None:
         """Replaces a server that seems dead, but is cut off and still runs the singleton."""
-        guide = self.guide("Remove a server")
+        guide = self.guide()
         lost, singleton = self.holder(), self.witness.running("one")
         self.network.split([lost.number], set(self.machines) - {lost.number})
         self.servers.sort(key=lambda each: each is lost)
         self.wait(lambda: self.leader() is not lost, "another server leads")
         guide.quote("Skip the drain if the machine is dead")
-        self.server.run(_for(lost, guide.commands()[1], 3))
+        self.server.run(_for(lost, guide.commands(1)[1], 3))
         self._forget(lost)
         guide.quote("A node with a singleton stays")
 
@@ -218,11 +222,11 @@ class Raft(_WithKeysFile):
             self._add(new)
 
     def shrink(self) -> None:
-        guide = self.guide("Remove a server")
+        guide = self.guide()
         guide.quote("You can shrink to one server")
         while len(self.servers) > 1:
             removed = self.holder()
-            self.other_than(removed).follow(_for(removed, line, 3) for line in guide.commands())
+            self.other_than(removed).follow(_for(removed, line, 3) for line in guide.commands(1))
             guide.quote("exits with code 5")
             assert removed.wait_exit() == 5
             self._forget(removed)
@@ -230,7 +234,7 @@ class Raft(_WithKeysFile):
 
 
 class Static(_WithKeysFile):
-    mode, page, hosts = "static", "static-mode.md", 5
+    mode, heading, hosts = "static", "Static mode", 5
 
     def _change_lists(self, guide: Section, machines: list[Machine]) -> None:
         for machine in machines:
@@ -239,29 +243,32 @@ class Static(_WithKeysFile):
             machine.run(guide.quote("zlayerd status --wait 30s"))
 
     def add_a_member(self) -> None:
-        guide, new = self.guide("Add a node"), self.machines[4]
+        guide, new = self.guide(), self.machines[4]
         with self.undisturbed():
             self.servers.append(new)
             self._change_lists(guide, self.servers[:-1])
-            self.install(new, guide.commands())
+            self.install(new)
+            self.check_status(new)
         self.check_gets_work(new)
 
     def replace_a_member(self) -> None:
-        self.guide("Replace a node").quote("the same id and address and an empty data folder")
+        self.guide().quote("the same id and address and an empty data folder")
         replaced = self.holder()
         replaced.power_off()
         replaced.wipe()
-        self.install(replaced, self.guide("Add a node").commands())
+        self.install(replaced)
+        self.check_status(replaced)
         self.check_gets_work(replaced)
 
     def restore_servers(self) -> None:
         first, *others = self.servers
         self.restore_on(first)
         for other in others:
-            self.install(other, self.guide("Add a node").commands())
+            self.install(other)
+            self.check_status(other)
 
     def shrink(self) -> None:
-        guide, removed = self.guide("Remove a node"), self.holder()
+        guide, removed = self.guide(), self.holder()
         self.server.run(_for(removed, guide.quote("zlayerd node drain 3"), 3))
         removed.stop()
         self.servers.remove(removed)

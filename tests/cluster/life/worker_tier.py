@@ -23,7 +23,7 @@ class WorkerTier(Life):
         return list(self.workers)
 
     def _add_server(self, new: Machine) -> None:
-        guide = Section("guides/replace-a-server.md", "Add a server")
+        guide = Section("guides/servers.md", "Add a server")
         member = self.server
         member.follow(guide.commands(0))
         member.copy("server.token", new)
@@ -48,7 +48,7 @@ class WorkerTier(Life):
             self.machines[int(raft_addr.removesuffix(":3671").rpartition(".")[2])].id = server_id
 
     def _remove_server(self, removed: Machine) -> None:
-        (remove,) = Section("guides/replace-a-server.md", "Replace a server").commands()
+        (remove,) = Section("guides/servers.md", "Replace a server").commands()
         self.other_than(removed).run(remove.replace("3", str(removed.id)))
         self.servers.remove(removed)
         self._wait_voters()

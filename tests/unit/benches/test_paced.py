@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from benches.figures import paced_by, paced_costs
+from benches.figures import paced_costs, probes_cpu
 from benches.keepalive_probes import is_of_a_probe, probes_in
 from benches.paced import cpu_seconds
 
@@ -44,7 +44,7 @@ def test_probes_add_to_the_cost_of_a_heartbeat_if_they_were_sampled() -> None:
         },
         "fleets": {"zlayer": {"paced": {"heartbeats_per_second": 50}}},
     }
-    assert list(paced_by("274068e")(result)) == [0.25]
+    assert list(probes_cpu(result)) == [1]
     costs = paced_costs(result, "zlayer")
     assert (costs["beat_us"], costs["beat_with_probes_us"]) == (100, 300)
     assert paced_costs({**result, "probe_us": None}, "zlayer")["beat_with_probes_us"] is None

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 import shlex
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 from typer.core import TyperCommand, TyperOption
@@ -38,6 +39,16 @@ def test_every_command_has_examples_that_it_takes(name: str) -> None:
         assert " ".join(words[:own]) == name
         # Reads the arguments as the command does, and runs nothing.
         COMMANDS[name].make_context(name, words[own:])
+
+
+def test_the_commands_for_users_of_other_tools_exist_with_their_options() -> None:
+    page = (Path(__file__).parents[3] / "docs/coming-from.md").read_text()
+    lines = re.findall(r"`zlayerd ([^`]+)`", page)
+    assert len(lines) > 20
+    for line in lines:
+        (name,) = (name for name in COMMANDS if f"{line} ".startswith(f"{name} "))
+        program = " -- CMD" if name == "run" and " -- " not in line else ""
+        COMMANDS[name].make_context(name, shlex.split(line.removeprefix(name) + program))
 
 
 #: Daemons and runners of other programs, and texts that have a form of their own.

@@ -2,19 +2,17 @@
 
 from __future__ import annotations
 
-import re
 from pathlib import Path
 
 import pytest
 
-from tests.unit.services.test_docs import defaults
+from tests.unit.services.test_docs import defaults, documented
 from zlayer_native.errors import ConfigError
 from zlayer_native.jobs.declaration import Job
 from zlayer_native.jobs.reading import read_jobs
 from zlayer_native.jobs.spec import job_declaration_of, job_to_spec
 from zlayer_native.services import read_services
 from zlayer_native.services.advice import advise
-from zlayer_native.services.workload import Workload
 
 PAGE = (Path(__file__).parents[3] / "docs/jobs.md").read_text()
 HEAD = "name: a\nkind: job\nexec: [a]\n"
@@ -89,12 +87,6 @@ def test_only_a_gang_has_ranks() -> None:
 
 
 def test_the_page_has_every_key_and_its_default(tmp_path: Path) -> None:
-    section = PAGE.partition("## The job file")[2].partition("| variable |")[0]
-    rows = dict(re.findall(r"^\| `([\w.]+)` \| (?:`([^`]*)`)? ?\| ", section, re.MULTILINE))
-    shared = set(Workload.model_fields) - {"kind"}
-    assert rows == {
-        key: one for key, one in defaults(Job).items() if key.split(".")[0] not in shared
-    }
-    assert all(f"`{key}`" in section for key in shared)
+    assert documented("Jobs") == defaults(Job)
     (example,) = read_jobs(written(tmp_path, PAGE.partition("```yaml\n")[2].partition("```")[0]))
     assert advise(example) == []

@@ -1,4 +1,4 @@
-"""`docs/services.md` has every key with its default, and its example is valid."""
+"""The manual has every key with its default, and its example is valid."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ from zlayer_native.config.reporting.registry import model_at
 from zlayer_native.services import Service, read_services
 
 PAGE = (Path(__file__).parents[3] / "docs/services.md").read_text()
+KEYS = (Path(__file__).parents[3] / "docs/reference/file-keys.md").read_text()
 
 
 def defaults(model: type[BaseModel], above: str = "") -> dict[str, str]:
@@ -33,10 +34,15 @@ def _written(value: Any) -> str:
     return value if isinstance(value, str) else json.dumps(value)
 
 
+def documented(heading: str) -> dict[str, str]:
+    """The keys and defaults that the reference gives for `Services` or `Jobs`."""
+    sections = dict(part.split("\n", 1) for part in KEYS.split("\n## "))
+    text = sections["Services and jobs"] + sections[heading]
+    return dict(re.findall(r"^\| `([\w.]+)` \| (?:`([^`]*)`)? ?\| ", text, re.MULTILINE))
+
+
 def test_the_table_has_every_key_and_its_default() -> None:
-    rows = re.findall(r"^\| `([\w.]+)` \| (?:`([^`]*)`)? ?\| ", PAGE, re.MULTILINE)
-    # It is one of three probes, so its default says nothing.
-    assert dict(rows) == {**defaults(Service), "health.tcp": ""}
+    assert documented("Services") == defaults(Service)
 
 
 def test_the_example_is_valid(tmp_path: Path) -> None:

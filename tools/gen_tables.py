@@ -1,0 +1,34 @@
+"""Writes the manual's tables of keys and limits; `--check` fails if what is committed differs.
+
+They are committed, unlike the other references, because no command of the package prints them.
+"""
+
+from __future__ import annotations
+
+import argparse
+import sys
+from pathlib import Path
+
+from references import file_keys, limits
+
+ROOT = Path(__file__).resolve().parent.parent
+_KEYS, _LIMITS = ROOT / "docs/reference/file-keys.md", ROOT / "docs/limits.md"
+
+
+def main() -> int:
+    """Return the process's exit code."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--check", action="store_true", help="write nothing, fail on a difference")
+    is_check = parser.parse_args().check
+    pages = {_KEYS: file_keys.page(), _LIMITS: limits.updated(_LIMITS.read_text(), ROOT)}
+    for path, text in pages.items():
+        if not is_check:
+            path.write_text(text)
+        elif path.read_text() != text:
+            print(f"{path.name} is not what the source gives: run `make openapi`", file=sys.stderr)
+            return 1
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
