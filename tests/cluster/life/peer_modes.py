@@ -149,7 +149,7 @@ class SingleNode(_WithKeysFile):
             second.write(path, document)
             self.desk.copy(_KEYS, second)
             second.follow(self.guide("Set up").commands(1))
-            first.follow(_for(second, line, 2) for line in self.guide("Raft mode").commands(0))
+            first.follow(_for(second, line, 4) for line in self.guide("Raft mode").commands(0))
         self.check_gets_work(second)
 
 
