@@ -351,6 +351,8 @@ class Api:
         if status == HTTPStatus.UNAUTHORIZED:
             hint = f"the secret came from {self._secret.source}; {hint}"
         detail, code = text.plain(problem["detail"]), text.plain(problem["code"])
+        if code in _ABOUT_THE_SERVER:
+            detail = f"{self._address.url}: {detail}"
         return ApiError(
             detail, status=status, code=code, hint=hint, revision=problem.get("revision")
         )
@@ -362,6 +364,8 @@ class Api:
         return kind(message, code="not_our_api", hint=_WHERE)
 
 
+#: Errors that say "the server", which may be any of several that the caller knows.
+_ABOUT_THE_SERVER = ("core_stopped", "host_not_allowed", "internal")
 _WHERE = "is `zlayerd server` running there? set its address with --addr or ZLAYER_ADDR"
 
 

@@ -70,6 +70,13 @@ def test_answers_that_are_none(zlayerd: Zlayerd, said_now: bytes, code: int, say
     assert done.out == ""
 
 
+@pytest.mark.parametrize(("status", "code"), [(421, "host_not_allowed"), (500, "internal")])
+def test_an_error_about_the_server_names_it(zlayerd: Zlayerd, status: int, code: str) -> None:
+    with scripted([problem(status, code, "this server can't")]) as server:
+        err = zlayerd("token", "ls", "--addr", _at(server.port), code=1).err
+    assert f"127.0.0.1:{server.port}: this server can't" in err
+
+
 @pytest.mark.parametrize(("given", "told"), [("0.2", "0.2 s"), ("1s", "1 s")])
 def test_a_wait_is_seconds_or_a_duration(zlayerd: Zlayerd, given: str, told: str) -> None:
     zlayerd.monkeypatch.setenv("ZLAYER_TIMEOUT", given)
