@@ -68,4 +68,6 @@ def _shape(printed: str) -> set[str]:
     # The kernel resets the connection of a killed process if data was unread, else it closes it.
     printed = printed.replace("reset by peer", "closed by peer")
     printed = re.sub(r"\+[0-9a-f]{8,}(-dirty)?", "", printed)  # The commit after a version.
+    # Which of several equal nodes a message names depends on the order in which they enrolled.
+    printed = re.sub(r"\bnode w\d\b", "node N", printed)
     return {" ".join(_VARIABLE.sub("N", line).split()) for line in printed.splitlines()}

@@ -68,6 +68,7 @@ def test_the_blocks_of_a_page_work(
 
 @pytest.mark.cluster
 @pytest.mark.slow
+@pytest.mark.timeout(600)
 @pytest.mark.parametrize("name", [name for name in SLOW if name not in SITUATIONS])
 def test_the_slow_blocks_of_a_page_work(name: str, tmp_path: Path) -> None:
     _run(SLOW[name], Shell(tmp_path))
