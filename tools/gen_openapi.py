@@ -16,6 +16,8 @@ from unittest.mock import Mock
 from openapi_schemas import Schemas, prose
 
 # isort: split
+from zlayer_native.api.access import Reach
+from zlayer_native.config.projects import PROJECT_PATTERN
 from zlayer_native._bridge.limits import KEY_BYTES_MAX
 from zlayer_native.api import ApiOptions, Scope, create_app
 from zlayer_native.api.consistency import HEADER, Consistency
@@ -38,12 +40,20 @@ _TOKEN = {
     "type": "http",
     "scheme": "bearer",
     "description": "An API token, such as the one in `<data_dir>/admin.token`. It has one of the"
-    " scopes monitor, read, operate and admin; each includes those before it.",
+    " scopes monitor, read, operate and admin; each includes those before it. A token that"
+    " is limited to a project reaches only the operations with `x-project-tokens`.",
 }
 _MONITOR_TOKEN = {
     "type": "http",
     "scheme": "bearer",
     "description": "An API token with the lowest scope, monitor.",
+}
+
+_PROJECT = {
+    "name": "project",
+    "in": "query",
+    "description": "The project; defaults to that of the token.",
+    "schema": {"type": "string", "pattern": f"^{PROJECT_PATTERN}$"},
 }
 
 #: Schemas of the parameters in paths.
@@ -100,6 +110,8 @@ def _operation(route: ApiRoute, schemas: Schemas) -> dict[str, Any]:
         "parameters": _parameters(route, schemas),
         "responses": _answers(route, schemas) | _errors(route),
     }
+    if route.reach is not Reach.CLUSTER:
+        operation["x-project-tokens"] = True
     if description:
         operation["description"] = description
     if "body" in route.hints:
@@ -139,7 +151,7 @@ def _parameters(route: ApiRoute, schemas: Schemas) -> list[dict[str, Any]]:
         {"name": name, "in": "query", "description": schema.pop("description"), "schema": schema}
         for name, schema in schemas.fields_of(route.hints.get("query", Parameters)).items()
     ]
-    return in_path + in_query
+    return in_path + in_query + [_PROJECT] * (route.reach is Reach.PROJECT)
 
 
 def _answers(route: ApiRoute, schemas: Schemas) -> dict[str, Any]:
@@ -182,7 +194,7 @@ def _errors(route: ApiRoute) -> dict[str, Any]:
     if route.needed is not None and route.needed > Scope.READ:
         # A body may name a thing that is not there, like a path.
         statuses |= {404, 429}
-    if route.param_convertors:
+    if route.param_convertors or route.reach is Reach.PROJECT:
         statuses.add(404)
     return {str(n): {"$ref": f"#/components/responses/{n}"} for n in sorted(statuses)}
 

@@ -132,6 +132,9 @@ if TYPE_CHECKING:
     from zlayer_native.errors import RevisionMismatch as RevisionMismatch
     from zlayer_native.errors import RolloutFailed as RolloutFailed
     from zlayer_native.errors import RolloutTimeout as RolloutTimeout
+    from zlayer_native.errors import NotOwner as NotOwner
+    from zlayer_native.errors import ProjectInUse as ProjectInUse
+    from zlayer_native.errors import ProjectNotFound as ProjectNotFound
     from zlayer_native.errors import SecretInUse as SecretInUse
     from zlayer_native.errors import SecretNotFound as SecretNotFound
     from zlayer_native.errors import ServerIdTaken as ServerIdTaken

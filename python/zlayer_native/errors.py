@@ -27,6 +27,9 @@
     │   ├── RevisionMismatch              .revision: revision of the key
     │   ├── LockHeld                      .owner .fence: the holder
     │   ├── LimitReached
+    │   ├── ProjectNotFound
+    │   ├── ProjectInUse
+    │   ├── NotOwner
     │   ├── ServiceNotFound
     │   ├── VersionNotFound
     │   ├── ServiceBusy
@@ -237,6 +240,18 @@ class VersionNotFound(Refused):
 
 class ServiceBusy(Refused):
     """The change kept conflicting with concurrent changes to the service; try again."""
+
+
+class ProjectNotFound(Refused):
+    """There is no such project."""
+
+
+class ProjectInUse(Refused):
+    """The project is not empty; the message says what is in it."""
+
+
+class NotOwner(Refused):
+    """The change would cancel another owner's run; `force=True` allows that."""
 
 
 class JobNotFound(Refused):
@@ -465,6 +480,9 @@ REFUSALS: dict[str, type[Refused]] = {
     "feature_level_too_low": FeatureLevelTooLow,
     "feature_level_not_spoken": FeatureLevelNotSpoken,
     "feature_level_held": FeatureLevelHeld,
+    "project_not_found": ProjectNotFound,
+    "project_in_use": ProjectInUse,
+    "not_owner": NotOwner,
     "service_not_found": ServiceNotFound,
     "job_not_found": JobNotFound,
     "version_not_found": VersionNotFound,

@@ -56,6 +56,9 @@ _HAND_OVER_SECS = 2.0
 class Server(Requests):
     """Owner of a `ServerNode` on one event loop. Make it with `await Server.start(options)`."""
 
+    #: The project of names that are not qualified. The HTTP API has stand-ins for the others.
+    project = "default"
+
     def __init__(self, node: ServerNode, node_id: int) -> None:
         super().__init__(node, f"server {node_id}")
         self._node = node
@@ -323,6 +326,18 @@ class Server(Requests):
         """The declaration of a version of a service, or None if that version is not kept."""
         return _document(self._node.service_spec(name, version))
 
+    def projects(self, name: str | None = None) -> Document[views.ProjectViews]:
+        """All projects, or the one with this name."""
+        return Document(self._node.projects(name))
+
+    def has_project(self, name: str) -> bool:
+        """Whether there is such a project."""
+        return self._node.has_project(name)
+
+    def has_artifact(self, project: str, sha256: str) -> bool:
+        """Whether a project has uploaded or produced an artifact."""
+        return self._node.has_artifact(project, sha256)
+
     def secrets(self) -> Document[views.SecretsPage]:
         """All secrets of services, without their values."""
         return Document(self._node.secrets())
@@ -387,6 +402,7 @@ class Server(Requests):
         classes: Collection[EventClass] = (),
         *,
         before: int | None = None,
+        project: str | None = None,
     ) -> Document[EventsPage]:
         """At most `limit` events above the revision `after`, oldest first.
 
@@ -395,12 +411,14 @@ class Server(Requests):
             limit: the most events.
             classes: only these classes; none for all.
             before: only revisions below it, and of those the newest.
+            project: only this project's events, and those of nodes.
         """
         query: EventsQuery = {
             "after": after,
             "before": before,
             "limit": limit,
             "classes": list(classes),
+            "project": project,
         }
         return Document(self._node.events(json.dumps(query).encode()))
 

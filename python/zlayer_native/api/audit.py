@@ -65,7 +65,7 @@ class Audit:
         if now - self._reads_began >= _SAME_READ_SECS or len(self._reads) >= _READS_MAX:
             self._reads, self._reads_began = set(), now
         host = (scope.get("client") or ("",))[0]
-        read = (token.name, host, scope["path"], status)
+        read = (token.name, host, scope["path"], scope["state"].get("project"), status)
         is_new = read not in self._reads
         self._reads.add(read)
         return is_new
@@ -90,7 +90,7 @@ class Audit:
     def _write(
         self, scope: AsgiScope, token: ApiToken | None, status: int, code: str, seconds: float
     ) -> None:
-        client = scope.get("client")
+        client, project = scope.get("client"), scope["state"].get("project")
         _audit.info(
             "read" if scope["method"] in _READS else "write",
             actor=token.name if token is not None else "-",
@@ -98,6 +98,7 @@ class Audit:
             client=f"{client[0]}:{client[1]}" if client else "-",
             method=scope["method"],
             path=shown(scope["path"], _PATH_CHARACTERS_MAX),
+            **({"project": project} if project else {}),
             status=status,
             code=scope["state"].get("code", code),
             ms=round(seconds * 1000, 1),

@@ -60,6 +60,8 @@ class ApiToken:
     expires_s: int | None = None
     #: Permissions in addition to the scope, such as `kv:rw:app/`.
     grants: tuple[str, ...] = ()
+    #: The project that it is limited to; None for the whole cluster.
+    project: str | None = None
     #: Whether the caller is a browser's session, which stands for this token.
     is_session: bool = False
 

@@ -58,5 +58,6 @@ class Callers:
             scope=Scope[found["scope"].upper()],
             sha256=sha256,
             expires_s=None if expires_ms is None else expires_ms // 1000,
+            project=found.get("project"),
             grants=tuple(found["grants"]),
         )

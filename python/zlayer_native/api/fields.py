@@ -20,6 +20,7 @@ from pydantic import (
 )
 from pydantic_core import PydanticCustomError, core_schema
 
+from zlayer_native.config import projects
 from zlayer_native.config import addresses, grants, labels
 
 if TYPE_CHECKING:  # Loading it takes a start of the server 20 ms.
@@ -136,6 +137,12 @@ Name = Annotated[
     _only(labels.is_name),
     Field(json_schema_extra={"pattern": f"^{labels.NAME_PATTERN}$"}),
     Expected(labels.NAME_EXPECTED),
+]
+ProjectName: TypeAlias = Annotated[
+    str,
+    _only(projects.is_project_name),
+    Field(json_schema_extra={"pattern": f"^{projects.PROJECT_PATTERN}$"}),
+    Expected(projects.PROJECT_EXPECTED),
 ]
 NameOrEmpty = Annotated[
     str,

@@ -41,7 +41,11 @@ def write_value(request: Request) -> str:
 
 
 def take_lock(request: Request) -> str:
-    """Acquiring, renewing or releasing a lock; `elect/` begins the names of elections."""
-    name: str = request.path_params["lock"]
+    """Acquiring, renewing or releasing a lock."""
+    return of_lock(request.path_params["lock"])
+
+
+def of_lock(name: str) -> str:
+    """Return the grant of one lock; `elect/` begins the names of elections."""
     election = name.removeprefix("elect/")
     return f"lock:{name}" if election == name else f"elect:{election}"

@@ -14,6 +14,9 @@ from zlayer_native.api.problem import Problem
 #: Items of one page: default and most. Chosen: a page of nodes stays below 1 MiB.
 PAGE_DEFAULT, PAGE_MAX = 100, 1000
 
+#: The parameter that every route takes; `access` reads it.
+PROJECT_PARAMETER = "project"
+
 _SWITCH = {"true": True, "false": False}
 
 #: Models are built at the first request: a server that starts does not wait for them.
@@ -51,6 +54,8 @@ def read_query(request: Request, model: type[M]) -> M:
     fields = {field.alias or name: field for name, field in model.model_fields.items()}
     found: dict[str, Any] = {}
     for name, text in request.query_params.multi_items():
+        if name == PROJECT_PARAMETER:
+            continue
         if name not in fields:
             valid = ", ".join(fields) or "none"
             raise invalid_field(name[:64], f"unknown parameter; valid parameters: {valid}")

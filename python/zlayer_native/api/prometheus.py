@@ -9,6 +9,8 @@ from collections.abc import Iterable, Sequence
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
+from zlayer_native.config.projects import SEPARATOR
+
 if TYPE_CHECKING:
     from prometheus_client.core import Metric as Metric
 
@@ -17,7 +19,7 @@ def family(name: str, text: str, labels: Sequence[str], series: Iterable[Sequenc
     """Make a counter if the name ends with `_total`, and otherwise a gauge.
 
     Each of `series` has the values of the labels, and then its number. One without a number, which
-    is None, is left out.
+    is None, is left out. A service or job outside `default` also gets the label `project`.
     """
     from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 
@@ -26,7 +28,14 @@ def family(name: str, text: str, labels: Sequence[str], series: Iterable[Sequenc
     for *values, number in series:
         if number is not None:
             made.add_metric(values, number)
+            _split_name(made.samples[-1].labels)
     return made
+
+
+def _split_name(labels: dict[str, str]) -> None:
+    for label in ("service", "job_name"):
+        if SEPARATOR in labels.get(label, ""):
+            labels["project"], labels[label] = labels[label].split(SEPARATOR, 1)
 
 
 def single(name: str, text: str, number: float | None) -> list[Metric]:

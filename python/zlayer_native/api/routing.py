@@ -12,6 +12,8 @@ from starlette.requests import ClientDisconnect, Request
 from starlette.responses import Response
 from starlette.routing import Route
 
+from zlayer_native.api import access
+from zlayer_native.api.access import Reach
 from zlayer_native._bridge.grants import grants_allow
 from zlayer_native.api.answers import Json
 from zlayer_native.api.auth import ApiToken, Scope
@@ -39,6 +41,7 @@ class ApiRoute(Route):
         handler: answers the request.
         is_audited: whether reads leave an audit line. All that need more than the scope read do.
         grant: names the grant of a token that is enough without the scope; None for none.
+        reach: what it is about. Unless a route says otherwise, a project's token is refused.
     """
 
     def __init__(
@@ -50,12 +53,13 @@ class ApiRoute(Route):
         *,
         grant: NeededGrant | None = None,
         is_audited: bool = False,
+        reach: Reach = Reach.CLUSTER,
     ) -> None:
         if needed is None and path not in {*OPEN_PATHS, SIGN_IN_PATH}:
             raise ValueError(f"the route {path} must declare a scope")
         self.method, self.needed, self.handler = method, needed, handler
         self.is_audited = is_audited or (needed is not None and needed > Scope.READ)
-        self.grant = grant
+        self.grant, self.reach = grant, reach
         super().__init__(path, self._answer, methods=[method])
         # Else a line end after a key would be dropped, and the request would act on another key.
         self.path_regex = re.compile(self.path_regex.pattern, re.DOTALL)
@@ -74,7 +78,7 @@ class ApiRoute(Route):
         try:
             if self.needed is not None:
                 request.scope["state"]["is_audited"] = self.is_audited
-                check_allowed(request, self.needed, self.grant)
+                await access.admit(request, self.needed, self.grant, self.reach)
             return await self._handled(request)
         except Problem as problem:
             return _problem_response(request, problem)
@@ -112,20 +116,5 @@ async def _body(request: Request, kind: Any) -> object:
 
 def _problem_response(request: Request, problem: Problem) -> Response:
     request.scope["state"]["code"] = problem.code  # For the audit line.
+    access.localize(request, problem)
     return problem.response({"retry-after": "1"} if problem.status in (429, 503) else None)
-
-
-def check_allowed(request: Request, needed: Scope, grant: NeededGrant | None) -> None:
-    """Raise a problem unless the caller's token has the scope or the grant."""
-    token: ApiToken = request.scope["state"]["token"]
-    if token.scope >= needed:
-        return
-    scopes = f"the scope {needed.name.lower()}"
-    has = token.scope.name.lower()
-    if grant is not None:
-        enough = grant(request)
-        if is_grant(enough) and grants_allow(token.grants, enough):
-            return
-        scopes += f" or the grant {enough}"
-        has = ", ".join([has, *token.grants])
-    raise Problem(403, "not_allowed", f"this request needs {scopes}; token {token.name} has {has}")

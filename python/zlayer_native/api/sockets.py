@@ -17,11 +17,11 @@ from starlette.requests import Request
 from starlette.routing import WebSocketRoute
 from starlette.websockets import WebSocket, WebSocketDisconnect, WebSocketState
 
+from zlayer_native.api import access
 from zlayer_native.api.auth import Scope
 from zlayer_native.api.needed_grants import NeededGrant
 from zlayer_native.api.parsing import read_query
 from zlayer_native.api.problem import Problem, problem_of
-from zlayer_native.api.routing import check_allowed
 from zlayer_native.errors import Unreachable, ZLayerError
 from zlayer_native.streams.stream import Stream
 from zlayer_native.supervision import first_of
@@ -107,6 +107,7 @@ class Socket:
     async def end(self, problem: Problem) -> None:
         """Tell the caller why it ends."""
         self._socket.scope["state"]["code"] = problem.code  # For the audit line.
+        access.localize(self.request, problem)
         response = problem.response()
         async with asyncio.timeout(_END_SECS):
             if self._socket.application_state is WebSocketState.CONNECTING:
@@ -129,6 +130,7 @@ class Sockets:
         needed: Scope,
         handler: Callable[..., Any],
         grant: NeededGrant | None = None,
+        reach: access.Reach = access.Reach.CLUSTER,
     ) -> WebSocketRoute:
         """Return a route whose handler takes a `Socket`, and as `query` a model of parameters."""
 
@@ -139,7 +141,7 @@ class Sockets:
             # RuntimeError: Starlette's word for a message after the caller has gone.
             with contextlib.suppress(WebSocketDisconnect, OSError, RuntimeError):
                 try:
-                    check_allowed(socket.request, needed, grant)
+                    await access.admit(socket.request, needed, grant, reach)
                     if self._open[name] > SOCKETS_MAX:
                         why = f"token {name} has {SOCKETS_MAX} open streams at this server"
                         raise Problem(429, "too_many_streams", why, "close another stream")

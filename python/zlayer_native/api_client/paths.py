@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from urllib.parse import quote
 
+from zlayer_native.config.projects import is_project_name, local_name, project_of
 from zlayer_native.config.labels import NAME_EXPECTED, is_name
 from zlayer_native.errors import ApiError
 
@@ -13,6 +14,7 @@ NODES = "/api/v1/cluster/nodes"
 SERVICES = "/api/v1/services"
 JOBS = "/api/v1/jobs"
 API_TOKENS = "/api/v1/cluster/api-tokens"
+PROJECTS = "/api/v1/projects"
 VALUES = "/api/v1/values"
 LOCKS = "/api/v1/locks"
 SECRETS = "/api/v1/secrets"
@@ -26,7 +28,9 @@ def workload_path(kind: str, name: str) -> str:
     """
     if not is_name(name):
         why = f"there is no such {kind[:-1]}: a name is {NAME_EXPECTED}"
-        raise ApiError(why, status=404, code=f"{kind[:-1]}_not_found")
+        project, own = project_of(name), local_name(name)
+        hint = f"use {own} with --project {project}" * (is_project_name(project) and is_name(own))
+        raise ApiError(why, status=404, code=f"{kind[:-1]}_not_found", hint=hint)
     return f"/api/v1/{kind}/{name}"
 
 
@@ -43,6 +47,11 @@ def lock_path(name: str) -> str:
 def api_token_path(name: str) -> str:
     """Return the path of an API token."""
     return f"{API_TOKENS}/{_segment(name)}"
+
+
+def project_path(name: str) -> str:
+    """Return the path of a project."""
+    return f"{PROJECTS}/{_segment(name)}"
 
 
 def secret_path(name: str) -> str:

@@ -11,6 +11,7 @@ from typing import Any
 
 import typer
 
+from zlayer_native.api_client.paths import PROJECTS
 from zlayer_native.api_client.paths import API_TOKENS, JOBS, SECRETS, SERVICES, VALUES
 from zlayer_native.errors import ZLayerError
 
@@ -62,6 +63,11 @@ def api_tokens(ctx: typer.Context, incomplete: str) -> list[_Word]:
     """Suggest the names of API tokens, but not the servers' own."""
     items = _items(ctx, API_TOKENS, {})
     return [(item["name"], item["scope"]) for item in items if item["server_id"] is None]
+
+
+def projects(ctx: typer.Context, incomplete: str) -> list[_Word]:
+    """Suggest the names of projects."""
+    return [(item["name"], f"weight {item['weight']}") for item in _items(ctx, PROJECTS, {})]
 
 
 def services(ctx: typer.Context, incomplete: str) -> list[_Word]:

@@ -16,6 +16,7 @@ VERBS = (
     ("init", "daemons.init", "Create a cluster's ID, CA and keys without starting a server."),
     ("token", "access.token", "Create, list, inspect and revoke join tokens."),
     ("api-token", "access.api_token", "Create, list, rotate and revoke tokens for the HTTP API."),
+    ("project", "access.project", "Create and manage the projects that share a cluster."),
     ("ca", "access.ca", "Show and replace the CA that signs all certificates."),
     ("cert", "access.cert", "List certificates, when they expire, and who renews them."),
     (

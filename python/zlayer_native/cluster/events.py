@@ -186,6 +186,8 @@ async def events_of_core(core: Server, after: int) -> AsyncGenerator[EventsPart]
             content = core.node(item["node_id"]) if item["kind"] in _KINDS else None
             item["node"] = None if content is None else json.loads(content)
         after = items[-1]["revision"] if items else after
+        if len(page["items"]) < _PAGE:  # The rest is of other projects.
+            after = max(after, page["revision"])
         if items or lost:
             yield {"items": items, "revision": after, "lost": lost}
         while after >= page["revision"] and await core.wait_revision(after, _WAIT_SECS) <= after:

@@ -7,6 +7,7 @@ from collections.abc import AsyncGenerator, AsyncIterator, Sequence
 from dataclasses import dataclass
 from typing import cast
 
+from zlayer_native.config.projects import SEPARATOR
 from zlayer_native._bridge.calls import Administers
 from zlayer_native._bridge.generated.services import (
     ItemOfService,
@@ -105,8 +106,10 @@ def _state(name: str, items: dict[int, ItemOfService]) -> ServiceState:
     )
 
 
-async def services_of_core(core: Administers, names: Sequence[str]) -> AsyncGenerator[ServicesNews]:
+async def services_of_core(core: Administers, names: Sequence[str], *, all_projects: bool = False) -> AsyncGenerator[ServicesNews]:
     """Yield what the leader has of these services, or of all, for as long as the core runs.
+
+    With `all_projects`, also those of other projects that the core shows, by qualified names.
 
     Raises:
         CoreStopped: the core ended.
@@ -119,7 +122,6 @@ async def services_of_core(core: Administers, names: Sequence[str]) -> AsyncGene
             await asyncio.sleep(_RETRY_SECS)
             continue
         position = part["position"]
-        if names:
-            changes = [change for change in part["changes"] if change["service"] in names]
-            part = {**part, "changes": changes}
+        seen = (one for one in part["changes"] if all_projects or SEPARATOR not in one["service"])
+        part = {**part, "changes": [one for one in seen if not names or one["service"] in names]}
         yield part

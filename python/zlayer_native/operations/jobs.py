@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import NotRequired, TypedDict
 
 from zlayer_native._bridge.calls import Administers
-from zlayer_native._bridge.generated.jobs import JobSummary, JobView
+from zlayer_native._bridge.generated.jobs import JobsQuery, JobSummary, JobView
 from zlayer_native._bridge.generated.services import ReasonCount, Verb
 from zlayer_native.errors import InvalidRequest
 from zlayer_native.jobs.declaration import Job
@@ -47,6 +47,7 @@ class JobOperations:
     name: str
     dry_run: bool = False
     if_revision: int | None = None
+    force: bool = False
 
     async def apply(self, job: Job) -> JobChanged:
         """Create or update the job; the result's notes include advice on the declaration."""
@@ -73,7 +74,7 @@ class JobOperations:
         return await self._change({"job": "remove"})
 
     async def _change(self, verb: Verb) -> JobChanged:
-        record = ServiceOperations(self.core, self.actor, self.name, self.dry_run, self.if_revision)
+        record = ServiceOperations(self.core, self.actor, self.name, self.dry_run, self.if_revision, force=self.force)
         done = await record.change(verb)
         return {
             "name": done["name"],
@@ -116,11 +117,12 @@ async def read_job(
 
 
 async def list_jobs(core: Administers, most: int | None = None) -> Sequence[JobSummary]:
-    """Return the jobs in order of name; it stops at the first page that makes more than `most`."""
+    """Return the jobs of all projects; it stops at the first page that makes more than `most`."""
     found: list[JobSummary] = []
     while True:
         after = found[-1]["name"] if found else ""
-        page = (await core.admin_request({"jobs": {"after": after, "limit": _PAGE}}))["items"]
+        query: JobsQuery = {"after": after, "limit": _PAGE, "project": "*"}
+        page = (await core.admin_request({"jobs": query}))["items"]
         found += page
         if len(page) < _PAGE or (most is not None and len(found) > most):
             return found

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TypedDict, cast
 
+from zlayer_native.config.projects import local_name, project_of, qualify
 from zlayer_native._bridge.documents import parse
 from zlayer_native._bridge.generated.commands import Command, SecretWritten
 from zlayer_native._bridge.limits import VALUE_BYTES_MAX
@@ -42,7 +43,7 @@ class SecretStored(TypedDict):
 
 @dataclass(frozen=True)
 class SecretOperations:
-    """Changes secrets in the name of `actor`."""
+    """Changes secrets of the core's project in the name of `actor`."""
 
     core: Server
     key: SecretKey
@@ -54,33 +55,35 @@ class SecretOperations:
         if not 1 <= len(value) <= VALUE_BYTES_MAX:
             why = f"value: a secret has 1 to {VALUE_BYTES_MAX} bytes, got {len(value)}"
             raise InvalidRequest(why, code="invalid")
-        command: Command = {"type": "put_secret", "name": name, "value": self.key.seal(name, value)}
+        full = qualify(self.core.project, name)
+        command: Command = {"type": "put_secret", "name": full, "value": self.key.seal(full, value)}
         done = cast("SecretWritten", await self._propose(command))
         return {
             "name": name,
             "version": done["version"],
             "changed": done["changed"],
-            "restarted": done["restarted"],
+            "restarted": [*map(local_name, done["restarted"])],
         }
 
     async def remove(self, name: str) -> None:
         """Remove a secret that no service uses."""
         _check_name(name)
-        await self._propose({"type": "remove_secret", "name": name})
+        await self._propose({"type": "remove_secret", "name": qualify(self.core.project, name)})
 
     async def summaries(self) -> list[SecretSummary]:
         """Return all secrets, by name."""
         await self.core.read_barrier()
         return [
             {
-                "name": item["name"],
+                "name": local_name(item["name"]),
                 "version": item["version"],
                 "updated_ms": item["updated_ms"],
                 "updated_by": item["updated_by"],
-                "services": item["services"],
+                "services": [*map(local_name, item["services"])],
                 "is_readable": item["key_id"] == self.key.key_id,
             }
             for item in parse(self.core.secrets())["items"]
+            if project_of(item["name"]) == self.core.project
         ]
 
     async def _propose(self, command: Command) -> object:

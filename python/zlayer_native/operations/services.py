@@ -15,7 +15,8 @@ class ServiceOperations:
     """Changes the service `name` in the name of `actor`.
 
     With `dry_run` nothing changes, and the result says what would. With `if_revision` the service
-    must have that revision; 0 means that it must not exist.
+    must have that revision; 0 means that it must not exist. With `force` the change may cancel the
+    runs of other owners.
     """
 
     core: Administers
@@ -23,6 +24,7 @@ class ServiceOperations:
     name: str
     dry_run: bool = False
     if_revision: int | None = None
+    force: bool = False
 
     async def apply(self, service: Service) -> ServiceChanged:
         """Create or update the service; the result's notes include advice on the declaration."""
@@ -54,4 +56,6 @@ class ServiceOperations:
             "dry_run": self.dry_run,
             "if_revision": self.if_revision,
         }
+        if self.force:
+            change["force"] = True
         return await self.core.admin_request({"change_service": change})

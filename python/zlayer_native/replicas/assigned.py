@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Iterable, Mapping
 
+from zlayer_native.config.projects import PROJECT_VARIABLE, local_name
 from zlayer_native._bridge.generated.session import NewReplica
 from zlayer_native.machine.gpus import Gpus
 from zlayer_native.replicas.lanes import task_variables
@@ -68,7 +69,7 @@ def variables_of(
 
 def _given(replica: NewReplica, node_id: int, gpus: Gpus) -> dict[str, str]:
     given = {
-        "ZLAYER_SERVICE": replica["service"],
+        "ZLAYER_SERVICE": local_name(replica["service"]),
         "ZLAYER_SLOT": str(replica["slot"]),
         "ZLAYER_VERSION": str(replica["version"]),
         "ZLAYER_NODE_ID": str(node_id),
@@ -77,6 +78,8 @@ def _given(replica: NewReplica, node_id: int, gpus: Gpus) -> dict[str, str]:
         **{port_variable(name): str(port) for name, port in ports_of(replica).items()},
         **task_variables(replica),
     }
+    if project := replica["spec"].get("project"):
+        given[PROJECT_VARIABLE] = project
     if address := replica.get("address"):
         given[ADDRESS] = address
     for kind in {device["kind"] for device in replica["devices"]}:

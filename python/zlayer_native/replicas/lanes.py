@@ -5,6 +5,7 @@ Nothing here runs once per task. The guard is handed ranges, and reports ranges.
 
 from __future__ import annotations
 
+from zlayer_native.config.projects import local_name
 import asyncio
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any
@@ -23,7 +24,7 @@ def task_variables(replica: NewReplica) -> dict[str, str]:
     if lane is None or job is None:
         return {}
     variables = {
-        "JOB_NAME": replica["service"],
+        "JOB_NAME": local_name(replica["service"]),
         "JOB_RUN": str(lane["run"]),
         "TASK_INDEX": _INDEX_MARK,
         "TASK_COUNT": str(job["count"]),

@@ -9,6 +9,7 @@ import time
 from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING, Any
 
+from zlayer_native.config.projects import qualify
 from zlayer_native.errors import ZLayerError
 from zlayer_native.services.lines import Progress
 from zlayer_native.services.replica_output import BEYOND
@@ -86,6 +87,7 @@ class StreamedLogs:
 
     def __init__(self, core: Server, service: str, task: int | None, *, hold: bool) -> None:
         self._core = core
+        service = qualify(core.project, service)
         self._common: Head = {"service": service, "since_ms": 0, "task": task, "hold": hold}
         self.tail: int | None = None
         self._workers: dict[int, _Worker] = {}
@@ -99,6 +101,7 @@ class StreamedLogs:
         if wait and cursor == query["cursor"] and not wait.done():
             return {"next": cursor, "skipped": 0, "ended": False, "error": "", "records": []}
         asked = {**query, "hold": self._common["hold"] and query["cursor"] != BEYOND}
+        asked["service"] = self._common["service"]
         if not query["cursor"]:
             asked["tail"] = self.tail
         if (answer := await self._worker(query["node_id"]).ask(asked, _ANSWER_SECS)) is None:

@@ -44,6 +44,9 @@ pub struct ApiTokenRecord {
     /// What it may do besides, with values, locks and elections.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub grants: Vec<Grant>,
+    /// The project that it is limited to; none for the whole cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub project: Option<String>,
     /// When it was made.
     pub created_ms: UnixMs,
     /// The secret.

@@ -11,6 +11,7 @@ use crate::ca_rotation::CaStage;
 use crate::desired::DesiredState;
 use crate::grant::Grant;
 use crate::level_range::{FeatureLevel, LevelRange};
+use crate::project::ProjectRecord;
 use crate::record::{
     Binding, CertificateRecord, Inventory, Labels, Liveness, NodeId, Profile, Reason, TokenRole,
     Value,
@@ -350,6 +351,26 @@ pub enum Command {
         #[serde(default)]
         remove: Vec<Grant>,
     },
+    /// Creates a project, or replaces its settings. Answers `Done`.
+    PutProject {
+        /// The settings.
+        project: Box<ProjectRecord>,
+        /// Only if the project has this revision; 0: only if there is no such project.
+        #[serde(default)]
+        if_revision: Option<u64>,
+    },
+    /// Removes a project that has nothing in it. Answers `Done`.
+    RemoveProject {
+        /// Name of the project.
+        name: String,
+    },
+    /// Records that a project has uploaded an artifact, and so may use it. Answers `Done`.
+    NoteUpload {
+        /// Name of the project.
+        project: String,
+        /// SHA-256 of the artifact.
+        sha256: String,
+    },
     /// Makes an API token. Answers `Done`, also to a repeat.
     CreateApiToken {
         /// Name; must be new.
@@ -359,6 +380,9 @@ pub enum Command {
         /// What it may do besides.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         grants: Vec<Grant>,
+        /// The project that it is limited to. Of feature level 5.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        project: Option<String>,
         /// Hash and end of its secret.
         secret: ApiSecret,
     },

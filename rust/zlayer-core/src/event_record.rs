@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::qualified_name::project_of;
 use crate::record::{NodeId, Reason};
 use crate::time::UnixMs;
 
@@ -131,9 +132,31 @@ pub enum EventKind {
     RunMissed,
     /// A caller has run a command in a replica, or copied files.
     ReplicaEntered,
+    /// A project was created, changed or removed. `node_id` is 0.
+    ProjectChanged,
 }
 
 impl EventKind {
+    /// Whether an event tells of a node what everybody may know who may list the nodes.
+    pub fn is_of_nodes(self) -> bool {
+        matches!(
+            self,
+            Self::Enrolled
+                | Self::Joined
+                | Self::Suspect
+                | Self::Unreachable
+                | Self::Recovered
+                | Self::Left
+                | Self::Removed
+                | Self::DrainStarted
+                | Self::DrainStopped
+                | Self::Cordoned
+                | Self::Uncordoned
+                | Self::LabelsChanged
+                | Self::Renamed
+        )
+    }
+
     /// Return the class that this kind is kept in.
     pub fn class(self) -> EventClass {
         match self {
@@ -152,6 +175,7 @@ impl EventKind {
             | Self::LabelsChanged
             | Self::Renamed
             | Self::GrantsChanged
+            | Self::ProjectChanged
             | Self::ApiTokenCreated
             | Self::CaRotation
             | Self::ApiTokenRotated
@@ -210,4 +234,18 @@ pub struct EventRecord {
     /// Changes of this node's liveness since its last event that have none of their own, because they came too fast.
     #[serde(default)]
     pub folded: u32,
+}
+
+impl EventRecord {
+    /// Return the project that it belongs to; none if it concerns the cluster.
+    pub fn project(&self) -> Option<&str> {
+        let mut words = self.detail.split(' ');
+        match self.kind {
+            _ if !self.service.is_empty() => Some(project_of(&self.service)),
+            EventKind::SecretChanged | EventKind::SecretRemoved => words.next().map(project_of),
+            EventKind::ReplicaEntered => words.nth(1).map(project_of),
+            EventKind::ProjectChanged => words.next(),
+            _ => None,
+        }
+    }
 }

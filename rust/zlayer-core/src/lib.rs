@@ -22,6 +22,8 @@ pub mod node_names;
 pub mod pacing;
 pub mod peer_view;
 pub mod placement;
+pub mod project;
+mod qualified_name;
 pub mod reconcile;
 pub mod record;
 pub mod retention;

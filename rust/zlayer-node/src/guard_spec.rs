@@ -50,6 +50,7 @@ pub fn guard_spec(
         env: _,
         workdir: _,
         user: _,
+        project: _,
         artifact: _,
         requirements: _,
         exact_requirements: _,

@@ -94,6 +94,7 @@ impl Schemas {
             .gives::<secrets::TokenNodesPage>()
             .gives::<secrets::ApiTokensPage>()
             .gives::<secrets::CaView>()
+            .gives::<crate::answers::projects::ProjectViews>()
             .gives::<material::SecretsPage>()
             .gives::<material::MaterialRequest>()
             .gives::<CaWaiting>()

@@ -183,6 +183,20 @@ impl ServerNode {
         Ok(self.node.api_tokens_json())
     }
 
+    #[pyo3(signature = (name))]
+    fn projects(&self, py: Python<'_>, name: Option<&str>) -> PyResult<Vec<u8>> {
+        self.owner.run_detached(py, || Ok::<_, PyErr>(self.node.projects_json(name)))
+    }
+
+    fn has_project(&self, name: &str) -> PyResult<bool> {
+        self.owner.check()?;
+        Ok(self.node.has_project(name))
+    }
+
+    fn has_artifact(&self, py: Python<'_>, project: &str, sha256: &str) -> PyResult<bool> {
+        self.owner.run_detached(py, || Ok::<_, PyErr>(self.node.has_artifact(project, sha256)))
+    }
+
     fn secrets(&self, py: Python<'_>) -> PyResult<Vec<u8>> {
         self.owner.run_detached(py, || Ok::<_, PyErr>(self.node.secrets_json()))
     }

@@ -15,6 +15,8 @@ from zlayer_native.errors import ZLayerError
 from zlayer_native.supervision import restarted
 
 STEP_SECS, POINTS_MAX = 10, 360
+#: Feature level from which there are projects.
+_PROJECTS_LEVEL = 5
 
 
 class HistoryColumns(TypedDict):
@@ -55,9 +57,11 @@ class History:
     async def sample(self) -> None:
         """Add a point."""
         services: ServiceCounts | None = None
+        # Below that level the leader may refuse the question.
+        is_new = shown_status(self._core)["feature_level"]["level"] >= _PROJECTS_LEVEL
         with contextlib.suppress(ZLayerError, TimeoutError):  # Without a leader there is a gap.
             async with asyncio.timeout(LIST_SECS):
-                pages = pages_of(self._core, "services")
+                pages = pages_of(self._core, "services", all_projects=is_new)
                 services = counts_of([one async for page in pages for one in page["items"]])
         status = shown_status(self._core)
         nodes, log = status["workers"], status["log"]

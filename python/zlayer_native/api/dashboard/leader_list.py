@@ -140,7 +140,7 @@ class JobList(LeaderList[JobSummary]):
         return await super()._read() if self._level >= _JOBS_LEVEL else []
 
 
-async def pages_of(core: Server, kind: Kind, most: float = math.inf) -> AsyncIterator[Any]:
+async def pages_of(core: Server, kind: Kind, most: float = math.inf, *, all_projects: bool = False) -> AsyncIterator[Any]:
     """Yield the leader's pages of services or jobs, until they have more than `most` items.
 
     Raises:
@@ -149,6 +149,8 @@ async def pages_of(core: Server, kind: Kind, most: float = math.inf) -> AsyncIte
     after = ""
     while most >= 0:
         request: Any = {kind: {"after": after, "limit": _PAGE}}
+        if all_projects:
+            request[kind]["project"] = "*"
         page: Any = await core.admin_request(request)
         yield page
         if len(page["items"]) < _PAGE:

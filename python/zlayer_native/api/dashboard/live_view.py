@@ -10,6 +10,8 @@ from collections.abc import AsyncGenerator
 from pydantic_core import to_json
 from starlette.requests import Request
 
+from zlayer_native.api import access
+from zlayer_native.api.project_core import core_of
 from zlayer_native._bridge.generated.admin import ClusterHealth
 from zlayer_native._bridge.server import Server
 from zlayer_native.api.dashboard.history import History
@@ -146,7 +148,7 @@ class LiveView:
 
 
 class Dashboard:
-    """Starts a `LiveView` when one is needed.
+    """Starts a `LiveView` for each project that somebody looks at.
 
     Attributes:
         history: figures over time; the server runs its `record`.
@@ -154,23 +156,24 @@ class Dashboard:
 
     def __init__(self, core: Server, options: ApiOptions, origins: ServerOrigins) -> None:
         self._core, self._options, self._origins = core, options, origins
-        self._view: LiveView | None = None
+        self._views: dict[str | None, LiveView] = {}
         self.history = History(core)
 
-    def view(self) -> LiveView:
-        """Return the running view, and keep it running for another while."""
-        if self._view is None or self._view.is_over:
-            self._view = LiveView(self._core, self._options, self._origins)
-            self._view.task.add_done_callback(self._forget)
-        self._view.keep()
-        return self._view
+    def view(self, project: str | None = None) -> LiveView:
+        """Return the running view of a project or the cluster, and keep it for another while."""
+        view = self._views.get(project)
+        if view is None or view.is_over:
+            core = core_of(self._core, project)
+            view = self._views[project] = LiveView(core, self._options, self._origins)
+            view.task.add_done_callback(self._forget)
+        view.keep()
+        return view
 
     def _forget(self, _: object) -> None:
-        if self._view is not None and self._view.is_over:
-            self._view = None
+        self._views = {name: view for name, view in self._views.items() if not view.is_over}
 
 
 def view_of(request: Request) -> LiveView:
     """Return the running view of the server that got a request."""
     dashboard: Dashboard = request.app.state.dashboard
-    return dashboard.view()
+    return dashboard.view(access.named(request))

@@ -69,7 +69,7 @@ class ReplicaIndex:
     @restarted("the index of replicas")
     async def follow(self) -> None:
         """Follow the leader's feed of services and replicas."""
-        async for part in services_of_core(self._core, ()):
+        async for part in services_of_core(self._core, (), all_projects=True):
             if part["reset"]:
                 self._on_node, self._node_of = {}, {}
             for change in part["changes"]:

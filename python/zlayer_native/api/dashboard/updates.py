@@ -111,7 +111,8 @@ class Changes:
         if revision <= after:
             return [], 0
         events = parse(self._core.events(after, EVENTS_MAX, before=revision + 1))["items"]
-        return events, revision - after - len(events)
+        # A page that is not full has skipped only the events of other projects.
+        return events, revision - after - len(events) if len(events) == EVENTS_MAX else 0
 
     def _new_letters(self, nodes: dict[int, str | None]) -> list[tuple[int, str]] | None:
         """Return the letters that changed; None where the whole map has to be sent."""

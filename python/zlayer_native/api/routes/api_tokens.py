@@ -32,6 +32,8 @@ class NewApiToken(parsing.Body):
     name: fields.Name
     #: The token's scope; each scope includes the ones before it.
     scope: Annotated[ApiScope, fields.Expected("none, monitor, read, operate or admin")] = "none"
+    #: The project that it is limited to; if omitted, it is valid for the whole cluster.
+    project: fields.ProjectName | None = None
     #: Permissions in addition to the scope, such as `kv:rw:app/`.
     grants: fields.Grants = Field(default_factory=list)
     #: Seconds the secret is valid for; if omitted, it is valid until revoked.
@@ -111,6 +113,9 @@ class ApiTokenHandlers(Handlers):
             "grants": body.grants,
             "secret": self._hashed(secret, body.ttl_secs),
         }
+        # One that is named only in the query must not give a token of the whole cluster.
+        if project := body.project or request.query_params.get(parsing.PROJECT_PARAMETER):
+            command["project"] = project
         access = self._access()
         await self._propose(request, command)
         return Created({**_made(body.name, secret, command["secret"]), "access": access})

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from functools import partial
 
 from starlette.applications import Starlette
 from starlette.exceptions import HTTPException
@@ -11,6 +12,8 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Route
 
+from zlayer_native.api.access import Reach
+from zlayer_native.api.routes.projects import Projects
 from zlayer_native._bridge.server import Server
 from zlayer_native.api import document, needed_grants
 from zlayer_native.api.auth import Authenticator, Scope
@@ -46,6 +49,10 @@ from zlayer_native.api.server_origins import ServerOrigins
 from zlayer_native.api.sessions import Sessions
 from zlayer_native.api.ui.files import PageFiles
 
+#: A plain `ApiRoute` refuses the tokens of projects; these two admit them.
+_in_project = partial(ApiRoute, reach=Reach.PROJECT)
+_shared = partial(ApiRoute, reach=Reach.SHARED)
+
 
 def create_app(
     core: Server, tokens: Authenticator, issuer: TokenIssuer, options: ApiOptions
@@ -71,17 +78,18 @@ def create_app(
     events = Events(core, options.stopping)
     bootstrap = Tokens(core, options, issuer)
     api_tokens, authority = ApiTokenHandlers(core, options, issuer.cluster_id), Ca(core, options)
+    projects, project = Projects(core, options), "/api/v1/projects/{name}"
     certificates = Certificates(core, options)
     servers = Servers(core, options)
     levels = LogLevels(core, options)
     values, locks = Values(core, events), Locks(core)
-    services = Services(core, events)
-    logs = ServiceLogs(core)
-    jobs, job = Jobs(core), "/api/v1/jobs/{name}"
+    services = Services(events)
+    logs = ServiceLogs()
+    jobs, job = Jobs(), "/api/v1/jobs/{name}"
     secrets = Secrets(core, options)
-    discovery, read_services = Discovery(core, events), needed_grants.read_services
+    discovery, read_services = Discovery(events), needed_grants.read_services
     read_nodes, read_events = needed_grants.read_nodes, needed_grants.read_events
-    artifacts, artifact = Artifacts(core), "/api/v1/artifacts/{sha256}"
+    artifacts, artifact = Artifacts(), "/api/v1/artifacts/{sha256}"
     cluster, raft, service = "/api/v1/cluster", "/api/v1/raft", "/api/v1/services/{name}"
     node = f"{cluster}/nodes/{{node_id}}"
     value, lock = "/api/v1/values/{key:path}", "/api/v1/locks/{lock:path}"
@@ -89,12 +97,12 @@ def create_app(
         ApiRoute("GET", "/", None, document.index),
         ApiRoute("GET", "/health", None, overview.health),
         ApiRoute("GET", "/readyz", None, overview.ready),
-        ApiRoute("GET", "/metrics", Scope.MONITOR, overview.metrics),
-        ApiRoute("GET", "/api/v1/openapi.json", Scope.READ, document.openapi),
-        ApiRoute("GET", "/api/v1/status", Scope.MONITOR, overview.status),
-        ApiRoute("GET", f"{cluster}/health", Scope.MONITOR, overview.cluster_health),
-        ApiRoute("GET", f"{cluster}/nodes", Scope.READ, nodes.index, grant=read_nodes),
-        ApiRoute("GET", node, Scope.READ, nodes.show, grant=read_nodes),
+        _in_project("GET", "/metrics", Scope.MONITOR, overview.metrics),
+        _shared("GET", "/api/v1/openapi.json", Scope.READ, document.openapi),
+        _shared("GET", "/api/v1/status", Scope.MONITOR, overview.status),
+        _in_project("GET", f"{cluster}/health", Scope.MONITOR, overview.cluster_health),
+        _in_project("GET", f"{cluster}/nodes", Scope.READ, nodes.index, grant=read_nodes),
+        _in_project("GET", node, Scope.READ, nodes.show, grant=read_nodes),
         ApiRoute("DELETE", node, Scope.OPERATE, nodes.remove),
         ApiRoute("PUT", f"{node}/drain", Scope.OPERATE, nodes.drain),
         ApiRoute("PUT", f"{node}/cordon", Scope.OPERATE, nodes.cordon),
@@ -102,7 +110,7 @@ def create_app(
         ApiRoute("PUT", f"{node}/name", Scope.OPERATE, nodes.rename),
         ApiRoute("PUT", f"{node}/grants", Scope.ADMIN, nodes.grant),
         ApiRoute("GET", f"{cluster}/clients", Scope.READ, nodes.clients),
-        ApiRoute("GET", f"{cluster}/events", Scope.READ, events.index, grant=read_events),
+        _in_project("GET", f"{cluster}/events", Scope.READ, events.index, grant=read_events),
         ApiRoute("GET", f"{cluster}/tokens", Scope.OPERATE, bootstrap.index),
         ApiRoute("POST", f"{cluster}/tokens", Scope.ADMIN, bootstrap.create),
         ApiRoute("GET", f"{cluster}/tokens/{{jti}}", Scope.OPERATE, bootstrap.show),
@@ -112,6 +120,11 @@ def create_app(
         ApiRoute("POST", f"{cluster}/api-tokens", Scope.ADMIN, api_tokens.create),
         ApiRoute("POST", f"{cluster}/api-tokens/{{name}}/rotate", Scope.ADMIN, api_tokens.rotate),
         ApiRoute("DELETE", f"{cluster}/api-tokens/{{name}}", Scope.ADMIN, api_tokens.revoke),
+        _shared("GET", "/api/v1/projects", Scope.READ, projects.index),
+        ApiRoute("POST", "/api/v1/projects", Scope.ADMIN, projects.create),
+        _shared("GET", project, Scope.READ, projects.show),
+        ApiRoute("PUT", project, Scope.ADMIN, projects.update),
+        ApiRoute("DELETE", project, Scope.ADMIN, projects.remove),
         ApiRoute("GET", f"{cluster}/ca", Scope.READ, authority.show),
         ApiRoute("POST", f"{cluster}/ca/rotate", Scope.ADMIN, authority.rotate),
         ApiRoute("POST", f"{cluster}/ca/advance", Scope.ADMIN, authority.advance),
@@ -124,23 +137,23 @@ def create_app(
         ApiRoute("GET", f"{raft}/feature-level", Scope.READ, servers.feature_level),
         ApiRoute("PUT", f"{raft}/feature-level", Scope.ADMIN, servers.hold_feature_level),
         ApiRoute("GET", f"{raft}/snapshot", Scope.ADMIN, servers.snapshot),
-        ApiRoute(
+        _shared(
             "GET", "/api/v1/values", Scope.OPERATE, values.index, grant=needed_grants.read_values
         ),
-        ApiRoute("POST", "/api/v1/values", Scope.OPERATE, values.transact),
-        ApiRoute("GET", value, Scope.OPERATE, values.show, grant=needed_grants.read_value),
-        ApiRoute("PUT", value, Scope.OPERATE, values.put, grant=needed_grants.write_value),
-        ApiRoute("DELETE", value, Scope.OPERATE, values.delete, grant=needed_grants.write_value),
-        ApiRoute("GET", "/api/v1/locks", Scope.READ, locks.index),
-        ApiRoute("POST", lock, Scope.OPERATE, locks.acquire, grant=needed_grants.take_lock),
-        ApiRoute("PUT", lock, Scope.OPERATE, locks.renew, grant=needed_grants.take_lock),
-        ApiRoute("DELETE", lock, Scope.OPERATE, locks.release, grant=needed_grants.take_lock),
-        ApiRoute("GET", "/api/v1/services", Scope.READ, services.index, grant=read_services),
-        ApiRoute("GET", service, Scope.READ, services.show, grant=read_services),
-        ApiRoute(
+        _shared("POST", "/api/v1/values", Scope.OPERATE, values.transact),
+        _shared("GET", value, Scope.OPERATE, values.show, grant=needed_grants.read_value),
+        _shared("PUT", value, Scope.OPERATE, values.put, grant=needed_grants.write_value),
+        _shared("DELETE", value, Scope.OPERATE, values.delete, grant=needed_grants.write_value),
+        _shared("GET", "/api/v1/locks", Scope.READ, locks.index),
+        _shared("POST", lock, Scope.OPERATE, locks.acquire, grant=needed_grants.take_lock),
+        _shared("PUT", lock, Scope.OPERATE, locks.renew, grant=needed_grants.take_lock),
+        _shared("DELETE", lock, Scope.OPERATE, locks.release, grant=needed_grants.take_lock),
+        _in_project("GET", "/api/v1/services", Scope.READ, services.index, grant=read_services),
+        _in_project("GET", service, Scope.READ, services.show, grant=read_services),
+        _in_project(
             "GET", f"{service}/endpoints", Scope.MONITOR, discovery.endpoints, grant=read_services
         ),
-        ApiRoute(
+        _in_project(
             "GET",
             "/api/v1/discovery/prometheus",
             Scope.MONITOR,
@@ -148,39 +161,39 @@ def create_app(
             grant=read_services,
         ),
         # What programs print may be anything.
-        ApiRoute("GET", f"{service}/logs", Scope.READ, logs.show, is_audited=True),
-        ApiRoute("GET", f"{service}/versions/{{version}}", Scope.READ, services.version),
-        ApiRoute("PUT", service, Scope.OPERATE, services.apply),
-        ApiRoute("DELETE", service, Scope.OPERATE, services.remove),
-        ApiRoute("POST", f"{service}/scale", Scope.OPERATE, services.scale),
-        ApiRoute("POST", "/api/v1/internal/scale", Scope.OPERATE, services.scale_named),
-        ApiRoute("POST", f"{service}/restart", Scope.OPERATE, services.restart),
-        ApiRoute("POST", f"{service}/stop", Scope.OPERATE, services.stop),
-        ApiRoute("POST", f"{service}/start", Scope.OPERATE, services.start),
-        ApiRoute("POST", f"{service}/pause", Scope.OPERATE, services.pause),
-        ApiRoute("POST", f"{service}/resume", Scope.OPERATE, services.resume),
-        ApiRoute("POST", f"{service}/rollback", Scope.OPERATE, services.roll_back),
-        ApiRoute("POST", f"{service}/rebalance", Scope.OPERATE, services.rebalance),
-        ApiRoute("GET", "/api/v1/jobs", Scope.READ, jobs.index),
-        ApiRoute("GET", job, Scope.READ, jobs.show),
-        ApiRoute("GET", f"{job}/logs", Scope.READ, jobs.logs, is_audited=True),
-        ApiRoute("PUT", job, Scope.OPERATE, jobs.apply),
-        ApiRoute("DELETE", job, Scope.OPERATE, jobs.remove),
-        ApiRoute("POST", f"{job}/trigger", Scope.OPERATE, jobs.trigger),
-        ApiRoute("POST", f"{job}/cancel", Scope.OPERATE, jobs.cancel),
-        ApiRoute("POST", f"{job}/retry", Scope.OPERATE, jobs.retry),
-        ApiRoute("GET", "/api/v1/usage", Scope.READ, Usages(core, options).index),
-        ApiRoute("GET", "/api/v1/artifacts", Scope.READ, artifacts.index),
-        ApiRoute("GET", artifact, Scope.OPERATE, artifacts.download),
-        ApiRoute("PUT", artifact, Scope.OPERATE, artifacts.upload),
-        ApiRoute("POST", f"{artifact}/offer", Scope.OPERATE, artifacts.offer),
-        ApiRoute("GET", "/api/v1/secrets", Scope.READ, secrets.index),
-        ApiRoute("PUT", "/api/v1/secrets/{name}", Scope.OPERATE, secrets.put),
-        ApiRoute("DELETE", "/api/v1/secrets/{name}", Scope.OPERATE, secrets.remove),
+        _in_project("GET", f"{service}/logs", Scope.READ, logs.show, is_audited=True),
+        _in_project("GET", f"{service}/versions/{{version}}", Scope.READ, services.version),
+        _in_project("PUT", service, Scope.OPERATE, services.apply),
+        _in_project("DELETE", service, Scope.OPERATE, services.remove),
+        _in_project("POST", f"{service}/scale", Scope.OPERATE, services.scale),
+        _in_project("POST", "/api/v1/internal/scale", Scope.OPERATE, services.scale_named),
+        _in_project("POST", f"{service}/restart", Scope.OPERATE, services.restart),
+        _in_project("POST", f"{service}/stop", Scope.OPERATE, services.stop),
+        _in_project("POST", f"{service}/start", Scope.OPERATE, services.start),
+        _in_project("POST", f"{service}/pause", Scope.OPERATE, services.pause),
+        _in_project("POST", f"{service}/resume", Scope.OPERATE, services.resume),
+        _in_project("POST", f"{service}/rollback", Scope.OPERATE, services.roll_back),
+        _in_project("POST", f"{service}/rebalance", Scope.OPERATE, services.rebalance),
+        _in_project("GET", "/api/v1/jobs", Scope.READ, jobs.index),
+        _in_project("GET", job, Scope.READ, jobs.show),
+        _in_project("GET", f"{job}/logs", Scope.READ, jobs.logs, is_audited=True),
+        _in_project("PUT", job, Scope.OPERATE, jobs.apply),
+        _in_project("DELETE", job, Scope.OPERATE, jobs.remove),
+        _in_project("POST", f"{job}/trigger", Scope.OPERATE, jobs.trigger),
+        _in_project("POST", f"{job}/cancel", Scope.OPERATE, jobs.cancel),
+        _in_project("POST", f"{job}/retry", Scope.OPERATE, jobs.retry),
+        _in_project("GET", "/api/v1/usage", Scope.READ, Usages(core, options).index),
+        _in_project("GET", "/api/v1/artifacts", Scope.READ, artifacts.index),
+        _in_project("GET", artifact, Scope.OPERATE, artifacts.download),
+        _in_project("PUT", artifact, Scope.OPERATE, artifacts.upload),
+        _in_project("POST", f"{artifact}/offer", Scope.OPERATE, artifacts.offer),
+        _in_project("GET", "/api/v1/secrets", Scope.READ, secrets.index),
+        _in_project("PUT", "/api/v1/secrets/{name}", Scope.OPERATE, secrets.put),
+        _in_project("DELETE", "/api/v1/secrets/{name}", Scope.OPERATE, secrets.remove),
         ApiRoute("PUT", "/api/v1/log-level", Scope.ADMIN, levels.put),
-        ApiRoute("POST", f"{SIGN_IN_PATH}/codes", Scope.READ, sign_in.new_code),
+        _shared("POST", f"{SIGN_IN_PATH}/codes", Scope.READ, sign_in.new_code),
         ApiRoute("POST", SIGN_IN_PATH, None, sign_in.use_code),
-        ApiRoute("GET", "/api/v1/whoami", Scope.NONE, sign_in.whoami),
+        _in_project("GET", "/api/v1/whoami", Scope.NONE, sign_in.whoami),
         *_dashboard_routes(core, dashboard, options),
     ]
     app = Starlette(
@@ -198,6 +211,7 @@ def create_app(
     )
     app.router.redirect_slashes = False  # One path for one thing.
     app.state.dashboard, app.state.history = dashboard, dashboard.history
+    app.state.core = core
     return app
 
 
@@ -206,17 +220,17 @@ def _dashboard_routes(core: Server, dashboard: Dashboard, options: ApiOptions) -
     nodes, services = dashboard_nodes, dashboard_services
     base = "/api/v1/dashboard"
     return [
-        ApiRoute("GET", f"{base}/summary", Scope.READ, whole.summary),
-        ApiRoute("GET", f"{base}/stream", Scope.READ, whole.stream),
-        ApiRoute("GET", f"{base}/history", Scope.READ, whole.history),
-        ApiRoute("GET", f"{base}/events", Scope.READ, DashboardEvents(core).index),
-        ApiRoute("GET", f"{base}/map", Scope.READ, nodes.map),
-        ApiRoute("GET", f"{base}/nodes", Scope.READ, nodes.index),
-        ApiRoute("GET", f"{base}/nodes/{{node_id}}/replicas", Scope.READ, nodes.replicas),
-        ApiRoute("GET", f"{base}/services", Scope.READ, services.index),
-        ApiRoute("GET", f"{base}/services/{{name}}", Scope.READ, services.show),
-        ApiRoute("GET", f"{base}/services/{{name}}/why", Scope.READ, services.why),
-        ApiRoute("GET", f"{base}/jobs", Scope.READ, dashboard_jobs.index),
+        _in_project("GET", f"{base}/summary", Scope.READ, whole.summary),
+        _in_project("GET", f"{base}/stream", Scope.READ, whole.stream),
+        _shared("GET", f"{base}/history", Scope.READ, whole.history),
+        _in_project("GET", f"{base}/events", Scope.READ, DashboardEvents().index),
+        _in_project("GET", f"{base}/map", Scope.READ, nodes.map),
+        _in_project("GET", f"{base}/nodes", Scope.READ, nodes.index),
+        _in_project("GET", f"{base}/nodes/{{node_id}}/replicas", Scope.READ, nodes.replicas),
+        _in_project("GET", f"{base}/services", Scope.READ, services.index),
+        _in_project("GET", f"{base}/services/{{name}}", Scope.READ, services.show),
+        _in_project("GET", f"{base}/services/{{name}}/why", Scope.READ, services.why),
+        _in_project("GET", f"{base}/jobs", Scope.READ, dashboard_jobs.index),
     ]
 
 

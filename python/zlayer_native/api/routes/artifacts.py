@@ -8,6 +8,8 @@ from typing import Annotated, TypedDict
 from starlette.requests import Request
 from starlette.responses import FileResponse
 
+from zlayer_native.config.projects import DEFAULT
+from zlayer_native.api import access
 from zlayer_native._bridge.generated.admin import ArtifactsInUse
 from zlayer_native._bridge.server import Server
 from zlayer_native.api import fields, parsing
@@ -46,13 +48,10 @@ class ArtifactContent(FileResponse):
 class Artifacts:
     """Handlers of the artifacts that the servers store. Any server can be asked."""
 
-    def __init__(self, core: Server) -> None:
-        self._core = core
-
     async def index(self, request: Request) -> Json[ArtifactsInUse]:
         """List the stored artifacts that retained service versions use."""
-        await self._core.read_barrier()
-        return Json(await self._core.admin_request({"artifacts": {}}))
+        await access.core(request).read_barrier()
+        return Json(await access.core(request).admin_request({"artifacts": {}}))
 
     async def offer(self, request: Request, body: ArtifactOffer) -> Json[ArtifactStored]:
         """Check whether an artifact must be uploaded.
@@ -74,6 +73,10 @@ class Artifacts:
             raise Problem(400, "length_required", "an upload needs a Content-Length header")
         size = int(request.headers["content-length"])
         await artifact.store(size, _body(request))
+        if (project := access.project(request)) != DEFAULT:
+            await access.core(request).propose(
+                {"type": "note_upload", "project": project, "sha256": artifact.sha256}
+            )
         return Json({"sha256": artifact.sha256, "size": size, "is_stored": True})
 
     async def download(self, request: Request) -> ArtifactContent:
@@ -86,7 +89,7 @@ class Artifacts:
         if not SHA256.fullmatch(sha256):
             told = "an artifact is named by its SHA-256: 64 lower-case hexadecimal digits"
             raise Problem(404, "artifact_missing", told)
-        return ArtifactOperations(self._core, sha256)
+        return ArtifactOperations(access.core(request), sha256)
 
 
 async def _body(request: Request) -> AsyncIterator[bytes]:

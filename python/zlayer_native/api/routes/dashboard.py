@@ -11,7 +11,7 @@ from starlette.types import Send
 from zlayer_native._bridge.server import Server
 from zlayer_native.api.answers import Json
 from zlayer_native.api.dashboard.history import HistoryColumns
-from zlayer_native.api.dashboard.live_view import Dashboard
+from zlayer_native.api.dashboard.live_view import Dashboard, view_of
 from zlayer_native.api.dashboard.updates import DashboardUpdate, FleetSummary
 from zlayer_native.api.routes.events import Events, EventStream, accepts_stream, send_chunk
 
@@ -26,7 +26,7 @@ class DashboardHandlers:
 
     async def summary(self, request: Request) -> Json[FleetSummary]:
         """Get the cluster status and the service counts by health."""
-        view = self._dashboard.view()
+        view = view_of(request)
         await view.wait_for_services()
         return Json(view.summary())
 
@@ -38,11 +38,11 @@ class DashboardHandlers:
         reset. A caller that does not accept a stream gets only that first update.
         """
         if accepts_stream(request):
-            return self._streams.new_stream(self._send_updates)
-        return Json(await self._dashboard.view().first_update())
+            return self._streams.new_stream(lambda send: self._send_updates(request, send))
+        return Json(await view_of(request).first_update())
 
-    async def _send_updates(self, send: Send) -> None:
-        async with contextlib.aclosing(self._dashboard.view().updates()) as updates:
+    async def _send_updates(self, request: Request, send: Send) -> None:
+        async with contextlib.aclosing(view_of(request).updates()) as updates:
             async for update in updates:
                 await send_chunk(send, b"event: update\ndata: %b\n\n" % update)
 

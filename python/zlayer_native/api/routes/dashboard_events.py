@@ -8,6 +8,7 @@ from typing import Annotated, TypedDict
 from pydantic import Field
 from starlette.requests import Request
 
+from zlayer_native.api import access
 from zlayer_native._bridge.documents import parse
 from zlayer_native._bridge.generated.views import Event, EventClass, EventKind
 from zlayer_native._bridge.server import Server
@@ -65,41 +66,41 @@ class EventsFound(TypedDict):
 class DashboardEvents:
     """Handler of searches of events. A search that is repeated reads only what is new."""
 
-    def __init__(self, core: Server) -> None:
-        self._core = core
-        #: By query: the newest revision at the time, and what was found; the oldest first.
+    def __init__(self) -> None:
+        #: By project and query: the newest revision at the time, and what was found; the oldest first.
         self._kept: dict[str, tuple[int, EventsFound]] = {}
 
     async def index(self, request: Request, query: EventSearch) -> Json[EventsFound]:
         """Search the event log, newest first. One request scans at most 10,000 events."""
-        newest = min(parse(self._core.events(0, 1))["revision"], max(query.before - 1, 0))
-        revision, page = self._kept.pop(request.url.query, (0, None))
+        core, key = access.core(request), f"{access.named(request)}?{request.url.query}"
+        newest = min(parse(core.events(0, 1))["revision"], max(query.before - 1, 0))
+        revision, page = self._kept.pop(key, (0, None))
         if page is None or not 0 <= newest - revision <= _BATCH:
-            page = await self._search(query, newest + 1)
+            page = await self._search(core, query, newest + 1)
         else:
-            new = self._read(query, revision, newest + 1, _BATCH)
+            new = self._read(core, query, revision, newest + 1, _BATCH)
             found = [*filter(query.matches, new), *page["items"]]
             page = _page(query, found, page["next_before"])
-        self._kept[request.url.query] = newest, page
+        self._kept[key] = newest, page
         if len(self._kept) > _KEPT_MAX:
             del self._kept[next(iter(self._kept))]
         return Json(page)
 
-    async def _search(self, query: EventSearch, before: int | None) -> EventsFound:
+    async def _search(self, core: Server, query: EventSearch, before: int | None) -> EventsFound:
         found: list[Event] = []
         searched, count = 0, query.limit + 1  # Without a filter the first read is enough.
         while before is not None and len(found) <= query.limit and searched < SEARCHED_MAX:
-            events = self._read(query, 0, before, count)
+            events = self._read(core, query, 0, before, count)
             found += filter(query.matches, events)
             before = events[-1]["revision"] if len(events) == count else None
             searched, count = searched + count, _BATCH
             await asyncio.sleep(0)
         return _page(query, found, before)
 
-    def _read(self, query: EventSearch, after: int, before: int, count: int) -> list[Event]:
+    def _read(self, core: Server, query: EventSearch, after: int, before: int, count: int) -> list[Event]:
         """Return the newest events of the wanted classes between two revisions, newest first."""
         classes = [name for name in CLASSES if name in query.classes]
-        return parse(self._core.events(after, count, classes, before=before))["items"][::-1]
+        return parse(core.events(after, count, classes, before=before))["items"][::-1]
 
 
 def _page(query: EventSearch, found: list[Event], next_before: int | None) -> EventsFound:

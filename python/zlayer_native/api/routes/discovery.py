@@ -9,6 +9,8 @@ from typing import NotRequired, TypedDict
 from starlette.requests import Request
 from starlette.types import Send
 
+from zlayer_native.config.projects import DEFAULT, local_name, project_of, qualify
+from zlayer_native.api import access
 from zlayer_native._bridge.server import Server
 from zlayer_native.api import fields, parsing
 from zlayer_native.api.answers import Json, narrowed
@@ -71,8 +73,7 @@ class TargetGroup(TypedDict):
 class Discovery:
     """Handlers of the endpoints of services."""
 
-    def __init__(self, core: Server, events: Events) -> None:
-        self._core = core
+    def __init__(self, events: Events) -> None:
         self._events = events
 
     async def endpoints(
@@ -86,8 +87,8 @@ class Discovery:
         """
         name, port = service_name(request), query.port or None
         if accepts_stream(request):
-            return self._events.new_stream(lambda send: self._watch(name, port, send))
-        service = await endpoints.read_service(services_of_core(self._core, [name]), name)
+            return self._events.new_stream(lambda send: self._watch(request, name, port, send))
+        service = await endpoints.read_service(services_of_core(access.core(request), [name]), name)
         port = endpoints.chosen_port(service, port)
         shown = _shown(name, port, endpoints.endpoints_of(service, port))
         # The core's warnings about addresses end the details of replicas, and name this option.
@@ -98,8 +99,8 @@ class Discovery:
             shown["notes"] = list(notes.values())
         return Json(shown)
 
-    async def _watch(self, name: str, port: str | None, send: Send) -> None:
-        changes = endpoints.follow_endpoints(services_of_core(self._core, [name]), port)
+    async def _watch(self, request: Request, name: str, port: str | None, send: Send) -> None:
+        changes = endpoints.follow_endpoints(services_of_core(access.core(request), [name]), port)
         # A plain request tells the reader what is wrong with its port.
         with contextlib.suppress(InvalidRequest):
             while not self._events.is_stopping:
@@ -114,12 +115,14 @@ class Discovery:
         """List the endpoints of all services for one port name, for `http_sd_configs`.
 
         Each target has the labels `__meta_zlayer_service`, `_replica`, `_version`, `_node`,
-        `_node_id` and `_port`.
+        `_node_id` and `_port`, and outside `default` also `_project`. If the request names neither a
+        project nor a service, all projects are listed.
         """
         names = [query.service] if query.service else []
+        parts = services_of_core(access.core(request), names, all_projects=True)
         groups: list[TargetGroup] = [
-            {"targets": [str(one)], "labels": _labels(service.name, query.port, one)}
-            for service in await endpoints.read_services(services_of_core(self._core, names))
+            {"targets": [str(one)], "labels": _labels(qualify(access.project(request), service.name), query.port, one)}
+            for service in await endpoints.read_services(parts)
             for one in endpoints.endpoints_of(service, query.port)
         ]
         return Json(groups)
@@ -132,5 +135,7 @@ def _shown(name: str, port: str | None, found: Sequence[endpoints.Endpoint]) -> 
 
 def _labels(service: str, port: str, one: endpoints.Endpoint) -> dict[str, str]:
     labels = {name: getattr(one, name) for name in ("replica", "version", "node", "node_id")}
-    labels = {"service": service, **labels, "port": port}
+    labels = {"service": local_name(service), **labels, "port": port}
+    if project_of(service) != DEFAULT:
+        labels |= {"project": project_of(service), "replica": local_name(one.replica)}
     return {f"__meta_zlayer_{name}": str(value) for name, value in labels.items()}

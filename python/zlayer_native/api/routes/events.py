@@ -18,6 +18,8 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
 
+from zlayer_native.api.project_core import core_of
+from zlayer_native.api import access
 from zlayer_native._bridge.documents import parse
 from zlayer_native._bridge.generated.views import EventClass, EventsPage
 from zlayer_native._bridge.server import Server
@@ -111,9 +113,9 @@ class Events:
                 raise parsing.invalid_field("before", "can't be used with a stream: leave it out")
             reader = Resumption.of(request, query, after)
             await self._catch_up(query, reader.revision)
-            return self.new_stream(lambda send: self.run_stream(reader, classes, send))
+            return self.new_stream(lambda send: self.run_stream(reader, classes, send, access.named(request)))
         headers = await self._catch_up(query, after)
-        page = parse(self._core.events(after, query.limit, classes, before=query.before))
+        page = parse(access.core(request).events(after, query.limit, classes, before=query.before))
         revisions = [event["revision"] for event in page["items"]]
         if query.before is None:
             headers |= next_page(request, query.limit, revisions)
@@ -219,7 +221,7 @@ class Events:
         return after, own
 
     async def run_stream(
-        self, reader: Resumption, classes: Sequence[EventClass], send: Send
+        self, reader: Resumption, classes: Sequence[EventClass], send: Send, project: str | None = None
     ) -> None:
         """Send events until the server stops; cancelled by its caller when the client is gone."""
         after, mark = await self._begin(reader, send)
@@ -227,7 +229,7 @@ class Events:
         loop = asyncio.get_running_loop()
         comment_at = loop.time() + self._keep_alive
         while not self._stopping.is_set():
-            page = parse(self._core.events(after, _BATCH, classes))
+            page = parse(core_of(self._core, project).events(after, _BATCH, classes))
             gap = lost(page, after)
             frames: list[bytes] = []
             if gap is not None and (gap["resumes_after"] < after or gap["complete_from"] > told):

@@ -10,6 +10,7 @@ from typing import Annotated, Any, TypeAlias, cast
 from pydantic import Field
 from starlette.requests import Request
 
+from zlayer_native.api import access
 from zlayer_native._bridge.generated.jobs import JobDetails, JobsPage
 from zlayer_native._bridge.server import Server
 from zlayer_native.api import actor, fields, parsing
@@ -86,7 +87,14 @@ class JobLogsParameters(RunParameters):
     batch: Annotated[int | None, fields.Whole(0, _LANES_MAX)] = None
 
 
-class JobApplyParameters(parsing.Parameters):
+class Forcing(parsing.Parameters):
+    """Whose runs a change may cancel."""
+
+    #: Also cancel the runs of other owners. The project `default` and the scope admin need none.
+    force: fields.Switch = False
+
+
+class JobApplyParameters(Forcing):
     """How to declare a job."""
 
     #: Change nothing; only report what would happen.
@@ -114,9 +122,6 @@ class JobShown(JobDetails):
 class Jobs:
     """Handlers of jobs."""
 
-    def __init__(self, core: Server) -> None:
-        self._core = core
-
     async def index(self, request: Request, query: JobsParameters) -> Json[JobsListed]:
         """List jobs by name, or search and sort them; each has its newest run.
 
@@ -126,7 +131,7 @@ class Jobs:
         if query.is_search():
             found = await query.find(request)
             return Json(found, next_link(request, found))
-        page = await self._core.admin_request(
+        page = await access.core(request).admin_request(
             {"jobs": {"after": query.after, "limit": query.limit}}
         )
         names = [job["name"] for job in page["items"]]
@@ -139,7 +144,7 @@ class Jobs:
         `ended_ms`.
         """
         name = job_name(request)
-        found = await read_job(self._core, name, **query.model_dump(exclude={"max_lanes"}))
+        found = await read_job(access.core(request), name, **query.model_dump(exclude={"max_lanes"}))
         lanes = sorted(found["lanes"], key=lambda lane: lane["state"] is None)
         return Json(
             {
@@ -159,7 +164,7 @@ class Jobs:
         A WebSocket at this path gets each part as soon as it is written.
         """
         position = cast("Position", query.model_dump(exclude_none=True))
-        part = await read_run_output(self._core, job_name(request), position)
+        part = await read_run_output(access.core(request), job_name(request), position)
         return Json(part)
 
     async def apply(
@@ -174,7 +179,7 @@ class Jobs:
         name = job_name(request)
         job = read_workload(Job, name, body)
         change = JobOperations(
-            self._core, actor.name(request), name, query.dry_run, query.if_revision
+            access.core(request), actor.name(request), name, query.dry_run, query.if_revision, force=access.may_force(request, query.force)
         )
         done = await change.apply(job)
         return Created(done) if done["is_new"] and not query.dry_run else Json(done)
@@ -184,21 +189,21 @@ class Jobs:
         await _check_no_body(request, "trigger")
         return Json(await self._as_caller(request).trigger())
 
-    async def cancel(self, request: Request, body: ChosenRun) -> Json[JobChanged]:
+    async def cancel(self, request: Request, query: Forcing, body: ChosenRun) -> Json[JobChanged]:
         """Cancel the run `run`, or all unfinished runs, and stop their tasks."""
-        return Json(await self._as_caller(request).cancel(body.run))
+        return Json(await self._as_caller(request, query.force).cancel(body.run))
 
     async def retry(self, request: Request, body: ChosenRun) -> Json[JobChanged]:
         """Retry the tasks that did not succeed in the run `run`, or in the newest run."""
         return Json(await self._as_caller(request).retry(body.run))
 
-    async def remove(self, request: Request) -> Json[JobChanged]:
+    async def remove(self, request: Request, query: Forcing) -> Json[JobChanged]:
         """Stop all tasks, then delete the job and its runs."""
         await _check_no_body(request, "remove")
-        return Json(await self._as_caller(request).remove())
+        return Json(await self._as_caller(request, query.force).remove())
 
-    def _as_caller(self, request: Request) -> JobOperations:
-        return JobOperations(self._core, actor.name(request), job_name(request))
+    def _as_caller(self, request: Request, force: bool = False) -> JobOperations:
+        return JobOperations(access.core(request), actor.name(request), job_name(request), force=access.may_force(request, force))
 
 
 async def _check_no_body(request: Request, verb: str) -> None:

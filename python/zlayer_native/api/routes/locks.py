@@ -10,6 +10,9 @@ from typing import Annotated, Literal, TypedDict
 from pydantic import Field
 from starlette.requests import Request
 
+from zlayer_native.api.needed_grants import of_lock
+from zlayer_native._bridge.documents import parse
+from zlayer_native.api import access
 from zlayer_native._bridge.generated.commands import AcquireLock
 from zlayer_native._bridge.generated.coordination import HeldLock
 from zlayer_native._bridge.generated.views import LocksPage
@@ -70,7 +73,11 @@ class Locks:
     async def index(self, request: Request, query: Consistency) -> Json[LocksPage]:
         """List all held locks and their waiters."""
         headers = await wait_until_fresh(query, self._core)
-        return Json(self._core.locks(), headers)
+        if access.token(request).project is None:
+            return Json(self._core.locks(), headers)
+        page = parse(self._core.locks())
+        own = [one for one in page["items"] if access.is_within(request, of_lock(one["name"]))]
+        return Json({**page, "items": own}, headers)
 
     async def acquire(self, request: Request, body: WantedLock) -> Json[LockClaim]:
         """Acquire a lock or join its queue, which is first come, first served."""

@@ -8,6 +8,7 @@ from typing import Annotated, TypedDict, cast
 from pydantic import Field
 from starlette.requests import Request
 
+from zlayer_native.api import access
 from zlayer_native._bridge.documents import parse
 from zlayer_native._bridge.generated.views import ClientsPage, Node, NodesQuery
 from zlayer_native._bridge.selector import Selector
@@ -162,7 +163,7 @@ class Nodes(Handlers):
             selector, may_lag = wanted.get("selector", ""), query.consistency == "stale"
             found = await query.find(request, selector, wanted["labels"], is_shared=may_lag)
             return Json(found, headers | next_link(request, found))
-        document = self._core.nodes(wanted)
+        document = access.core(request).nodes(wanted)
         page = parse(document)
         ids = [node["id"] for node in page["items"]]
         is_completed = await observe(self._core, page["items"])
@@ -173,7 +174,7 @@ class Nodes(Handlers):
         """Get a node."""
         node_id = node_id_of(request)
         headers = await wait_until_fresh(query, self._core)
-        document = self._core.node(node_id)
+        document = access.core(request).node(node_id)
         if document is None:
             raise NodeNotFound(f"there is no node {node_id}")
         node = parse(document)

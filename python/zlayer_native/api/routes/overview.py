@@ -10,6 +10,7 @@ from typing import Literal, TypedDict
 from starlette.requests import Request
 from starlette.responses import Response
 
+from zlayer_native.api import access
 from zlayer_native._bridge.documents import parse
 from zlayer_native._bridge.generated.admin import ClusterHealth
 from zlayer_native._bridge.generated.services import ServiceSummary
@@ -94,7 +95,7 @@ class Overview(Handlers):
         The leader gives the verdict, whichever server is asked. The answer is 200 for any health,
         also without a leader. With the scope `monitor`, services and jobs have no reasons.
         """
-        health = await self._core.admin_request({"health": {}})
+        health = await access.core(request).admin_request({"health": {}})
         if request.scope["state"]["token"].scope < Scope.READ:
             for finding in health["findings"]:
                 if finding["kind"] in ("service", "job"):
@@ -105,8 +106,11 @@ class Overview(Handlers):
         """Get metrics in the Prometheus text format.
 
         There are no per-worker series, so their number does not grow with the workers. The leader
-        also exports series for each service.
+        also exports series for each service. For a project, any server answers, with the series
+        of that project's services and jobs.
         """
+        if access.named(request):
+            return await _of_project(access.core(request))
         status = parse(self._core.status())
         metrics = {**self._core.metrics(), **self._options.metrics()}
         # The leader alone tells what all servers know.
@@ -117,7 +121,7 @@ class Overview(Handlers):
             metrics = {name: value for name, value in metrics.items() if name not in _OF_LEADER}
         # Together: on a leader that has lost its quorum each waits 5 s, and a scrape has 10 s.
         of_services, of_jobs, health = await asyncio.gather(
-            self._of_services(is_leader=is_leader),
+            _of_services(self._core, is_leader=is_leader),
             read_job_metrics(self._core, is_leader=is_leader),
             self._health(),
         )
@@ -136,15 +140,23 @@ class Overview(Handlers):
             return await self._core.admin_request({"health": {}})
         return None
 
-    async def _of_services(self, *, is_leader: bool) -> Iterable[prometheus.Metric]:
-        """Describe the services if this server leads: the others would only repeat its numbers."""
-        if not is_leader:
-            return metric_families.of_services([], is_complete=None)
-        services: list[ServiceSummary] = []
-        is_complete = False
-        # It may just have lost the leadership, or stop: the other metrics are given all the same.
-        with contextlib.suppress(ZLayerError):
-            async for page in pages_of(self._core, "services", SERVICES_MAX):
-                services += page["items"]
-            is_complete = len(services) <= SERVICES_MAX
-        return metric_families.of_services(services[:SERVICES_MAX], is_complete=is_complete)
+
+async def _of_project(core: Server) -> Metrics:
+    of_services, of_jobs = await asyncio.gather(
+        _of_services(core, is_leader=True), read_job_metrics(core, is_leader=True)
+    )
+    return Metrics(await asyncio.to_thread(prometheus.exposition, [*of_services, *of_jobs]))
+
+
+async def _of_services(core: Server, *, is_leader: bool) -> Iterable[prometheus.Metric]:
+    """Describe the services if this server leads: the others would only repeat its numbers."""
+    if not is_leader:
+        return metric_families.of_services([], is_complete=None)
+    services: list[ServiceSummary] = []
+    is_complete = False
+    # It may just have lost the leadership, or stop: the other metrics are given all the same.
+    with contextlib.suppress(ZLayerError):
+        async for page in pages_of(core, "services", SERVICES_MAX, all_projects=True):
+            services += page["items"]
+        is_complete = len(services) <= SERVICES_MAX
+    return metric_families.of_services(services[:SERVICES_MAX], is_complete=is_complete)

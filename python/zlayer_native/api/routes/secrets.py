@@ -7,6 +7,7 @@ from typing import TypedDict
 
 from starlette.requests import Request
 
+from zlayer_native.api import access
 from zlayer_native.api import actor, parsing
 from zlayer_native.api.answers import Json
 from zlayer_native.api.handlers import Handlers
@@ -59,4 +60,4 @@ class Secrets(Handlers):
         if self._options.secret_key is None:
             why = "secrets are unavailable: this API was started without the cluster's keys"
             raise Problem(409, "refused", why)
-        return SecretOperations(self._core, self._options.secret_key, actor.name(request))
+        return SecretOperations(access.core(request), self._options.secret_key, actor.name(request))

@@ -7,6 +7,7 @@ from typing import Annotated
 from pydantic import Field
 from starlette.requests import Request
 
+from zlayer_native.api import access
 from zlayer_native._bridge.server import Server
 from zlayer_native.api import fields, parsing
 from zlayer_native.api.answers import Json
@@ -43,9 +44,6 @@ class LogsParameters(parsing.Parameters):
 class ServiceLogs:
     """Handler of the output of services."""
 
-    def __init__(self, core: Server) -> None:
-        self._core = core
-
     async def show(self, request: Request, query: LogsParameters) -> Json[Output]:
         """Read the next part of a service's output, with the `cursors` to continue from.
 
@@ -55,18 +53,18 @@ class ServiceLogs:
         A WebSocket at this path gets each part as soon as it is written.
         """
         if query.node_id is not None:
-            return Json(await self._read_last(service_name(request), query.node_id, query))
+            return Json(await self._read_last(request, query.node_id, query))
         which = query.model_dump(exclude={"node_id"})
-        return Json(await read_output(self._core, service_name(request), **which))
+        return Json(await read_output(access.core(request), service_name(request), **which))
 
-    async def _read_last(self, name: str, node_id: int, query: LogsParameters) -> Output:
+    async def _read_last(self, request: Request, node_id: int, query: LogsParameters) -> Output:
         if query.slot is None or query.fence is None or query.slot > _SLOT_MAX:
             raise parsing.invalid_field(
                 "node_id", "requires the parameters slot and fence, which identify the replica"
             )
         return await read_last_output(
-            self._core,
-            name,
+            access.core(request),
+            service_name(request),
             query.cursors,
             node_id=node_id,
             slot=query.slot,

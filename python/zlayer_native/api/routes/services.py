@@ -12,6 +12,7 @@ from pydantic import ConfigDict
 from starlette.requests import Request
 from starlette.types import Send
 
+from zlayer_native.api import access
 from zlayer_native._bridge.documents import parse
 from zlayer_native._bridge.generated.services import (
     PlainVerb,
@@ -139,8 +140,7 @@ class VersionShown(TypedDict):
 class Services:
     """Handlers of the services that people declare."""
 
-    def __init__(self, core: Server, events: Events) -> None:
-        self._core = core
+    def __init__(self, events: Events) -> None:
         self._events = events
 
     async def index(
@@ -164,12 +164,12 @@ class Services:
         if accepts_stream(request):
             return self._events.new_stream(lambda send: self._watch(request, (), send))
         wanted: ServicesQuery = {"after": query.after, "limit": query.limit}
-        page = await self._core.admin_request({"services": wanted})
+        page = await access.core(request).admin_request({"services": wanted})
         names = [service["name"] for service in page["items"]]
         return Json(cast("ServicesListed", page), next_page(request, query.limit, names))
 
     async def _watch(self, request: Request, names: Sequence[str], send: Send) -> None:
-        parts: AsyncIterator[ServicesNews] = services_of_core(self._core, names)
+        parts: AsyncIterator[ServicesNews] = services_of_core(access.core(request), names)
         if "last-event-id" in request.headers:
             parts = _with_listing_marked(parts, send)
         states = follow_services(parts)
@@ -197,7 +197,7 @@ class Services:
             names = [service_name(request)]
             return self._events.new_stream(lambda send: self._watch(request, names, send))
         wanted: ServiceQuery = {"name": service_name(request), "why": query.why}
-        found = await self._core.admin_request({"service": wanted})
+        found = await access.core(request).admin_request({"service": wanted})
         name, lost = found["name"], found["superseded"]
         superseded: SupersededShown | None = None
         if lost is not None:
@@ -212,10 +212,10 @@ class Services:
         """Get the declaration of a retained version of a service."""
         name = service_name(request)
         version = parsing.whole_number("version", request.path_params["version"], 1, fields.ID_MAX)
-        spec = self._core.service_spec(name, version)
+        spec = access.core(request).service_spec(name, version)
         if spec is None:  # This server may be behind the one that named the version.
-            await self._core.read_barrier()
-            spec = self._core.service_spec(name, version)
+            await access.core(request).read_barrier()
+            spec = access.core(request).service_spec(name, version)
         if spec is None:
             raise VersionNotFound(
                 f"version {version} of service {name} does not exist or is no longer kept"
@@ -234,7 +234,7 @@ class Services:
         name = service_name(request)
         service = read_workload(Service, name, body)
         change = ServiceOperations(
-            self._core, actor.name(request), name, query.dry_run, query.if_revision
+            access.core(request), actor.name(request), name, query.dry_run, query.if_revision
         )
         done = await change.apply(service)
         return Created(done) if done["is_new"] and not query.dry_run else Json(done)
@@ -250,7 +250,7 @@ class Services:
 
         For clients that already use this path; equivalent to `POST /api/v1/services/{name}/scale`.
         """
-        change = ServiceOperations(self._core, actor.name(request), _checked(body.service))
+        change = ServiceOperations(access.core(request), actor.name(request), _checked(body.service))
         return Json(await change.scale(body.replicas))
 
     async def roll_back(self, request: Request, body: Target) -> Json[ServiceChanged]:
@@ -296,7 +296,7 @@ class Services:
         return Json(await self._as_caller(request).change(verb))
 
     def _as_caller(self, request: Request, dry_run: bool = False) -> ServiceOperations:
-        return ServiceOperations(self._core, actor.name(request), service_name(request), dry_run)
+        return ServiceOperations(access.core(request), actor.name(request), service_name(request), dry_run)
 
 
 async def _with_listing_marked(

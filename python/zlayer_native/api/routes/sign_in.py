@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Literal, TypedDict, cast
+from typing import Annotated, Literal, NotRequired, TypedDict, cast
 
 from starlette.requests import Request
 
+from zlayer_native.api import access
 from zlayer_native._bridge.generated.admin import KeptCode
 from zlayer_native._bridge.generated.commands import ApiScope
 from zlayer_native._bridge.server import Server
@@ -63,7 +64,9 @@ class Identity(TypedDict):
     name: str
     scope: ApiScope
     grants: list[str]
-    #: Whether the caller may change services, jobs and nodes.
+    #: The project that the token is limited to; absent for a token of the whole cluster.
+    project: NotRequired[str]
+    #: Whether the caller may change services and jobs, and without a `project` also nodes.
     can_operate: bool
     #: Whether the caller is a browser session.
     is_session: bool
@@ -127,7 +130,7 @@ class SignIn(Handlers):
 
 
 def _identity(token: ApiToken) -> Identity:
-    return {
+    identity: Identity = {
         "name": token.name,
         "scope": cast("ApiScope", token.scope.name.lower()),
         "grants": list(token.grants),
@@ -135,3 +138,4 @@ def _identity(token: ApiToken) -> Identity:
         "is_session": token.is_session,
         "expires_ms": None if token.expires_s is None else token.expires_s * 1000,
     }
+    return identity if token.project is None else {**identity, "project": token.project}

@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncGenerator
+from functools import partial
 from typing import Annotated, Any, cast
 
 from pydantic import Field
 from starlette.routing import WebSocketRoute
 
+from zlayer_native.config.projects import qualify
+from zlayer_native.api import access
 from zlayer_native._bridge.coordination import watch_numbers
 from zlayer_native.api import actor, fields, needed_grants, parsing
 from zlayer_native.api.auth import Scope
@@ -16,7 +19,6 @@ from zlayer_native.api.handlers import Handlers
 from zlayer_native.api.routes.jobs import JobLogsParameters, job_name
 from zlayer_native.api.routes.service_logs import LogsParameters
 from zlayer_native.api.routes.services import service_name
-from zlayer_native.api.routing import check_allowed
 from zlayer_native.api.sockets import Socket, Sockets
 from zlayer_native.cluster.events import events_of_core
 from zlayer_native.cluster.service_watch import services_of_core
@@ -28,6 +30,8 @@ from zlayer_native.supervision import first_of
 
 #: Seconds between two checks that a watch's server still reaches a leader.
 _LEADER_SECS = 15.0
+#: Kinds of streams that reach nothing but the replica that they are opened for.
+_OF_ONE_REPLICA = ("exec", "attach", "cp", "port-forward")
 
 
 class _Tail(parsing.Parameters):
@@ -68,7 +72,8 @@ class Streams(Handlers):
 
     def routes(self) -> list[WebSocketRoute]:
         """Return the routes."""
-        route, base = Sockets(self._options.stopping).route, "/api/v1"
+        route = partial(Sockets(self._options.stopping).route, reach=access.Reach.PROJECT)
+        base = "/api/v1"
         return [
             route(f"{base}/services/{{name}}/logs", Scope.READ, self._service_output),
             route(f"{base}/jobs/{{name}}/logs", Scope.READ, self._run_output),
@@ -80,19 +85,19 @@ class Streams(Handlers):
 
     async def _service_output(self, socket: Socket, query: _ServiceOutput) -> None:
         which = query.model_dump(exclude={"node_id"})
-        await socket.send_all(service_parts(self._core, service_name(socket.request), **which))
+        await socket.send_all(service_parts(access.core(socket.request), service_name(socket.request), **which))
 
     async def _run_output(self, socket: Socket, query: _RunOutput) -> None:
         if query.hold:
-            check_allowed(socket.request, Scope.OPERATE, None)
+            access.check_allowed(socket.request, Scope.OPERATE, None)
         position = cast("Position", query.model_dump(exclude_none=True))
-        await socket.send_all(run_parts(self._core, job_name(socket.request), position))
+        await socket.send_all(run_parts(access.core(socket.request), job_name(socket.request), position))
 
     async def _services(self, socket: Socket, query: _Names) -> None:
-        await self._watch(socket, services_of_core(self._core, query.name))
+        await self._watch(socket, services_of_core(access.core(socket.request), query.name))
 
     async def _events(self, socket: Socket, query: _After) -> None:
-        await self._watch(socket, events_of_core(self._core, query.after))
+        await self._watch(socket, events_of_core(access.core(socket.request), query.after))
 
     async def _values(self, socket: Socket, query: _Values) -> None:
         async def parts() -> AsyncGenerator[Any]:
@@ -120,5 +125,8 @@ class Streams(Handlers):
     async def _stream(self, socket: Socket, query: _Worker) -> None:
         socket.request.scope["method"] = "CONNECT"  # Audited as a write.
         kind, caller = socket.request.path_params["kind"], actor.name(socket.request)
-        with await open_stream(self._core, query.node, kind, caller, query.replica) as stream:
+        if not (query.replica and kind in _OF_ONE_REPLICA):
+            access.check_whole_cluster(socket.request)
+        replica = query.replica and qualify(access.project(socket.request), query.replica)
+        with await open_stream(self._core, query.node, kind, caller, replica) as stream:
             await socket.relay(stream)

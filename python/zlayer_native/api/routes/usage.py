@@ -7,6 +7,7 @@ from typing import TypedDict
 from pydantic import Field
 from starlette.requests import Request
 
+from zlayer_native.api import access
 from zlayer_native.api import fields, parsing
 from zlayer_native.api.answers import Json
 from zlayer_native.api.handlers import Handlers
@@ -32,4 +33,4 @@ class Usages(Handlers):
 
     async def index(self, request: Request, query: UsageParameters) -> Json[UsageAnswer]:
         """Get the CPU and memory that replicas and tasks use now, as their workers measure it."""
-        return Json({"items": await measure(LocalBackend(self._core), query.name)})
+        return Json({"items": await measure(LocalBackend(access.core(request)), query.name)})

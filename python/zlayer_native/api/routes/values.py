@@ -12,6 +12,7 @@ from pydantic import Field
 from starlette.requests import Request
 from starlette.types import Send
 
+from zlayer_native.api import access
 from zlayer_native._bridge.coordination import watch_numbers
 from zlayer_native._bridge.generated.coordination import ValueDocument, ValuesNews
 from zlayer_native._bridge.limits import VALUE_BYTES_MAX
@@ -151,6 +152,8 @@ class Values:
 
     async def transact(self, request: Request, body: Transaction) -> Json[Transacted]:
         """Write and delete several keys at once, if all conditions hold."""
+        for key in (*body.writes, *body.if_revisions):
+            access.check_within(request, f"kv:rw:{key}")
         values = body.writes.items()
         writes = [(key, None if text is None else _decoded(text), None) for key, text in values]
         return Json({"revision": await self._core.transact(writes, [*body.if_revisions.items()])})

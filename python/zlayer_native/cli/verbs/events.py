@@ -77,6 +77,7 @@ class Kind(enum.StrEnum):
     RUN_CANCELLED = "run_cancelled"
     RUN_MISSED = "run_missed"
     REPLICA_ENTERED = "replica_entered"
+    PROJECT_CHANGED = "project_changed"
 
 
 class Class(enum.StrEnum):

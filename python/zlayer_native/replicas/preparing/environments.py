@@ -69,6 +69,7 @@ class Wanted:
         self.variables: dict[str, str] = {}
         self.secrets: dict[str, str] = {}
         recipe, context = Recipe(spec, tree), [self.python, sys.version, self.uid]
+        context += filter(None, [spec.get("project")])  # Their secrets have the same names.
         if not spec.get("exact_requirements"):
             from zlayer_native.replicas.preparing import compat
 

@@ -102,8 +102,8 @@ class Programs:
             if account.ids is not None:
                 let_users_through(self._folder, self._data_dir, always=True)
             self._collector.add(fence)
-            artifact = spec.get("artifact")
-            tree = await self._tree(artifact, fence, progress) if artifact else None
+            artifact, project = spec.get("artifact"), spec.get("project", "")
+            tree = await self._tree(artifact, project, fence, progress) if artifact else None
             if not environments.is_wanted(spec):
                 return tree, None
             wanted = await asyncio.to_thread(Wanted, spec, tree, account.ids)
@@ -146,12 +146,13 @@ class Programs:
     def _lock(self, name: str) -> asyncio.Lock:
         return self._locks.setdefault(name, asyncio.Lock())
 
-    async def _tree(self, artifact: Mapping[str, Any], fence: int, progress: Progress) -> Path:
-        """Return the unpacked artifact."""
+    async def _tree(self, artifact: Mapping[str, Any], project: str, fence: int, progress: Progress) -> Path:
+        """Return the unpacked artifact. Projects share none: a URL may claim any hash."""
         name, file = artifact["name"], self._cache.downloads / artifact["sha256"]
         # a44bb0f0 unpacked these otherwise. Its entry stays in use for a URL, which may be gone.
         is_renewed = name.lower().endswith((*KEPT_TARS, ".zip")) and not artifact.get("url")
-        key = hashlib.sha256(f"{file.name}/{name}{'/2' * is_renewed}".encode()).hexdigest()[:32]
+        described = f"{project}{file.name}/{name}{'/2' * is_renewed}"
+        key = hashlib.sha256(described.encode()).hexdigest()[:32]
         part = file.with_suffix(".part")
         self._cache.claim(fence, key)
         progress.enter("fetching", lambda: _fetched(part, artifact["size"]))

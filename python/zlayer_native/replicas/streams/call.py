@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, NamedTuple
 
+from zlayer_native.config.projects import local_name
 from zlayer_native.errors import Refused
 
 if TYPE_CHECKING:
@@ -34,7 +35,7 @@ class Call(NamedTuple):
     @property
     def label(self) -> str:
         """The replica, for a message."""
-        return self.replica.rpartition(".")[0]
+        return local_name(self.replica).rpartition(".")[0]
 
     @property
     def processes(self) -> GuardDriver:

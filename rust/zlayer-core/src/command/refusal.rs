@@ -154,6 +154,30 @@ pub enum Refusal {
         /// The active level.
         level: FeatureLevel,
     },
+    /// No such project.
+    #[error("there is no project {name}")]
+    ProjectNotFound {
+        /// Name that was asked for.
+        name: String,
+    },
+    /// The project is not empty.
+    #[error("project {name} still has {contents}: remove them first")]
+    ProjectInUse {
+        /// Name of the project.
+        name: String,
+        /// The first few things of each kind.
+        contents: String,
+    },
+    /// The change would end another owner's run.
+    #[error("this would cancel run {run} of {name}, which belongs to {owner}")]
+    NotOwner {
+        /// Name of the job.
+        name: String,
+        /// Number of the run.
+        run: u64,
+        /// Its owner.
+        owner: String,
+    },
     /// No such service.
     #[error("there is no service {name}")]
     ServiceNotFound {

@@ -50,6 +50,7 @@ impl Spec {
             workdir: _,
             umask: _,
             user: _,
+            project,
             limit,
             health,
             restart,
@@ -71,6 +72,7 @@ impl Spec {
                 Kind::Service | Kind::PerNode => FIRST,
                 Kind::Job => 4,
             },
+            if project.is_empty() { FIRST } else { 5 },
             job.as_deref().map_or(FIRST, JobSpec::min_level),
             match run {
                 Run::Exec(_) | Run::Python(_) | Run::Attached => FIRST,

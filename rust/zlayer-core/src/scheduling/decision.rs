@@ -20,6 +20,9 @@ pub struct ServiceRequest {
     /// Who asks, for the event; may be empty.
     #[serde(default)]
     pub actor: String,
+    /// Also cancel the runs of other owners.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub force: bool,
     /// Change nothing, and say what would be changed.
     #[serde(default)]
     pub dry_run: bool,

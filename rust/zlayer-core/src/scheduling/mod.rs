@@ -21,6 +21,7 @@ mod next_look;
 mod obstacles;
 mod optional_keys;
 mod planner;
+mod project_rules;
 mod queue;
 mod report;
 mod resting;

@@ -10,9 +10,9 @@ use super::decision::{Decision, Draft, ServiceRequest, Undecided};
 use super::fleet_state::{Failed, FleetState};
 use super::memory::ServiceMemory;
 use super::next_look::next_look;
-use super::optional_keys;
 use super::report::NodeReport;
 use super::resting::RestingJobs;
+use super::{optional_keys, project_rules};
 use crate::command::{Command, Refusal};
 use crate::placement::Failures;
 use crate::reconcile::{Change, QueuePosition, rebalance, reconcile, reconcile_unheard, release};
@@ -236,7 +236,8 @@ impl Planner {
         if self.must_load || self.is_in_flight(&request.name) {
             return Err(Undecided::Busy);
         }
-        let request = optional_keys::decided(state, request.clone());
+        let request = project_rules::admitted(state, request).map_err(Undecided::Refused)?;
+        let request = optional_keys::decided(state, request);
         let ServiceRequest { name, verb, actor, .. } = &request;
         let known = state.service(name);
         if known.is_some_and(|known| self.fleet.hears_soon(state, known, now)) {
@@ -263,6 +264,7 @@ impl Planner {
             None => state.new_service(name, Some(verb), actor),
         };
         let service = Arc::new(service.map_err(Undecided::Refused)?);
+        project_rules::check(state, &request, &service).map_err(Undecided::Refused)?;
         state.check_secrets_of(&service, verb).map_err(Undecided::Refused)?;
         Ok(Draft { service, if_revision, request: Some(request) })
     }

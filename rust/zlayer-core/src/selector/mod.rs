@@ -32,6 +32,16 @@ pub struct Selector {
 }
 
 impl Selector {
+    /// Return the selector of the nodes that both select.
+    ///
+    /// # Errors
+    /// Its text would be too long to be read again.
+    pub fn and(&self, other: &Self) -> Result<Self, SelectorError> {
+        let further = other.requirements.iter().filter(|one| !self.requirements.contains(one));
+        let requirements = self.requirements.iter().chain(further).cloned().collect();
+        Self { requirements }.to_string().parse()
+    }
+
     /// Whether these labels meet every requirement.
     pub fn matches(&self, labels: &Labels) -> bool {
         self.requirements.iter().all(|requirement| requirement.matches(labels))

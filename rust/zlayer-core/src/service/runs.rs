@@ -17,6 +17,12 @@ impl ServiceRecord {
         self.versions.get(&self.rollout.target())?.spec.job.as_deref()
     }
 
+    /// Return the owner of a run: who asked for it, or who declared the schedule.
+    pub fn owner_of<'a>(&'a self, run: &'a RunRecord) -> &'a str {
+        let version = self.versions.get(&run.version).filter(|_| run.by.is_empty());
+        version.map_or(&run.by, |version| &version.by)
+    }
+
     /// Return all lanes, by slot.
     pub fn lanes(&self) -> impl Iterator<Item = (u32, &ReplicaRecord, &Lane)> {
         self.replicas().filter_map(|(slot, replica)| Some((slot, replica, replica.lane.as_ref()?)))

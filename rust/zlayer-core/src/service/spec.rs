@@ -49,6 +49,9 @@ pub struct Spec {
     /// Name of the user that a replica runs as; none for the worker's own.
     #[serde(default)]
     pub user: Option<String>,
+    /// Name of its project; empty in `default`. The leader sets it.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub project: String,
     /// Whether the resources that are granted are limits.
     #[serde(default)]
     pub limit: Limit,
@@ -159,6 +162,7 @@ impl Spec {
             workdir: None,
             umask: None,
             user: None,
+            project: String::new(),
             limit: Limit::default(),
             health: None,
             restart: Restart::default(),

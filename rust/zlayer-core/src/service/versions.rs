@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 
 use crate::job::JobVerb;
-use crate::labels::{NAME_RULE, is_name};
+use crate::labels::NAME_RULE;
 use crate::placement::ServiceId;
+use crate::qualified_name::is_qualified;
 use crate::rollout::{Phase, Rollout};
 use crate::time::UnixMs;
 
@@ -37,7 +38,7 @@ impl ServiceRecord {
         wanted: u32,
         version: VersionRecord,
     ) -> Result<Self, ServiceError> {
-        if !is_name(name) {
+        if !is_qualified(name) {
             return invalid("name", NAME_RULE);
         }
         let version = version.of(name)?;

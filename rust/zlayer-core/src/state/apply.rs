@@ -151,16 +151,19 @@ impl State {
             Command::SetLabels { node_id, set, unset } => self.set_labels(*node_id, set, unset),
             Command::SetName { node_id, name } => self.set_name(*node_id, name),
             Command::SetGrants { node_id, add, remove } => self.set_grants(*node_id, add, remove),
-            Command::CreateApiToken { name, scope, grants, secret } => {
-                self.create_api_token(ApiTokenRecord {
+            Command::PutProject { project, if_revision } => self.put_project(project, *if_revision),
+            Command::RemoveProject { name } => self.remove_project(name),
+            Command::NoteUpload { project, sha256 } => self.note_upload(project, sha256),
+            Command::CreateApiToken { name, scope, grants, project, secret } => self
+                .create_api_token(ApiTokenRecord {
                     name: name.clone(),
                     scope: *scope,
                     grants: grants.clone(),
                     created_ms: self.now,
+                    project: project.clone(),
                     secret: secret.clone(),
                     previous: Vec::new(),
-                })
-            }
+                }),
             Command::RotateApiToken { name, secret, keep_until_ms } => {
                 self.rotate_api_token(name, secret.clone(), *keep_until_ms)
             }

@@ -9,6 +9,7 @@ pub(super) mod feature_level;
 pub(super) mod identity;
 pub(super) mod locks;
 pub(super) mod nodes;
+pub(super) mod projects;
 mod runs;
 pub(super) mod secrets;
 pub(super) mod servers;

@@ -7,6 +7,7 @@ use thiserror::Error;
 use super::commands::api_tokens::{API_TOKENS_MAX, check_api_token};
 use super::commands::ca::check_rotation;
 use super::commands::locks::{self, LOCKS_MAX};
+use super::commands::projects::{PROJECTS_MAX, check_project};
 use super::commands::secrets::{SECRETS_MAX, check_secret};
 use super::commands::servers::check_server;
 use super::commands::services::{SERVICES_MAX, check_inventory};
@@ -18,7 +19,8 @@ use super::record_event::check_event;
 use super::value_store::check_value;
 use super::{key_index, rules};
 use crate::command::Refusal;
-use crate::labels::{NAME_RULE, is_name};
+use crate::labels::NAME_RULE;
+use crate::project::is_qualified;
 use crate::record::{CERTIFICATES_KEPT, CertificateRecord, NodeRecord, TokenRecord};
 use crate::service::ServiceRecord;
 
@@ -76,6 +78,9 @@ impl State {
         for token in self.tokens() {
             check_token(token).map_err(of(|| quoted("token", &token.jti)))?;
         }
+        for (name, project) in &self.projects {
+            check_project(project).map_err(of(|| quoted("project", name)))?;
+        }
         for token in self.api_tokens() {
             check_api_token(token).map_err(of(|| quoted("API token", &token.name)))?;
         }
@@ -120,6 +125,7 @@ impl State {
         let limits = [
             ("nodes", self.nodes.len() + self.clients.len(), NODES_MAX),
             ("tokens", self.tokens.len(), tokens::TOKENS_MAX),
+            ("projects", self.projects.len(), PROJECTS_MAX),
             ("API tokens", self.api_tokens.len(), API_TOKENS_MAX),
             ("secrets", self.secrets.len(), SECRETS_MAX),
             ("keys", self.values.records.len(), VALUES_MAX),
@@ -160,7 +166,7 @@ fn check_node(node: &NodeRecord) -> Result<(), Refusal> {
 }
 
 fn check_service(service: &ServiceRecord) -> Result<(), String> {
-    if !is_name(&service.name) {
+    if !is_qualified(&service.name) {
         return Err(format!("name: {NAME_RULE}"));
     }
     for version in service.versions.values() {

@@ -16,6 +16,7 @@ use crate::desired::{ItemKey, Lineage, Superseded};
 use crate::event_record::EventClass;
 use crate::feature_level::{self, FeatureLevel};
 use crate::placement::ServiceId;
+use crate::project::StoredProject;
 use crate::record::{FIRST_WORKER_ID, LockRecord, NodeId, NodeRecord, ServerRecord, TokenRecord};
 use crate::secret::SecretRecord;
 use crate::service::ServiceRecord;
@@ -44,6 +45,9 @@ pub struct State {
     /// Clients: identities without a lease, with the fields that they share with nodes. Ids are of one sequence.
     pub(super) clients: SharedMap<NodeId, Arc<NodeRecord>>,
     pub(super) tokens: BTreeMap<String, Arc<TokenRecord>>,
+    /// Projects by name, without `default`.
+    pub(super) projects: BTreeMap<String, Arc<StoredProject>>,
+    pub(super) projects_revision: u64,
     /// API tokens by name.
     pub(super) api_tokens: BTreeMap<String, Arc<ApiTokenRecord>>,
     /// Secrets by name.
@@ -92,6 +96,8 @@ impl State {
             nodes: SharedMap::default(),
             clients: SharedMap::default(),
             tokens: BTreeMap::new(),
+            projects: BTreeMap::new(),
+            projects_revision: 0,
             api_tokens: BTreeMap::new(),
             secrets: BTreeMap::new(),
             ca_rotation: None,

@@ -52,6 +52,9 @@ pub struct EventsQuery {
     /// Only these classes; empty: all.
     #[serde(default)]
     pub classes: Vec<EventClass>,
+    /// Only the events of this project, and those of nodes; none: all.
+    #[serde(default)]
+    pub project: Option<String>,
 }
 
 impl EventsQuery {
@@ -250,7 +253,10 @@ impl EventLog {
     }
 
     pub(super) fn read(&self, query: &EventsQuery) -> EventsPage {
-        let EventsQuery { after, before, limit, ref classes } = *query;
+        let EventsQuery { after, before, limit, ref classes, ref project } = *query;
+        let is_wanted = |event: &&Arc<EventRecord>| {
+            project.is_none() || event.kind.is_of_nodes() || event.project() == project.as_deref()
+        };
         let mut found = Vec::new();
         let mut dropped = 0;
         for class in EventClass::ALL {
@@ -260,14 +266,13 @@ impl EventLog {
             let ring = &self.rings[class.index()];
             dropped = dropped.max(ring.dropped.revision);
             let begin = ring.position_above(after);
-            let range = match before {
+            match before {
                 Some(before) => {
                     let end = ring.position_above(before.saturating_sub(1)).max(begin);
-                    begin.max(end.saturating_sub(limit))..end
+                    found.extend(ring.events.range(begin..end).rev().filter(is_wanted).take(limit));
                 }
-                None => begin..ring.events.len().min(begin.saturating_add(limit)),
-            };
-            found.extend(ring.events.range(range));
+                None => found.extend(ring.events.range(begin..).filter(is_wanted).take(limit)),
+            }
         }
         found.sort_by_key(|event| event.revision);
         let surplus = found.len().saturating_sub(limit);

@@ -6,6 +6,7 @@ use super::rules;
 use crate::command::Outcome;
 use crate::command::{Refusal, Transition};
 use crate::event_record::{EventKind, EventRecord};
+use crate::project::is_qualified;
 use crate::record::{NodeId, Reason};
 
 /// Bytes of an event's detail; the rest is cut.
@@ -14,7 +15,9 @@ const DETAIL_MAX: usize = 256;
 /// Check the texts of an event.
 pub(super) fn check_event(event: &EventRecord) -> Result<(), Refusal> {
     rules::check_name(&event.node_name)?;
-    rules::check_name(&event.service)?;
+    if !is_qualified(&event.service) {
+        rules::check_name(&event.service)?;
+    }
     if event.detail.len() > DETAIL_MAX || event.detail.chars().any(char::is_control) {
         let why = format!("at most {DETAIL_MAX} bytes, no control characters");
         return Err(rules::invalid("detail", why));

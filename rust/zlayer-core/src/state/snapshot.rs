@@ -20,6 +20,7 @@ use crate::desired::{ItemKey, Lineage, Superseded};
 use crate::event_record::{EventClass, EventRecord};
 use crate::feature_level::{FeatureLevel, LevelRange};
 use crate::placement::ServiceId;
+use crate::project::StoredProject;
 use crate::record::{
     FIRST_WORKER_ID, LockRecord, NodeId, NodeRecord, ServerRecord, TokenRecord, ValueRecord,
 };
@@ -76,6 +77,8 @@ struct StateSnapshot {
     superseded: BTreeMap<String, Superseded>,
     #[serde(default)]
     clients: Vec<NodeRecord>,
+    #[serde(default)]
+    projects: Vec<StoredProject>,
     #[serde(default)]
     api_tokens: Vec<ApiTokenRecord>,
     #[serde(default)]
@@ -140,6 +143,8 @@ struct StateSnapshotRef<'a> {
     superseded: &'a BTreeMap<String, Superseded>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     clients: Vec<&'a NodeRecord>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    projects: Vec<&'a StoredProject>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     api_tokens: Vec<&'a ApiTokenRecord>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -230,6 +235,7 @@ impl Serialize for State {
             lineages: self.lineages.iter().collect(),
             superseded: &self.superseded,
             clients: self.clients().collect(),
+            projects: self.projects.values().map(AsRef::as_ref).collect(),
             api_tokens: self.api_tokens().collect(),
             ca_rotation: self.ca_rotation(),
             ca_certificate: &self.ca_certificate,
@@ -325,6 +331,8 @@ impl TryFrom<StateSnapshot> for State {
             next_node_id: snapshot.next_node_id,
             nodes,
             clients,
+            projects: snapshot.projects.into_iter().map(named).collect(),
+            projects_revision: snapshot.applied_index,
             tokens,
             api_tokens,
             secrets: by_name(snapshot.secrets),
@@ -348,6 +356,10 @@ impl TryFrom<StateSnapshot> for State {
             events,
         })
     }
+}
+
+fn named(project: StoredProject) -> (String, Arc<StoredProject>) {
+    (project.settings.name.clone(), Arc::new(project))
 }
 
 /// Services by id, and their ids by name.

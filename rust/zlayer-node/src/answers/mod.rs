@@ -13,6 +13,7 @@ pub(crate) mod material;
 pub(crate) mod members;
 pub(crate) mod nodes;
 pub(crate) mod page;
+pub(crate) mod projects;
 pub(crate) mod secrets;
 pub(crate) mod service_watch;
 pub(crate) mod services;

@@ -51,6 +51,9 @@ pub(crate) struct ApiTokenView<'a> {
     /// Id of the server that created the secret for local use; null for a token that a user created.
     pub(crate) server_id: Option<NodeId>,
     pub(crate) scope: ApiScope,
+    /// The project that it is limited to; absent for a token of the whole cluster.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) project: Option<&'a str>,
     /// Permissions in addition to the scope.
     pub(crate) grants: &'a [Grant],
     pub(crate) created_ms: UnixMs,

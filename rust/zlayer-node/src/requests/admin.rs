@@ -57,7 +57,11 @@ pub enum AdminRequest {
     /// The members, as the leader sees them. Answered by a document.
     Members {},
     /// Judge the cluster's health. Answered by a document, also without a leader.
-    Health {},
+    Health {
+        /// Of services and jobs, judge only those of this project.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        project: Option<String>,
+    },
     /// Tell what the leader observes of nodes, such as heartbeats. Answered by a document, by the ids as text.
     Observed {
         /// Ids of the nodes.

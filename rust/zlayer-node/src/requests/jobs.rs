@@ -9,6 +9,9 @@ use serde::{Deserialize, Serialize};
 pub struct JobsQuery {
     /// Only jobs with names after this.
     pub after: String,
+    /// Name of the project; none for `default`, `*` for all.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub project: Option<String>,
     /// Jobs at most, up to 1,000; 0 stands for 200.
     pub limit: usize,
 }

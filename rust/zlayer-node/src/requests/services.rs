@@ -12,6 +12,9 @@ pub use zlayer_core::scheduling::ServiceRequest;
 pub struct ServicesQuery {
     /// Only services with names after this.
     pub after: String,
+    /// Name of the project; none for `default`, `*` for all.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub project: Option<String>,
     /// Services at most; 0 stands for 1,000.
     pub limit: usize,
 }

@@ -84,7 +84,7 @@ impl ControlRequest {
             | Self::Admin(
                 AdminRequest::Barrier {}
                 | AdminRequest::Members {}
-                | AdminRequest::Health {}
+                | AdminRequest::Health { .. }
                 | AdminRequest::Services(_)
                 | AdminRequest::Service(_)
                 | AdminRequest::Jobs(_)
@@ -123,7 +123,7 @@ impl ControlRequest {
                     request,
                     AdminRequest::Members {}
                         | AdminRequest::Barrier {}
-                        | AdminRequest::Health {}
+                        | AdminRequest::Health { .. }
                         | AdminRequest::Clock {}
                         | AdminRequest::Observed { .. }
                         | AdminRequest::RenewLocks { .. }
@@ -164,6 +164,7 @@ fn is_idempotent(command: &Command) -> bool {
         | Command::SetLabels { .. }
         | Command::SetName { .. }
         | Command::SetGrants { .. }
+        | Command::NoteUpload { .. }
         | Command::CreateApiToken { .. }
         | Command::StartCaRotation { .. }
         | Command::NoteServerCa { .. }
@@ -175,6 +176,8 @@ fn is_idempotent(command: &Command) -> bool {
         | Command::ReleaseLocks { .. } => true,
         // The second one would be refused, or would be another event.
         Command::CreateToken { .. }
+        | Command::PutProject { .. }
+        | Command::RemoveProject { .. }
         | Command::RevokeApiToken { .. }
         | Command::PutSecret { .. }
         | Command::RemoveSecret { .. }

@@ -292,6 +292,21 @@ impl ServerNode {
         views::service_spec(self.admin(), name, version)
     }
 
+    /// All projects, or the one with this name: `{"items": […]}`.
+    pub fn projects_json(&self, name: Option<&str>) -> Vec<u8> {
+        admin::project_views::projects(self.admin(), name)
+    }
+
+    /// Whether there is such a project.
+    pub fn has_project(&self, name: &str) -> bool {
+        self.admin().common.state.with_state(|state| state.project(name).is_some())
+    }
+
+    /// Whether a project has uploaded or produced an artifact.
+    pub fn has_artifact(&self, project: &str, sha256: &str) -> bool {
+        self.admin().common.state.with_state(|state| state.has_artifact(project, sha256))
+    }
+
     /// All secrets, without their values: `{"items": […], "revision": n}`.
     pub fn secrets_json(&self) -> Vec<u8> {
         secret_views::secrets(self.admin())

@@ -53,6 +53,7 @@ pub(crate) fn ask(verb: ServiceVerb) -> AdminRequest {
         name: "web".into(),
         verb,
         actor: "ada".into(),
+        force: false,
         dry_run: false,
         if_revision: None,
     })
@@ -126,6 +127,7 @@ fn what_a_follower_is_asked_for_runs_on_the_fleet() {
         name: "big".into(),
         verb,
         actor: String::new(),
+        force: false,
         dry_run: true,
         if_revision: None,
     };

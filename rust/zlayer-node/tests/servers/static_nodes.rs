@@ -170,6 +170,7 @@ impl Nodes {
             name: "web".into(),
             verb,
             if_revision: None,
+            force: false,
             dry_run: false,
             actor: "ada".into(),
         };

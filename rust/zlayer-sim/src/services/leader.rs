@@ -108,7 +108,8 @@ mod tests {
     /// Let the planner look at the service; return from when its replica's time to start counts.
     fn start_of_deadline(planner: &mut Planner, journal: &Journal, at: Ms) -> Ms {
         let (name, verb, actor) = ("web".into(), ServiceVerb::Scale { replicas: 1 }, String::new());
-        let request = ServiceRequest { name, verb, actor, dry_run: true, if_revision: None };
+        let request =
+            ServiceRequest { name, verb, actor, force: false, dry_run: true, if_revision: None };
         planner.follow(journal.state(), MonoMs(at));
         let draft = planner.draft(journal.state(), &request, MonoMs(at)).unwrap();
         if let Some(decision) = planner.decide(draft, MonoMs(at)) {
@@ -172,7 +173,14 @@ mod tests {
             let mut planner = Planner::default();
             planner.follow(journal.state(), MonoMs(0));
             let (name, actor) = ("web".into(), String::new());
-            let request = ServiceRequest { name, verb, actor, dry_run: false, if_revision: None };
+            let request = ServiceRequest {
+                name,
+                verb,
+                actor,
+                force: false,
+                dry_run: false,
+                if_revision: None,
+            };
             assert!(planner.draft(journal.state(), &request, MonoMs(100)).is_err());
             let draft = planner.draft(journal.state(), &request, MonoMs(600)).unwrap();
             let Decision { change, service, .. } = planner.decide(draft, MonoMs(600)).unwrap();
@@ -192,6 +200,7 @@ mod tests {
             name: "web".into(),
             verb: ServiceVerb::Remove,
             actor: String::new(),
+            force: false,
             dry_run: false,
             if_revision: None,
         };

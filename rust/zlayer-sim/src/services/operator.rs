@@ -21,6 +21,7 @@ pub(super) fn request(name: &str, verb: ServiceVerb) -> Wish {
         name: name.to_owned(),
         verb,
         actor: String::new(),
+        force: false,
         dry_run: false,
         if_revision: None,
     })

@@ -6,6 +6,7 @@ mod broken_nodes;
 mod gangs;
 mod histories;
 mod interruptions;
+mod projects;
 mod queue;
 mod reasons;
 mod requirements;

@@ -175,7 +175,8 @@ impl Rig {
     /// Decide on a request, and leave its entry on the way into the log.
     pub(super) fn propose(&mut self, name: &str, verb: ServiceVerb) -> Result<(), String> {
         let (name, actor) = (name.to_owned(), "ada".to_owned());
-        let request = ServiceRequest { name, verb, actor, dry_run: false, if_revision: None };
+        let request =
+            ServiceRequest { name, verb, actor, force: false, dry_run: false, if_revision: None };
         let now = self.follow();
         let draft = self.planner.draft(&self.state, &request, now).map_err(|why| match why {
             Undecided::Refused(refusal) => refusal.to_string(),

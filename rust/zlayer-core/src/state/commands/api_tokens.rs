@@ -5,6 +5,7 @@ use std::sync::Arc;
 use crate::api_token::{ApiScope, ApiSecret, ApiTokenRecord};
 use crate::command::{Outcome, Refusal};
 use crate::event_record::EventKind;
+use crate::project::{self, DEFAULT, is_project_name};
 use crate::record::{NodeId, ServerRecord};
 use crate::state::control_state::{Applied, State};
 use crate::state::{key_index, rules};
@@ -39,6 +40,13 @@ pub(in crate::state) fn check_api_token(token: &ApiTokenRecord) -> Result<(), Re
     }
     rules::check_name(&token.name)?;
     rules::check_grants(&token.grants)?;
+    if let Some(name) = &token.project {
+        if name == DEFAULT || !is_project_name(name) {
+            let why = "default has no limits: name another project, or none for the whole cluster";
+            return Err(rules::invalid("project", why));
+        }
+        project::check_grants(name, &token.grants).map_err(|why| rules::invalid("grants", why))?;
+    }
     if token.scope == ApiScope::None && token.grants.is_empty() {
         return Err(rules::invalid("scope", "a token needs a scope or a grant"));
     }
@@ -74,6 +82,7 @@ impl State {
 
     pub(in crate::state) fn create_api_token(&mut self, token: ApiTokenRecord) -> Applied {
         check_api_token(&token)?;
+        self.existing_project(token.project.as_deref().unwrap_or(DEFAULT))?;
         self.check_expiry(token.secret.expires_ms)?;
         if let Some(known) = self.api_tokens.get(&token.name) {
             // A repeat after a lost answer.

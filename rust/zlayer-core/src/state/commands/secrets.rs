@@ -9,7 +9,8 @@ use std::sync::Arc;
 use crate::command::{Outcome, Refusal};
 use crate::event_record::EventKind;
 use crate::job::JobRecord;
-use crate::labels::{NAME_RULE, is_name};
+use crate::labels::NAME_RULE;
+use crate::project::{QualifiedName, is_qualified, project_of, sibling};
 use crate::record::NodeId;
 use crate::rollout::Phase;
 use crate::secret::{SealedSecret, SecretRecord};
@@ -35,7 +36,7 @@ const NAMED_MAX: usize = 5;
 
 /// Check the record of a secret.
 pub(in crate::state) fn check_secret(secret: &SecretRecord) -> Result<(), Refusal> {
-    if !is_name(&secret.name) {
+    if !is_qualified(&secret.name) {
         return Err(rules::invalid("name", NAME_RULE));
     }
     if !secret.updated_by.is_empty() {
@@ -138,7 +139,7 @@ impl State {
         }
         for used in target(service).into_iter().flat_map(|version| version.spec.secret_uses()) {
             let name = used.secret;
-            let why = match self.secret(name) {
+            let why = match self.secret(&sibling(&service.name, name)) {
                 None => format!("there is no secret {name}: run `zlayerd secret put {name}` first"),
                 Some(secret) if used.is_variable && !secret.value.is_text => {
                     format!("secret {name} is not UTF-8 text, or has a NUL byte: pass it as a file")
@@ -169,7 +170,8 @@ impl State {
                 released.extend(std::mem::take(&mut version.secrets).into_keys());
                 continue;
             }
-            for secret in version.spec.secret_uses().filter_map(|used| self.secret(used.secret)) {
+            let names = version.spec.secret_uses().map(|used| sibling(&service.name, used.secret));
+            for secret in names.filter_map(|name| self.secret(&name)) {
                 let pinned = version.secrets.get(&secret.name);
                 if pinned.is_none_or(|id| secret.value_with(id).is_none()) {
                     version.secrets.insert(secret.name.clone(), secret.value.id.clone());
@@ -208,6 +210,7 @@ impl State {
         value: &SealedSecret,
         actor: &str,
     ) -> Applied {
+        self.existing_project(project_of(name))?;
         let known = self.secret(name);
         let changed = known.is_none_or(|known| known.value.id != value.id);
         let version = known.map_or(0, |known| known.version).saturating_add(u64::from(changed));
@@ -248,9 +251,11 @@ impl State {
 
     /// Refuse a binary value for a secret that a service has in a variable.
     fn check_variables_take(&self, secret: &SecretRecord) -> Result<(), Refusal> {
-        for service in self.services.values().filter(|_| !secret.value.is_text) {
+        let QualifiedName { project, name } = QualifiedName::of(&secret.name);
+        let own = self.services.values().filter(|one| project_of(&one.name) == project);
+        for service in own.filter(|_| !secret.value.is_text) {
             let mut uses = target(service).into_iter().flat_map(|one| one.spec.secret_uses());
-            if let Some(used) = uses.find(|used| used.is_variable && used.secret == secret.name) {
+            if let Some(used) = uses.find(|used| used.is_variable && used.secret == name) {
                 let why = format!(
                     "must be UTF-8 text without NUL bytes: service {} has it in the variable {}",
                     service.name, used.name
@@ -263,12 +268,14 @@ impl State {
 
     /// Make a new version of each service whose target has another value of the secret; return their names.
     fn restart_users(&mut self, secret: &str, id: &str, actor: &str) -> Vec<String> {
+        let QualifiedName { project, name } = QualifiedName::of(secret);
         let is_behind = |version: &VersionRecord| {
-            version.spec.secret_uses().any(|used| used.secret == secret)
+            version.spec.secret_uses().any(|used| used.secret == name)
                 && version.secrets.get(secret).is_none_or(|pinned| pinned != id)
         };
         let behind = self.services.values().filter(|one| target(one).is_some_and(is_behind));
-        let behind: Vec<_> = behind.cloned().collect();
+        let behind: Vec<_> =
+            behind.filter(|one| project_of(&one.name) == project).cloned().collect();
         let (mut restarted, mut released) = (Vec::new(), BTreeSet::new());
         for before in behind {
             let mut service = ServiceRecord::clone(&before);

@@ -9,6 +9,7 @@ use crate::event_record::EventKind;
 use crate::job::JobRecord;
 use crate::labels::{NAME_RULE, is_name};
 use crate::placement::ServiceId;
+use crate::project::project_of;
 use crate::record::{Inventory, Liveness, NodeId};
 use crate::rollout::{Phase, Rollout};
 use crate::service::{
@@ -101,6 +102,7 @@ impl State {
                 _ => Refusal::ServiceNotFound { name },
             });
         };
+        self.existing_project(project_of(name))?;
         if self.services.len() >= SERVICES_MAX {
             return Err(Refusal::LimitReached {
                 what: "services".into(),

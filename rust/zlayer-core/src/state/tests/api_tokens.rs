@@ -13,7 +13,13 @@ fn secret(number: u64, expires_ms: Option<u64>) -> ApiSecret {
 
 fn create(name: &str, number: u64, expires_ms: Option<u64>) -> Command {
     let (name, secret) = (name.to_owned(), secret(number, expires_ms));
-    Command::CreateApiToken { name, scope: ApiScope::Read, grants: Vec::new(), secret }
+    Command::CreateApiToken {
+        name,
+        scope: ApiScope::Read,
+        grants: Vec::new(),
+        project: None,
+        secret,
+    }
 }
 
 /// Names who holds a secret, and its end.
@@ -79,6 +85,7 @@ fn what_is_wrong_with_a_token_is_said_and_changes_nothing() {
         name: "ci".into(),
         scope: ApiScope::None,
         grants: Vec::new(),
+        project: None,
         secret: secret(1, None),
     };
     let no_hash = ApiSecret { hash: "5".into(), expires_ms: None };
@@ -86,6 +93,7 @@ fn what_is_wrong_with_a_token_is_said_and_changes_nothing() {
         name: "ci".into(),
         scope: ApiScope::Read,
         grants: Vec::new(),
+        project: None,
         secret: no_hash,
     };
     for (command, field) in [

@@ -129,7 +129,7 @@ fn events_are_read_from_either_end_and_by_class() {
     log.shift(id, Liveness::Left, Reason::Leaving, 0);
     let of = |classes: &[EventClass], after, before, limit| {
         let classes = classes.to_vec();
-        revisions(&log.state, &EventsQuery { after, before, limit, classes })
+        revisions(&log.state, &EventsQuery { after, before, limit, classes, project: None })
     };
     assert_eq!(of(&[], 0, None, 9), [1, 2, 3, 4, 5, 6]);
     assert_eq!(of(&[Audit], 0, None, 9), [1, 4, 5]);

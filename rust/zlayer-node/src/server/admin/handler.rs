@@ -41,7 +41,9 @@ pub(crate) async fn handle_admin_request(
             let session = admin.sign_in_codes.take(&hash, admin.common.clock.now());
             return Ok(AdminResponse::document(&session));
         }
-        AdminRequest::Health {} => return health::judge(admin, replicated.map(Arc::as_ref)).await,
+        AdminRequest::Health { project } => {
+            return health::judge(admin, replicated.map(Arc::as_ref), project).await;
+        }
         AdminRequest::Observed { ids } => {
             return Ok(AdminResponse::document(&views::observed(admin, &ids)));
         }

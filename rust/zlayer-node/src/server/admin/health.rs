@@ -61,20 +61,22 @@ fn has_leader(admin: &Admin) -> bool {
 pub(super) async fn judge(
     admin: &Admin,
     replicated: Option<&Replicated>,
+    project: Option<String>,
 ) -> Result<AdminResponse, AdminError> {
     admin.common.log.confirm_leader().await?;
     let leader = leader_or_error(&admin.services)?;
     let mut last = admin.last_health.lock().await;
     let begin = admin.common.clock.now();
-    if let Some((.., answer)) = last.as_ref().filter(|(of, end, _)| *of == leader && begin < *end) {
+    last.retain(|_, (of, end, _)| *of == leader && begin < *end);
+    if let Some((.., answer)) = last.get(&project) {
         return Ok(answer.clone());
     }
     let (servers, facts) = (servers(admin, replicated), cluster_facts(admin, replicated));
-    let own = admin.clone();
+    let (own, only) = (admin.clone(), project.clone());
     let surveyed = plan(&admin.services, move |services| {
         let (survey, common) = (with_nodes(&own, Survey::new(&servers)), &services.common);
-        let health =
-            services.planner.health(&common.state, leader, common.clock.now(), survey, &facts);
+        let (now, only) = (common.clock.now(), only.as_deref());
+        let health = services.planner.health(&common.state, leader, now, survey, &facts, only);
         AdminResponse::document(&health)
     });
     let answer = surveyed.await.map_err(|error| ProposeError::stopped(&error))?;
@@ -83,7 +85,7 @@ pub(super) async fn judge(
     let is_large = admin.common.state.with_state(|state| {
         state.node_count() > SMALL || state.services_after("").nth(SMALL).is_some()
     });
-    *last = is_large.then(|| (leader, now.plus(reuse_ms), answer.clone()));
+    last.extend(is_large.then(|| (project, (leader, now.plus(reuse_ms), answer.clone()))));
     Ok(answer)
 }
 

@@ -5,6 +5,7 @@ pub(super) mod ca_views;
 pub(super) mod handler;
 pub(super) mod health;
 pub(super) mod members;
+pub(super) mod project_views;
 pub(super) mod secret_views;
 mod sign_in_codes;
 pub(super) mod state;

@@ -1,5 +1,6 @@
 //! The parts of a server that requests and views work with.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use tokio::sync::Mutex;
@@ -13,6 +14,9 @@ use crate::server::common::Common;
 use crate::server::services::state::Services;
 use crate::server::session::state::Sessions;
 
+/// A verdict, after the leadership that gave it and the time until which it is used again.
+type LastHealth = (LeaderId, MonoMs, AdminResponse);
+
 /// The parts of a server that requests and views work with.
 #[derive(Clone)]
 pub(crate) struct Admin {
@@ -21,8 +25,8 @@ pub(crate) struct Admin {
     pub(crate) services: Arc<Services>,
     pub(crate) artifacts: Arc<Artifacts>,
     pub(super) sign_in_codes: Arc<SignInCodes>,
-    /// The last verdict on the cluster, with the leadership that gave it and the time until which it is used again.
-    pub(crate) last_health: Arc<Mutex<Option<(LeaderId, MonoMs, AdminResponse)>>>,
+    /// The last verdict on the cluster, by the project that asked.
+    pub(crate) last_health: Arc<Mutex<BTreeMap<Option<String>, LastHealth>>>,
 }
 
 impl Admin {

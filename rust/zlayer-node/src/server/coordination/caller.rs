@@ -12,6 +12,7 @@ use tokio::time::timeout;
 use tonic::{Request, Status};
 use zlayer_core::command::Refusal;
 use zlayer_core::grant::{Grant, allows};
+use zlayer_core::project::{DEFAULT, project_of};
 use zlayer_core::record::NodeId;
 use zlayer_raft::ProposeError;
 
@@ -69,6 +70,19 @@ impl Caller {
     /// Id of the worker or client, or of a replica's node.
     pub(super) fn node_id(&self) -> NodeId {
         self.connection.node_id
+    }
+
+    /// Return the project of a replica; `default` for a worker or client.
+    ///
+    /// # Errors
+    /// The replica is no longer assigned.
+    pub(super) fn project(&self) -> Result<String, Status> {
+        let Some(fence) = self.replica() else { return Ok(DEFAULT.to_owned()) };
+        let found = self.sessions.common.state.with_state(|state| {
+            let (service, _) = state.assigned_version(self.node_id(), fence)?;
+            Some(project_of(&service.name).to_owned())
+        });
+        found.ok_or_else(|| SessionRefusal::Removed.status())
     }
 
     /// Whether this is a worker, which has a lease.

@@ -3,8 +3,9 @@
 use std::mem;
 
 use tonic::Status;
-use zlayer_core::event_record::{EventClass, EventKind, EventRecord};
+use zlayer_core::event_record::{EventClass, EventRecord};
 use zlayer_core::grant::Grant;
+use zlayer_core::project::{DEFAULT, local_name};
 use zlayer_core::state::{EventsQuery, State};
 use zlayer_wire::v1;
 
@@ -32,26 +33,6 @@ pub(super) struct EventCursor {
 fn mark_of(state: &State, revision: u64) -> u64 {
     let page = state.events_after(revision.saturating_sub(1), 1);
     page.events.first().filter(|event| event.revision == revision).map_or(0, |event| event.at_ms.0)
-}
-
-/// Whether an event tells of a node what everybody may know who may list the nodes.
-fn is_of_nodes(kind: EventKind) -> bool {
-    matches!(
-        kind,
-        EventKind::Enrolled
-            | EventKind::Joined
-            | EventKind::Suspect
-            | EventKind::Unreachable
-            | EventKind::Recovered
-            | EventKind::Left
-            | EventKind::Removed
-            | EventKind::DrainStarted
-            | EventKind::DrainStopped
-            | EventKind::Cordoned
-            | EventKind::Uncordoned
-            | EventKind::LabelsChanged
-            | EventKind::Renamed
-    )
 }
 
 /// Check whether a caller may see all events, or only those of nodes.
@@ -91,17 +72,21 @@ impl EventCursor {
         v1::WatchEventsResponse { events, revision: self.after, lost, mark }
     }
 
-    fn read(&mut self, state: &State, all: bool) -> v1::WatchEventsResponse {
+    fn read(&mut self, state: &State, all: bool, own: &str) -> v1::WatchEventsResponse {
         let (after, classes) = (self.after, self.classes.clone());
-        let query = EventsQuery { after, before: None, limit: EVENTS_MAX, classes };
+        let project = (own != DEFAULT).then(|| own.to_owned());
+        let query = EventsQuery { after, before: None, limit: EVENTS_MAX, classes, project };
         let page = state.events(&query);
         let is_full = page.events.len() == EVENTS_MAX;
         let last = page.events.last().map_or(0, |event| event.revision);
         self.after = if is_full { last } else { page.last_revision.max(after) };
         let mut room = MessageBudget::default();
         let mut events = Vec::new();
-        for event in page.events.iter().filter(|event| all || is_of_nodes(event.kind)) {
-            let event = message(state, event, all);
+        for event in page.events.iter().filter(|event| all || event.kind.is_of_nodes()) {
+            let mut event = message(state, event, all);
+            if own != DEFAULT {
+                event.service = local_name(&event.service).to_owned();
+            }
             if !room.takes(&event) {
                 // The next response begins with it.
                 self.after = event.revision - 1;
@@ -120,7 +105,7 @@ impl Cursor for EventCursor {
     type Response = v1::WatchEventsResponse;
 
     fn next(&mut self, caller: &Caller) -> Result<Option<Self::Response>, Status> {
-        let all = sees_all(caller)?;
+        let (all, own) = (sees_all(caller)?, caller.project()?);
         if mem::take(&mut self.is_new)
             && let Some(first) = caller.sessions.common.state.with_state(|state| self.begin(state))
         {
@@ -128,7 +113,8 @@ impl Cursor for EventCursor {
         }
         loop {
             let before = self.after;
-            let response = caller.sessions.common.state.with_state(|state| self.read(state, all));
+            let response =
+                caller.sessions.common.state.with_state(|state| self.read(state, all, &own));
             if !response.events.is_empty() || response.lost > 0 {
                 return Ok(Some(response));
             }

@@ -2,6 +2,7 @@
 
 use tonic::Status;
 use zlayer_core::command::Refusal;
+use zlayer_core::project::sibling;
 use zlayer_core::record::NodeId;
 use zlayer_core::state::State;
 use zlayer_raft::ProposeError;
@@ -46,15 +47,17 @@ fn order(
     wanted: &Wanted,
 ) -> Result<MaterialOrder, Refusal> {
     let refused = || Refusal::NotAssigned { node_id, fence };
+    let (service, assigned) = state.assigned_version(node_id, fence).ok_or_else(refused)?;
     let version = match wanted {
         Wanted::SuccessorSecret(name) => state.successor_with_secret(node_id, fence, name),
-        _ => state.assigned_version(node_id, fence).map(|(_, version)| version),
+        _ => Some(assigned),
     };
     let version = version.ok_or_else(refused)?;
     match wanted {
         Wanted::Identity(_) if version.spec.allow.is_empty() => Err(refused()),
         Wanted::Identity(_) => Ok(MaterialOrder::Identity),
         Wanted::Secret(name) | Wanted::SuccessorSecret(name) => {
+            let name = &sibling(&service.name, name);
             let id = version.secrets.get(name).ok_or_else(refused)?;
             // In mode `static`, a service's copy may arrive before that of its secret.
             let value = state.secret(name).and_then(|secret| secret.value_with(id));

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use tonic::Status;
 use zlayer_core::grant::Grant;
+use zlayer_core::project::{QualifiedName, local_name};
 use zlayer_wire::v1::{self, service_item::Now};
 
 use super::caller::Caller;
@@ -37,8 +38,11 @@ impl Cursor for ServiceCursor {
 
     fn next(&mut self, caller: &Caller) -> Result<Option<Self::Response>, Status> {
         caller.check_now(Grant::ReadServices)?;
-        let wanted =
-            |service: &str| self.names.is_empty() || self.names.iter().any(|name| name == service);
+        let own = caller.project()?;
+        let wanted = |service: &str| {
+            let QualifiedName { project, name } = QualifiedName::of(service);
+            project == own && (self.names.is_empty() || self.names.iter().any(|one| one == name))
+        };
         let Some(page) = self.services.feed.read(self.position, wanted, CHANGES_MAX) else {
             return Ok(None);
         };
@@ -71,5 +75,5 @@ fn message(change: ItemChange) -> v1::ServiceItem {
             is_endpoint: replica.is_endpoint,
         }),
     });
-    v1::ServiceItem { service: change.service.to_string(), fence: change.fence, now }
+    v1::ServiceItem { service: local_name(&change.service).to_owned(), fence: change.fence, now }
 }

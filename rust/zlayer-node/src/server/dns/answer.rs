@@ -7,6 +7,7 @@ use hickory_proto::op::{Edns, Header, Message, MessageType, OpCode, Query, Respo
 use hickory_proto::rr::rdata::{A, AAAA, SOA, SRV};
 use hickory_proto::rr::{DNSClass, Name, RData, Record, RecordType};
 use hickory_proto::serialize::binary::{BinDecodable, BinEncodable, BinEncoder};
+use zlayer_core::project::DEFAULT;
 
 use super::zone::Zone;
 
@@ -120,17 +121,23 @@ fn look_up(
     window: Window,
     response: &mut Message,
 ) -> bool {
+    let (project, labels) = match labels {
+        ["project"] | [_, "project"] => return true,
+        [within @ .., project, "project"] if within.last() == Some(&"service") => {
+            (*project, within)
+        }
+        _ => (DEFAULT, labels),
+    };
+    let find = |name: &[&str]| zone.service(project, &name.join("."));
     let addresses = match labels {
         [] => {
             response.answers.extend(soa().filter(|_| query.query_type == RecordType::SOA));
             return true;
         }
         ["service" | "addr"] => return true,
-        ["_tcp", name @ .., "service"] => return zone.service(&name.join(".")).is_some(),
+        ["_tcp", name @ .., "service"] => return find(name).is_some(),
         [port, "_tcp", name @ .., "service"] => {
-            let (Some(port), Some(service)) =
-                (port.strip_prefix('_'), zone.service(&name.join(".")))
-            else {
+            let (Some(port), Some(service)) = (port.strip_prefix('_'), find(name)) else {
                 return false;
             };
             let Some(endpoints) = service.ports.get(port) else {
@@ -142,9 +149,9 @@ fn look_up(
             }
             return true;
         }
-        [name @ .., "service"] => match zone.service(&name.join(".")) {
+        [name @ .., "service"] => match find(name) {
             Some(service) => service.addresses.as_slice(),
-            None => return zone.has_below(&name.join(".")),
+            None => return zone.has_below(project, &name.join(".")),
         },
         [label, "addr"] => &[match address_in(label) {
             Some(address) => address,

@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
+use zlayer_core::project::{QualifiedName, qualify};
+
 use crate::server::services::table::{Item, ServiceItems, TablePage};
 
 /// All services, as this server last heard of them.
@@ -55,13 +57,15 @@ impl Zone {
     }
 
     /// Find a service by its name in lower case. Of several that differ only in case, one in lower case is preferred.
-    pub(super) fn service(&self, name: &str) -> Option<&ServiceEntry> {
-        self.services.get(name)?.values().next_back()
+    pub(super) fn service(&self, project: &str, name: &str) -> Option<&ServiceEntry> {
+        self.services.get(&qualify(project, name))?.values().next_back()
     }
 
     /// Whether the name of a service ends with a dot and this name.
-    pub(super) fn has_below(&self, name: &str) -> bool {
-        let mut beginnings = self.services.keys().filter_map(|known| known.strip_suffix(name));
+    pub(super) fn has_below(&self, project: &str, name: &str) -> bool {
+        let all = self.services.keys().map(|known| QualifiedName::of(known));
+        let own = all.filter(|known| known.project == project);
+        let mut beginnings = own.filter_map(|known| known.name.strip_suffix(name));
         beginnings.any(|beginning| beginning.ends_with('.'))
     }
 }

@@ -164,6 +164,7 @@ impl EventFollower {
             | EventKind::LabelsChanged
             | EventKind::Renamed
             | EventKind::GrantsChanged
+            | EventKind::ProjectChanged
             | EventKind::ApiTokenCreated
             | EventKind::CaRotation
             | EventKind::ApiTokenRotated

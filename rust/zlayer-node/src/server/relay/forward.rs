@@ -92,7 +92,7 @@ impl Forwarder {
         {
             return Ok(answer);
         }
-        if matches!(request, ControlRequest::Admin(AdminRequest::Health {})) {
+        if matches!(request, ControlRequest::Admin(AdminRequest::Health { .. })) {
             return health::ask(&self.admin, Box::pin(self.route(request))).await;
         }
         self.route(request).await
@@ -269,7 +269,7 @@ impl Forwarder {
             ControlRequest::Admin(
                 AdminRequest::Barrier {}
                     | AdminRequest::Members {}
-                    | AdminRequest::Health {}
+                    | AdminRequest::Health { .. }
                     | AdminRequest::Observed { .. }
                     | AdminRequest::RenewLocks { .. }
                     | AdminRequest::Services(_)

@@ -173,7 +173,7 @@ fn needs_leader(request: &ControlRequest) -> bool {
         ControlRequest::Admin(request) => matches!(
             request,
             AdminRequest::ChangeService(_)
-                | AdminRequest::Health {}
+                | AdminRequest::Health { .. }
                 | AdminRequest::Services(_)
                 | AdminRequest::Service(_)
                 | AdminRequest::Jobs(_)
@@ -204,6 +204,7 @@ fn refuse(request: &ControlRequest) -> Option<Refusal> {
         Command::AcquireLock { .. } | Command::ReleaseLocks { .. } => {
             return Some(no_vote("locks"));
         }
+        Command::PutProject { .. } => return Some(no_vote("projects")),
         Command::StartCaRotation { .. } => return Some(no_vote("rotation of the CA")),
         _ => return None,
     };

@@ -3,11 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use zlayer_core::project::DEFAULT;
 use zlayer_core::record::NodeId;
 use zlayer_core::scheduling::{
     Decision, NodeReport, Planner, ServiceMemory, ServiceRequest, Undecided,
 };
 use zlayer_core::service::ServiceRecord;
+use zlayer_core::state::State;
 use zlayer_core::time::MonoMs;
 use zlayer_core::verdict::{ClusterFacts, ClusterHealth, Survey};
 use zlayer_raft::{LeaderId, StateView};
@@ -54,6 +56,18 @@ pub(crate) enum Fate {
     Undone,
     /// It is there or not, and will not come later.
     Unknown,
+}
+
+/// Return the services and jobs that a query of a page asks for.
+fn listed<'a>(
+    state: &'a State,
+    project: Option<&str>,
+    after: &'a str,
+) -> Box<dyn Iterator<Item = &'a Arc<ServiceRecord>> + 'a> {
+    match project.unwrap_or(DEFAULT) {
+        "*" => Box::new(state.services_after(after)),
+        project => Box::new(state.services_in(project, after)),
+    }
 }
 
 impl SharedPlanner {
@@ -207,12 +221,12 @@ impl SharedPlanner {
     ) -> ServicesPage {
         let limit = if query.limit == 0 { SERVICES_DEFAULT } else { query.limit };
         let (services, revision) = state.with_state(|state| {
-            let services: Vec<Arc<ServiceRecord>> = state
-                .services_after(&query.after)
-                .filter(|one| one.job.is_none())
-                .take(limit)
-                .cloned()
-                .collect();
+            let services: Vec<Arc<ServiceRecord>> =
+                listed(state, query.project.as_deref(), &query.after)
+                    .filter(|one| one.job.is_none())
+                    .take(limit)
+                    .cloned()
+                    .collect();
             (services, state.revision())
         });
         let unknown = ServiceMemory::default();
@@ -263,9 +277,10 @@ impl SharedPlanner {
         now: MonoMs,
         survey: Survey,
         facts: &ClusterFacts,
+        project: Option<&str>,
     ) -> ClusterHealth {
         self.with(state, leader, now, |planner| {
-            Judge::new(planner, state, now).cluster(survey, facts)
+            Judge::new(planner, state, now).cluster(survey, facts, project)
         })
     }
 
@@ -279,7 +294,8 @@ impl SharedPlanner {
     ) -> JobsPage {
         let limit = if query.limit == 0 { JOBS_DEFAULT } else { query.limit.min(JOBS_MAX) };
         let (jobs, revision): (Vec<Arc<ServiceRecord>>, u64) = state.with_state(|state| {
-            let jobs = state.services_after(&query.after).filter(|one| one.job.is_some());
+            let jobs = listed(state, query.project.as_deref(), &query.after)
+                .filter(|one| one.job.is_some());
             (jobs.take(limit).cloned().collect(), state.revision())
         });
         self.with(state, leader, now, |planner| {

@@ -44,9 +44,16 @@ impl<'a> Judge<'a> {
     }
 
     /// Add all services and jobs to a survey, and finish it. Only those that it lists get their details.
-    pub(super) fn cluster(&self, mut survey: Survey, facts: &ClusterFacts) -> ClusterHealth {
-        let all: Vec<Arc<ServiceRecord>> =
-            self.state.with_state(|state| state.services_after("").cloned().collect());
+    pub(super) fn cluster(
+        &self,
+        mut survey: Survey,
+        facts: &ClusterFacts,
+        project: Option<&str>,
+    ) -> ClusterHealth {
+        let all: Vec<Arc<ServiceRecord>> = self.state.with_state(|state| match project {
+            Some(project) => state.services_in(project, "").cloned().collect(),
+            None => state.services_after("").cloned().collect(),
+        });
         for one in &all {
             match JobFacts::of(self.planner, one, self.now) {
                 Some(job) => survey.job(&one.name, &job),

@@ -83,8 +83,14 @@ impl Cluster {
         self.step()?;
         self.facts.push((self.now, format!("apply {name}: {replicas:?} of {:?}", spec.place)));
         let (name, verb) = (name.to_owned(), ServiceVerb::Apply { replicas, spec: Box::new(spec) });
-        let request =
-            ServiceRequest { name, verb, actor: String::new(), dry_run: false, if_revision: None };
+        let request = ServiceRequest {
+            name,
+            verb,
+            actor: String::new(),
+            force: false,
+            dry_run: false,
+            if_revision: None,
+        };
         let draft = self.planner.draft(self.journal.state(), &request, MonoMs(self.now));
         let draft = draft.map_err(|why| ("progress", format!("not decided: {why:?}")))?;
         self.planner.decide(draft, MonoMs(self.now)).ok_or(("progress", "not decided".to_owned()))

@@ -1,0 +1,190 @@
+"""Handlers of `/api/v1/projects`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Annotated, Any, TypedDict
+
+from pydantic import Field
+from starlette.requests import Request
+
+from zlayer_native._bridge.documents import parse
+from zlayer_native._bridge.generated.commands import ProjectRecord, Quota
+from zlayer_native._bridge.generated.views import ProjectView
+from zlayer_native.api import access, fields, parsing
+from zlayer_native.api.answers import Created, Json, narrowed
+from zlayer_native.api.handlers import Handlers
+from zlayer_native.api.problem import Problem
+from zlayer_native.api.routes.nodes import checked_selector
+from zlayer_native.config.labels import is_name
+from zlayer_native.config.projects import is_project_name
+from zlayer_native.errors import ProjectNotFound, RevisionMismatch
+from zlayer_native.services import units
+
+#: Likely slips. Each would be a kind of device that nothing asks for, and so limit nothing.
+_MEANT = {"cpus": "cpu", "cores": "cpu", "gpus": "gpu", "mem": "memory", "ram": "memory"}
+_RESOURCES = ("cpu", "memory", "gpu")
+
+
+class ProjectSettings(parsing.Body):
+    """Settings of a project. In an update, what is left out stays as it is."""
+
+    #: Account that its programs run as; null for the worker's own.
+    user: fields.Name | None = None
+    #: The most that it may reserve of `cpu`, `memory` and each kind of device, such as `gpu`, in
+    #: the units of the service file. Null removes a limit; resources that are left out keep theirs.
+    quota: Annotated[
+        dict[str, Annotated[float, Field(strict=True)] | str | None],
+        fields.Expected('amounts by resource, such as {"gpu": 4, "memory": "64GiB"}'),
+    ] = Field(default_factory=dict)
+    #: Its share of a busy cluster, relative to other projects.
+    weight: Annotated[int, fields.Whole(1, 1000)] = 1
+    #: Highest priority of its jobs; null for any.
+    max_priority: Annotated[int | None, fields.Whole(-(2**31), 2**31 - 1)] = None
+    #: Folders of the hosts that it may name, with all that is below them.
+    allow_paths: Annotated[
+        list[Annotated[str, Field(pattern="^/")]], fields.Expected("absolute paths")
+    ] = Field(default_factory=list)
+    #: Selector of the nodes that it may use; empty for all.
+    select: Annotated[str, Field(max_length=2048), fields.Expected("a selector")] = ""
+    #: Whether its programs must run in a sandbox or a container.
+    sandbox: fields.Switch = False
+
+
+class NewProject(ProjectSettings):
+    """A project to create."""
+
+    name: fields.ProjectName
+
+
+class ProjectShown(TypedDict):
+    """A project: its settings, and what is in it."""
+
+    name: str
+    user: str | None
+    #: Cores of `cpu`, bytes of `memory`, and devices by kind; what is not listed has no limit.
+    quota: dict[str, float]
+    weight: int
+    max_priority: int | None
+    allow_paths: list[str]
+    select: str
+    sandbox: bool
+    #: Number of its services.
+    services: int
+    #: Number of its jobs.
+    jobs: int
+    #: Names of its API tokens.
+    tokens: list[str]
+    #: Human-readable warnings.
+    notes: list[str]
+
+
+class ProjectsListed(TypedDict):
+    """Projects: `default` first, then by name."""
+
+    items: list[ProjectShown]
+
+
+class ProjectRemoved(TypedDict):
+    """The project that was removed."""
+
+    name: str
+    removed: bool
+
+
+class Projects(Handlers):
+    """Handlers of projects."""
+
+    async def index(self, request: Request) -> Json[ProjectsListed]:
+        """List the projects. A project's token gets only its own."""
+        return Json({"items": [*map(_shown, await self._read(access.token(request).project))]})
+
+    async def show(self, request: Request) -> Json[ProjectShown]:
+        """Get a project."""
+        access.check_project(request, name := request.path_params["name"])
+        return Json(_shown(await self._one(name)))
+
+    async def create(self, request: Request, body: NewProject) -> Created[ProjectShown]:
+        """Create a project. Mode `static` has only `default`."""
+        try:
+            shown = await self._put(request, body.model_dump(), 0)
+        except RevisionMismatch:
+            why, hint = f"project {body.name} already exists", "use `zlayerd project update`"
+            raise Problem(409, "project_exists", why, hint) from None
+        if parse(self._core.values(f"{body.name}/", "", 1))["items"]:
+            shown["notes"].append(f"its tokens reach the values that are below {body.name}/")
+        return Created(shown)
+
+    async def update(self, request: Request, body: ProjectSettings) -> Json[ProjectShown]:
+        """Change settings of a project. Nothing that runs is stopped or changed by this."""
+        known = await self._one(request.path_params["name"])
+        old = _shown(known)
+        new = {**old, **body.model_dump(exclude_unset=True), "quota": old["quota"] | body.quota}
+        return Json(await self._put(request, new, known["revision"]))
+
+    async def remove(self, request: Request) -> Json[ProjectRemoved]:
+        """Delete a project. Fails with `project_in_use` unless it is empty."""
+        name = request.path_params["name"]
+        await self._propose(request, {"type": "remove_project", "name": name})
+        return Json({"name": name, "removed": True})
+
+    async def _put(self, request: Request, given: dict[str, Any], revision: int) -> ProjectShown:
+        read = {"quota": _quota(given["quota"]), "select": checked_selector(given["select"])}
+        record = narrowed(ProjectRecord, given | read)
+        await self._propose(
+            request, {"type": "put_project", "project": record, "if_revision": revision}
+        )
+        return _shown(await self._one(given["name"]))
+
+    async def _read(self, name: str | None) -> list[ProjectView]:
+        await self._core.read_barrier()
+        return parse(self._core.projects(name))["items"]
+
+    async def _one(self, name: str) -> ProjectView:
+        if is_project_name(name) and (found := await self._read(name)):
+            return found[0]
+        raise ProjectNotFound(f"there is no project {name}")
+
+
+def _quota(given: Mapping[str, float | str | None]) -> Quota:
+    amounts = {kind: _amount(kind, one) for kind, one in given.items() if one is not None}
+    cpu, memory = amounts.pop("cpu", None), amounts.pop("memory", None)
+    return {"cpu_millicores": cpu, "memory_bytes": memory, "devices": amounts}
+
+
+def _amount(kind: str, value: float | str) -> int:
+    meant = _MEANT.get(kind.lower(), kind.lower())
+    if not is_name(kind) or (meant != kind and meant in _RESOURCES):
+        raise parsing.invalid_field("quota", f"expected cpu, memory, gpu or a device, got {kind}")
+    read = {"cpu": units.millicores, "memory": units.byte_count}.get(kind, units.thousandths)
+    try:
+        amount = read(int(value) if isinstance(value, float) and value.is_integer() else value)
+    except (ValueError, OverflowError):
+        amount = -1
+    if not 0 <= amount < 2**53:
+        expected = "a size such as 64GiB" if kind == "memory" else "a number such as 4 or 0.5"
+        raise parsing.invalid_field(f"quota.{kind}", f"expected {expected}, got {value}")
+    return amount
+
+
+def _shown(view: ProjectView) -> ProjectShown:
+    quota = view["settings"]["quota"]
+    counted = {"cpu": quota.get("cpu_millicores"), **quota["devices"]}
+    amounts = {kind: units.number(one) for kind, one in counted.items() if one is not None}
+    if (memory := quota.get("memory_bytes")) is not None:
+        amounts["memory"] = memory
+    more = {"quota": amounts, "notes": [*_notes(view)]}
+    return narrowed(ProjectShown, {**view["settings"], **view, **more})
+
+
+def _notes(view: ProjectView) -> Iterator[str]:
+    settings = view["settings"]
+    if view["revision"] and settings.get("user") in (None, "root") and not settings["sandbox"]:
+        account = settings.get("user") or "the worker's account"
+        yield (
+            f"its programs run as {account}, and so are not kept apart from other projects or"
+            " from the worker's keys; give it an account of its own with --user"
+        )
+    if view["outdated"]:
+        names = ", ".join(view["outdated"])
+        yield f"these keep the earlier settings until they are applied again: {names}"

@@ -1,0 +1,208 @@
+"""`zlayerd project`: the parts of a cluster that teams get."""
+
+from __future__ import annotations
+
+import contextlib
+from functools import partial
+from typing import Annotated, Any
+
+import typer
+
+from zlayer_native.api_client.connection import Remote
+from zlayer_native.api_client.paths import PROJECTS, project_path
+from zlayer_native.cli import options, output, suggestions
+from zlayer_native.cli.output import Cell, Format, watching
+from zlayer_native.cli.output.listing import Listing
+from zlayer_native.config.sizes import size_text
+
+app = options.new_app("Create and manage the projects that share a cluster.", group=True)
+
+#: The value that removes a setting.
+_NONE = "none"
+
+_Name = Annotated[
+    str,
+    typer.Argument(metavar="NAME", autocompletion=suggestions.projects, help="Name of the project."),
+]
+_User = Annotated[
+    str | None,
+    typer.Option(
+        metavar="ACCOUNT",
+        help="Account that its programs run as. It must exist on the workers, which run as root.",
+    ),
+]
+_Quota = Annotated[
+    list[str] | None,
+    typer.Option(
+        metavar="LIMITS",
+        help="The most that it may reserve at a time, such as gpu=4,cpu=64,memory=256GiB;"
+        " repeatable.",
+    ),
+]
+_Weight = Annotated[
+    int | None,
+    typer.Option(
+        metavar="N", min=1, max=1000, help="Its share of a busy cluster; a new project has 1."
+    ),
+]
+_Priority = Annotated[str | None, typer.Option(metavar="N", help="Highest priority of its jobs.")]
+_Paths = Annotated[
+    list[str] | None,
+    typer.Option(
+        metavar="DIR", help="Host folder that it may use as a workdir or volume; repeatable."
+    ),
+]
+_Select = Annotated[
+    str | None,
+    typer.Option(metavar="SELECTOR", help="Use only the nodes that match, such as pool=gpu."),
+]
+_Sandbox = Annotated[
+    bool | None,
+    typer.Option("--sandbox/--no-sandbox", help="Require a sandbox or an image for its programs."),
+]
+
+_CREATE = """Create a project: its own services, jobs and secrets, with limits on what they may do.
+
+Give people access with `zlayerd api-token create NAME --scope operate --project PROJECT`.
+
+Examples:
+    zlayerd project create staging
+    zlayerd project create vision --user vision --quota gpu=4,cpu=64 --weight 2
+"""
+_UPDATE = """Change settings of a project; the others stay as they are.
+
+The value `none` removes a setting or one limit of the quota. --allow-path replaces the whole list.
+Nothing that runs is stopped: it keeps its account, paths and nodes until it is applied again.
+
+Examples:
+    zlayerd project update vision --quota gpu=8,cpu=none
+    zlayerd project update vision --select none
+"""
+
+
+@app.command("update", help=_UPDATE)
+@app.command("create", help=_CREATE)
+def put(
+    remote: Remote,
+    context: typer.Context,
+    name: _Name,
+    user: _User = None,
+    quota: _Quota = None,
+    weight: _Weight = None,
+    max_priority: _Priority = None,
+    allow_path: _Paths = None,
+    select: _Select = None,
+    sandbox: _Sandbox = None,
+    form: options.Output = Format.TABLE,
+) -> None:
+    """Create or update a project: both verbs take the same options."""
+    settings = (
+        ("user", user, None if user == _NONE else user),
+        ("quota", quota, _limits(quota or [])),
+        ("weight", weight, weight),
+        ("max_priority", max_priority, _number(max_priority or "")),
+        ("allow_paths", allow_path, [] if allow_path == [_NONE] else allow_path),
+        ("select", select, "" if select == _NONE else select),
+        ("sandbox", sandbox, sandbox),
+    )
+    body = {key: value for key, given, value in settings if given is not None}
+    is_new = context.command.name == "create"
+    if not (is_new or body):
+        raise typer.BadParameter("nothing to change: expected an option such as --quota")
+    with remote.connect() as api:
+        if is_new:
+            answer = api.post(PROJECTS, {"name": name, **body})
+        else:
+            answer = api.put(project_path(name), body)
+    output.outcome(form, answer, name, f"{'created' if is_new else 'updated'} {name}")
+    for note in answer["notes"]:
+        output.note(f"{name}: {note}")
+
+
+def _limits(given: list[str]) -> dict[str, object]:
+    limits: dict[str, object] = {}
+    for part in (part for each in given for part in each.split(",")):
+        kind, _, amount = (word.strip() for word in part.partition("="))
+        if not (kind and amount) or kind in limits:
+            why = f"expected each resource once, such as gpu=4,cpu=none; got {part!r}"
+            raise typer.BadParameter(why, param_hint="--quota")
+        if kind == "memory" and amount.isdigit() and amount != "0":
+            why = f"memory needs a unit, such as {amount}GiB"
+            raise typer.BadParameter(why, param_hint="--quota")
+        limits[kind] = _number(amount)
+    return limits
+
+
+def _number(word: str) -> object:
+    """Return a number as one; the server reads other text, or says what is wrong with it."""
+    with contextlib.suppress(ValueError):
+        if len(word) < 20 and "e" not in word.lower():
+            return float(word) if "." in word else int(word)
+    return None if word == _NONE else word
+
+
+@app.command("ls")
+def list_projects(
+    remote: Remote, watch: options.Watch = False, form: options.Output = Format.TABLE
+) -> None:
+    """List the projects. A project's token sees only its own.
+
+    Example:
+        zlayerd project ls
+    """
+    with remote.connect() as api:
+        watching.show(api, watch, form, lambda: api.get(PROJECTS), partial(_LISTING.show, form))
+
+
+@app.command()
+def inspect(remote: Remote, name: _Name, form: options.Output = Format.TABLE) -> None:
+    """Show a project's settings, and what is in it.
+
+    Example:
+        zlayerd project inspect vision
+    """
+    with remote.connect() as api:
+        found = api.get(project_path(name))
+    facts = [*_cells(found).items(), *(("note", Cell(note)) for note in found["notes"])]
+    output.show(form, found, [name], lambda _: output.facts(facts))
+
+
+@app.command()
+def rm(remote: Remote, name: _Name, form: options.Output = Format.TABLE) -> None:
+    """Remove a project. It must be empty; the values below NAME/ are kept.
+
+    Example:
+        zlayerd project rm staging
+    """
+    with remote.connect() as api:
+        output.outcome(form, api.delete(project_path(name)), name, f"removed {name}")
+
+
+def _cells(item: dict[str, Any]) -> dict[str, Cell]:
+    limits = (
+        f"{kind}={size_text(amount) if kind == 'memory' else amount}"
+        for kind, amount in item["quota"].items()
+    )
+    return {
+        "name": Cell(item["name"]),
+        "user": Cell(item["user"]),
+        "quota": Cell(",".join(limits)),
+        "weight": Cell(item["weight"]),
+        "max priority": Cell(item["max_priority"]),
+        "paths": Cell(", ".join(item["allow_paths"])),
+        "select": Cell(item["select"]),
+        "sandbox": Cell("required" if item["sandbox"] else "optional"),
+        "services": Cell(item["services"]),
+        "jobs": Cell(item["jobs"]),
+        "tokens": Cell(", ".join(item["tokens"])),
+    }
+
+
+_HEADERS = ("NAME", "USER", "QUOTA", "WEIGHT", "SELECT", "SERVICES", "JOBS")
+_LISTING = Listing(
+    headers=_HEADERS,
+    row=lambda item, _wide: [_cells(item)[header.lower()] for header in _HEADERS],
+    name="name",
+    empty="",
+    gives_way=("SELECT", "USER"),
+)

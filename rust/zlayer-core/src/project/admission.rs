@@ -1,0 +1,83 @@
+//! What a project allows its declarations, tokens and replicas.
+
+use super::record::ProjectRecord;
+use crate::grant::Grant;
+use crate::qualified_name::DEFAULT;
+use crate::service::{Run, ServiceError, Spec};
+
+impl ProjectRecord {
+    /// Give a declaration the project's account and nodes, and refuse what the project does not allow. A second call changes
+    /// nothing. The project `default` needs none.
+    ///
+    /// # Errors
+    /// [`ServiceError::Invalid`] that names the field.
+    pub fn admit(&self, spec: &mut Spec) -> Result<(), ServiceError> {
+        let name = &self.name;
+        spec.project.clone_from(name);
+        spec.complete_job();
+        if spec.run == Run::Attached {
+            return refuse("attached", "only the project default has attached services".into());
+        }
+        if spec.user.is_some() && spec.user != self.user {
+            let account = self.user.as_deref().unwrap_or("the worker's account");
+            return refuse("user", format!("project {name} runs as {account}: leave it out"));
+        }
+        spec.user.clone_from(&self.user);
+        spec.workdir.iter().try_for_each(|path| self.check_path("workdir", path))?;
+        check_grants(name, &spec.allow).or_else(|why| refuse("allow", why))?;
+        if let (Some(job), Some(most)) = (&mut spec.job, self.max_priority) {
+            // A job that names no priority has 0, which must not be refused.
+            if job.priority != 0 && job.priority > most {
+                let why = format!("at most {most} in project {name}, got {}", job.priority);
+                return refuse("job.priority", why);
+            }
+            job.priority = job.priority.min(most);
+        }
+        match spec.place.selector.and(&self.select) {
+            Ok(both) => spec.place.selector = both,
+            Err(error) => return refuse("select", format!("with that of project {name}: {error}")),
+        }
+        Ok(())
+    }
+
+    /// Whether a stored declaration meets the present settings.
+    pub fn has_admitted(&self, spec: &Spec) -> bool {
+        let mut again = spec.clone();
+        self.admit(&mut again).is_ok() && again == *spec
+    }
+
+    fn check_path(&self, field: &str, path: &str) -> Result<(), ServiceError> {
+        if self.allows_path(path) {
+            return Ok(());
+        }
+        let (name, allowed) = (&self.name, self.allow_paths.join(", "));
+        let allowed = if allowed.is_empty() { "none" } else { &allowed };
+        let why = format!(
+            "{path} is outside the paths of project {name} ({allowed}); an admin sets them with `zlayerd project update {name} --allow-path`"
+        );
+        refuse(field, why)
+    }
+}
+
+fn refuse(field: &str, why: String) -> Result<(), ServiceError> {
+    Err(ServiceError::Invalid { field: field.to_owned(), why })
+}
+
+/// Check that grants cover only values, locks and elections below `PROJECT/`.
+///
+/// # Errors
+/// Which grant covers more.
+pub fn check_grants(project: &str, grants: &[Grant]) -> Result<(), String> {
+    let own = format!("{project}/");
+    let is_outside = |grant: &&Grant| match grant {
+        Grant::ReadValues(prefix)
+        | Grant::WriteValues(prefix)
+        | Grant::Lock(prefix)
+        | Grant::Elect(prefix) => project != DEFAULT && !prefix.starts_with(&own),
+        // Their answers are limited to the project.
+        Grant::ReadNodes | Grant::ReadServices | Grant::ReadEvents => false,
+    };
+    grants.iter().find(is_outside).map_or(Ok(()), |grant| {
+        Err(format!("{grant} is outside project {project}: its prefix must begin with {own}"))
+    })
+}

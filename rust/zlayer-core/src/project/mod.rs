@@ -1,0 +1,15 @@
+//! Projects: each has its own services, jobs and secrets, and limits on what they may do.
+//!
+//! The control state keeps all of them under qualified names ([`QualifiedName`]). [`ProjectRecord::admit`] applies a
+//! project's rules to a declaration, and [`check_grants`] limits the grants of its tokens and replicas.
+
+mod admission;
+mod record;
+
+pub use crate::qualified_name::{
+    DEFAULT, PROJECT_RULE, QualifiedName, SEPARATOR, is_project_name, is_qualified, local_name,
+    project_of, qualify, sibling,
+};
+pub use admission::check_grants;
+pub(crate) use record::StoredProject;
+pub use record::{ProjectRecord, Quota};

@@ -1,0 +1,124 @@
+//! The settings of a project.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::labels::{NAME_RULE, is_name};
+use crate::qualified_name::{DEFAULT, PROJECT_RULE, is_project_name};
+use crate::selector::Selector;
+
+/// Highest weight. Chosen.
+const WEIGHT_MAX: u32 = 1_000;
+
+/// Most allowed paths, and most kinds of devices in a quota. Chosen.
+const ITEMS_MAX: usize = 32;
+
+/// Most bytes of an allowed path. Chosen.
+const PATH_BYTES_MAX: usize = 1_024;
+
+/// The settings of a project.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub struct ProjectRecord {
+    /// Name of the project.
+    pub name: String,
+    /// Account that its programs run as; none for the worker's own.
+    pub user: Option<String>,
+    /// The most that its replicas and tasks may reserve at a time.
+    pub quota: Quota,
+    /// Its share of a busy cluster, relative to other projects.
+    pub weight: u32,
+    /// Highest priority of its jobs; none for any.
+    pub max_priority: Option<i32>,
+    /// Folders of the hosts that it may name, with all that is below them.
+    pub allow_paths: Vec<String>,
+    /// The nodes that it may use.
+    pub select: Selector,
+    /// Whether its programs must run in a sandbox or a container.
+    pub sandbox: bool,
+}
+
+/// The most that a project may reserve at a time. A resource that is not listed has no limit.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub struct Quota {
+    /// Thousandths of a core.
+    pub cpu_millicores: Option<u64>,
+    /// Bytes of memory.
+    pub memory_bytes: Option<u64>,
+    /// Thousandths of a device, by kind.
+    pub devices: BTreeMap<String, u64>,
+}
+
+/// A project in the control state.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct StoredProject {
+    pub(crate) settings: ProjectRecord,
+    /// Index of the command that last changed the settings.
+    pub(crate) revision: u64,
+    /// Hashes of its latest uploads, oldest first.
+    pub(crate) uploads: Vec<String>,
+}
+
+impl ProjectRecord {
+    /// Make a project without limits.
+    pub fn new(name: &str) -> Self {
+        Self {
+            name: name.to_owned(),
+            user: None,
+            quota: Quota::default(),
+            weight: 1,
+            max_priority: None,
+            allow_paths: Vec::new(),
+            select: Selector::default(),
+            sandbox: false,
+        }
+    }
+
+    /// Whether the project may name this path of a host. Only the text is compared: links are not resolved.
+    pub fn allows_path(&self, path: &str) -> bool {
+        let is_below = |allowed: &String| {
+            let rest = path.strip_prefix(allowed.trim_end_matches('/'));
+            rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+        };
+        self.name == DEFAULT || is_plain_path(path) && self.allow_paths.iter().any(is_below)
+    }
+
+    /// Check the settings.
+    ///
+    /// # Errors
+    /// The first field that is wrong, and why.
+    pub fn check(&self) -> Result<(), (&'static str, String)> {
+        let (paths, devices) = (&self.allow_paths, &self.quota.devices);
+        Err(if !is_project_name(&self.name) {
+            ("name", PROJECT_RULE.into())
+        } else if self.name == DEFAULT {
+            ("name", "the project default always exists, and has no settings".into())
+        } else if matches!(self.name.as_str(), "elect" | "session") {
+            // The locks below these names are the elections and sessions of all others.
+            ("name", format!("{} is reserved: choose another name", self.name))
+        } else if self.user.as_ref().is_some_and(|user| !is_name(user)) {
+            ("user", NAME_RULE.into())
+        } else if !(1..=WEIGHT_MAX).contains(&self.weight) {
+            ("weight", format!("expected 1 to {WEIGHT_MAX}, got {}", self.weight))
+        } else if devices.len() > ITEMS_MAX || !devices.keys().all(|kind| is_name(kind)) {
+            ("quota", format!("at most {ITEMS_MAX} kinds of devices, each {NAME_RULE}"))
+        } else if paths.len() > ITEMS_MAX || !paths.iter().all(|path| is_plain_path(path)) {
+            let rule = format!("absolute paths without '..', of up to {PATH_BYTES_MAX} bytes");
+            ("allow_paths", format!("expected at most {ITEMS_MAX} {rule}"))
+        } else {
+            return Ok(());
+        })
+    }
+}
+
+fn is_plain_path(path: &str) -> bool {
+    path.starts_with('/')
+        && path.len() <= PATH_BYTES_MAX
+        && !path.contains(char::is_control)
+        && path.split('/').all(|part| part != "..")
+}

@@ -1,0 +1,107 @@
+//! Projects: what they admit, whose runs may be ended, and what they keep apart.
+
+use super::rig::{Rig, array, job};
+use crate::command::{Command, Outcome};
+use crate::job::{JobSpec, JobVerb};
+use crate::project::ProjectRecord;
+use crate::service::{Artifact, Run, ServiceVerb, Spec};
+use crate::state::EventsQuery;
+
+fn put(rig: &mut Rig, project: ProjectRecord) {
+    let command = Command::PutProject { project: Box::new(project), if_revision: None };
+    assert_eq!(rig.commit(command), Outcome::Done);
+}
+
+fn red() -> ProjectRecord {
+    ProjectRecord {
+        user: Some("red".into()),
+        max_priority: Some(3),
+        allow_paths: vec!["/data/red/".into()],
+        select: "pool=gpu".parse().unwrap(),
+        ..ProjectRecord::new("red")
+    }
+}
+
+fn cluster() -> Rig {
+    let mut rig = Rig::new(&[], 20);
+    put(&mut rig, red());
+    put(&mut rig, ProjectRecord::new("red-2"));
+    rig
+}
+
+fn plain() -> Spec {
+    job(1, array(1))
+}
+
+fn refusal(rig: &mut Rig, name: &str, spec: Spec) -> String {
+    rig.ask(name, ServiceVerb::Apply { replicas: None, spec: Box::new(spec) }).unwrap_err()
+}
+
+#[test]
+fn a_declaration_gets_the_account_and_nodes_of_its_project_once() {
+    let mut rig = cluster();
+    rig.apply("red..a", Spec { workdir: Some("/data/red".into()), ..plain() });
+    let stored = rig.state.service("red..a").unwrap().spec(1).unwrap().clone();
+    assert_eq!((&stored.user, &stored.place.selector), (&red().user, &red().select));
+    rig.apply("red..a", stored);
+    assert_eq!(rig.state.service("red..a").unwrap().newest(), 1);
+}
+
+#[test]
+fn what_leaves_the_project_is_refused() {
+    let mut rig = cluster();
+    let cases = [
+        ("user", Spec { user: Some("root".into()), ..plain() }),
+        ("workdir", Spec { workdir: Some("/data/red-2".into()), ..plain() }),
+        ("workdir", Spec { workdir: Some("/data/red/../blue".into()), ..plain() }),
+        ("allow", Spec { allow: vec!["kv:r:red".parse().unwrap()], ..plain() }),
+        ("attached", Spec::new(Run::Attached)),
+        ("job.priority", job(1, JobSpec { priority: 4, ..array(1) })),
+    ];
+    for (field, spec) in cases {
+        let why = refusal(&mut rig, "red..a", spec);
+        assert!(why.starts_with(field), "{why}");
+    }
+    assert_eq!(refusal(&mut rig, "green..a", plain()), "there is no project green");
+    assert_eq!(rig.state.service_count(), 0);
+}
+
+#[test]
+fn a_hash_serves_only_the_project_that_uploaded_it_also_after_a_failover() {
+    let (mut rig, sha256) = (cluster(), "a".repeat(64));
+    rig.commit(Command::NoteUpload { project: "red".into(), sha256: sha256.clone() });
+    rig.fail_over(true);
+    let artifact = Some(Artifact { sha256, size: 1, name: "a.tar".into(), url: None });
+    let spec = Spec { artifact, ..plain() };
+    rig.apply("red..a", spec.clone());
+    assert!(refusal(&mut rig, "red-2..a", spec).contains("has not uploaded"));
+    assert_eq!(rig.state.check_contents(), Ok(()));
+}
+
+#[test]
+fn a_version_from_before_stricter_settings_does_not_start_again() {
+    let mut rig = cluster();
+    rig.apply("red..a", plain());
+    put(&mut rig, ProjectRecord { user: Some("other".into()), ..red() });
+    assert!(rig.tell("red..a", JobVerb::Trigger).unwrap_err().contains("apply its file again"));
+    rig.tell("red..a", JobVerb::Cancel { run: None }).unwrap();
+    rig.apply("red..a", plain());
+    rig.tell("red..a", JobVerb::Trigger).unwrap();
+}
+
+#[test]
+fn lists_and_events_have_one_project_though_names_are_alike() {
+    let mut rig = cluster();
+    for name in ["red", "red.a", "red..a", "red..b", "red-2..a", "z"] {
+        rig.apply(name, plain());
+    }
+    let names = |project, after| -> Vec<_> {
+        rig.state.services_in(project, after).map(|one| one.name.clone()).collect()
+    };
+    assert_eq!(names("default", ""), ["red", "red.a", "z"]);
+    assert_eq!(names("red", ""), ["red..a", "red..b"]);
+    assert_eq!(names("red", "red..a"), ["red..b"]);
+    let newest = EventsQuery { before: Some(u64::MAX), limit: 2, ..EventsQuery::all() };
+    let page = rig.state.events(&EventsQuery { project: Some("red".into()), ..newest });
+    assert!(page.events.iter().map(|one| &one.service).eq(["red..a", "red..b"]));
+}

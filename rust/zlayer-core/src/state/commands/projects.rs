@@ -1,0 +1,169 @@
+//! Rules of projects.
+
+use std::sync::{Arc, LazyLock};
+
+use crate::command::{Outcome, Refusal};
+use crate::event_record::EventKind;
+use crate::project::{
+    DEFAULT, ProjectRecord, SEPARATOR, StoredProject, local_name, project_of, qualify,
+};
+use crate::service::{ServiceRecord, is_sha256};
+use crate::state::control_state::{Applied, State};
+use crate::state::rules;
+
+/// Most projects. Chosen.
+pub(in crate::state) const PROJECTS_MAX: usize = 1_000;
+
+/// Uploads that a project remembers. Chosen: one is needed only until a version names it.
+const UPLOADS_MAX: usize = 512;
+
+/// Things of one kind that a refusal names.
+const NAMED_MAX: usize = 3;
+
+static DEFAULT_PROJECT: LazyLock<ProjectRecord> = LazyLock::new(|| ProjectRecord::new(DEFAULT));
+
+/// Check the record of a project.
+pub(in crate::state) fn check_project(project: &StoredProject) -> Result<(), Refusal> {
+    if project.uploads.len() > UPLOADS_MAX || !project.uploads.iter().all(|one| is_sha256(one)) {
+        return Err(rules::invalid("uploads", format!("at most {UPLOADS_MAX} SHA-256 hashes")));
+    }
+    project.settings.check().map_err(|(field, why)| rules::invalid(field, why))
+}
+
+impl State {
+    /// Return a project.
+    pub fn project(&self, name: &str) -> Option<&ProjectRecord> {
+        match name {
+            DEFAULT => Some(&DEFAULT_PROJECT),
+            _ => self.projects.get(name).map(|stored| &stored.settings),
+        }
+    }
+
+    /// Return a project that a request names.
+    ///
+    /// # Errors
+    /// [`Refusal::ProjectNotFound`].
+    pub fn existing_project(&self, name: &str) -> Result<&ProjectRecord, Refusal> {
+        let missing = || Refusal::ProjectNotFound { name: rules::cut(name, 64).to_owned() };
+        self.project(name).ok_or_else(missing)
+    }
+
+    /// Return the project `default`, then the others by name.
+    pub fn projects(&self) -> impl Iterator<Item = &ProjectRecord> {
+        std::iter::once(&*DEFAULT_PROJECT).chain(self.projects.values().map(|one| &one.settings))
+    }
+
+    /// Return the index of the command that last changed a project's settings; 0 if none has.
+    pub fn project_revision(&self, name: &str) -> u64 {
+        self.projects.get(name).map_or(0, |stored| stored.revision)
+    }
+
+    /// Return a number that grows whenever a project is created, changed or removed.
+    pub fn projects_revision(&self) -> u64 {
+        self.projects_revision
+    }
+
+    /// Return a project's services and jobs whose qualified names come after `after`, by name.
+    pub fn services_in<'a>(
+        &'a self,
+        project: &str,
+        after: &str,
+    ) -> impl Iterator<Item = &'a Arc<ServiceRecord>> + use<'a> {
+        let (prefix, is_default) = (qualify(project, ""), project == DEFAULT);
+        let first = std::ops::Bound::Excluded(after.max(&prefix).to_owned());
+        let names = self.service_ids.range((first, std::ops::Bound::Unbounded));
+        names
+            .take_while(move |(name, _)| name.starts_with(&prefix))
+            .filter(move |(name, _)| !(is_default && name.contains(SEPARATOR)))
+            .filter_map(|(_, id)| self.services.get(id))
+    }
+
+    /// Whether a project has uploaded or produced an artifact.
+    pub fn has_artifact(&self, project: &str, sha256: &str) -> bool {
+        let uploads = self.projects.get(project).into_iter().flat_map(|one| &one.uploads);
+        let stored = self.services_in(project, "").flat_map(|service| service.stored());
+        uploads.map(String::as_str).chain(stored.map(|one| one.0)).any(|own| own == sha256)
+    }
+
+    pub(in crate::state) fn put_project(
+        &mut self,
+        settings: &ProjectRecord,
+        if_revision: Option<u64>,
+    ) -> Applied {
+        let (name, known) = (&settings.name, self.projects.get(&settings.name));
+        let uploads = known.map(|known| known.uploads.clone()).unwrap_or_default();
+        let stored =
+            StoredProject { settings: settings.clone(), revision: self.applied_index, uploads };
+        check_project(&stored)?;
+        let revision = self.project_revision(name);
+        if if_revision.is_some_and(|wanted| wanted != revision) {
+            return Err(Refusal::RevisionMismatch { key: name.clone(), revision });
+        }
+        if known.is_none() && self.projects.len() >= PROJECTS_MAX {
+            let limit = PROJECTS_MAX as u64;
+            return Err(Refusal::LimitReached { what: "projects".into(), limit });
+        }
+        if known.is_none_or(|known| known.settings != *settings) {
+            let what = if known.is_some() { "updated" } else { "created" };
+            self.record_project_event(name, what);
+            self.digest.fold(settings);
+            self.projects.insert(name.clone(), Arc::new(stored));
+        }
+        Ok(Outcome::Done)
+    }
+
+    pub(in crate::state) fn remove_project(&mut self, name: &str) -> Applied {
+        if self.existing_project(name)?.name == DEFAULT {
+            return Err(rules::invalid("name", "the project default can't be removed"));
+        }
+        let work = |is_job| {
+            let all = self.services_in(name, "").filter(move |one| one.job.is_some() == is_job);
+            all.map(|one| &one.name)
+        };
+        let tokens = self.api_tokens().filter(|token| token.project.as_deref() == Some(name));
+        let kinds = [
+            listed("services", work(false)),
+            listed("jobs", work(true)),
+            listed("secrets", self.secrets.keys().filter(|one| project_of(one) == name)),
+            listed("API tokens", tokens.map(|token| &token.name)),
+        ];
+        let contents = kinds.into_iter().flatten().collect::<Vec<_>>().join(", ");
+        if !contents.is_empty() {
+            return Err(Refusal::ProjectInUse { name: name.to_owned(), contents });
+        }
+        self.projects.remove(name);
+        self.record_project_event(name, "removed");
+        Ok(Outcome::Done)
+    }
+
+    pub(in crate::state) fn note_upload(&mut self, project: &str, sha256: &str) -> Applied {
+        self.existing_project(project)?;
+        if !is_sha256(sha256) {
+            return Err(rules::invalid("sha256", "64 lower-case hexadecimal digits"));
+        }
+        if let Some(stored) = self.projects.get_mut(project) {
+            let uploads = &mut Arc::make_mut(stored).uploads;
+            uploads.retain(|known| known != sha256);
+            uploads.push(sha256.to_owned());
+            uploads.drain(..uploads.len().saturating_sub(UPLOADS_MAX));
+            self.digest.fold(&(project, sha256));
+        }
+        Ok(Outcome::Done)
+    }
+
+    fn record_project_event(&mut self, name: &str, what: &str) {
+        self.projects_revision = self.applied_index;
+        self.record_event(EventKind::ProjectChanged, None, None, &format!("{name} {what}"));
+    }
+}
+
+/// Name the first few of a kind, such as `jobs (a, b, c and 4 more)`; none if there are none.
+fn listed<'a>(kind: &str, mut names: impl Iterator<Item = &'a String>) -> Option<String> {
+    let first = names.by_ref().take(NAMED_MAX).map(|name| local_name(name));
+    let first = first.collect::<Vec<_>>().join(", ");
+    match names.count() {
+        _ if first.is_empty() => None,
+        0 => Some(format!("{kind} ({first})")),
+        more => Some(format!("{kind} ({first} and {more} more)")),
+    }
+}
