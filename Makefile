@@ -43,8 +43,9 @@ test-programs-setup: ## Get the third-party programs of tests/programs; no syste
 
 # Only the slow test of docs/tutorial-application.md needs these. Its workers can't reach an index.
 .PHONY: test-application-setup
-test-application-setup: test-programs-setup $(VENV)/.run-installed ## Also get Prometheus, and the wheels of examples/application
+test-application-setup: test-programs-setup $(VENV)/.run-installed ## Also get Prometheus, Traefik, and the wheels of examples/application
 	@tools/unpack_program.sh prometheus prometheus
+	@tools/conda_program.sh traefik 'traefik>=3,<4'
 	$(BIN)/python -m pip download --quiet --disable-pip-version-check --only-binary :all: \
 	  --dest target/programs/wheels -r examples/application/app/requirements.txt
 

@@ -36,6 +36,8 @@
     │   ├── JobNotFound
     │   ├── SecretNotFound
     │   ├── SecretInUse
+    │   ├── VolumeNotFound
+    │   ├── VolumeInUse
     │   ├── NotAssigned
     │   └── InvalidRequest
     ├── ArtifactError                     .reason: an artifact could not be stored or fetched
@@ -266,6 +268,14 @@ class SecretInUse(Refused):
     """A service uses the secret; the message names it."""
 
 
+class VolumeNotFound(Refused):
+    """There is no such volume."""
+
+
+class VolumeInUse(Refused):
+    """A replica has the volume, or waits for it."""
+
+
 class NotAssigned(Refused):
     """A worker asked for private material that none of its replicas is entitled to."""
 
@@ -487,6 +497,8 @@ REFUSALS: dict[str, type[Refused]] = {
     "job_not_found": JobNotFound,
     "version_not_found": VersionNotFound,
     "service_busy": ServiceBusy,
+    "volume_not_found": VolumeNotFound,
+    "volume_in_use": VolumeInUse,
     "secret_not_found": SecretNotFound,
     "secret_in_use": SecretInUse,
     "not_assigned": NotAssigned,

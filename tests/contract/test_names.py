@@ -34,6 +34,8 @@ OPERATORS_ONLY = {
     "job_not_found",
     "version_not_found",
     "service_busy",
+    "volume_not_found",
+    "volume_in_use",
     "secret_not_found",
     "secret_in_use",
     "not_assigned",

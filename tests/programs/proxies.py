@@ -72,7 +72,7 @@ def fetch(port: int) -> str:
     """Returns the body of a good answer, or what went wrong after `failed: `."""
     try:
         with socket.create_connection(("127.0.0.1", port), timeout=60) as connection:
-            connection.sendall(b"GET / HTTP/1.0\r\n\r\n")
+            connection.sendall(b"GET / HTTP/1.0\r\nHost: localhost\r\n\r\n")
             with connection.makefile("rb") as stream:
                 head, _, body = stream.read().decode().partition("\r\n\r\n")
     except OSError as error:

@@ -342,6 +342,14 @@ class Server(Requests):
         """All secrets of services, without their values."""
         return Document(self._node.secrets())
 
+    def volumes(self) -> Document[views.VolumeList]:
+        """All named volumes."""
+        return Document(self._node.volumes())
+
+    def routes(self) -> Document[views.RouteList]:
+        """The routes of all services."""
+        return Document(self._node.routes())
+
     async def next_material_request(self) -> views.MaterialRequest:
         """Wait for a worker's next request for private material that it is entitled to."""
         return cast("views.MaterialRequest", await self._call(self._node.next_material_request))

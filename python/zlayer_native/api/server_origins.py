@@ -35,6 +35,10 @@ class ServerOrigins:
         origins.pop(self._own_id, None)
         return list(origins.values())[:_OTHERS_MAX]
 
+    def all(self) -> list[str]:
+        """Return the origins of all servers that have one."""
+        return list(self._by_id().values())
+
     def has(self, origin: str) -> bool:
         """Return whether a page of this origin came from a server of the cluster."""
         return _plain(origin.lower()) in map(_plain, self._by_id().values())

@@ -5,8 +5,8 @@ from __future__ import annotations
 import os
 from urllib.parse import quote
 
-from zlayer_native.config.projects import is_project_name, local_name, project_of
 from zlayer_native.config.labels import NAME_EXPECTED, is_name
+from zlayer_native.config.projects import is_project_name, local_name, project_of
 from zlayer_native.errors import ApiError
 
 ARTIFACTS = "/api/v1/artifacts"
@@ -16,6 +16,7 @@ JOBS = "/api/v1/jobs"
 API_TOKENS = "/api/v1/cluster/api-tokens"
 PROJECTS = "/api/v1/projects"
 VALUES = "/api/v1/values"
+VOLUMES = "/api/v1/volumes"
 LOCKS = "/api/v1/locks"
 SECRETS = "/api/v1/secrets"
 
@@ -37,6 +38,11 @@ def workload_path(kind: str, name: str) -> str:
 def value_path(key: str) -> str:
     """Return the path of a key."""
     return f"{VALUES}/{_segment(key)}"
+
+
+def volume_path(name: str) -> str:
+    """Return the path of a volume."""
+    return f"{VOLUMES}/{_segment(name)}"
 
 
 def lock_path(name: str) -> str:

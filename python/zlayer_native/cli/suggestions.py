@@ -11,8 +11,15 @@ from typing import Any
 
 import typer
 
-from zlayer_native.api_client.paths import PROJECTS
-from zlayer_native.api_client.paths import API_TOKENS, JOBS, SECRETS, SERVICES, VALUES
+from zlayer_native.api_client.paths import (
+    API_TOKENS,
+    JOBS,
+    PROJECTS,
+    SECRETS,
+    SERVICES,
+    VALUES,
+    VOLUMES,
+)
 from zlayer_native.errors import ZLayerError
 
 #: A word, and what is said beside it by shells that can.
@@ -85,6 +92,11 @@ def jobs(ctx: typer.Context, incomplete: str) -> list[_Word]:
 def secrets(ctx: typer.Context, incomplete: str) -> list[_Word]:
     """Suggest the names of secrets."""
     return [(item["name"], f"version {item['version']}") for item in _items(ctx, SECRETS, {})]
+
+
+def volumes(ctx: typer.Context, incomplete: str) -> list[_Word]:
+    """Suggest the names of volumes."""
+    return [(item["name"], item["state"]) for item in _items(ctx, VOLUMES, {})]
 
 
 def scales(ctx: typer.Context, incomplete: str) -> list[_Word]:

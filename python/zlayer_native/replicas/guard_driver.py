@@ -167,7 +167,7 @@ class GuardDriver:
             additions=additions,
         )
         is_other = spec["user"] is not None and spec["user"]["uid"] != os.geteuid()
-        if is_other and replica["spec"]["workdir"] is None:
+        if is_other and (replica["spec"]["workdir"] is None or "volumes" in replica["spec"]):
             let_users_through(self.folder, self._data_dir, always=True)
         return spec
 

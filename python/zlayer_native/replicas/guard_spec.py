@@ -18,6 +18,7 @@ from zlayer_native.replicas.additions import NOTHING, Additions
 from zlayer_native.replicas.assigned import name_of, slot_of, variables_of
 from zlayer_native.replicas.cause import Unsupported
 from zlayer_native.replicas.status import NODE_FAULT
+from zlayer_native.replicas.volumes import prepare_volumes
 from zlayer_native.replicas.workdir import make_workdir
 from zlayer_native.services.private_parts import program_name
 from zlayer_native.services.variables import fill
@@ -61,6 +62,7 @@ def guard_spec(
     base = of_command | inherited.worker_variables() | account.variables
     own_folder = spec["workdir"] or str(make_workdir(folder, slot_of(replica), account.ids))
     prepared = {"REPLICA_DIR": own_folder, **additions.variables}
+    prepared |= prepare_volumes(replica, folder, account.ids)
     if additions.folder is not None:
         prepared["REPLICA_ARTIFACT"] = str(additions.folder)
     env = variables_of(replica, node_id, gpus or {}, base, prepared) | dict(additions.variables)

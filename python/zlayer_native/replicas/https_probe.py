@@ -1,4 +1,4 @@
-"""Program of an HTTPS probe: `ADDRESS PORT PATH`. Exit code 0 is healthy; otherwise it says why.
+"""Program of an HTTPS probe: `ADDRESS PORT PATH [REQUEST]`. It exits with 0, or says what is wrong.
 
 The guard is given this text and runs it with the bare interpreter, so probes go on while the
 package is being upgraded. It may import only the standard library. The certificate is not checked:
@@ -11,7 +11,7 @@ import ssl
 import sys
 
 
-def probe(address: str, port: int, path: str) -> str:
+def probe(address: str, port: int, path: str, request: str = "") -> str:
     """Return what is wrong; empty for a status of 200 to 399. The guard enforces the timeout."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
@@ -20,13 +20,15 @@ def probe(address: str, port: int, path: str) -> str:
     if address == "::1" or address.startswith("127."):
         host = "localhost"
     headers = f"Host: {host}\r\nUser-Agent: zlayer-guard\r\nConnection: close\r\n"
+    named = re.search(r"(?im)^host: *([a-z0-9][a-z0-9.-]*)", request)
+    server = named[1] if named else "localhost"
     try:
         with (
             socket.create_connection((address, port)) as plain,
-            context.wrap_socket(plain, server_hostname="localhost") as link,
+            context.wrap_socket(plain, server_hostname=server) as link,
             link.makefile("rb") as answer,
         ):
-            link.sendall(f"GET {path} HTTP/1.0\r\n{headers}\r\n".encode())
+            link.sendall((request or f"GET {path} HTTP/1.0\r\n{headers}\r\n").encode())
             line = answer.readline(80).decode("latin-1").strip()
     except OSError as error:
         return f"{target}: {error}"
@@ -34,6 +36,6 @@ def probe(address: str, port: int, path: str) -> str:
 
 
 if __name__ == "__main__":
-    wrong = probe(sys.argv[1], int(sys.argv[2]), sys.argv[3])
+    wrong = probe(sys.argv[1], int(sys.argv[2]), *sys.argv[3:])
     sys.stdout.write(wrong)
     sys.exit(bool(wrong))

@@ -30,6 +30,11 @@ def cache_folder(folder: Path) -> Path:
     return folder / _WORK / "cache"
 
 
+def volumes_folder(folder: Path) -> Path:
+    """Return the folder of named volumes, each in `SERVICE.SLOT/NAME`."""
+    return folder.absolute() / _WORK / "volumes"
+
+
 def private_link(folder: Path, kind: str) -> Path:
     """Return the link to the replicas' private files of one kind, such as `files`."""
     return folder / _WORK / kind
@@ -40,13 +45,18 @@ def make_workdir(folder: Path, slot: str, ids: Ids | None) -> Path:
     path = folder / _WORK / slot
     for one in (folder, path.parent, path):
         one.mkdir(mode=0o700, parents=True, exist_ok=True)
+    give_tree(path, ids)
+    return path
+
+
+def give_tree(path: Path, ids: Ids | None) -> None:
+    """Give a folder with all that is in it to a user, unless that owns it already."""
     if ids is not None and path.stat().st_uid != ids.uid:
         # The folder itself comes last, so that an interrupted change is repeated.
         for _, folders, files, descriptor in os.fwalk(path):
             for name in (*folders, *files):
                 os.chown(name, ids.uid, ids.gid, dir_fd=descriptor, follow_symlinks=False)
         os.chown(path, ids.uid, ids.gid)
-    return path
 
 
 def remove_empty_workdir(folder: Path, slot: str) -> None:
@@ -91,7 +101,7 @@ def remove_workdir(folder: Path, slot: str) -> None:
     """Delete a slot's own folder with all that is in it. The log says if it stays."""
     path = (folder / _WORK).resolve() / slot
     try:
-        if _has_mount(path):
+        if has_mount(path):
             raise OSError("a file system is mounted in it")
         delete_tree(path)
     except (OSError, RecursionError) as error:
@@ -116,7 +126,7 @@ def delete_tree(path: Path) -> None:
             shutil.rmtree(path)
 
 
-def _has_mount(path: Path) -> bool:
+def has_mount(path: Path) -> bool:
     """Whether something is mounted at or below a path: deleting it would reach other data."""
     escaped = re.sub(rb"[ \t\n\\]", lambda found: b"\\%03o" % found[0][0], bytes(path))
     mounts = Path("/proc/self/mountinfo").read_bytes()
@@ -136,8 +146,8 @@ def let_users_through(folder: Path, data_dir: Path, *, always: bool = False) -> 
     work = folder / _WORK
     if not work.is_dir():
         return
-    # Users with a `workdir` of their own may have nothing here but uv's cache.
-    owned = (*work.iterdir(), *cache_folder(folder).glob("uv/*"))
+    # Users with a `workdir` of their own may have nothing here but uv's cache, or volumes.
+    owned = (*work.iterdir(), *cache_folder(folder).glob("uv/*"), *work.glob("volumes/*/*"))
     if not always and all(one.lstat().st_uid == os.geteuid() for one in owned):
         return
     inner = None

@@ -9,7 +9,7 @@ from zlayer_native.config.reporting.origins import Path, dotted
 from zlayer_native.config.reporting.problems import ODD_SPACE
 from zlayer_native.services import spellings, units
 from zlayer_native.services.declaration import Service
-from zlayer_native.services.variables import variable_warnings
+from zlayer_native.services.variables import named_in, variable_warnings
 from zlayer_native.services.workload import Workload
 
 #: No program runs in less memory; such a number was meant as mebibytes.
@@ -32,6 +32,8 @@ def advise(service: Workload) -> list[str]:
         *_programs(service),
         *_spaces(service),
         *_hard_limit(service),
+        *_read_only(service),
+        *_build_variables(service),
         *_clear_secrets(service),
         *_shared_gpus(service),
         *variable_warnings(service),
@@ -94,6 +96,18 @@ def _hard_limit(service: Workload) -> Iterator[str]:
             "resources.limit: hard needs cgroup v2 controllers on the node; --wait and `ps`"
             " say where the limits are not enforced"
         )
+
+
+def _read_only(service: Workload) -> Iterator[str]:
+    for name, volume in service.volumes.items():
+        if volume.read_only:
+            yield f"volumes.{name}.read_only is not enforced without image or sandbox"
+
+
+def _build_variables(service: Workload) -> Iterator[str]:
+    for name in sorted(named_in(service.build or ()) - {*service.env, *service.env_from_secret}):
+        if name.startswith(("PORT_", "REPLICA_", "TASK_", "VOLUME_", "ZLAYER_")):
+            yield f"build names {name}, which it does not get: its result is shared by all replicas"
 
 
 def _programs(service: Workload) -> Iterator[str]:

@@ -18,6 +18,8 @@ from zlayer_native.services.fields import (
     Devices,
     Duration,
     DurationOrNever,
+    HeaderName,
+    HeaderValue,
     IpAddress,
     LabelKey,
     LogFiles,
@@ -112,6 +114,7 @@ class Health(Block):
         exec: command that must exit with code 0.
         port: name of the port to probe; can be omitted if the service has only one.
         address: IP address to probe; by default the address that the replica listens on.
+        headers: of an `http` or `https` probe, such as `{Host: shop.example.com}`; 2 KiB at most.
         every: interval between probes.
         timeout: timeout of one probe.
         start_within: time allowed between the start and the first successful probe.
@@ -124,6 +127,7 @@ class Health(Block):
     exec: Words | None = None
     port: Name | None = None
     address: IpAddress | None = None
+    headers: dict[HeaderName, HeaderValue] = Field(default_factory=dict)
     every: ProbeInterval = "5s"
     timeout: PositiveDuration = "2s"
     start_within: Duration = "2m"

@@ -14,6 +14,7 @@ from zlayer_native.config.reporting.field_errors import field_error, field_error
 from zlayer_native.config.reporting.origins import Path
 from zlayer_native.services.blocks import Health, Restart, Update
 from zlayer_native.services.fields import Replicas
+from zlayer_native.services.route import UNREADY_FIRST, Route
 from zlayer_native.services.workload import Errors, Workload
 
 #: Keys that say how a worker runs and watches processes.
@@ -22,6 +23,7 @@ _OF_PROCESSES = (
     ("requirements",),
     ("env_from_secret",),
     ("files",),
+    ("volumes",),
     ("allow",),
     ("user",),
     ("workdir",),
@@ -49,6 +51,8 @@ class Service(Workload):
         attached: programs that embed a `Worker` run the replicas, in place of `exec`.
         health: the health probe, one of `http`, `https`, `tcp` and `exec`; without a probe, a
             replica is healthy as long as it runs.
+        route: the requests that the ingress sends to the replicas. With it, `stop.unready_first` is
+            5s by default, and probes send its first host.
     """
 
     noun: ClassVar[str] = "service"
@@ -58,6 +62,7 @@ class Service(Workload):
     singleton: Switch = False
     attached: Switch = False
     health: Health | None = None
+    route: Route | None = None
     restart: Restart = Restart()
     update: Update = Update()
 
@@ -68,6 +73,12 @@ class Service(Workload):
             return None
         only = next(iter(self.ports)) if len(self.ports) == 1 else None
         return self.health.port or only
+
+    @property
+    def route_port(self) -> str:
+        """Name of the port that a route leads to: the named one, the only one, or `http`."""
+        usual = next(iter(self.ports)) if len(self.ports) == 1 else "http"
+        return (self.route.port if self.route else None) or usual
 
     @model_validator(mode="before")
     @classmethod
@@ -83,6 +94,10 @@ class Service(Workload):
         errors = [*self._contradictions(), *self._shared_errors(), *self._health_errors()]
         if errors:
             raise field_errors(errors)
+        if self.route is not None and "unready_first" not in self.stop.model_fields_set:
+            stop = self.stop.model_copy(update={"unready_first": UNREADY_FIRST})
+            object.__setattr__(self, "stop", stop)
+            self.model_fields_set.add("stop")
         return self
 
     def _commands(self) -> Iterator[tuple[Path, tuple[str, ...]]]:
@@ -97,6 +112,10 @@ class Service(Workload):
         expected = 'exec: ["program", …], python: module:function or attached: true'
         yield from self._driver_errors(("exec", "python", "attached"), expected)
         yield from self._process_keys() if self.attached else self._requirements_errors()
+        if self.route is not None and self.route_port not in self.ports:
+            told = f"there is no port {self.route.port}" if self.route.port else "missing"
+            expected = f"one of the service's ports ({', '.join(self.ports) or 'it has none'})"
+            yield ("route", "port"), field_error(told, expected)
         if self.kind == "per_node" and self.replicas is not None:
             told = "a service of kind per_node has one replica on each node"
             yield ("replicas",), field_error(told, "no number")
@@ -120,6 +139,11 @@ class Service(Workload):
         if self.health is None:
             return
         port = self.health.port
+        if self.health.headers and not (self.health.http or self.health.https):
+            yield (
+                ("health", "headers"),
+                field_error("this probe sends none", "http or https with it"),
+            )
         if self.health.exec is not None:
             if port is not None:
                 yield (

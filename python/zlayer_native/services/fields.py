@@ -6,6 +6,7 @@ A duration stays text (`1m30s`), a size too (`512MiB`): what is shown can be dec
 from __future__ import annotations
 
 import ipaddress
+import re
 from collections.abc import Callable
 from typing import Annotated, Literal, TypeVar
 
@@ -114,6 +115,18 @@ def _url_path(value: object) -> str:
     text = _path(value)
     if not text.isascii() or " " in text:
         raise field_error(f"got {shown(value)}", "a URL path, spaces as %20")
+    return text
+
+
+def _header_name(value: object) -> str:
+    if not re.fullmatch(r"[A-Za-z0-9_-]+", text := _text(value)):
+        raise field_error(f"got {shown(value)}", "the name of a header, such as Host")
+    return text
+
+
+def _header_value(value: object) -> str:
+    if not (text := _text(value)).isascii() or not text.isprintable():
+        raise field_error("a header can't have this value", "printable ASCII on one line")
     return text
 
 
@@ -241,6 +254,8 @@ Text = Annotated[str, BeforeValidator(_text)]
 Line = Annotated[str, BeforeValidator(_line)]
 AbsolutePath = Annotated[str, BeforeValidator(_path)]
 UrlPath = Annotated[str, BeforeValidator(_url_path)]
+HeaderName = Annotated[str, BeforeValidator(_header_name)]
+HeaderValue = Annotated[str, BeforeValidator(_header_value)]
 IpAddress = Annotated[str, BeforeValidator(_ip_address)]
 Words = Annotated[tuple[str, ...], BeforeValidator(_words)]
 Function = Annotated[str, BeforeValidator(_function)]

@@ -26,8 +26,11 @@ def without_private_parts(document: Any) -> Any:
             name: file if isinstance(file, dict) and "secret" in file else HIDDEN
             for name, file in copy["files"].items()
         }
-    if isinstance(words := copy.get("exec"), list) and words:
-        copy["exec"] = [program_name(words[0]), *[HIDDEN] * len(words[1:])]
+    if isinstance(health := copy.get("health"), dict) and "headers" in health:
+        health["headers"] = dict.fromkeys(health["headers"], HIDDEN)
+    for key in ("exec", "build"):
+        if isinstance(words := copy.get(key), list) and words:
+            copy[key] = [program_name(words[0]), *[HIDDEN] * len(words[1:])]
     if isinstance(artifact := copy.get("artifact"), dict) and artifact.get("url"):
         artifact["url"] = _CREDENTIALS.sub("", artifact["url"])
     if isinstance(lines := copy.get("requirements"), list):

@@ -125,6 +125,10 @@ def to_spec(service: Service) -> Spec:
         spec["run"] = "attached"
     if service.health is not None:
         spec["health"] = {"probe": _probe(service), **spec["health"]}
+        if service.health.headers:
+            spec["health"]["headers"] = dict(service.health.headers)
+    if (route := service.route) is not None:
+        spec["route"] = {"hosts": list(route.host), "path": route.path, "port": service.route_port}
     return cast("Spec", spec)
 
 
@@ -138,6 +142,10 @@ def shared_spec(workload: Workload, declared: Mapping[str, Any]) -> dict[str, An
         spec["requirements"] = requirements_to_spec(workload.requirements)
     if workload.env_from_secret:
         spec["env_from_secret"] = dict(workload.env_from_secret)
+    if workload.build:
+        spec["build"] = list(workload.build)
+    for name, volume in sorted(workload.volumes.items()):
+        spec.setdefault("volumes", {})[name] = volume.model_dump(exclude_defaults=True)
     if workload.allow:
         spec["allow"] = list(workload.allow)
     if workload.files:
@@ -187,6 +195,8 @@ def declaration_of(name: str, replicas: int | None, spec: Spec) -> dict[str, Any
         declared["artifact"] = artifact_from_spec(dict(artifact))
     if requirements := spec.get("requirements"):
         declared["requirements"] = requirements_from_spec(requirements)
+    if build := spec.get("build"):
+        declared["build"] = list(build)
     run = spec["run"]
     declared.update({"attached": True} if run == "attached" else run)
     health = spec.get("health")
@@ -195,8 +205,15 @@ def declaration_of(name: str, replicas: int | None, spec: Spec) -> dict[str, Any
             declared |= _private_material(spec)
         if key == "health.every":
             declared["health"] = None if health is None else _probed(health["probe"])
+            if health and (headers := health.get("headers")):
+                declared["health"]["headers"] = dict(sorted(headers.items()))
+            if route := spec.get("route"):
+                host = route["hosts"] if route["hosts"][1:] else route["hosts"][0]
+                declared["route"] = {"host": host, "path": route["path"], "port": route["port"]}
         if _has(spec, field):
             _put(declared, key, codec.from_spec(look_up(spec, _path(field))))
+    if "route" in declared:  # Left out, it would be the default of a route.
+        declared["stop"].setdefault("unready_first", "0s")
     return declared
 
 
@@ -205,6 +222,7 @@ def _private_material(spec: Spec) -> dict[str, Any]:
     keys = {
         "env_from_secret": dict(sorted(spec.get("env_from_secret", {}).items())),
         "files": files_from_spec(spec.get("files", {})),
+        "volumes": dict(sorted(spec.get("volumes", {}).items())),
         "allow": list(spec.get("allow", ())),
     }
     return {key: value for key, value in keys.items() if value}

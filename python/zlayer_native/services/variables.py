@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 #: `${NAME}`, or its escape `$${NAME}`.
 _REFERENCE = re.compile(r"(?P<escape>\$?)\$\{(?P<name>[A-Za-z_][A-Za-z0-9_]*)\}")
 #: `$PORT_HTTP`, which only a shell would replace.
-_BARE = re.compile(r"\$((?:PORT|ZLAYER|TASK)_[A-Z0-9_]+|REPLICA_ADDRESS\b)")
+_BARE = re.compile(r"\$((?:PORT|ZLAYER|TASK|VOLUME)_[A-Z0-9_]+|REPLICA_ADDRESS\b)")
 #: Options after which a shell or an interpreter takes a script, with variables of its own.
 _SCRIPT_OPTION = re.compile(r"-[a-z]*[ce]")
 
@@ -34,6 +34,16 @@ _USUAL = frozenset(
 def port_variable(name: str) -> str:
     """Return the variable that holds a port, such as `PORT_HTTP`."""
     return f"PORT_{_upper(name)}"
+
+
+def volume_variable(name: str) -> str:
+    """Return the variable that holds the path of a volume, such as `VOLUME_DATA`."""
+    return f"VOLUME_{_upper(name)}"
+
+
+def named_in(words: Iterable[str]) -> set[str]:
+    """Return the variables that a command names, as `${NAME}` or as a shell's `$NAME`."""
+    return set(re.findall(r"\$\{?(\w+)", " ".join(words)))
 
 
 def device_variable(kind: str) -> str:
@@ -67,6 +77,7 @@ def variable_warnings(service: Workload) -> Iterator[str]:
         *(["REPLICA_FILES"] if service.files else []),
         *(["REPLICA_IDENTITY"] if service.allow else []),
         *map(port_variable, service.ports),
+        *map(volume_variable, service.volumes),
         *map(device_variable, service.resources.devices),
         *([GPU_INDICES] if "gpu" in service.resources.devices else []),
     }

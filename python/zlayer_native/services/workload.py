@@ -34,6 +34,7 @@ from zlayer_native.services.files import (
     file_errors,
 )
 from zlayer_native.services.requirements import Requirements
+from zlayer_native.services.volumes import Volumes
 
 #: Errors, each with the key that it is reported at.
 Errors: TypeAlias = Iterator[tuple[Path, PydanticCustomError]]
@@ -48,6 +49,9 @@ class Workload(Block):
             replicas start in it. A string is short for `artifact.path`.
         requirements: Python packages that each worker installs: a requirements file or
             `pyproject.toml` in the artifact, or a list.
+        build: a command that each worker runs once in the artifact, after the requirements;
+            replicas get the result. Of the declared variables it gets `PATH` and those that it
+            names.
         exec: the program and its arguments; they are not passed through a shell.
         python: `module:function` in place of `exec`; it runs in a separate process with the
             worker's interpreter.
@@ -59,6 +63,8 @@ class Workload(Block):
         env_from_secret: variables whose values are secrets: `{DB_PASSWORD: db}`.
         files: files in `$REPLICA_FILES`, by name: `{from: PATH}`, `{secret: NAME}`, `{text: …}` or
             `{base64: …}`.
+        volumes: folders that outlive replicas, each in `$VOLUME_<NAME>`:
+            `{data: {}, models: {host: /data/models}}`. A job can only have those of the host.
         allow: grants of each replica's own identity: `[services:read, "kv:rw:api/"]`.
         select: selector of node labels, as in `zlayerd node ls --selector`.
         os: operating system of the node, such as `linux`.
@@ -76,6 +82,7 @@ class Workload(Block):
         Artifact | None, BeforeValidator(from_text, json_schema_input_type=Artifact | str | None)
     ] = None
     requirements: Requirements | None = None
+    build: Words | None = None
     exec: Words | None = None
     python: Function | None = None
     user: Name | None = None
@@ -84,6 +91,7 @@ class Workload(Block):
     env: dict[Variable, Text] = Field(default_factory=dict)
     env_from_secret: dict[SecretVariable, SecretName] = Field(default_factory=dict)
     files: dict[FileName, FileSource] = Field(default_factory=dict)
+    volumes: Volumes = Field(default_factory=dict)
     allow: Grants = ()
     select: SelectorText | None = None
     os: Os | None = None
@@ -99,6 +107,8 @@ class Workload(Block):
         """Yield each command line, with its key."""
         if self.exec:
             yield ("exec",), self.exec
+        if self.build:
+            yield ("build",), self.build
 
     def _own_variables(self) -> tuple[str, ...]:
         """Return the variables that processes get because of their kind."""
@@ -118,6 +128,16 @@ class Workload(Block):
             yield ("requirements",), field_error(told, "artifact beside it, or a list of packages")
 
     def _shared_errors(self) -> Errors:
+        if self.build and self.artifact is None:
+            told = "a build runs in the artifact, and there is none"
+            yield ("build",), field_error(told, "artifact beside it")
+        for name, volume in self.volumes.items():
+            if self.kind == "job" and volume.host is None:
+                told = "a job can't have a named volume"
+                yield ("volumes", name), field_error(told, "host: PATH, or outputs")
+            if volume.at is not None:
+                told = "only a container can have a volume at another path"
+                yield ("volumes", name, "at"), field_error(told, "image or sandbox with it")
         for name, port in self.ports.items():
             other = next(one for one, same in self.ports.items() if same == port)
             if port != "auto" and other != name:

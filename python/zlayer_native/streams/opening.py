@@ -18,6 +18,8 @@ if TYPE_CHECKING:
 _OPEN_SECS = 5.0
 #: Kinds that are an event. A forwarded port has a stream for each connection.
 _RECORDED = ("exec", "cp")
+#: The kind that only a server's own operations may open: its worker checks no rights.
+VOLUMES_KIND = "volumes"
 
 
 async def open_stream(

@@ -407,6 +407,15 @@ pub enum Command {
         /// Its value, encrypted.
         value: SealedSecret,
     },
+    /// Forgets a named volume that no replica has; its folder is the caller's to delete. Answers `Done`.
+    RemoveVolume {
+        /// Qualified name of its service.
+        service: String,
+        /// Its slot.
+        slot: u32,
+        /// Its name in the declaration.
+        name: String,
+    },
     /// Removes a secret that no service uses. Answers `Done`.
     RemoveSecret {
         /// Name of the secret.

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::api_token::ApiTokenRecord;
 use crate::record::{DrainRecord, NodeId};
 use crate::secret::SecretRecord;
-use crate::service::{ServiceRecord, Spec};
+use crate::service::{ServiceRecord, ServiceVolumes, Spec};
 use crate::time::UnixMs;
 
 /// Changes that a decisive one counts for. Chosen: more than an item sees while a network is cut.
@@ -90,6 +90,9 @@ pub enum DesiredItem {
         name: String,
         /// The service. Its id and revision are those of the node that sends it.
         record: Option<Box<ServiceRecord>>,
+        /// Its named volumes, which outlive it.
+        #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+        volumes: ServiceVolumes,
     },
     /// What operators set for a node.
     Node {

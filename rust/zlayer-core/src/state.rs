@@ -38,6 +38,7 @@ pub use commands::nodes::TRANSITIONS_MAX;
 pub use commands::services::{SERVICES_MAX, refusal as service_refusal};
 pub use commands::tokens::{TOKEN_KEPT_AFTER_MS, TOKEN_LIFE_MS_MAX, TOKENS_MAX};
 pub use commands::values::TRANSACTION_MAX;
+pub use commands::volumes::VolumeUse;
 pub use contents::ContentsError;
 pub use control_state::State;
 pub use events::{

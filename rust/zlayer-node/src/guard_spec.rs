@@ -44,6 +44,7 @@ pub fn guard_spec(
         job,
         // The cluster's.
         kind: _,
+        route: _,
         singleton: _,
         // Python's.
         run: _,
@@ -56,6 +57,8 @@ pub fn guard_spec(
         exact_requirements: _,
         env_from_secret: _,
         files: _,
+        build: _,
+        volumes: _,
         allow: _,
     } = spec;
     let named =
@@ -71,6 +74,11 @@ pub fn guard_spec(
         "restart": restart_of(restart),
         "fence_after_ms": disconnect.stop_on_worker_after_ms,
     });
+    match spec.probe_headers() {
+        headers if headers.is_empty() => {}
+        _ if version < 3 => return Err("headers in a health check"),
+        headers => fields["health"]["headers"] = json!(headers),
+    }
     if *limit == Limit::Hard {
         let (memory, cpu) = (place.memory_bytes, place.cpu_millicores);
         fields["limits"] = json!({

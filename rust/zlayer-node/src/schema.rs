@@ -14,7 +14,8 @@ use zlayer_core::state::EventsQuery;
 use zlayer_raft::backup::BackupHeader;
 
 use crate::answers::{
-    client, coordination, logs, material, members, nodes, secrets, service_watch, services, status,
+    claims, client, coordination, logs, material, members, nodes, secrets, service_watch, services,
+    status,
 };
 use crate::client::{ClientOptions, ClientRequest, Watched};
 use crate::locks::LockRequest;
@@ -97,6 +98,8 @@ impl Schemas {
             .gives::<crate::answers::projects::ProjectViews>()
             .gives::<material::SecretsPage>()
             .gives::<material::MaterialRequest>()
+            .gives::<claims::VolumeList>()
+            .gives::<claims::RouteList>()
             .gives::<CaWaiting>()
             .gives::<coordination::ValuesPage>()
             .gives::<coordination::LocksPage>()

@@ -201,6 +201,14 @@ impl ServerNode {
         self.owner.run_detached(py, || Ok::<_, PyErr>(self.node.secrets_json()))
     }
 
+    fn volumes(&self, py: Python<'_>) -> PyResult<Vec<u8>> {
+        self.owner.run_detached(py, || Ok::<_, PyErr>(self.node.volumes_json()))
+    }
+
+    fn routes(&self, py: Python<'_>) -> PyResult<Vec<u8>> {
+        self.owner.run_detached(py, || Ok::<_, PyErr>(self.node.routes_json()))
+    }
+
     fn next_material_request(&self, ticket: u64) -> PyResult<()> {
         self.owner.check()?;
         self.node.next_material_request(ticket);

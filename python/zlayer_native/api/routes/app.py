@@ -12,10 +12,9 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Route
 
-from zlayer_native.api.access import Reach
-from zlayer_native.api.routes.projects import Projects
 from zlayer_native._bridge.server import Server
 from zlayer_native.api import document, needed_grants
+from zlayer_native.api.access import Reach
 from zlayer_native.api.auth import Authenticator, Scope
 from zlayer_native.api.dashboard.live_view import Dashboard
 from zlayer_native.api.middleware import SIGN_IN_PATH, SecurityMiddleware
@@ -35,6 +34,7 @@ from zlayer_native.api.routes.locks import Locks
 from zlayer_native.api.routes.log_level import LogLevels
 from zlayer_native.api.routes.nodes import Nodes
 from zlayer_native.api.routes.overview import Overview
+from zlayer_native.api.routes.projects import Projects
 from zlayer_native.api.routes.secrets import Secrets
 from zlayer_native.api.routes.servers import Servers
 from zlayer_native.api.routes.service_logs import ServiceLogs
@@ -42,8 +42,10 @@ from zlayer_native.api.routes.services import Services
 from zlayer_native.api.routes.sign_in import SignIn
 from zlayer_native.api.routes.streams import Streams
 from zlayer_native.api.routes.tokens import Tokens
+from zlayer_native.api.routes.traefik import Traefik
 from zlayer_native.api.routes.usage import Usages
 from zlayer_native.api.routes.values import Values
+from zlayer_native.api.routes.volumes import Volumes
 from zlayer_native.api.routing import ApiRoute
 from zlayer_native.api.server_origins import ServerOrigins
 from zlayer_native.api.sessions import Sessions
@@ -81,6 +83,7 @@ def create_app(
     projects, project = Projects(core, options), "/api/v1/projects/{name}"
     certificates = Certificates(core, options)
     servers = Servers(core, options)
+    volumes, traefik = Volumes(core, options), Traefik(core, options, origins)
     levels = LogLevels(core, options)
     values, locks = Values(core, events), Locks(core)
     services = Services(events)
@@ -187,6 +190,13 @@ def create_app(
         _in_project("GET", artifact, Scope.OPERATE, artifacts.download),
         _in_project("PUT", artifact, Scope.OPERATE, artifacts.upload),
         _in_project("POST", f"{artifact}/offer", Scope.OPERATE, artifacts.offer),
+        _in_project(
+            "GET", "/api/v1/discovery/traefik", Scope.MONITOR, traefik.show, grant=read_services
+        ),
+        _in_project("GET", "/api/v1/discovery/servers", Scope.MONITOR, traefik.servers),
+        _in_project("GET", "/api/v1/volumes", Scope.READ, volumes.index),
+        _in_project("GET", "/api/v1/volumes/{volume}", Scope.READ, volumes.show),
+        _in_project("DELETE", "/api/v1/volumes/{volume}", Scope.OPERATE, volumes.remove),
         _in_project("GET", "/api/v1/secrets", Scope.READ, secrets.index),
         _in_project("PUT", "/api/v1/secrets/{name}", Scope.OPERATE, secrets.put),
         _in_project("DELETE", "/api/v1/secrets/{name}", Scope.OPERATE, secrets.remove),

@@ -10,10 +10,8 @@ from typing import Annotated, Any, cast
 from pydantic import Field
 from starlette.routing import WebSocketRoute
 
-from zlayer_native.config.projects import qualify
-from zlayer_native.api import access
 from zlayer_native._bridge.coordination import watch_numbers
-from zlayer_native.api import actor, fields, needed_grants, parsing
+from zlayer_native.api import access, actor, fields, needed_grants, parsing
 from zlayer_native.api.auth import Scope
 from zlayer_native.api.handlers import Handlers
 from zlayer_native.api.routes.jobs import JobLogsParameters, job_name
@@ -22,10 +20,12 @@ from zlayer_native.api.routes.services import service_name
 from zlayer_native.api.sockets import Socket, Sockets
 from zlayer_native.cluster.events import events_of_core
 from zlayer_native.cluster.service_watch import services_of_core
+from zlayer_native.config.projects import qualify
+from zlayer_native.errors import InvalidRequest
 from zlayer_native.jobs.output_part import Position
 from zlayer_native.operations.output import run_parts, service_parts
 from zlayer_native.services.output_reader import TAIL_MAX
-from zlayer_native.streams.opening import open_stream
+from zlayer_native.streams.opening import VOLUMES_KIND, open_stream
 from zlayer_native.supervision import first_of
 
 #: Seconds between two checks that a watch's server still reaches a leader.
@@ -85,13 +85,17 @@ class Streams(Handlers):
 
     async def _service_output(self, socket: Socket, query: _ServiceOutput) -> None:
         which = query.model_dump(exclude={"node_id"})
-        await socket.send_all(service_parts(access.core(socket.request), service_name(socket.request), **which))
+        await socket.send_all(
+            service_parts(access.core(socket.request), service_name(socket.request), **which)
+        )
 
     async def _run_output(self, socket: Socket, query: _RunOutput) -> None:
         if query.hold:
             access.check_allowed(socket.request, Scope.OPERATE, None)
         position = cast("Position", query.model_dump(exclude_none=True))
-        await socket.send_all(run_parts(access.core(socket.request), job_name(socket.request), position))
+        await socket.send_all(
+            run_parts(access.core(socket.request), job_name(socket.request), position)
+        )
 
     async def _services(self, socket: Socket, query: _Names) -> None:
         await self._watch(socket, services_of_core(access.core(socket.request), query.name))
@@ -125,6 +129,10 @@ class Streams(Handlers):
     async def _stream(self, socket: Socket, query: _Worker) -> None:
         socket.request.scope["method"] = "CONNECT"  # Audited as a write.
         kind, caller = socket.request.path_params["kind"], actor.name(socket.request)
+        if kind == VOLUMES_KIND:
+            raise InvalidRequest(
+                "this kind is not for callers: use /api/v1/volumes", code="invalid"
+            )
         if not (query.replica and kind in _OF_ONE_REPLICA):
             access.check_whole_cluster(socket.request)
         replica = query.replica and qualify(access.project(socket.request), query.replica)

@@ -19,6 +19,7 @@ _UNPACK_MEMORY_BYTES = 1 << 30
 _STEPS = {
     "download": ("download", "saving the artifact"),
     "unpack": ("unpack", "unpacking the artifact"),
+    "build": ("build_command", "running the build"),
     "copy": ("trees", "copying the artifact"),
     "clone": ("trees", "copying the artifact"),
     "collect": ("outputs", "packing the outputs"),
@@ -36,7 +37,7 @@ def main() -> None:
     os.umask(0o022)
     module, doing = _STEPS[step]
     function = getattr(importlib.import_module(f"{__package__}.{module}"), step)
-    if step == "install":
+    if step in ("install", "build"):
         arguments["output"] = lambda text: _say(output=text)
     elif step == "unpack":
         with contextlib.suppress(ValueError):  # A lower limit is set already.

@@ -19,6 +19,7 @@ from zlayer_native.replicas.account import Account
 from zlayer_native.replicas.additions import Additions
 from zlayer_native.replicas.driver import CannotStart
 from zlayer_native.replicas.preparing import environments
+from zlayer_native.replicas.preparing.building import Build
 from zlayer_native.replicas.preparing.cache import Cache
 from zlayer_native.replicas.preparing.collector import Collector
 from zlayer_native.replicas.preparing.environments import Packages, Wanted
@@ -66,7 +67,8 @@ class Programs:
         Raises:
             CannotStart: with what is to blame.
         """
-        await self._cached(successor, account, progress, is_successor=True)
+        cached = await self._cached(successor, account, progress, is_successor=True)
+        await self._built(successor, account, progress, cached, is_successor=True)
 
     async def for_replica(
         self, replica: NewReplica, account: Account, progress: Progress
@@ -82,15 +84,17 @@ class Programs:
             additions = Additions(None, packages.environment, warnings=packages.warnings)
         if tree is None:
             return additions
+        code = None if packages is None else packages.code
+        built = await self._built(replica, account, progress, (tree, packages), is_successor=False)
         async with self._sorting_failures(), self._local_steps:
             own = self._cache.new_copy(replica["fence"])
-            if packages is None or packages.code is None:
+            if built is None and code is None:
                 owner = None if ids is None else [ids.uid, ids.gid]
                 await run_step("copy", {"source": tree, "target": own, "owner": owner})
                 return additions._replace(folder=own)
             user = None if ids is None else dataclasses.asdict(ids)
-            await run_step("clone", {"code": packages.code, "target": own, "ids": user})
-        return additions._replace(folder=own / "source", packages=own / "packages")
+            await run_step("clone", {"code": built or code, "target": own, "ids": user})
+        return additions._replace(folder=own / "source", packages=code and own / "packages")
 
     async def _cached(
         self, replica: NewReplica, account: Account, progress: Progress, *, is_successor: bool
@@ -114,6 +118,26 @@ class Programs:
                         secret = functools.partial(self._secret, fence, is_successor)
                         await environments.install(cache, wanted, secret, progress)
             return tree, found
+
+    async def _built(
+        self,
+        replica: NewReplica,
+        account: Account,
+        progress: Progress,
+        cached: tuple[Path | None, Packages | None],
+        *,
+        is_successor: bool,
+    ) -> Path | None:
+        """Return the entry with the result of a version's `build`, if it has one."""
+        (tree, packages), fence = cached, replica["fence"]
+        if tree is None or not replica["spec"].get("build"):
+            return None
+        build = Build(replica["spec"], tree, packages, account)
+        secret = functools.partial(self._secret, fence, is_successor)
+        progress.enter("installing", lambda: "building")
+        async with self._sorting_failures(), self._lock(build.key):
+            self._cache.claim(fence, build.key)
+            return self._cache.find(build.key) or await build.run(self._cache, secret, progress)
 
     def keep_only(self, fences: AbstractSet[int]) -> None:
         """Release what other replicas than these have used."""
@@ -146,7 +170,9 @@ class Programs:
     def _lock(self, name: str) -> asyncio.Lock:
         return self._locks.setdefault(name, asyncio.Lock())
 
-    async def _tree(self, artifact: Mapping[str, Any], project: str, fence: int, progress: Progress) -> Path:
+    async def _tree(
+        self, artifact: Mapping[str, Any], project: str, fence: int, progress: Progress
+    ) -> Path:
         """Return the unpacked artifact. Projects share none: a URL may claim any hash."""
         name, file = artifact["name"], self._cache.downloads / artifact["sha256"]
         # a44bb0f0 unpacked these otherwise. Its entry stays in use for a URL, which may be gone.

@@ -28,6 +28,8 @@ def copy(source: str, target: str, owner: list[int] | None) -> None:
             elif entry.is_dir():
                 path.mkdir()
                 copy(entry.path, str(path), owner)
+            elif not entry.is_file():  # A socket or a pipe that a build has left.
+                continue
             elif is_other and entry.stat().st_size >= _SHARED_FROM_BYTES:
                 path.hardlink_to(entry)
                 continue
@@ -90,9 +92,9 @@ def size_of(folder: Path, *, unshared: bool = False) -> int:
     return total
 
 
-def measure(folders: list[str]) -> list[int]:
-    """Return the disk space that deleting each folder would free."""
-    return [size_of(Path(folder), unshared=True) for folder in folders]
+def measure(folders: list[str], *, unshared: bool = True) -> list[int]:
+    """Return the disk space of each folder; by default only what deleting it would free."""
+    return [size_of(Path(folder), unshared=unshared) for folder in folders]
 
 
 def sweep(trash: str, *, must_sync: bool) -> None:

@@ -23,6 +23,7 @@ if TYPE_CHECKING:
 _KINDS = {
     "logs": "logs",
     "usage": "usage",
+    "volumes": "volumes",
     "exec": "commands",
     "attach": "commands",
     "cp": "copying",

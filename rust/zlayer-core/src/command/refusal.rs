@@ -206,6 +206,18 @@ pub enum Refusal {
         /// Name of the service.
         name: String,
     },
+    /// No such volume.
+    #[error("there is no volume {name}: see `zlayerd volume ls`")]
+    VolumeNotFound {
+        /// `SERVICE.SLOT.NAME` that was asked for.
+        name: String,
+    },
+    /// A replica has the volume.
+    #[error("volume {name} is in use: stop or remove its service first")]
+    VolumeInUse {
+        /// `SERVICE.SLOT.NAME` of the volume.
+        name: String,
+    },
     /// No such secret.
     #[error("there is no secret {name}")]
     SecretNotFound {

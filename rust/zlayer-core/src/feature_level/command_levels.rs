@@ -114,6 +114,7 @@ impl Command {
                 let of_job = step.job.iter().map(JobStep::min_level);
                 ("change_service", highest(verb.iter().map(ServiceVerb::min_level).chain(of_job)))
             }
+            Self::RemoveVolume { .. } => ("remove_volume", 5),
             Self::Adopt { items } => ("adopt", highest(items.iter().map(DesiredState::min_level))),
             Self::NoteLeaders { .. } => ("note_leaders", 2),
             Self::ByLeader { command, .. } if command.changes_api_token() => ("by_leader", 4),

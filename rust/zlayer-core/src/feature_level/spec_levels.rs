@@ -28,7 +28,7 @@ use crate::rollout::{OnFailure, Order, UpdatePolicy};
 use crate::selector::ValueRule;
 use crate::service::{
     Artifact, Disconnect, Health, Kind, Limit, Logs, Probe, ReplicaFile, Requirements, Restart,
-    RestartOn, Run, Scheme, ServiceVerb, Spec,
+    RestartOn, Route, Run, Scheme, ServiceVerb, Spec, Volume,
 };
 
 /// Level that brought services.
@@ -64,6 +64,9 @@ impl Spec {
             exact_requirements,
             env_from_secret,
             files,
+            build,
+            volumes,
+            route,
             allow,
             job,
         } = self;
@@ -84,6 +87,9 @@ impl Spec {
             artifact.as_ref().map_or(FIRST, |Artifact { sha256: _, size: _, name: _, url: _ }| 4),
             if env_from_secret.is_empty() { FIRST } else { 4 },
             highest(files.values().map(|(ReplicaFile::Content(_) | ReplicaFile::Secret(_))| 4)),
+            if build.is_empty() { FIRST } else { 5 },
+            highest(volumes.values().map(|Volume { host: _, read_only: _, at: _ }| 5)),
+            route.as_deref().map_or(FIRST, |Route { hosts: _, path: _, port: _ }| 5),
             if allow.is_empty() { FIRST } else { 4 },
             restart_level(restart),
             demand_level(place),
@@ -98,8 +104,10 @@ impl Spec {
 }
 
 fn health_level(health: &Health) -> FeatureLevel {
-    let Health { probe, every_ms: _, timeout_ms: _, start_within_ms: _, failures: _ } = health;
+    let Health { probe, every_ms: _, timeout_ms: _, start_within_ms: _, failures: _, headers } =
+        health;
     match probe {
+        _ if !headers.is_empty() => 5,
         Probe::Http { port: _, path: _ } | Probe::Tcp { port: _ } | Probe::Exec(_) => FIRST,
         Probe::Endpoint { scheme, port: _, path: _, address: _ } => match scheme {
             Scheme::Tcp | Scheme::Http | Scheme::Https => 4,
@@ -206,7 +214,8 @@ impl DesiredState {
     pub(super) fn min_level(&self) -> FeatureLevel {
         let Self { item, lineage: _, superseded } = self;
         let record = match item {
-            DesiredItem::Service { name: _, record } => record.as_deref(),
+            DesiredItem::Service { volumes, .. } if !volumes.is_empty() => return 5,
+            DesiredItem::Service { name: _, record, volumes: _ } => record.as_deref(),
             DesiredItem::Node { id: _, cordoned: _, drain: _ } => None,
             DesiredItem::ApiToken { name: _, record: _ }
             | DesiredItem::Secret { name: _, record: _ } => return 4,

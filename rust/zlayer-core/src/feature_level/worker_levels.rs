@@ -69,6 +69,7 @@ mod tests {
             timeout_ms: 1_000,
             start_within_ms: 1_000,
             failures: 1,
+            headers: [].into(),
         });
         assert_eq!(spec.demand().feature_level, ADDRESS_FROM);
     }

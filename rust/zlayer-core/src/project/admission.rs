@@ -24,6 +24,11 @@ impl ProjectRecord {
         }
         spec.user.clone_from(&self.user);
         spec.workdir.iter().try_for_each(|path| self.check_path("workdir", path))?;
+        for (volume, host) in
+            spec.volumes.iter().filter_map(|(name, one)| Some((name, one.host.as_ref()?)))
+        {
+            self.check_path(&format!("volumes.{volume}.host"), host)?;
+        }
         check_grants(name, &spec.allow).or_else(|why| refuse("allow", why))?;
         if let (Some(job), Some(most)) = (&mut spec.job, self.max_priority) {
             // A job that names no priority has 0, which must not be refused.

@@ -1,6 +1,6 @@
 //! Whether the replicas that fail could go to other nodes.
 
-use crate::placement::{Affinity, Avoid, Departure, Fleet, Outgoing};
+use crate::placement::{Avoid, Departure, Fleet, Outgoing};
 use crate::rollout::{Mobility, ReplicaView, SlotView, Stage};
 use crate::service::Kind;
 
@@ -25,7 +25,7 @@ pub(super) fn note_mobility(plan: &Plan<'_>, slots: &mut [SlotView], fleet: &mut
     if failing.is_empty() || view.planted.is(PlanBug::NodeNeverBlamed) {
         return;
     }
-    if spec.kind == Kind::PerNode || spec.place.affinity == Affinity::Pin {
+    if spec.kind == Kind::PerNode || spec.is_pinned() {
         return failing.into_iter().for_each(|replica| replica.mobility = Mobility::Bound);
     }
     failing.retain(|replica| !replica.is_healthy() || replica.exits.is_some_and(|e| e.is_loop()));

@@ -6,7 +6,7 @@ use crate::job::TaskOutcome;
 use crate::placement::{Avoid, ServiceId};
 use crate::record::NodeId;
 use crate::rollout::{Cause, Exits, Preparation, Stage};
-use crate::service::Spec;
+use crate::service::{Spec, Volumes};
 use crate::time::MonoMs;
 
 use super::planted_bug::PlantedBug;
@@ -67,6 +67,10 @@ pub struct View {
     pub draining: BTreeSet<NodeId>,
     /// Nodes of these whose replicas stop at once.
     pub forced: BTreeSet<NodeId>,
+    /// Nodes whose workers are shutting down.
+    pub shutting_down: BTreeSet<NodeId>,
+    /// [`crate::state::State::volumes`].
+    pub volumes: Volumes,
     /// Nodes on which this version of the service failed lately.
     pub avoid: BTreeMap<NodeId, Avoid>,
     /// [`crate::state::State::first_service_since_restore`].

@@ -11,6 +11,7 @@ use crate::service::{Kind, NewReplica, ReplicaRecord, ServiceRecord, Spec};
 
 use super::change::{Change, STARTS_MAX};
 use super::departures::Departures;
+use super::observed::View;
 use super::planted_bug::PlanBug;
 use super::slots::Plan;
 
@@ -51,7 +52,7 @@ impl<'a> Places<'a> {
             let (predecessor, home) =
                 (predecessors.get(&slot).copied(), self.home_of(slot, version));
             let seeker = Seeker { slot, predecessor, home };
-            match node_of(service, slot, spec, self.fleet) {
+            match node_of(service, slot, spec, self.fleet, self.plan.view) {
                 Some(node) => {
                     let own = outgoing.get(&slot).map_or(&[][..], Vec::as_slice);
                     self.find_on(node, version, &demand, &avoid, &seeker, own);
@@ -231,13 +232,20 @@ impl<'a> Places<'a> {
     }
 }
 
-/// The node that a slot belongs to, if it is bound to one. An empty slot is free once its node is removed or suits no more.
+/// The node that a slot belongs to, if it is bound to one. An empty slot without volumes is free once its node is removed or suits
+/// no more.
 pub(crate) fn node_of(
     service: &ServiceRecord,
     slot: u32,
     spec: &Spec,
     fleet: &Fleet,
+    view: &View,
 ) -> Option<NodeId> {
+    if let Some(own) =
+        view.volumes.of_slot(&service.name, slot).filter(|_| spec.has_named_volumes())
+    {
+        return Some(own.node);
+    }
     match (spec.kind, spec.place.affinity) {
         (Kind::PerNode, _) => Some(NodeId::from(slot)),
         (Kind::Service, Affinity::Pin) => service
@@ -266,7 +274,9 @@ pub(super) fn set_aside_vacant(
     let mut vacant = BTreeSet::new();
     if plan.spec.kind == Kind::Service && (is_change || is_first) && !empty.is_empty() {
         let is_closed = |node: NodeId| !fleet.is_available(node);
-        let waits = |slot: &u32| node_of(service, *slot, plan.spec, fleet).is_some_and(is_closed);
+        let waits = |slot: &u32| {
+            node_of(service, *slot, plan.spec, fleet, plan.view).is_some_and(is_closed)
+        };
         vacant.extend(empty.iter().copied().filter(waits));
         empty.retain(|slot| !vacant.contains(slot));
         // Room that ending replicas leave is first for the slots that have no others.

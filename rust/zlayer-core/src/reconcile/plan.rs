@@ -77,7 +77,7 @@ fn decide(
     let Step { actions, waits, timed_out, culprit, spare } =
         change.rollout.step(now, &policy, &slots);
     (change.timed_out, change.culprit) = (timed_out, culprit);
-    change.waits = waits;
+    change.waits = waits.into_iter().map(|wait| plan.explained(wait, fleet)).collect();
     change.waits.extend(plan.waits_for_nodes().chain(vacant));
     let mut wanted: BTreeMap<u64, Vec<u32>> = BTreeMap::new();
     for action in actions {
@@ -118,5 +118,9 @@ fn order(plan: &Plan<'_>) -> Order {
         || replicas.all(|replica| replica.version == rollout.target());
     let is_move = changes_no_version && service.replicas().any(|(_, replica)| plan.leaves(replica));
     let is_singleton = service.versions.values().any(|known| known.spec.singleton);
-    if is_move && !is_singleton { spec.update.order } else { spec.order().0 }
+    if is_move && !is_singleton && !spec.has_named_volumes() {
+        spec.update.order
+    } else {
+        spec.order().0
+    }
 }

@@ -17,7 +17,7 @@ pub fn rebalance(
 ) -> Vec<u64> {
     let Ok(spec) = service.spec(service.rollout.target()) else { return Vec::new() };
     let demand = &*spec.demand();
-    if spec.kind != Kind::Service || demand.affinity != Affinity::Spread {
+    if spec.kind != Kind::Service || demand.affinity != Affinity::Spread || spec.is_pinned() {
         return Vec::new();
     }
     // Those of other versions are replaced anyway.

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::placement::{Affinity, Fleet, PlacementReason};
+use crate::placement::{Fleet, PlacementReason};
 use crate::record::NodeId;
 use crate::rollout::{
     Cause, Exits, Mobility, Phase, Preparation, ReplicaView, SlotView, Stage, Wait, WaitFor,
@@ -52,6 +52,10 @@ impl Plan<'_> {
     /// When a replica on a lost node is given up; none if it waits for the node.
     fn given_up_at(&self, replica: &ReplicaRecord, loss: Loss) -> Option<MonoMs> {
         let spec = self.service.spec(replica.version).ok()?;
+        // No other node has its data, so it may as well run on.
+        if spec.kind == Kind::Service && self.keeps_volumes(replica) && !replica.stopping {
+            return None;
+        }
         let after_ms = spec.given_up_after_ms()?;
         // The time before an election is known from wall clocks, and a singleton's safety must not depend on those.
         let earlier_ms = if spec.singleton { 0 } else { loss.earlier_ms };
@@ -173,33 +177,70 @@ impl Plan<'_> {
     }
 
     /// How far a replica's worker has prepared the target. There is nothing to wait for if the replica does not serve, or if
-    /// its successor goes to another node.
+    /// its successor goes to another node. One with volumes serves on until its node would take the successor.
     pub(super) fn successor_of(&self, replica: &ReplicaRecord, fleet: &Fleet) -> Preparation {
-        let Some(version) = self.service.successor_of(replica) else { return Preparation::Ready };
+        let is_barred = self.keeps_volumes(replica)
+            && replica.version != self.service.rollout.target()
+            && !self.takes_target(replica.grant.node, fleet);
+        let version = self.service.successor_of(replica);
+        if version.is_none() && !is_barred {
+            return Preparation::Ready;
+        }
         let node = replica.grant.node;
         let stage = self.view.replicas.get(&replica.fence).map(|seen| seen.stage);
         let serves = matches!(stage, Some(Stage::Healthy { .. }))
             && !self.view.ended.contains(&replica.fence)
             && !self.view.not_ready.contains(&node);
+        if serves && is_barred {
+            return Preparation::UnderWay;
+        }
         if !serves || self.leaves(replica) || !fleet.suits(node, &self.spec.demand()) {
             return Preparation::Ready;
         }
         match self.view.successors.get(&replica.fence) {
-            Some((reported, preparation)) if *reported == version => *preparation,
+            Some((reported, preparation)) if Some(*reported) == version => *preparation,
             _ => Preparation::UnderWay,
+        }
+    }
+
+    /// Whether a replica has named volumes that bind its successor, too.
+    fn keeps_volumes(&self, replica: &ReplicaRecord) -> bool {
+        self.spec.has_named_volumes()
+            && self.service.spec(replica.version).is_ok_and(Spec::has_named_volumes)
+    }
+
+    fn takes_target(&self, node: NodeId, fleet: &Fleet) -> bool {
+        fleet.is_available(node) && fleet.suits(node, &self.spec.demand())
+    }
+
+    /// Name the volumes as the reason of a wait, where they are.
+    pub(super) fn explained(&self, wait: Wait, fleet: &Fleet) -> Wait {
+        match wait.what {
+            WaitFor::Preparation { slot, node }
+                if self.spec.has_named_volumes() && !self.takes_target(node, fleet) =>
+            {
+                Wait { what: WaitFor::Volumes { slot, node }, ..wait }
+            }
+            _ => wait,
         }
     }
 
     /// Whether a replica has to leave its node for another one.
     pub(super) fn leaves(&self, replica: &ReplicaRecord) -> bool {
-        let is_unwanted = replica.leaving || self.view.draining.contains(&replica.grant.node);
+        let node = &replica.grant.node;
+        let is_unwanted = if self.keeps_volumes(replica) {
+            // It could only stop, so it holds up an ordinary drain.
+            self.view.forced.contains(node) || self.view.shutting_down.contains(node)
+        } else {
+            replica.leaving || self.view.draining.contains(node)
+        };
         is_unwanted && self.spec.kind == Kind::Service
     }
 
     /// Whether a replica stops without waiting for a successor.
     fn stops_at_once(&self, view: &ReplicaView) -> bool {
         // A pinned slot has no other node to go to.
-        let is_pinned = view.leaves && self.spec.place.affinity == Affinity::Pin;
+        let is_pinned = view.leaves && self.spec.is_pinned();
         let is_forced = is_pinned || self.view.forced.contains(&view.node);
         let is_awaited = self.view.planted.is(PlanBug::UnhealthyMoveAwaited);
         match view.stage {

@@ -34,6 +34,13 @@ pub enum WaitFor {
         /// Where the old one runs.
         node: NodeId,
     },
+    /// The node with a slot's volumes has to be able to take the new version.
+    Volumes {
+        /// Slot of the replica.
+        slot: u32,
+        /// Where the old one runs.
+        node: NodeId,
+    },
     /// The first success of a new replica's probe.
     Health {
         /// Slot of the replica.
@@ -110,6 +117,12 @@ impl fmt::Display for Named<'_> {
             WaitFor::Preparation { slot, node } => {
                 write!(f, "node {} to prepare the new version of {service}.{slot}", name(node))
             }
+            WaitFor::Volumes { slot, node } => write!(
+                f,
+                "node {}, which has the volumes of {service}.{slot} but can't take the new version \
+                 (see `zlayerd service ps {service} --why`)",
+                name(node)
+            ),
             WaitFor::Health { slot, node } => {
                 write!(f, "health of {service}.{slot} on node {}", name(node))
             }

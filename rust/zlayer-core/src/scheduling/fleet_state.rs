@@ -51,8 +51,6 @@ pub struct FleetState {
     pub(super) records: BTreeMap<ServiceId, Arc<ServiceRecord>>,
     /// Revision of the assignments that each worker has carried out, as it said last.
     carried_out: BTreeMap<NodeId, u64>,
-    /// Nodes whose workers want to stop.
-    leaving: BTreeSet<NodeId>,
     /// Nodes whose workers have yet to report, to a new leader or after a loss: since when, and the highest fence then.
     awaited: BTreeMap<NodeId, (MonoMs, u64)>,
     /// Nodes whose workers may neither get assignments nor report, though they hold a lease: they are Suspect.
@@ -124,6 +122,7 @@ impl FleetState {
         // In mode `static` each node has a level of its own, and all of them read the records of jobs.
         self.view.keeps_history = state.feature_level() >= HISTORY_LEVEL
             && (state.lineages().is_empty() || !state.nodes().any(is_below_history_level));
+        self.view.volumes = state.volumes().clone();
         let mut touched = Touched::default();
         for node in self.reachability.end_graces(now) {
             touched.names.extend(services_on(state, node));
@@ -178,7 +177,7 @@ impl FleetState {
             self.view.not_ready.remove(&id);
             self.view.draining.remove(&id);
             self.view.forced.remove(&id);
-            self.leaving.remove(&id);
+            self.view.shutting_down.remove(&id);
             self.awaited.remove(&id);
             self.carried_out.remove(&id);
             self.suspect.remove(&id);
@@ -192,7 +191,7 @@ impl FleetState {
         } else if self.suspect.remove(&id) {
             self.restart_deadlines(state, id, now);
         }
-        let drains = record.draining || self.leaving.contains(&id);
+        let drains = record.draining || self.view.shutting_down.contains(&id);
         self.fleet.set_node(&Node::of(record, drains));
         if drains {
             self.view.draining.insert(id);
@@ -283,11 +282,11 @@ impl FleetState {
         self.carried_out.insert(node, report.revision);
         self.reachability.note_report(node, report.restarting, now);
         self.confirm(state, node, report);
-        let was_leaving = self.leaving.contains(&node);
+        let was_leaving = self.view.shutting_down.contains(&node);
         if report.draining {
-            self.leaving.insert(node);
+            self.view.shutting_down.insert(node);
         } else {
-            self.leaving.remove(&node);
+            self.view.shutting_down.remove(&node);
         }
         if was_leaving != report.draining {
             self.refresh(state, node, now);

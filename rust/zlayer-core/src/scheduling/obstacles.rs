@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use crate::placement::{Affinity, Avoid, Demand, Miss, PlacementReason, ServiceId};
+use crate::placement::{Avoid, Demand, Miss, PlacementReason, ServiceId};
 use crate::reconcile::{PlanBug, QueuePosition, node_of};
 use crate::record::NodeId;
 use crate::service::{Kind, ServiceRecord, Spec};
@@ -58,9 +58,9 @@ impl FleetState {
     /// Return the miss of each node, in order of their ids.
     pub fn misses(&self, wanted: &Wanted<'_>) -> Vec<Miss> {
         let Wanted { service, spec, slots, avoid, .. } = *wanted;
-        let is_pinned = spec.kind == Kind::Service && spec.place.affinity == Affinity::Pin;
+        let is_pinned = spec.kind == Kind::Service && spec.is_pinned();
         let mut bound = slots.iter().filter(|_| is_pinned);
-        let pinned = bound.find_map(|slot| node_of(service, *slot, spec, &self.fleet));
+        let pinned = bound.find_map(|slot| node_of(service, *slot, spec, &self.fleet, &self.view));
         self.fleet.misses(service.id, &spec.demand(), pinned, avoid)
     }
 
@@ -135,6 +135,9 @@ impl FleetState {
 
     /// Say why a service or a run has no room. None if there is room, so that it waits for something else.
     pub fn shortage(&self, wanted: &Wanted<'_>) -> Option<Shortage> {
+        if let Some(text) = self.awaited_volume(wanted) {
+            return Some(Shortage { nearest: None, text });
+        }
         if self.fleet.is_empty() {
             return Some(Shortage { nearest: None, text: "there are no nodes".to_owned() });
         }
@@ -170,6 +173,25 @@ impl FleetState {
         });
         let parts: Vec<String> = of_node.into_iter().chain(ahead).collect();
         (!parts.is_empty()).then(|| Shortage { nearest, text: parts.join("; ") })
+    }
+
+    /// Say why the node with the volumes of a waiting slot does not take it.
+    fn awaited_volume(&self, wanted: &Wanted<'_>) -> Option<String> {
+        let Wanted { service, spec, slots, avoid, .. } = *wanted;
+        let mut slots = slots.iter().take_while(|_| spec.has_named_volumes());
+        let (slot, own) = slots
+            .find_map(|slot| Some((slot, self.view.volumes.of_slot(&service.name, *slot)?)))?;
+        let name = format!("{}.{slot}.{}", service.name, own.names.keys().next()?);
+        let mut misses = self.fleet.misses(service.id, &spec.demand(), Some(own.node), avoid);
+        misses.retain(|miss| miss.node == own.node);
+        let why = match self.obstacles(wanted, misses).pop() {
+            Some(one) if one.miss.reason == PlacementReason::NotChosen => return None,
+            Some(one) => one.text,
+            None => format!(
+                "removed; to start without the data, run `zlayerd volume rm --force {name}`"
+            ),
+        };
+        Some(format!("volume {name} is on node {}: {why}", self.names.of(own.node)))
     }
 
     /// Return the name of one for whom a node is reserved that a run could use.

@@ -266,6 +266,8 @@ impl Planner {
         let service = Arc::new(service.map_err(Undecided::Refused)?);
         project_rules::check(state, &request, &service).map_err(Undecided::Refused)?;
         state.check_secrets_of(&service, verb).map_err(Undecided::Refused)?;
+        state.check_volumes_of(&service, verb).map_err(Undecided::Refused)?;
+        state.check_routes_of(&service, verb).map_err(Undecided::Refused)?;
         Ok(Draft { service, if_revision, request: Some(request) })
     }
 

@@ -9,7 +9,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::placement::{Affinity, Allocation, Demand, Fleet};
+use crate::placement::{Allocation, Demand, Fleet};
 use crate::reconcile::{QueuePosition, Reservations};
 use crate::service::{Kind, ServiceRecord, Spec};
 use crate::time::MonoMs;
@@ -140,7 +140,7 @@ fn entries<'a>(
         let run = service.job.as_ref()?.runs.get(&number)?;
         Some(entry(number, service.spec(run.version).ok()?, missing))
     });
-    let is_free = |spec: &&Spec| spec.kind == Kind::Service && spec.place.affinity != Affinity::Pin;
+    let is_free = |spec: &&Spec| spec.kind == Kind::Service && !spec.is_pinned();
     let own = service.spec(service.rollout.target()).ok().filter(is_free);
     runs.chain(own.filter(|_| memory.pending > 0).map(|spec| entry(0, spec, memory.pending as u32)))
 }

@@ -10,12 +10,14 @@ mod files;
 mod process;
 mod record;
 mod requirements;
+mod route;
 mod runs;
 mod slots;
 mod spec;
 mod step;
 mod verb;
 mod versions;
+mod volumes;
 
 pub use artifact::{Artifact, is_sha256};
 pub use error::ServiceError;
@@ -27,9 +29,12 @@ pub use record::{
     VERSIONS_KEPT, VersionRecord,
 };
 pub use requirements::Requirements;
+pub use route::Route;
 pub use spec::{Disconnect, Kind, Run, Spec};
 pub use step::{NewReplica, ServiceStep};
 pub use verb::ServiceVerb;
+pub(crate) use volumes::is_volume_name;
+pub use volumes::{ServiceVolumes, SlotVolumes, Volume, Volumes};
 
 #[cfg(test)]
 mod tests;

@@ -1,5 +1,6 @@
 //! How a worker runs and watches the processes of a replica.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
@@ -14,6 +15,9 @@ const LOG_BYTES_MIN: u64 = 128 << 10;
 
 /// Most files of a replica's log.
 const LOG_FILES_MAX: u32 = 1_000;
+
+/// Most bytes of a probe's headers. Chosen: the request is sent in one write.
+const HEADERS_MAX: usize = 2 << 10;
 
 /// Whether the resources that a replica was granted are also its limits.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -46,6 +50,9 @@ pub struct Health {
     /// Failures in a row that make a healthy replica unhealthy.
     #[serde(default = "failures")]
     pub failures: u32,
+    /// Headers of an HTTP probe.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub headers: BTreeMap<String, String>,
 }
 
 fn every_ms() -> u64 {
@@ -179,8 +186,34 @@ impl Default for Logs {
 }
 
 impl Health {
+    /// Whether the probe is an HTTP request.
+    pub(super) fn is_http(&self) -> bool {
+        matches!(
+            self.probe,
+            Probe::Http { .. } | Probe::Endpoint { scheme: Scheme::Http | Scheme::Https, .. }
+        )
+    }
+
+    fn check_headers(&self) -> Result<(), ServiceError> {
+        let is_header = |(name, value): (&String, &String)| {
+            !name.is_empty()
+                && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c))
+                && value.bytes().all(|byte| matches!(byte, b' '..=b'~'))
+        };
+        let bytes: usize = self.headers.iter().map(|(name, text)| name.len() + text.len()).sum();
+        if bytes > HEADERS_MAX || !self.headers.iter().all(is_header) {
+            let why = format!("at most {HEADERS_MAX} bytes of printable ASCII");
+            return invalid("health.headers", why);
+        }
+        if bytes > 0 && !self.is_http() {
+            return invalid("health.headers", "only with an http or https probe");
+        }
+        Ok(())
+    }
+
     /// Check the probe. `ports` are the names of the ports that a replica has.
     pub(super) fn check(&self, ports: &[&str]) -> Result<(), ServiceError> {
+        self.check_headers()?;
         if self.every_ms < 10 || self.timeout_ms == 0 || self.failures == 0 {
             return invalid("health", "every at least 10 ms, timeout and failures at least 1");
         }

@@ -99,7 +99,7 @@ impl ServiceRecord {
 
     /// Whether a slot may get one more replica once those with the fences `gone` are forgotten.
     pub fn has_room(&self, slot: u32, spec: &Spec, gone: &BTreeSet<u64>) -> bool {
-        let most = if spec.singleton { 1 } else { REPLICAS_PER_SLOT };
+        let most = if spec.singleton || spec.has_named_volumes() { 1 } else { REPLICAS_PER_SLOT };
         let replicas = self.slots.get(&slot).map_or(&[][..], |slot| &slot.replicas);
         replicas.iter().filter(|replica| !gone.contains(&replica.fence)).count() < most
     }

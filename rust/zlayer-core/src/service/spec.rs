@@ -15,12 +15,17 @@ use super::error::{ServiceError, invalid};
 use super::files::{self, ReplicaFile, SecretUse};
 use super::process::{Health, Limit, Logs, Restart, check_signal, is_command};
 use super::requirements::Requirements;
+use super::route::Route;
+use super::volumes::{self, Volume};
 
 /// Most words of a command. Chosen.
 const WORDS_MAX: usize = 256;
 
 /// Most bytes of a command, and of an environment. Chosen: an entry of the log stays small.
 const BYTES_MAX: usize = 32 << 10;
+
+/// Most bytes of the command of a build. Chosen: a longer script belongs in the artifact.
+const BUILD_MAX: usize = 4 << 10;
 
 /// What a service is: one version of it.
 ///
@@ -92,6 +97,15 @@ pub struct Spec {
     /// Files that each replica gets, by name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub files: BTreeMap<String, ReplicaFile>,
+    /// A command that each worker runs once in a copy of the artifact; replicas get the result.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub build: Vec<String>,
+    /// Folders that outlive replicas, by name.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub volumes: BTreeMap<String, Volume>,
+    /// The requests that a proxy sends to the replicas.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub route: Option<Box<Route>>,
     /// Grants of each replica's own identity; without any, a replica has no identity.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub allow: Vec<Grant>,
@@ -176,6 +190,9 @@ impl Spec {
             exact_requirements: false,
             env_from_secret: BTreeMap::new(),
             files: BTreeMap::new(),
+            build: Vec::new(),
+            volumes: BTreeMap::new(),
+            route: None,
             allow: Vec::new(),
             job: None,
         }
@@ -260,6 +277,7 @@ impl Spec {
             ("kind", self.kind == Kind::PerNode, "per_node"),
             ("singleton", self.singleton, "a singleton"),
             ("health", self.health.is_some(), "probed"),
+            ("route", self.route.is_some(), "routed to"),
             ("run", self.run == Run::Attached, "attached"),
             ("place.affinity", self.place.affinity == Affinity::Pin, "pinned"),
         ];
@@ -277,6 +295,7 @@ impl Spec {
             ("requirements", self.requirements.is_some()),
             ("env_from_secret", !self.env_from_secret.is_empty()),
             ("files", !self.files.is_empty()),
+            ("volumes", !self.volumes.is_empty()),
             ("allow", !self.allow.is_empty()),
             ("workdir", self.workdir.is_some()),
             ("umask", self.umask.is_some()),
@@ -310,12 +329,55 @@ impl Spec {
             requirements.check(self.artifact.is_some())?;
         }
         files::check(&self.env, &self.env_from_secret, &self.files)?;
+        self.check_build()?;
+        volumes::check(&self.volumes, self.is_job())?;
+        self.route.as_ref().map_or(Ok(()), |route| route.check(&ports))?;
         if self.allow.len() > GRANTS_MAX {
             return invalid("allow", format!("at most {GRANTS_MAX} grants"));
         }
         self.restart.check()?;
         self.logs.check()?;
         check_signal(self.stop_signal)
+    }
+
+    fn check_build(&self) -> Result<(), ServiceError> {
+        let bytes: usize = self.build.iter().map(String::len).sum();
+        if self.build.is_empty() {
+            Ok(())
+        } else if self.artifact.is_none() {
+            invalid("build", "it runs in the artifact, and there is none")
+        } else if !is_command(&self.build) || self.build.len() > WORDS_MAX || bytes > BUILD_MAX {
+            let why = format!("a command of at most {WORDS_MAX} words and {BUILD_MAX} bytes");
+            invalid("build", why)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Return the names of the volumes that belong to a slot.
+    pub fn named_volumes(&self) -> impl Iterator<Item = &str> {
+        self.volumes.iter().filter(|(_, one)| one.host.is_none()).map(|(name, _)| name.as_str())
+    }
+
+    /// Whether its slots have volumes of their own.
+    pub fn has_named_volumes(&self) -> bool {
+        self.named_volumes().next().is_some()
+    }
+
+    /// Whether a slot stays on the node that it first ran on.
+    pub fn is_pinned(&self) -> bool {
+        self.place.affinity == Affinity::Pin || self.has_named_volumes()
+    }
+
+    /// Return the headers of an HTTP probe: the declared ones, and by default the route's host.
+    pub fn probe_headers(&self) -> BTreeMap<&str, &str> {
+        let Some(health) = self.health.as_ref().filter(|health| health.is_http()) else {
+            return BTreeMap::new();
+        };
+        let has_host = health.headers.keys().any(|name| name.eq_ignore_ascii_case("host"));
+        let host = self.route.as_ref().and_then(|route| route.hosts.first()).filter(|_| !has_host);
+        let declared = health.headers.iter().map(|(name, value)| (&**name, &**value));
+        declared.chain(host.map(|host| ("Host", &**host))).collect()
     }
 
     /// Time from the end of a node's lease until its replica is given up, milliseconds; none if it waits for the node.
@@ -329,6 +391,10 @@ impl Spec {
 
     /// Whether a worker that runs `former` has to fetch or install something before it can start this version.
     pub fn needs_preparation_after(&self, former: &Self) -> bool {
+        // Only the worker knows which variables a build gets.
+        if !self.build.is_empty() && self != former {
+            return true;
+        }
         (self.artifact.is_some() || self.requirements.is_some())
             && (&self.artifact, &self.requirements, self.exact_requirements, &self.user)
                 != (&former.artifact, &former.requirements, former.exact_requirements, &former.user)
@@ -351,6 +417,8 @@ impl Spec {
     pub fn order(&self) -> (Order, Option<&'static str>) {
         let collision = if self.singleton {
             Some("a singleton never runs twice")
+        } else if self.has_named_volumes() {
+            Some("a named volume has one replica at a time")
         } else if self.place.ports.iter().any(|port| port.port != 0) {
             Some("a fixed port can't be used twice")
         } else if self.place.devices.iter().any(|device| device.whole() > 0) {

@@ -169,6 +169,9 @@ impl State {
             }
             Command::RevokeApiToken { name } => self.revoke_api_token(name),
             Command::PutSecret { name, value } => self.put_secret(name, value, actor),
+            Command::RemoveVolume { service, slot, name } => {
+                self.remove_volume(service, *slot, name)
+            }
             Command::RemoveSecret { name } => self.remove_secret(name),
             Command::NoteAccess { node_id, detail } => Ok(self.note_access(*node_id, detail)),
             Command::NoteServerSecret { id, hash } => self.note_server_secret(*id, hash),

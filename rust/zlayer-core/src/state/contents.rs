@@ -22,7 +22,7 @@ use crate::command::Refusal;
 use crate::labels::NAME_RULE;
 use crate::project::is_qualified;
 use crate::record::{CERTIFICATES_KEPT, CertificateRecord, NodeRecord, TokenRecord};
-use crate::service::ServiceRecord;
+use crate::service::{ServiceRecord, is_volume_name};
 
 /// Largest index, revision or node id: what no cluster reaches, and leaves room to count on.
 const COUNTER_MAX: u64 = 1 << 62;
@@ -95,6 +95,12 @@ impl State {
                 record: quoted("service", &service.name),
                 why: printable(&why),
             })?;
+        }
+        for (service, _, own) in self.volumes.slots() {
+            if !is_qualified(service) || !own.names.keys().all(|name| is_volume_name(name)) {
+                let record = quoted("a volume of", service);
+                return Err(ContentsError { record, why: format!("name: {NAME_RULE}") });
+            }
         }
         for value in self.values("", "") {
             check_value(&value.key, &value.value).map_err(of(|| quoted("value", &value.key)))?;

@@ -19,7 +19,7 @@ use crate::placement::ServiceId;
 use crate::project::StoredProject;
 use crate::record::{FIRST_WORKER_ID, LockRecord, NodeId, NodeRecord, ServerRecord, TokenRecord};
 use crate::secret::SecretRecord;
-use crate::service::ServiceRecord;
+use crate::service::{ServiceRecord, Volumes};
 use crate::shared_map::SharedMap;
 use crate::time::UnixMs;
 
@@ -74,6 +74,7 @@ pub struct State {
     /// Highest fence of any replica so far.
     pub(super) last_fence: u64,
     pub(super) assignments: AssignmentIndex,
+    pub(super) volumes: Volumes,
     /// Changes of desired state, in a cluster without a vote.
     pub(super) lineages: BTreeMap<ItemKey, Lineage>,
     /// What did not count of two declarations, by the service's name, until somebody changes the service.
@@ -115,6 +116,7 @@ impl State {
             next_service_id: 1,
             last_fence: 0,
             assignments: AssignmentIndex::default(),
+            volumes: Volumes::default(),
             lineages: BTreeMap::new(),
             superseded: BTreeMap::new(),
             events: EventLog::default(),

@@ -25,7 +25,7 @@ use crate::record::{
     FIRST_WORKER_ID, LockRecord, NodeId, NodeRecord, ServerRecord, TokenRecord, ValueRecord,
 };
 use crate::secret::SecretRecord;
-use crate::service::ServiceRecord;
+use crate::service::{ServiceRecord, Volumes};
 use crate::shared_map::SharedMap;
 use crate::time::UnixMs;
 
@@ -79,6 +79,8 @@ struct StateSnapshot {
     clients: Vec<NodeRecord>,
     #[serde(default)]
     projects: Vec<StoredProject>,
+    #[serde(default)]
+    volumes: Volumes,
     #[serde(default)]
     api_tokens: Vec<ApiTokenRecord>,
     #[serde(default)]
@@ -143,6 +145,8 @@ struct StateSnapshotRef<'a> {
     superseded: &'a BTreeMap<String, Superseded>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     clients: Vec<&'a NodeRecord>,
+    #[serde(skip_serializing_if = "Volumes::is_empty")]
+    volumes: Volumes,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     projects: Vec<&'a StoredProject>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -236,6 +240,7 @@ impl Serialize for State {
             superseded: &self.superseded,
             clients: self.clients().collect(),
             projects: self.projects.values().map(AsRef::as_ref).collect(),
+            volumes: self.volumes.clone(),
             api_tokens: self.api_tokens().collect(),
             ca_rotation: self.ca_rotation(),
             ca_certificate: &self.ca_certificate,
@@ -351,6 +356,7 @@ impl TryFrom<StateSnapshot> for State {
             next_service_id: snapshot.next_service_id,
             last_fence: snapshot.last_fence,
             assignments,
+            volumes: snapshot.volumes,
             lineages: snapshot.lineages.into_iter().collect(),
             superseded: snapshot.superseded,
             events,

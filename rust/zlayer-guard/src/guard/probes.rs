@@ -1,5 +1,6 @@
 //! Health probes without waiting: over TCP, HTTP and HTTPS, and by a program.
 
+use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::os::fd::OwnedFd;
 
@@ -12,7 +13,7 @@ use super::lifecycle::pipe;
 use super::{Child, Guard, Source};
 use crate::policy::Now;
 use crate::policy::exit::WaitStatus;
-use crate::policy::health::{Probe, Verdict};
+use crate::policy::health::{HealthSpec, Probe, Verdict};
 use crate::policy::phase::ReplicaEvent;
 use crate::sys::poller::READ;
 use crate::sys::process::{Start, signal};
@@ -22,7 +23,7 @@ impl Guard {
     /// Starts a probe; an event when it has failed already.
     pub(super) fn start_probe(&mut self, now: Now, name: &str) -> Option<ReplicaEvent> {
         let entry = self.replicas.get(name)?;
-        let probe = entry.replica.spec.health.as_ref()?.probe.clone();
+        let HealthSpec { probe, headers, .. } = entry.replica.spec.health.clone()?;
         let started = match probe {
             Probe::Tcp { port, address } => {
                 let target = self.target(now, name, address, port)?;
@@ -30,11 +31,12 @@ impl Guard {
             }
             Probe::Http { port, path, address } => {
                 let target = self.target(now, name, address, port)?;
-                self.connect_probe(name, target, Some(request(target, &path)))
+                self.connect_probe(name, target, Some(request(target, &path, &headers)))
             }
             Probe::Https { port, path, address, mut client } => {
                 let target = self.target(now, name, address, port)?;
-                client.extend([target.ip().to_string(), port.to_string(), path]);
+                client.extend([target.ip().to_string(), port.to_string(), path.clone()]);
+                client.extend((!headers.is_empty()).then(|| request(target, &path, &headers)));
                 self.spawn_client(name, &client)
             }
             Probe::Exec { argv } => self.spawn_probe(name, &argv),
@@ -181,11 +183,15 @@ impl Guard {
     }
 }
 
-fn request(target: SocketAddr, path: &str) -> String {
+fn request(target: SocketAddr, path: &str, headers: &BTreeMap<String, String>) -> String {
     let host = if target.ip().is_loopback() { "localhost".to_owned() } else { target.to_string() };
-    format!(
-        "GET {path} HTTP/1.0\r\nHost: {host}\r\nUser-Agent: zlayer-guard\r\nConnection: close\r\n\r\n"
-    )
+    let is_unset =
+        |(name, _): &(&str, &str)| !headers.keys().any(|one| one.eq_ignore_ascii_case(name));
+    let defaults = [("Host", &*host), ("User-Agent", "zlayer-guard"), ("Connection", "close")];
+    let declared = headers.iter().map(|(name, value)| (&**name, &**value));
+    let all = defaults.into_iter().filter(is_unset).chain(declared);
+    let lines: String = all.flat_map(|(name, value)| [name, ": ", value, "\r\n"]).collect();
+    format!("GET {path} HTTP/1.0\r\n{lines}\r\n")
 }
 
 /// The beginning of what is in a pipe; none if it is empty.

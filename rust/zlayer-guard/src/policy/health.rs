@@ -1,5 +1,6 @@
 //! The verdict of a replica's health probe.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
@@ -10,8 +11,8 @@ use serde::{Deserialize, Serialize};
 pub(crate) enum Probe {
     /// `GET path`; a status of 200 to 399 is healthy.
     Http { port: u16, path: String, address: Option<IpAddr> },
-    /// The same over TLS, which the guard does not speak. It runs `client` with the address, the port and the path as further
-    /// arguments: exit code 0 is healthy, and otherwise the output says why.
+    /// The same over TLS, which the guard does not speak. It runs `client` with the address, the port, the path and, if there are
+    /// headers, the whole request as further arguments: exit code 0 is healthy, and otherwise the output says why.
     Https { port: u16, path: String, address: Option<IpAddr>, client: Vec<String> },
     /// A connection.
     Tcp { port: u16, address: Option<IpAddr> },
@@ -36,6 +37,9 @@ pub(crate) struct HealthSpec {
     /// Failures in a row that make a healthy replica unhealthy.
     #[serde(default = "three")]
     pub(crate) failures: u32,
+    /// Headers of an HTTP request; they replace the default ones of the same name.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) headers: BTreeMap<String, String>,
 }
 
 const fn five_seconds() -> u64 {

@@ -211,6 +211,10 @@ impl Spec {
                     .into(),
             );
         }
+        let mut texts = health.headers.keys().chain(health.headers.values());
+        if texts.any(|text| text.contains(char::is_control)) {
+            return Err("health.headers: contains a control character".into());
+        }
         match &health.probe {
             Probe::Http { path, .. } | Probe::Https { path, .. }
                 if !path.starts_with('/')

@@ -5,6 +5,7 @@
 
 pub(crate) mod artifacts;
 pub(crate) mod backup;
+pub(crate) mod claims;
 pub(crate) mod client;
 pub(crate) mod coordination;
 pub(crate) mod jobs;

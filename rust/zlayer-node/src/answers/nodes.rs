@@ -84,6 +84,9 @@ pub(crate) struct NodeView {
     /// are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) pinned_services: Vec<String>,
+    /// Named volumes whose replicas hold up a drain unless it is forced, as `SERVICE.SLOT.NAME`. Omitted if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) volumes_in_use: Vec<String>,
     /// The devices that replicas hold, such as GPUs. Omitted if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) devices_in_use: Vec<DeviceUse>,

@@ -184,6 +184,7 @@ fn is_idempotent(command: &Command) -> bool {
         | Command::NoteAccess { .. }
         | Command::AdvanceCaRotation { .. }
         | Command::CancelCaRotation {}
+        | Command::RemoveVolume { .. }
         | Command::RemoveNode { .. }
         | Command::Transition { .. }
         | Command::HoldExpiry { .. }

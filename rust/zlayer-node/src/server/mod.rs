@@ -307,6 +307,16 @@ impl ServerNode {
         self.admin().common.state.with_state(|state| state.has_artifact(project, sha256))
     }
 
+    /// All named volumes: `{"items": […]}`.
+    pub fn volumes_json(&self) -> Vec<u8> {
+        views::volumes(self.admin())
+    }
+
+    /// All routes: `{"items": […]}`.
+    pub fn routes_json(&self) -> Vec<u8> {
+        views::routes(self.admin())
+    }
+
     /// All secrets, without their values: `{"items": […], "revision": n}`.
     pub fn secrets_json(&self) -> Vec<u8> {
         secret_views::secrets(self.admin())

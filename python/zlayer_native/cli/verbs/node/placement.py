@@ -57,6 +57,8 @@ def drain(
     The command waits until no replica is left; Ctrl-C stops waiting, but the drain continues. Exit
     code 3 means that replicas were left at the deadline. `node ls` shows the reason.
 
+    A replica with a named volume can't move: it holds up the drain, unless you use --force.
+
     Examples:
         zlayerd node drain worker-1 --deadline 10m --reason 'new kernel'
         zlayerd node drain --selector rack=7
@@ -214,6 +216,14 @@ def _switch(api: Api, choice: NodeChoice, path: str, body: dict[str, Any], form:
     def change(node: Node) -> tuple[Any, str]:
         answer = api.put(f"{NODES}/{int(node['id'])}/{path}", body)
         if body.get("draining"):
+            if volumes := ", ".join(node.get("volumes_in_use", ())):
+                output.note(
+                    f"warning: the replicas with the volumes {volumes} stop and do not move; they"
+                    " start again after `zlayerd node undrain`"
+                    if body.get("force")
+                    else f"volumes hold up the drain of {named([node])}: {volumes}; their replicas"
+                    " keep running until you stop their services, or use --force"
+                )
             for service in node.get("pinned_services", ()):
                 output.note(
                     f"warning: {service} is pinned to {named([node])}: its replicas there stop"

@@ -9,7 +9,7 @@ import typer
 from zlayer_native.api_client.client import Api
 from zlayer_native.api_client.connection import Remote
 from zlayer_native.api_client.node_lookup import FRESH, State, cluster_time_ms
-from zlayer_native.api_client.paths import NODES
+from zlayer_native.api_client.paths import NODES, VOLUMES
 from zlayer_native.cli import options, output
 from zlayer_native.cli.output import Format
 from zlayer_native.cli.output.confirm import check_can_ask, confirm
@@ -72,6 +72,11 @@ def remove(
     with remote.connect() as api:
         found = choice.find(api)
         found.check()
+        for node, volumes in _with_volumes(api, found.nodes):
+            output.note(
+                f"warning: {named([node])} has the volumes {volumes}; without it, their slots"
+                " do not start until you run `zlayerd volume rm`"
+            )
         _remove(api, choice, found, yes, dry_run, form, force=force)
 
 
@@ -93,7 +98,7 @@ def prune(
 
     The age is measured in cluster time, not by this machine's clock. Set `cluster.node_retention`
     to have the leader remove such workers automatically. Neither removes an Unreachable worker that
-    still has replicas assigned, such as a singleton.
+    still has replicas assigned, such as a singleton, nor a worker with named volumes.
 
     Examples:
         zlayerd node prune --older-than 30d --dry-run
@@ -122,6 +127,9 @@ def prune(
                 " `zlayerd node remove`"
             )
             found.nodes = [node for node in found.nodes if not _is_lost_with_replicas(node)]
+        for node, volumes in _with_volumes(api, found.nodes):
+            output.note(f"kept {named([node])}: it has the volumes {volumes}")
+            found.nodes.remove(node)
         _remove(api, choice, found, yes, dry_run, form)
 
 
@@ -161,6 +169,18 @@ def _remove(
             return {"id": node["id"], "removed": False}, gone
 
     change_each(found, form, change, verb="remove", as_list=True).check()
+
+
+def _with_volumes(api: Api, nodes: list[Node]) -> list[tuple[Node, str]]:
+    """Return the nodes that have named volumes, each with a list of them."""
+    names: dict[int, list[str]] = {}
+    try:
+        for one in api.get(VOLUMES)["items"]:
+            names.setdefault(one["node_id"], []).append(one["name"])
+    except ApiError as error:
+        if error.code != "not_found":  # An earlier release has no volumes.
+            raise
+    return [(node, ", ".join(names[node["id"]])) for node in nodes if node["id"] in names]
 
 
 def _is_lost_with_replicas(node: Node) -> bool:

@@ -21,7 +21,7 @@ use crate::time::UnixMs;
 const RELEASED: [(FeatureLevel, usize); 3] = [(2, 79), (3, 0), (4, 40)];
 
 /// Maps whose keys are the user's own.
-const FREE_MAPS: [&str; 3] = ["/env", "/env_from_secret", "/files"];
+const FREE_MAPS: [&str; 5] = ["/env", "/env_from_secret", "/files", "/volumes", "/health/headers"];
 
 /// Keys and values by path, such as `/restart/on` and `/restart/on/never`; `*` stands for an item of a list.
 type Names = BTreeSet<String>;
@@ -139,7 +139,7 @@ fn commands_with(spec: &Spec) -> Vec<Command> {
     let mut record = ServiceRecord::new(1, "web", 1, plain()).unwrap();
     record.versions.extend([(2, version(spec.clone()).into()), (3, plain().into())]);
     let adopt = |record, superseded| {
-        let item = DesiredItem::Service { name: "web".into(), record };
+        let item = DesiredItem::Service { name: "web".into(), record, volumes: [].into() };
         Command::Adopt {
             items: vec![DesiredState { item, lineage: Lineage::default(), superseded }],
         }

@@ -14,4 +14,5 @@ mod retention;
 mod rig;
 mod runs;
 mod services;
+mod volumes;
 mod worker;

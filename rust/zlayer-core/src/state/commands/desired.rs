@@ -101,7 +101,10 @@ impl State {
 
     fn adopt_item(&mut self, item: &DesiredItem) {
         match item {
-            DesiredItem::Service { name, record } => self.replace_service(name, record.as_deref()),
+            DesiredItem::Service { name, record, volumes } => {
+                self.volumes.set(name, volumes.clone());
+                self.replace_service(name, record.as_deref());
+            }
             DesiredItem::ApiToken { name, record } => self.adopt_api_token(name, record.as_deref()),
             DesiredItem::Secret { name, record } => self.adopt_secret(name, record.as_deref()),
             DesiredItem::Node { id, cordoned, drain } => {
@@ -181,7 +184,7 @@ impl State {
 
     /// Keep what does not count of two declarations of a service: its own, if that of the other node does.
     fn keep_superseded(&mut self, other: &DesiredItem, leader: NodeId, other_counts: bool) {
-        let DesiredItem::Service { name, record: other } = other else { return };
+        let DesiredItem::Service { name, record: other, .. } = other else { return };
         let own = self.service(name).map(AsRef::as_ref);
         let (kept, lost) =
             if other_counts { (other.as_deref(), own) } else { (own, other.as_deref()) };
@@ -266,6 +269,7 @@ impl State {
             ItemKey::Service(name) => DesiredItem::Service {
                 name: name.clone(),
                 record: self.service(name).map(|service| Box::new(ServiceRecord::clone(service))),
+                volumes: self.volumes.of_service(name),
             },
             ItemKey::Secret(name) => DesiredItem::Secret {
                 name: name.clone(),
@@ -291,7 +295,9 @@ impl State {
 /// Return the item whose desired state a command changes; `None` for any other command.
 pub fn key_of(command: &Command) -> Option<ItemKey> {
     match command {
-        Command::ChangeService { name, .. } => Some(ItemKey::Service(name.clone())),
+        Command::ChangeService { name, .. } | Command::RemoveVolume { service: name, .. } => {
+            Some(ItemKey::Service(name.clone()))
+        }
         Command::SetCordoned { node_id, .. } | Command::SetDraining { node_id, .. } => {
             Some(ItemKey::Node(*node_id))
         }

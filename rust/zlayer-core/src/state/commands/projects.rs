@@ -121,10 +121,13 @@ impl State {
             all.map(|one| &one.name)
         };
         let tokens = self.api_tokens().filter(|token| token.project.as_deref() == Some(name));
+        let slots = self.volumes.slots().filter(|(service, ..)| project_of(service) == name);
+        let volumes: Vec<String> = slots.map(|(one, slot, _)| format!("{one}.{slot}")).collect();
         let kinds = [
             listed("services", work(false)),
             listed("jobs", work(true)),
             listed("secrets", self.secrets.keys().filter(|one| project_of(one) == name)),
+            listed("volumes of", volumes.iter()),
             listed("API tokens", tokens.map(|token| &token.name)),
         ];
         let contents = kinds.into_iter().flatten().collect::<Vec<_>>().join(", ");

@@ -139,6 +139,12 @@ impl State {
             None => self.new_service(name, verb.as_ref(), actor)?,
         };
         verb.iter().try_for_each(|verb| self.check_secrets_of(&service, verb))?;
+        if let Some(verb) = verb {
+            self.check_routes_of(&service, verb)?;
+        }
+        if step.start.iter().any(|new| self.misses_volumes(&service, new)) {
+            return Err(Refusal::ServiceBusy { name: name.to_owned() });
+        }
         let mut fence = self.last_fence;
         let started = service.take_step(step, &mut fence).map_err(|e| refusal(name, e))?;
         let nodes = step.start.iter().map(|replica| replica.grant.node);
@@ -148,6 +154,7 @@ impl State {
         // Nothing is refused from here on.
         let released = self.pin_secrets(&mut service);
         self.last_fence = fence;
+        self.note_volumes(&service, &step.start);
         self.next_service_id = self.next_service_id.max(service.id + 1);
         service.revision = self.applied_index;
         self.digest.fold(&(name, verb, step, &started));

@@ -14,6 +14,7 @@ use zlayer_core::verdict::{self, Disk};
 use zlayer_raft::{CommitStages, LogHealth, Role};
 
 use super::state::Admin;
+use crate::answers::claims::{RouteList, VolumeList};
 use crate::answers::coordination::{LocksPage, ValuesPage};
 use crate::answers::nodes::DeviceUse;
 use crate::answers::nodes::{
@@ -98,7 +99,7 @@ fn observed_view(admin: &Admin, now: MonoMs, record: &NodeRecord, replicas: usiz
 fn node_view(
     admin: &Admin,
     now: MonoMs,
-    (record, replicas, pinned, devices): NodeFacts,
+    (record, replicas, pinned, devices, volumes): NodeFacts,
 ) -> NodeView {
     let observed = observed_view(admin, now, &record, replicas);
     let source = || observed.address.as_ref()?.parse::<std::net::SocketAddr>().ok();
@@ -122,6 +123,7 @@ fn node_view(
         cordoned: record.cordoned,
         replicas,
         pinned_services: pinned,
+        volumes_in_use: volumes,
         devices_in_use: devices,
         incarnation: record.incarnation.to_string(),
         certificate_not_after_ms: record.certificates.last().map(|c| c.not_after_ms),
@@ -133,6 +135,14 @@ fn node_view(
         grants: record.grants,
         token_jti: record.token_jti,
     }
+}
+
+pub(crate) fn volumes(admin: &Admin) -> Vec<u8> {
+    admin.common.state.with_state(|state| bytes(&VolumeList::of(state)))
+}
+
+pub(crate) fn routes(admin: &Admin) -> Vec<u8> {
+    admin.common.state.with_state(|state| bytes(&RouteList::of(state)))
 }
 
 /// What this server observes of some nodes, by their ids as text; those that are no members are left out.
@@ -148,20 +158,28 @@ pub(super) fn observed(admin: &Admin, ids: &[NodeId]) -> BTreeMap<String, Observ
         .collect()
 }
 
-/// A node's record, the number of its replicas, the services that are pinned to it, and who holds its devices.
-type NodeFacts = (NodeRecord, usize, Vec<String>, Vec<DeviceUse>);
+/// A node's record, the number of its replicas, the services that are pinned to it, who holds its devices, and its volumes in use.
+type NodeFacts = (NodeRecord, usize, Vec<String>, Vec<DeviceUse>, Vec<String>);
 
 fn node_facts(state: &State, record: &NodeRecord) -> NodeFacts {
     let items = state.assignments(record.id).into_iter().flat_map(|assigned| assigned.items());
     let pinned = items.filter(|item| !item.stopping).filter_map(|item| {
         let service = state.service_by_id(item.service)?;
         let spec = service.spec(service.rollout.target()).ok()?;
-        (spec.kind == Kind::Service && spec.place.affinity == Affinity::Pin)
-            .then_some(&service.name)
+        (spec.kind == Kind::Service
+            && spec.place.affinity == Affinity::Pin
+            && !spec.has_named_volumes())
+        .then_some(&service.name)
     });
     let pinned: std::collections::BTreeSet<&String> = pinned.collect();
     let pinned = pinned.into_iter().cloned().collect();
-    (record.clone(), replicas_on(state, record.id), pinned, devices_in_use(state, record))
+    (
+        record.clone(),
+        replicas_on(state, record.id),
+        pinned,
+        devices_in_use(state, record),
+        state.volumes_holding(record.id),
+    )
 }
 
 fn devices_in_use(state: &State, node: &NodeRecord) -> Vec<DeviceUse> {

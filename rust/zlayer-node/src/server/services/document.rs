@@ -226,11 +226,17 @@ pub(super) fn message(
     let is_any_lost = !fleet.view.lost.is_empty();
     let stays = service.replicas().take_while(|_| is_any_lost).find(|(_, replica)| {
         let spec = service.spec(replica.version);
-        fleet.view.lost.contains_key(&replica.grant.node) && spec.is_ok_and(stays_when_lost)
+        fleet.view.lost.contains_key(&replica.grant.node)
+            && spec.is_ok_and(|spec| stays_when_lost(spec) || spec.has_named_volumes())
     });
     let stays = stays.map(|(slot, replica)| {
         let (name, node) = (&service.name, fleet.names.of(replica.grant.node));
-        format!("{name}.{slot} may still run on node {node}, which is lost: {STAYS}")
+        match service.spec(replica.version).ok().and_then(|spec| spec.named_volumes().next()) {
+            Some(volume) => {
+                format!("volume {name}.{slot}.{volume} is on node {node}, which is lost")
+            }
+            None => format!("{name}.{slot} may still run on node {node}, which is lost: {STAYS}"),
+        }
     });
     let parts: Vec<String> =
         [awaited, shortage, failure, hold_note(service), stays].into_iter().flatten().collect();

@@ -84,9 +84,13 @@ async fn drop_unlisted(cluster: &StaticCluster, common: &Common) {
 /// Give a lineage to what this node had as a single node, or from a backup: nothing is copied to the others without one.
 async fn share_earlier_state(cluster: &StaticCluster, common: &Common) {
     let earlier: Vec<DesiredItem> = common.state.with_state(|state| {
-        let services = state.services_after("").map(|service| DesiredItem::Service {
-            name: service.name.clone(),
-            record: Some(Box::new(ServiceRecord::clone(service))),
+        let names = state.services_after("").map(|service| service.name.as_str());
+        let names: std::collections::BTreeSet<&str> =
+            names.chain(state.volumes().slots().map(|(name, ..)| name)).collect();
+        let services = names.into_iter().map(|name| DesiredItem::Service {
+            name: name.to_owned(),
+            record: state.service(name).map(|service| Box::new(ServiceRecord::clone(service))),
+            volumes: state.volumes().of_service(name),
         });
         let marked = state.nodes().filter(|node| node.cordoned || node.drain.is_some());
         let nodes = marked.map(|node| DesiredItem::Node {

@@ -28,11 +28,13 @@ const REPLICA_COLUMNS = [
 function Note({ node }) {
   const note = nodeNote(node);
   const pinned = node.draining ? (node.pinned_services ?? []) : [];
+  const volumes = node.draining ? (node.volumes_in_use ?? []) : [];
   return note && html`<${Notice} tone=${verdictOf(node).alarm ? toneOf(verdictOf(node).health) : "busy"}>
     ${note}
     ${node.drain?.by && html` Started by ${node.drain.by}, <${When} ms=${node.drain.since_ms} />.`}
     ${node.state === "Suspect" && node.lease_remaining_ms != null && ` Its lease ends in ${duration(node.lease_remaining_ms)}.`}
     ${pinned.length > 0 && ` Pinned replicas stop, and do not move: ${pinned.join(", ")}.`}
+    ${volumes.length > 0 && ` Volumes hold up the drain: ${volumes.join(", ")}.`}
   <//>`;
 }
 

@@ -1,0 +1,125 @@
+"""Runs a service's `build` as the replica's user, in a copy of the artifact. Runs in the helper."""
+
+from __future__ import annotations
+
+import errno
+import os
+import shutil
+import subprocess
+import threading
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any, TypedDict
+
+from zlayer_native.replicas.preparing import trees
+from zlayer_native.replicas.preparing.failure import Failure
+from zlayer_native.services.private_parts import program_name
+from zlayer_native.services.variables import fill
+
+_LINE_CHARACTERS_MAX = 8192
+#: Seconds to wait for the last output: a process in the background may keep the pipe open.
+_OUTPUT_SECS = 5.0
+#: Free bytes below which a failed build is the disk's fault. Chosen.
+_FULL_BYTES = 16 << 20
+
+
+class BuildOrder(TypedDict):
+    """What the daemon asks for."""
+
+    command: list[str]
+    #: Entries of the cache, which are only read: the artifact, and those of `Packages`.
+    tree: str
+    environment: str | None
+    code: str | None
+    #: Empty folders: for the result, and for the meantime.
+    target: str
+    scratch: str
+    #: `uid`, `gid` and `groups` of the replica; None for this process's own.
+    ids: dict[str, Any] | None
+    variables: dict[str, str]
+    #: Values that the output must not show.
+    hidden: list[str]
+
+
+def build(order: BuildOrder, output: Callable[[str], None]) -> int:
+    """Build in `target/source`, and return the size of `target`."""
+    target, ids = Path(order["target"]), order["ids"]
+    source = target / "source"
+    if ids is not None:
+        for folder in (target, order["scratch"]):
+            os.lchown(folder, ids["uid"], ids["gid"])
+    if order["code"] is not None:
+        trees.clone(order["code"], str(target), ids)
+    with trees.as_user(ids):
+        if order["code"] is None:
+            source.mkdir()
+            trees.copy(order["tree"], str(source), None)
+        env = _variables(order)
+    child = _start(order, [fill(word, env) for word in order["command"]], env, source)
+    code = _follow(child, order["hidden"], output)
+    if code and shutil.disk_usage(target).free < _FULL_BYTES:
+        raise Failure("the build failed on a full disk", "disk")
+    if code:
+        how = f"exited with code {code}" if code > 0 else f"was killed by signal {-code}"
+        raise Failure(f"the build {how}; its output is in the logs", "version")
+    return trees.size_of(target)
+
+
+def _variables(order: BuildOrder) -> dict[str, str]:
+    env = {"PATH": os.defpath, **order["variables"], "TMPDIR": order["scratch"]}
+    if not os.access(env.get("HOME", ""), os.W_OK, effective_ids=True):
+        env["HOME"] = order["scratch"]  # Package managers fail without a place for their caches.
+    if venv := order["environment"]:
+        env |= {"VIRTUAL_ENV": venv, "PATH": f"{venv}/bin:{env['PATH']}"}
+    if order["code"] is not None:
+        packages = f"{order['target']}/packages"
+        env |= {"REPLICA_PACKAGES": packages, "PATH": f"{packages}/bin:{env['PATH']}"}
+    return env
+
+
+def _start(
+    order: BuildOrder, argv: list[str], env: dict[str, str], cwd: Path
+) -> subprocess.Popen[str]:
+    ids = order["ids"] or {}
+    try:
+        return subprocess.Popen(  # noqa: S603 - the service's own command, without a shell
+            argv,
+            cwd=cwd,
+            env=env,
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            encoding="utf-8",
+            errors="replace",
+            user=ids.get("uid"),
+            group=ids.get("gid"),
+            extra_groups=ids.get("groups"),
+        )
+    except OSError as error:
+        if error.errno not in (errno.ENOENT, errno.EACCES, errno.ENOEXEC, errno.ENOTDIR):
+            raise
+        told = f"the build can't run {program_name(order['command'][0])}: {error.strerror}"
+        raise Failure(told, "version") from None
+
+
+def _follow(child: subprocess.Popen[str], secrets: list[str], output: Callable[[str], None]) -> int:
+    """Pass on a process's output without the secrets, and return its exit code."""
+    hidden = sorted({part for one in secrets for part in one.split()}, key=len, reverse=True)
+    writing, is_over = threading.Lock(), threading.Event()
+
+    def read() -> None:
+        while child.stdout and (line := child.stdout.readline(_LINE_CHARACTERS_MAX)):
+            for secret in hidden:
+                line = line.replace(secret, "****")
+            with writing:
+                if is_over.is_set():
+                    return
+                output(line.removesuffix("\n") + "\n")
+
+    reader = threading.Thread(target=read, daemon=True)
+    reader.start()
+    code = child.wait()
+    reader.join(_OUTPUT_SECS)
+    is_over.set()
+    with writing:  # The helper's answer goes the same way.
+        return code

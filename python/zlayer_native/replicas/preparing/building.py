@@ -1,0 +1,80 @@
+"""Finds the result of a service's `build` in the cache, or has it built."""
+
+from __future__ import annotations
+
+import asyncio
+import dataclasses
+import os
+import re
+from collections.abc import Awaitable, Callable, Mapping
+from pathlib import Path
+from typing import Any
+
+from zlayer_native.replicas.account import Account
+from zlayer_native.replicas.inherited import worker_variables
+from zlayer_native.replicas.preparing.cache import Cache
+from zlayer_native.replicas.preparing.environments import Packages
+from zlayer_native.replicas.preparing.failure import Failure
+from zlayer_native.replicas.preparing.helper import run_step
+from zlayer_native.replicas.preparing.recipe import hash_of
+from zlayer_native.replicas.progress import Progress
+from zlayer_native.services.variables import fill, named_in
+
+#: Seconds that a build may take, as an installation.
+_BUILD_SECS = 3600
+#: Variables of the worker that tell package managers how to reach their registries.
+_OF_NETWORK = re.compile(
+    r"(?i:(HTTPS?|ALL|NO)_PROXY|NPM_CONFIG_(REGISTRY|CAFILE))|SSL_CERT_(FILE|DIR)"
+    r"|NODE_EXTRA_CA_CERTS|GOPROXY"
+)
+
+
+class Build:
+    """The build that a service needs on this worker.
+
+    It gets only the service's variables that its command names, and `PATH`. So a change of the
+    others needs no new build, and services with the same code share one.
+
+    Attributes:
+        key: of its entry, which has the folder `source`, and `packages` if the artifact has any.
+    """
+
+    def __init__(
+        self, spec: Mapping[str, Any], tree: Path, packages: Packages | None, account: Account
+    ) -> None:
+        named, secrets = named_in(spec["build"]) | {"PATH"}, spec.get("env_from_secret", {})
+        self._declared = {name: spec["env"][name] for name in sorted(named & spec["env"].keys())}
+        self._secrets = {name: secrets[name] for name in sorted(named & secrets.keys())}
+        self._account = account
+        self._inputs = {
+            "command": spec["build"],
+            "tree": str(tree),
+            "environment": str(packages.environment) if packages else None,
+            "code": str(packages.code) if packages and packages.code else None,
+            "ids": None if account.ids is None else dataclasses.asdict(account.ids),
+        }
+        self.key = hash_of(self._inputs, self._declared, self._secrets, spec.get("project"))
+
+    async def run(
+        self, cache: Cache, secret: Callable[[str], Awaitable[str]], progress: Progress
+    ) -> Path:
+        """Build, and return the new entry."""
+        secrets = {name: await secret(one) for name, one in self._secrets.items()}
+        base = {name: one for name, one in os.environ.items() if _OF_NETWORK.fullmatch(name)}
+        base |= worker_variables() | self._account.variables | secrets
+        variables = base | {name: fill(one, base) for name, one in self._declared.items()}
+        await progress.note("running the build")
+        with (
+            cache.new_folder("scratch", 0o700) as scratch,
+            cache.new_folder(self.key, 0o700) as target,
+        ):
+            order = self._inputs | {"target": target.resolve(), "scratch": scratch}
+            order |= {"variables": variables, "hidden": [*secrets.values()]}
+            try:
+                async with asyncio.timeout(_BUILD_SECS):
+                    size = await run_step("build", {"order": order}, progress.output)
+            except TimeoutError:
+                told = f"the build did not finish within {_BUILD_SECS} s"
+                raise Failure(told, "version") from None
+            cache.publish(self.key, target, size)
+        return target

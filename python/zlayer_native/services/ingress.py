@@ -1,0 +1,135 @@
+"""The declaration of the service that runs Traefik in front of all routes.
+
+Traefik's HTTP provider takes one URL. So that it outlives any one server, that URL is a port of
+Traefik's own on loopback, which balances over the APIs of all servers.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Any
+
+_DISCOVERY = "/api/v1/discovery/traefik"
+#: `$REPLICA_FILES` in a file of Traefik's, which is a Go template.
+_FILES = '{{ env "REPLICA_FILES" }}'
+
+
+@dataclass(frozen=True)
+class Ingress:
+    """What an operator chooses.
+
+    Attributes:
+        servers: URLs of the servers' APIs.
+        ca_pem: their CAs; empty for those of the system.
+        certificates: pairs of secrets, with a certificate and its key.
+        acme: e-mail address of the ACME account.
+    """
+
+    name: str
+    program: str
+    select: str | None
+    http_port: int
+    https_port: int
+    token_secret: str
+    servers: Sequence[str]
+    ca_pem: str
+    certificates: Sequence[tuple[str, str]]
+    acme: str | None
+    acme_server: str | None
+
+    @property
+    def _has_tls(self) -> bool:
+        return bool(self.acme or self.certificates)
+
+    def service_file(self) -> str:
+        """Return the service file."""
+        return _yaml(self.declaration())
+
+    def declaration(self) -> dict[str, Any]:
+        """Return the service, as plain data."""
+        https = {"https": self.https_port} if self._has_tls else {}
+        settings = self._settings().items()
+        declared = {
+            "name": self.name,
+            "kind": "per_node",
+            "select": self.select,
+            "exec": [self.program],
+            "ports": {"http": self.http_port, **https, "internal": "auto"},
+            "health": {"http": "/ping", "port": "internal", "every": "1s", "failures": 10},
+            "volumes": {"acme": {}} if self.acme else None,
+            "env_from_secret": {"INGRESS_TOKEN": self.token_secret},
+            # Traefik ignores variables if it has arguments, where everyone could see the token.
+            "env": {f"TRAEFIK_{key.upper().replace('.', '_')}": value for key, value in settings},
+            "files": self._files(),
+        }
+        return {key: value for key, value in declared.items() if value is not None}
+
+    def _settings(self) -> dict[str, str]:
+        internal = "127.0.0.1:${PORT_INTERNAL}"
+        settings = {
+            "global.checkNewVersion": "false",
+            "global.sendAnonymousUsage": "false",
+            "log.noColor": "true",
+            "ping.manualRouting": "true",
+            "ping.entryPoint": "internal",
+            "providers.providersThrottleDuration": "100ms",
+            "providers.file.filename": "${REPLICA_FILES}/cluster.yaml",
+            "providers.file.watch": "false",
+            "providers.http.endpoint": f"http://{internal}{_DISCOVERY}?ping=internal",
+            "providers.http.headers.Authorization": "Bearer ${INGRESS_TOKEN}",
+            "providers.http.pollInterval": "1s",
+            "providers.http.pollTimeout": "2s",
+            "entryPoints.internal.address": internal,
+            "entryPoints.http.address": ":${PORT_HTTP}",
+            f"entryPoints.{'https' if self._has_tls else 'http'}.asDefault": "true",
+        }
+        if self._has_tls:
+            settings["entryPoints.https.address"] = ":${PORT_HTTPS}"
+            settings["entryPoints.https.http.tls"] = "true"
+            settings["entryPoints.http.http.redirections.entryPoint.to"] = "https"
+        if self.acme:
+            acme = "certificatesResolvers.acme.acme"
+            settings["entryPoints.https.http.tls.certResolver"] = "acme"
+            settings[f"{acme}.email"] = self.acme
+            settings[f"{acme}.storage"] = "${VOLUME_ACME}/acme.json"
+            settings[f"{acme}.httpChallenge.entryPoint"] = "http"
+            settings |= {f"{acme}.caServer": self.acme_server} if self.acme_server else {}
+        return settings
+
+    def _files(self) -> dict[str, Any]:
+        transport: dict[str, Any] = {"forwardingTimeouts": {"dialTimeout": "1s"}}
+        balancer = {
+            "servers": [{"url": url} for url in self.servers],
+            "passHostHeader": False,
+            "serversTransport": "cluster",
+            "healthCheck": {"path": "/readyz", "interval": "2s", "timeout": "1s"},
+        }
+        router = {"rule": f"Path(`{_DISCOVERY}`)", "entryPoints": ["internal"]}
+        parts = {
+            "routers": {**router, "service": "cluster", "middlewares": ["cluster"]},
+            "middlewares": {"retry": {"attempts": len(self.servers) + 1}},
+            "services": {"loadBalancer": balancer},
+            "serversTransports": transport,
+        }
+        dynamic: dict[str, Any] = {"http": {key: {"cluster": one} for key, one in parts.items()}}
+        files: dict[str, Any] = {}
+        if self.ca_pem:
+            transport["rootCAs"] = [f"{_FILES}/ca.pem"]
+            files["ca.pem"] = {"text": self.ca_pem}
+        for number, (cert, key) in enumerate(self.certificates, 1):
+            files |= {f"{number}.crt": {"secret": cert}, f"{number}.key": {"secret": key}}
+            pair = {"certFile": f"{_FILES}/{number}.crt", "keyFile": f"{_FILES}/{number}.key"}
+            dynamic.setdefault("tls", {"certificates": []})["certificates"].append(pair)
+        return {"cluster.yaml": {"text": _yaml(dynamic)}, **files}
+
+
+def _yaml(document: dict[str, Any]) -> str:
+    """Write YAML in which a text of several lines stays readable."""
+    import yaml
+
+    class Dumper(yaml.SafeDumper):
+        def represent_scalar(self, tag: str, value: str, style: Any = None) -> yaml.ScalarNode:
+            return super().represent_scalar(tag, value, "|" if "\n" in value else style)
+
+    return yaml.dump(document, Dumper=Dumper, sort_keys=False, width=1000)

@@ -1,0 +1,121 @@
+//! Folders that outlive replicas: what a service declares, and which node has those of each slot.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::error::{ServiceError, invalid};
+use crate::labels::is_name;
+use crate::record::NodeId;
+use crate::time::UnixMs;
+
+/// Most volumes of one declaration. Chosen.
+const DECLARED_MAX: usize = 16;
+
+/// Most bytes of a path. Chosen: an entry of the log stays small.
+const PATH_MAX: usize = 512;
+
+/// A folder that a replica is given.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub struct Volume {
+    /// An existing path on the node; none for a named volume, which the worker makes for the slot.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub host: Option<String>,
+    /// A container may not write to it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub read_only: bool,
+    /// Where a container sees it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub at: Option<String>,
+}
+
+/// The named volumes of one slot. They are all on one node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct SlotVolumes {
+    /// The node, which may have been removed since.
+    pub node: NodeId,
+    /// When each was first given to a replica, by name.
+    pub names: BTreeMap<String, UnixMs>,
+}
+
+/// The named volumes of a service, by slot.
+pub type ServiceVolumes = BTreeMap<u32, SlotVolumes>;
+
+/// All named volumes, by the name of their service, which may have been removed. A clone shares them.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Volumes(Arc<BTreeMap<String, Arc<ServiceVolumes>>>);
+
+impl Volumes {
+    /// Whether there are none.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Return those of one slot.
+    pub fn of_slot(&self, service: &str, slot: u32) -> Option<&SlotVolumes> {
+        self.0.get(service)?.get(&slot)
+    }
+
+    /// Return a copy of those of one service.
+    pub fn of_service(&self, service: &str) -> ServiceVolumes {
+        self.0.get(service).map(|own| ServiceVolumes::clone(own)).unwrap_or_default()
+    }
+
+    /// Return the slots that have any, in order of service and slot.
+    pub fn slots(&self) -> impl Iterator<Item = (&str, u32, &SlotVolumes)> {
+        let services = self.0.iter();
+        services.flat_map(|(name, all)| all.iter().map(move |(slot, own)| (&**name, *slot, own)))
+    }
+
+    /// Replace those of one service.
+    pub(crate) fn set(&mut self, service: &str, volumes: ServiceVolumes) {
+        if !volumes.is_empty() {
+            Arc::make_mut(&mut self.0).insert(service.to_owned(), Arc::new(volumes));
+        } else if self.0.contains_key(service) {
+            Arc::make_mut(&mut self.0).remove(service);
+        }
+    }
+}
+
+/// Whether the text may name a volume. It has no dot, so that `SERVICE.SLOT.NAME` can be split.
+pub(crate) fn is_volume_name(text: &str) -> bool {
+    is_name(text) && !text.contains('.')
+}
+
+pub(super) fn check(volumes: &BTreeMap<String, Volume>, is_job: bool) -> Result<(), ServiceError> {
+    if volumes.len() > DECLARED_MAX {
+        return invalid("volumes", format!("at most {DECLARED_MAX}"));
+    }
+    let (mut variables, mut targets) = (BTreeSet::new(), BTreeSet::new());
+    for (name, Volume { host, at, .. }) in volumes {
+        if !is_volume_name(name) {
+            return invalid("volumes", "names of 1 to 63 letters, digits, '-' and '_'");
+        }
+        let field = format!("volumes.{name}");
+        if !variables.insert(name.to_ascii_uppercase().replace('-', "_")) {
+            return invalid(&field, "another volume has the same variable: rename one");
+        }
+        if is_job && host.is_none() {
+            return invalid(&field, "a job can't have a named volume: use host, or outputs");
+        }
+        if !host.iter().chain(at).all(|path| is_plain_path(path)) {
+            let why = format!("absolute paths of at most {PATH_MAX} bytes, without '.' and '..'");
+            return invalid(&field, why);
+        }
+        if at.as_ref().is_some_and(|at| at == "/" || !targets.insert(at)) {
+            return invalid(&format!("{field}.at"), "a path below / that no other volume has");
+        }
+    }
+    Ok(())
+}
+
+fn is_plain_path(path: &str) -> bool {
+    path.starts_with('/')
+        && path.len() <= PATH_MAX
+        && !path.contains(char::is_control)
+        && !path.split('/').any(|part| matches!(part, "." | ".."))
+}

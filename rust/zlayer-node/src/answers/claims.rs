@@ -1,0 +1,87 @@
+//! What services have claimed: named volumes and routes.
+
+use serde::Serialize;
+use zlayer_core::record::NodeId;
+use zlayer_core::service::Route;
+use zlayer_core::state::{State, VolumeUse};
+use zlayer_core::time::UnixMs;
+
+/// A named volume.
+#[derive(Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+struct VolumeView<'a> {
+    /// Qualified name of its service, which may have been removed.
+    service: &'a str,
+    slot: u32,
+    name: &'a str,
+    node_id: NodeId,
+    /// Null if the node was removed.
+    node_name: Option<&'a str>,
+    created_ms: UnixMs,
+    state: VolumeUse,
+}
+
+/// All named volumes, sorted by service, slot and name.
+#[derive(Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub(crate) struct VolumeList<'a> {
+    items: Vec<VolumeView<'a>>,
+}
+
+impl<'a> VolumeList<'a> {
+    pub(crate) fn of(state: &'a State) -> Self {
+        let items = state.volumes().slots().flat_map(|(service, slot, own)| {
+            own.names.iter().map(move |(name, created_ms)| VolumeView {
+                service,
+                slot,
+                name,
+                node_id: own.node,
+                node_name: state.node(own.node).map(|node| node.name.as_str()),
+                created_ms: *created_ms,
+                state: state.volume_use(service, slot, name),
+            })
+        });
+        Self { items: items.collect() }
+    }
+}
+
+/// A route of a service.
+#[derive(Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+struct RouteView<'a> {
+    /// Qualified name of the service.
+    service: &'a str,
+    host: &'a str,
+    path: &'a str,
+    /// Name of the port.
+    port: &'a str,
+    /// The versions whose replicas serve it.
+    versions: Vec<u64>,
+}
+
+/// All routes, sorted by service. During an update, one may be listed twice.
+#[derive(Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub(crate) struct RouteList<'a> {
+    items: Vec<RouteView<'a>>,
+}
+
+impl<'a> RouteList<'a> {
+    pub(crate) fn of(state: &'a State) -> Self {
+        let mut items = Vec::new();
+        for record in state.services_after("") {
+            for Route { hosts, path, port } in record.routes() {
+                for host in hosts {
+                    let serves = |own: &Route| {
+                        own.hosts.contains(host) && (&own.path, &own.port) == (path, port)
+                    };
+                    let all = record.versions.iter();
+                    let all = all.filter(|(_, one)| one.spec.route.as_deref().is_some_and(serves));
+                    let versions = all.map(|(number, _)| *number).collect();
+                    items.push(RouteView { service: &record.name, host, path, port, versions });
+                }
+            }
+        }
+        Self { items }
+    }
+}

@@ -1,0 +1,118 @@
+"""Volumes on real workers: docs/volumes.md."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import subprocess
+import sys
+from pathlib import Path
+from typing import Any
+
+from tests.cluster.support.operating import Operator
+from tests.harness import eventually
+from tests.patience import LONG_PATIENCE, PATIENCE
+
+#: Counts its starts, and fails beside another replica with the same volume.
+COUNTS = "cd $VOLUME_DATA; exec 9>lock; flock -n 9 || exit; echo >>starts; exec sleep 600"
+KEYS = {"exec": ["sh", "-c", COUNTS], "volumes": {"data": {}}}
+
+
+def started(operator: Operator, service: str, times: int, token: str = "") -> dict[str, Any]:
+    """Returns a service's volume once it has seen so many starts."""
+
+    def look() -> Any:
+        volume = operator.call("GET", f"volumes/{service}.0.data", token).json()
+        starts = volume.get("path") and Path(volume["path"], "starts")
+        return starts and starts.exists() and starts.read_text() == "\n" * times and volume
+
+    return eventually(look, within=PATIENCE, what=f"start {times} of {service}")
+
+
+def test_a_volume_outlives_versions_and_its_service_until_it_is_removed(operator: Operator) -> None:
+    operator.deploy("kept", **KEYS)
+    first = started(operator, "kept", 1)
+    assert operator.deploy("kept", **KEYS, env={"A": "b"}).replicas[0].restarts == 0
+    assert "is in use" in operator.refused("volume", "rm", "kept.0.data", "--yes", "--force")
+    operator.zlayerd("service", "rm", "kept", "--yes", "--wait")
+    operator.restart("server")
+    row = rf"kept\.0\.data +default +{first['node']} +\d.*B +unused"
+    assert re.search(row, operator.zlayerd("volume", "ls"))
+    operator.deploy("neighbour", place={"node": first["node_id"]})
+    operator.deploy("kept", **KEYS)
+    assert started(operator, "kept", 3)["path"] == first["path"]
+    operator.zlayerd("service", "stop", "kept", "--wait")
+    assert operator.shown("volume", "rm", "kept.0.data", "--yes")["data_deleted"]
+    assert not Path(first["path"]).parent.exists()
+    assert "there is no volume" in operator.refused("volume", "inspect", "kept.0.data")
+
+
+def test_a_slot_waits_for_the_node_of_its_volume(operator: Operator) -> None:
+    def says(text: str) -> None:
+        def message() -> str:
+            return operator.service("bound", wait=False).message or ""
+
+        eventually(lambda: text in message(), within=PATIENCE, what=message)
+
+    node = operator.add_worker(labels={"disk": "ssd"})
+    operator.deploy("bound", **KEYS, select="disk=ssd")
+    operator.zlayerd("node", "label", "worker-1", "disk=ssd")
+    told = operator.refused("node", "drain", node, "--deadline", "1s")
+    assert re.search(r"volumes hold up the drain of .*: bound\.0\.data", told)
+    assert operator.service("bound").ready == 1
+    operator.zlayerd("node", "drain", node, "--force")
+    says(f"volume bound.0.data is on node {node}")
+    operator.zlayerd("node", "remove", node, "--yes")
+    says("zlayerd volume rm --force bound.0.data")
+    assert "would start empty" in operator.refused("volume", "rm", "bound.0.data", "--yes")
+    assert not operator.shown("volume", "rm", "bound.0.data", "--yes", "--force")["data_deleted"]
+    assert started(operator, "bound", 1)["node"] == "worker-1"
+
+
+def test_the_guide_moves_a_volume(operator: Operator, tmp_path: Path) -> None:
+    guide = (Path(__file__).parents[3] / "docs" / "volumes.md").read_text()
+    _, idle, commands = re.findall(r"```\w+\n(.*?)```", guide, re.DOTALL)
+    quick = {"update": {"healthy_for": "0s"}}
+    (tmp_path / "idle.yaml").write_text(f"{idle}update: {quick['update']}\n")
+    (tmp_path / "db.yaml").write_text(json.dumps({"name": "db", **KEYS, **quick}))
+    operator.apply(tmp_path / "db.yaml")
+    before = started(operator, "db", 1)
+    path = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
+    subprocess.run(
+        ["sh", "-ec", commands.replace("worker-1", before["node"])],
+        cwd=tmp_path,
+        env=os.environ | operator.env | {"PATH": path},
+        stdin=subprocess.DEVNULL,
+        timeout=LONG_PATIENCE,
+        check=True,
+    )
+    after = started(operator, "db", 2)
+    assert after["node"] != before["node"]
+    assert Path(after["path"]).stat().st_mode & 0o777 == 0o700  # PostgreSQL insists on it.
+
+
+def test_a_project_has_its_own_volumes_and_paths(operator: Operator, tmp_path: Path) -> None:
+    token = operator.new_project("lab", "--allow-path", str(tmp_path))
+
+    def apply(name: str, volume: dict[str, str]) -> Any:
+        service = {"name": name, **KEYS, "volumes": {"data": volume}}
+        return operator.call("PUT", f"services/{name}", token, json=service)
+
+    assert "outside the paths of project lab" in apply("host", {"host": f"{tmp_path}2"}).text
+    assert apply("host", {"host": str(tmp_path)}).is_success
+    eventually((tmp_path / "starts").exists, within=PATIENCE, what="a start in the host's folder")
+    (tmp_path / "link").symlink_to(operator.folder)
+    for name, why in (("link", "is a link"), ("missing", "is not on this machine")):
+        assert apply(name, {"host": str(tmp_path / name)}).is_success
+        eventually(
+            lambda name=name, why=why: why in operator.call("GET", f"services/{name}", token).text,
+            within=PATIENCE,
+            what=why,
+        )
+    operator.deploy("twin", **KEYS)
+    assert apply("twin", {}).is_success
+    assert started(operator, "twin", 1, token)["path"] != started(operator, "twin", 1)["path"]
+    listed = operator.call("GET", "volumes", token).json()["items"]
+    assert [(one["project"], one["name"]) for one in listed] == [("lab", "twin.0.data")]
+    assert operator.call("DELETE", "volumes/twin.0.data?project=default", token).status_code == 403
