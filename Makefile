@@ -221,6 +221,7 @@ test-slow: system-packages test-application-setup test-engines-setup build-relea
 	$(CARGO) run --quiet --release --locked -p zlayer-sim -- --static --seeds 1..1000
 	$(CARGO) run --quiet --release --locked -p zlayer-sim -- --tight --seeds 1..10000
 	$(CARGO) run --quiet --release --locked -p zlayer-sim -- --uneven --seeds 1..10000
+	$(CARGO) run --quiet --release --locked -p zlayer-sim -- --shared --seeds 1..500
 	$(CARGO) run --quiet --release --locked -p zlayer-sim -- --fleet --workers 100000 --servers 7
 
 .PHONY: bench

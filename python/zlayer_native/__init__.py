@@ -37,6 +37,8 @@ if TYPE_CHECKING:
     from zlayer_native.cluster import JobRun as JobRun
     from zlayer_native.cluster import JobSummary as JobSummary
     from zlayer_native.cluster import JobView as JobView
+    from zlayer_native.cluster import OwnerUsage as OwnerUsage
+    from zlayer_native.cluster import QueueEntry as QueueEntry
     from zlayer_native.cluster import KeyValue as KeyValue
     from zlayer_native.cluster import LeaderInfo as LeaderInfo
     from zlayer_native.cluster import Leadership as Leadership

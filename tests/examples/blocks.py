@@ -21,7 +21,7 @@ _COMMAND = re.compile(r"^([$#]) ((?:.*\\\n)*.*\n)((?:(?![$#] ).*\n)*)", re.MULTI
 _VARIABLE = re.compile(
     r"(?<![a-z\d])\d[\d.:]*(/[A-Z][a-z]{2}/[\d:]+)?( ?(ms|s|m|h|d|[KMG]iB)(\d+[smh])?\b)?"
 )
-_READS = {"clock", "events", "inspect", "ls", "peers", "ps", "show", "status"}
+_READS = {"clock", "events", "inspect", "ls", "peers", "ps", "queue", "show", "status"}
 
 
 @dataclass(frozen=True)

@@ -2,26 +2,18 @@
 
 from __future__ import annotations
 
-import os
 import re
 import tarfile
 
 import pytest
 from playwright.sync_api import expect
 
+from tests.fake_gpus import fake_two_gpus
 from tests.ui.browser import Tab, chromium, sign_in_link
 from tests.ui.scene import scene
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300)]
 
-TWO_GPUS = """
-def nvmlInit(): pass
-def nvmlDeviceGetCount(): return 2
-def nvmlDeviceGetHandleByIndex(index): return index
-def nvmlDeviceGetUUID(index): return f"GPU-{index}"
-def nvmlDeviceGetMigMode(index): return 0, 0
-NVML_DEVICE_MIG_ENABLE = 1
-"""
 
 
 @pytest.fixture(scope="module")
@@ -139,9 +131,7 @@ def test_gpus_and_their_holders_are_shown_where_there_are_some(fleet, tab, tmp_p
         tab.show(route)
         expect(tab.main).not_to_contain_text("GPU")
 
-    (tmp_path / "pynvml.py").write_text(TWO_GPUS)
-    monkeypatch.setenv("PYTHONPATH", str(tmp_path), prepend=os.pathsep)
-    monkeypatch.delenv("CUDA_VISIBLE_DEVICES", raising=False)
+    fake_two_gpus(tmp_path, monkeypatch)
     fleet.add_workers(["g1"])
     fleet.apply("train", replicas=2, resources={"devices": {"gpu": 0.25}})
     fleet.wait_rolled_out("train")
@@ -149,3 +139,21 @@ def test_gpus_and_their_holders_are_shown_where_there_are_some(fleet, tab, tmp_p
         tab.show(route)
         expect(tab.main).to_contain_text(re.compile(r"0.5 of 2train\s0.5"))
         assert (tab.violations(), tab.overflow()) == ([], 0)
+
+
+def test_the_queue_shows_the_order_and_the_reasons(fleet, tab):
+    fleet.apply("holder", resources={"cpu": 0.25})
+    for name, priority in [("patient", 0), ("urgent", 5)]:
+        fleet.apply_job(name, "true", priority=priority, resources={"cpu": 1000})
+    tab.sign_in(sign_in_link(fleet.leader))
+    tab.show("queue")
+    expect(tab.row("Queue", "holder")).to_contain_text("cpu 0.25")
+    expect(tab.row("Queue", "urgent")).to_contain_text(re.compile("^1urgent.*cpu: wants 1000"))
+    expect(tab.row("Projects", "default")).to_contain_text("cpu 2000")
+    expect(tab.row("Usage", "default").first).to_be_visible()
+    assert (tab.violations(), tab.overflow()) == ([], 0)
+    tab.main.get_by_role("link", name="Waiting", exact=True).click()
+    names = tab.main.get_by_role("table", name="Queue").get_by_role("link")
+    expect(names).to_have_text(["urgent", "patient"])
+    names.first.click()
+    expect(tab.page).to_have_url(re.compile("#/jobs/urgent"))

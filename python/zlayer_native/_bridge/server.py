@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable, Collection, Sequence
 from typing import cast, overload
 
 from zlayer_native._bridge.documents import Document, Metrics, T, parse
-from zlayer_native._bridge.generated import admin, commands, jobs, services, views
+from zlayer_native._bridge.generated import admin, commands, jobs, queue, services, views
 from zlayer_native._bridge.generated.coordination import (
     Claim,
     LockTurn,
@@ -154,6 +154,10 @@ class Server(Requests):
     async def admin_request(self, request: admin.AdminRequestTakeCode) -> str | None: ...
     @overload
     async def admin_request(self, request: admin.AdminRequestJobs) -> jobs.JobsPage: ...
+    @overload
+    async def admin_request(self, request: admin.AdminRequestQueue) -> queue.QueueView: ...
+    @overload
+    async def admin_request(self, request: admin.AdminRequestUsage) -> queue.UsageReport: ...
     @overload
     async def admin_request(self, request: admin.AdminRequestJob) -> jobs.JobView: ...
     @overload

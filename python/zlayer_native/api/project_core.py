@@ -48,8 +48,8 @@ class ProjectCore:
         elif kind in ("services", "jobs"):
             after = qualify(self.project, asked.get("after", ""))
             asked = {**asked, "after": after, "project": self.project}
-        elif kind == "health":
-            asked = {"project": self.project}
+        elif kind in ("health", "queue", "usage"):
+            asked = {**asked, "project": self.project}
         elif kind == "artifact":
             await self._check_artifact(asked)
         elif kind not in {*_NEUTRAL, "service_news", "artifacts"}:

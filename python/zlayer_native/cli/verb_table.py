@@ -33,6 +33,8 @@ VERBS = (
     ("service", "service", "Deploy services and manage their replicas."),
     ("run", "job.run", "Run a command on the cluster, as if it were local."),
     ("job", "job", "Run jobs: single tasks, arrays, gangs and schedules."),
+    ("queue", "job.queue", "Show what runs and what waits, in the scheduler's order."),
+    ("usage", "job.usage", "Show reserved CPU, memory and GPU time by project and owner."),
     ("exec", "inside.exec", "Run a command in a replica, or beside a task."),
     ("cp", "inside.cp", "Copy files to or from a replica or a task."),
     ("port-forward", "inside.port_forward", "Make a replica's port reachable on this machine."),

@@ -56,5 +56,11 @@ class ClusterBackend(Backend, Protocol):
     def event_news(self, after: int) -> AsyncGenerator[EventsPart]:
         """Yield the events above a revision as they happen."""
 
+    async def queue(self, **query: Any) -> Any:
+        """Return a page of the queue."""
+
+    async def accounting(self, since_ms: int) -> Any:
+        """Return what projects and owners have reserved since then."""
+
     async def usage(self, names: Sequence[str]) -> Sequence[Any]:
         """Return what the replicas of these services and jobs, or of all, use now."""

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import contextlib
 import os
+import time
 from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from pathlib import Path
+from typing import Any
 
 from zlayer_native._bridge.selector import Selector
 from zlayer_native._process_bound import ProcessBound
@@ -15,12 +17,14 @@ from zlayer_native.cluster.events import Event, EventsCompacted, NodeEvent
 from zlayer_native.cluster.events import follow as follow_nodes
 from zlayer_native.cluster.health import ClusterHealth
 from zlayer_native.cluster.jobs.access import ClusterJobs
+from zlayer_native.cluster.jobs.queue_model import OwnerUsage, QueueEntry
+from zlayer_native.jobs.queue import joined, page_windows
 from zlayer_native.cluster.kv import KV
 from zlayer_native.cluster.model import ExecResult, Node, Usage
 from zlayer_native.cluster.replica import of_view
 from zlayer_native.cluster.secrets import ClusterSecrets
 from zlayer_native.cluster.services import ClusterServices
-from zlayer_native.errors import DrainTimeout, LimitReached
+from zlayer_native.errors import DrainTimeout, InvalidRequest, LimitReached
 from zlayer_native.following.waits import Late, busy_nodes, first
 from zlayer_native.inside import targets
 from zlayer_native.inside.commands import Command, inputs_of
@@ -238,6 +242,36 @@ class Connection(ProcessBound):
             local: the local port; by default a free one.
         """
         return await forward(self._backend, target, str(port), local)
+
+    async def queue(self, *, owner: str | None = None, waiting: bool = False) -> list[QueueEntry]:
+        """Return what runs and what waits, in the scheduler's order.
+
+        Without a project, it covers all that the caller may see.
+
+        Args:
+            owner: only the work of the token with this name.
+            waiting: only work that waits.
+        """
+        pages: list[Any] = []
+        for window in page_windows(pages, None):
+            page = await self._backend.queue(owner=owner or None, waiting=waiting, **window)
+            pages.append(page)
+        return [*map(QueueEntry.of, joined(pages)["items"])]
+
+    async def accounting(self, since: float = 7 * 86_400) -> list[OwnerUsage]:
+        """Return the CPU, memory and device time that was reserved, as `zlayerd usage` does.
+
+        Args:
+            since: seconds to look back. The start is rounded down to the hour, and beyond two
+                days to the day in UTC.
+
+        Raises:
+            InvalidRequest: `since` is not a number of seconds.
+        """
+        if not isinstance(since, int | float) or not since >= 0:
+            raise InvalidRequest(f"since: expected 0 or more seconds, got {since!r}")
+        report = await self._backend.accounting(int(max(0, time.time() - since) * 1000))
+        return [OwnerUsage(**of_view(OwnerUsage, report | one)) for one in report["items"]]
 
     async def usage(self, *names: str) -> list[Usage]:
         """Return what the replicas and tasks of these services and jobs, or of all, use now."""

@@ -90,6 +90,13 @@ class LocalBackend:
     async def open_stream(self, node_id: int, kind: str, replica: str) -> Stream:
         return await open_stream(self._core, node_id, kind, owner(), replica)
 
+    async def queue(self, **query: Any) -> Any:
+        request: Any = {"queue": query}
+        return await self._core.admin_request(request)
+
+    async def accounting(self, since_ms: int) -> Any:
+        return await self._core.admin_request({"usage": {"since_ms": since_ms}})
+
     async def usage(self, names: Sequence[str]) -> Sequence[Any]:
         return await measure(self, names)
 

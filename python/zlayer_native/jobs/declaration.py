@@ -80,6 +80,7 @@ class Job(Workload):
         timeout: time limit of one attempt. The task then gets `stop.signal`, is killed after
             `stop.timeout`, and counts as failed.
         priority: runs with a higher priority are scheduled first; can be negative.
+        preemptible: its tasks may be stopped for a higher priority, and start again later.
         gang: all tasks start together or not at all, and if one fails, all start again.
         schedule: when runs start automatically; a string is short for `schedule.cron`.
         keep_runs: number of finished runs that are kept. The same number of failed runs is kept,
@@ -103,6 +104,7 @@ class Job(Workload):
     backoff: Backoff = Backoff()
     timeout: PositiveDuration | None = None
     priority: Annotated[int, whole(*limits_of("priority"))] = default("job.priority")
+    preemptible: Switch = False
     gang: Switch = False
     schedule: JobSchedule | None = None
     keep_runs: Annotated[int, whole(*limits_of("keep_runs"))] = default("job.keep_runs")

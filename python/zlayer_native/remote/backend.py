@@ -124,6 +124,12 @@ class RemoteBackend(HttpBackend):
     async def store(self, packed: Packed) -> None:
         await self.call(artifacts.upload, self.api, packed, lambda _: None)
 
+    async def queue(self, **query: Any) -> Any:
+        return await self.get("/api/v1/queue", **query)
+
+    async def accounting(self, since_ms: int) -> Any:
+        return await self.get("/api/v1/accounting", since_ms=since_ms)
+
     async def usage(self, names: Sequence[str]) -> Sequence[Any]:
         return [*(await self.get("/api/v1/usage", name=[*names]))["items"]]
 

@@ -37,6 +37,7 @@ pub mod selector;
 pub mod service;
 pub mod session_balance;
 mod shared_map;
+pub mod sharing;
 pub mod state;
 pub mod time;
 pub mod ttl;

@@ -5,11 +5,12 @@ use serde_json::{Map, Value, json};
 use zlayer_core::service::{Health, Limit, Probe, Restart, Scheme, Spec};
 
 /// Keys of a job that the cluster or the worker carries out. Every other one goes to the guard, which refuses what it does not know.
-const NOT_FOR_THE_GUARD: [&str; 9] = [
+const NOT_FOR_THE_GUARD: [&str; 10] = [
     "count",
     "parallel",
     "retries",
     "priority",
+    "preemptible",
     "schedule",
     "keep_runs",
     "keep_for_ms",

@@ -66,7 +66,7 @@ pub use options::{
     StaticPeerOptions,
 };
 pub use requests::{
-    AdminError, AdminRequest, AdminResponse, JobQuery, JobsQuery, LogsQuery, NodesQuery,
+    AccountingQuery, QueueQuery, AdminError, AdminRequest, AdminResponse, JobQuery, JobsQuery, LogsQuery, NodesQuery,
     ServiceQuery, ServiceRequest, ServicesQuery, StreamQuery, TokensQuery,
 };
 pub use requests::{ChangedValue, SignInCode, StoredValue, ValueAnswer, ValueWrite};

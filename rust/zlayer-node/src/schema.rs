@@ -82,6 +82,11 @@ impl Schemas {
         all.module("commands", "Commands of the control log, and their outcomes.")
             .takes::<Command>()
             .gives::<Outcome>();
+        all.module("queue", "Requests about the queue and about usage, and their answers.")
+            .takes::<requests::QueueQuery>()
+            .takes::<requests::AccountingQuery>()
+            .gives::<crate::answers::queue::QueueView>()
+            .gives::<crate::answers::queue::UsageReport>();
         all.module("server_options", "Start options of a server.").takes::<ServerOptions>();
         all.module("views", "What a server shows of the control state and of itself.")
             .takes::<requests::NodesQuery>()

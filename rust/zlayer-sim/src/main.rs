@@ -8,7 +8,7 @@ use std::io::Write;
 use std::process::ExitCode;
 
 use args::{Args, Kind, USAGE};
-use zlayer_sim::{FleetWorld, ServiceWorld, StaticWorld, TightWorld, UnevenWorld, World};
+use zlayer_sim::{FleetWorld, ServiceWorld, SharedWorld, StaticWorld, TightWorld, UnevenWorld, World};
 
 fn main() -> ExitCode {
     let args = match Args::read(std::env::args().skip(1)) {
@@ -31,6 +31,7 @@ fn main() -> ExitCode {
             Kind::Static => run_static(seed),
             Kind::Tight => run_tight(seed),
             Kind::Uneven => run_uneven(seed),
+            Kind::Shared => run_shared(seed),
             Kind::Fleet => run_fleet(&args, seed),
         };
         failed |= result.is_err();
@@ -76,6 +77,12 @@ fn run_tight(seed: u64) -> Result<String, String> {
 fn run_uneven(seed: u64) -> Result<String, String> {
     let summary = UnevenWorld::new(seed).run().map_err(|failure| failure.to_string())?;
     Ok(format!("seed {seed}, uneven: {summary}"))
+}
+
+/// Run a world that projects share; return a line about it, or the report of a failure.
+fn run_shared(seed: u64) -> Result<String, String> {
+    let summary = SharedWorld::new(seed).run().map_err(|failure| failure.to_string())?;
+    Ok(format!("seed {seed}, shared: {summary}"))
 }
 
 /// Run a large fleet on several servers; return a line about it, or the report of a failure.

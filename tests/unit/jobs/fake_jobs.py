@@ -43,10 +43,16 @@ def is_about_jobs(request: dict[str, Any]) -> bool:
     verb = request.get("change_service", {}).get("verb")
     if isinstance(verb, dict):
         return "job" in verb or "job" in verb.get("apply", {}).get("spec", {})
-    return bool(request.keys() & {"job", "jobs"})
+    return bool(request.keys() & {"job", "jobs", "queue", "usage"})
 
 
 def job_answer(request: dict[str, Any]) -> dict[str, Any]:
+    if "queue" in request:
+        none = {"cpu_millicores": 0, "memory_bytes": 0, "devices": {}}
+        totals = {"projects": [], "capacity": none, "held": none, "waiting": 0}
+        return {"items": [], "total": 0, "now_ms": 1, **totals}
+    if "usage" in request:
+        return {"items": [], "since_ms": 0, "until_ms": 1}
     if "jobs" in request:
         return {"items": [], "revision": 7}
     if "job" in request:

@@ -93,6 +93,7 @@ class Search(paging.Window):
         states: Sequence[str],
         wanted: Collection[str],
         sort: str,
+        owner: str = "",
     ) -> _Found[Row]:
         """Search services or jobs. Each is in one of `states`, which have the worst first."""
         await wait_for(listed.was_tried, LIST_SECS)
@@ -100,6 +101,8 @@ class Search(paging.Window):
             raise not_listed(listed.kind)
         text = self.q.lower()
         rows = [row for name, row in listed.rows.items() if text in name.lower()]
+        if owner:
+            rows = [row for row in rows if row.get("owner") == owner]
         counts = Counter(map(state_of, rows))
         if wanted:
             rows = [row for row in rows if state_of(row) in wanted]
@@ -183,11 +186,13 @@ class JobSearch(Search):
     sort: Annotated[Literal["name", "state"], fields.Expected("name or state")] = "name"
     #: Only jobs in one of these states.
     state: fields.SomeOf[JobState] = Field(default_factory=list)
+    #: Only jobs whose `owner` is the token with this name.
+    owner: paging.Text = ""
 
     async def find(self, request: Request) -> _Found[JobSummary]:
         """Search the jobs as they were a second or two ago."""
         jobs = view_of(request).jobs
-        return await self._find_in(jobs, job_state, get_args(JobState), self.state, self.sort)
+        return await self._find_in(jobs, job_state, get_args(JobState), self.state, self.sort, self.owner)
 
 
 def job_state(job: JobSummary) -> JobState:

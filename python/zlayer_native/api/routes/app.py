@@ -30,6 +30,7 @@ from zlayer_native.api.routes.dashboard_events import DashboardEvents
 from zlayer_native.api.routes.discovery import Discovery
 from zlayer_native.api.routes.events import Events
 from zlayer_native.api.routes.jobs import Jobs
+from zlayer_native.api.routes.queue import accounting, queue
 from zlayer_native.api.routes.locks import Locks
 from zlayer_native.api.routes.log_level import LogLevels
 from zlayer_native.api.routes.nodes import Nodes
@@ -185,6 +186,8 @@ def create_app(
         _in_project("POST", f"{job}/trigger", Scope.OPERATE, jobs.trigger),
         _in_project("POST", f"{job}/cancel", Scope.OPERATE, jobs.cancel),
         _in_project("POST", f"{job}/retry", Scope.OPERATE, jobs.retry),
+        _in_project("GET", "/api/v1/queue", Scope.READ, queue),
+        _in_project("GET", "/api/v1/accounting", Scope.READ, accounting),
         _in_project("GET", "/api/v1/usage", Scope.READ, Usages(core, options).index),
         _in_project("GET", "/api/v1/artifacts", Scope.READ, artifacts.index),
         _in_project("GET", artifact, Scope.OPERATE, artifacts.download),

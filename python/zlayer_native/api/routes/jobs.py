@@ -125,8 +125,8 @@ class Jobs:
     async def index(self, request: Request, query: JobsParameters) -> Json[JobsListed]:
         """List jobs by name, or search and sort them; each has its newest run.
 
-        `q`, `sort`, `order`, `offset` or `state` make the request a search, which is paged with
-        `offset` instead of `after`, and may be a second or two behind.
+        `q`, `sort`, `order`, `offset`, `state` or `owner` make the request a search, which is
+        paged with `offset` instead of `after`, and may be a second or two behind.
         """
         if query.is_search():
             found = await query.find(request)

@@ -26,6 +26,7 @@ from zlayer_native.api.protocol import ApiOptions
 from zlayer_native.api.routes import health_metrics, metric_families
 from zlayer_native.api.routes.certificates import NodeCertificates
 from zlayer_native.api.routes.job_metrics import read_job_metrics
+from zlayer_native.api.routes.queue_metrics import read_queue_metrics
 from zlayer_native.api.status import follows_heartbeats, shown_status
 from zlayer_native.errors import ZLayerError
 
@@ -120,9 +121,10 @@ class Overview(Handlers):
         if not follows_heartbeats(status):
             metrics = {name: value for name, value in metrics.items() if name not in _OF_LEADER}
         # Together: on a leader that has lost its quorum each waits 5 s, and a scrape has 10 s.
-        of_services, of_jobs, health = await asyncio.gather(
+        of_services, of_jobs, of_queue, health = await asyncio.gather(
             _of_services(self._core, is_leader=is_leader),
             read_job_metrics(self._core, is_leader=is_leader),
+            read_queue_metrics(self._core, is_leader=is_leader),
             self._health(),
         )
         families = [
@@ -131,6 +133,7 @@ class Overview(Handlers):
             *health_metrics.of_cluster(health, is_leader=is_leader),
             *of_services,
             *of_jobs,
+            *of_queue,
             *compat.old_metrics(metrics, status),
         ]
         return Metrics(await asyncio.to_thread(prometheus.exposition, families))
@@ -142,10 +145,10 @@ class Overview(Handlers):
 
 
 async def _of_project(core: Server) -> Metrics:
-    of_services, of_jobs = await asyncio.gather(
-        _of_services(core, is_leader=True), read_job_metrics(core, is_leader=True)
+    of_services, of_jobs, of_queue = await asyncio.gather(
+        _of_services(core, is_leader=True), read_job_metrics(core, is_leader=True), read_queue_metrics(core, is_leader=True)
     )
-    return Metrics(await asyncio.to_thread(prometheus.exposition, [*of_services, *of_jobs]))
+    return Metrics(await asyncio.to_thread(prometheus.exposition, [*of_services, *of_jobs, *of_queue]))
 
 
 async def _of_services(core: Server, *, is_leader: bool) -> Iterable[prometheus.Metric]:

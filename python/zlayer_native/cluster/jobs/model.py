@@ -11,6 +11,7 @@ from zlayer_native.cluster.health import NOT_JUDGED, Verdict
 from zlayer_native.cluster.replica import of_view
 from zlayer_native.cluster.service_model import PlacementReason, reasons_of
 from zlayer_native.jobs.declaration import Job
+from zlayer_native.jobs.queue import amounts
 from zlayer_native.jobs.runs import exit_code
 from zlayer_native.jobs.spec import job_declaration_of
 
@@ -149,6 +150,8 @@ class JobSummary:
         last_success_ms: when a run last succeeded.
         last_missed_ms: when a scheduled run was last missed.
         verdict: its health.
+        owner: name of the token that started `run`, or else that applied the job.
+        resources: what each task reserves: `cpu` in cores, `memory` in bytes, devices by kind.
     """
 
     name: str
@@ -161,6 +164,8 @@ class JobSummary:
     last_success_ms: int | None
     last_missed_ms: int | None
     verdict: Verdict = field(default=NOT_JUDGED, compare=False, kw_only=True)
+    owner: str = field(default="", compare=False, kw_only=True)
+    resources: Mapping[str, float] = field(default_factory=dict, compare=False, kw_only=True)
 
     @classmethod
     def of(cls, view: Mapping[str, Any]) -> JobSummary:
@@ -203,4 +208,4 @@ class JobView(JobSummary):
 
 
 def _with_run(view: Mapping[str, Any]) -> dict[str, Any]:
-    return {**view, "run": view["run"] and JobRun.of(view["run"]), "verdict": Verdict.of(view)}
+    return {**view, "run": view["run"] and JobRun.of(view["run"]), "verdict": Verdict.of(view), "owner": view.get("owner", ""), "resources": amounts(view["resources"]) if "resources" in view else {},}

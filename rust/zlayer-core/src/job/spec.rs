@@ -41,6 +41,9 @@ pub struct JobSpec {
     pub timeout_ms: Option<u64>,
     /// Runs with a higher priority get room first.
     pub priority: i32,
+    /// Its tasks may be stopped, and started again later, to make room for a higher priority.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub preemptible: bool,
     /// All tasks start together or not at all, and start again together if one fails.
     pub gang: bool,
     /// When it runs by itself; none if it runs once when it is applied.
@@ -70,6 +73,7 @@ impl Default for JobSpec {
             retries: 0,
             timeout_ms: None,
             priority: 0,
+            preemptible: false,
             gang: false,
             schedule: None,
             keep_runs: 10,
@@ -109,6 +113,7 @@ impl JobSpec {
             retries: _,
             timeout_ms: _,
             priority: _,
+            preemptible,
             gang: _,
             schedule,
             keep_runs: _,
@@ -118,7 +123,7 @@ impl JobSpec {
             interactive,
             outputs,
         } = self;
-        if *wait_for_reader || *interactive || !outputs.is_empty() {
+        if *preemptible || *wait_for_reader || *interactive || !outputs.is_empty() {
             return 5;
         }
         schedule.as_ref().map_or(4, |Schedule { cron: _, zone: _, overlap, catch_up_ms: _ }| {
@@ -169,6 +174,11 @@ impl JobSpec {
             }
             None => Ok(()),
         }
+    }
+
+    /// Return the number of lanes without which a run can't start.
+    pub fn lanes_needed(&self) -> u32 {
+        if self.gang { self.count } else { 1 }
     }
 
     /// Whether several runs may have tasks at the same time.

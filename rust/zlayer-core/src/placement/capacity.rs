@@ -2,11 +2,29 @@
 
 use std::collections::BTreeMap;
 
+use super::allocation::Allocation;
+use super::amounts::Amounts;
 use super::demand::Demand;
 use super::fleet::Fleet;
 use super::node::Availability;
 
 impl Fleet {
+    /// Return the resources of the available nodes, used or not.
+    pub fn capacity(&self) -> Amounts {
+        let mut sum = Amounts::default();
+        for slot in self.indexes().map(|index| &self.slots[index as usize]) {
+            if slot.availability == Availability::Available {
+                slot.room.add_capacity(&mut sum);
+            }
+        }
+        sum
+    }
+
+    /// Whether all that a grant has is free on its node.
+    pub(crate) fn is_free(&self, demand: &Demand, grant: &Allocation) -> bool {
+        self.index(grant.node).is_some_and(|at| self.slots[at as usize].room.is_free(demand, grant))
+    }
+
     /// Whether the nodes could run this many replicas at once if all of them were ready and empty.
     pub fn could_ever_hold(&self, demand: &Demand, wanted: u32) -> bool {
         let limit = |max: u32| if max == 0 { u64::MAX } else { max.into() };

@@ -191,6 +191,44 @@ impl Demand {
         self.has_resources() || self.ports.iter().any(|port| port.port != 0)
     }
 
+    /// Return the thousandths of devices of a kind.
+    pub(crate) fn device(&self, kind: &str) -> u32 {
+        self.devices.iter().find(|one| one.kind == kind).map_or(0, |one| one.thousandths)
+    }
+
+    /// Whether it asks for at least as much CPU, memory and devices as another.
+    pub(crate) fn covers(&self, other: &Self) -> bool {
+        self.cpu_millicores >= other.cpu_millicores
+            && self.memory_bytes >= other.memory_bytes
+            && other.devices.iter().all(|one| self.device(&one.kind) >= one.thousandths)
+    }
+
+    /// Whether the other, of any service, fits wherever this one does.
+    pub(crate) fn implies(&self, other: &Self) -> bool {
+        let Self {
+            attached,
+            feature_level,
+            os,
+            arch,
+            selector,
+            cpu_millicores: _,
+            memory_bytes: _,
+            devices: _,
+            ports,
+            affinity: _,
+            over: _,
+            max_per_node,
+            max_per_zone,
+            node,
+        } = other;
+        self.covers(other)
+            && (*max_per_node, *max_per_zone) == (0, 0)
+            && self.feature_level >= *feature_level
+            && (ports.is_empty() || self.ports == *ports)
+            && (node.is_none() || self.node == *node)
+            && (&self.attached, &self.os, &self.arch, &self.selector) == (attached, os, arch, selector)
+    }
+
     /// Number of ports that come from the node's range.
     pub(super) fn range_ports(&self) -> usize {
         self.ports.iter().filter(|port| port.port == 0).count()

@@ -257,7 +257,7 @@ impl fmt::Display for Thousandths {
 }
 
 /// A number of bytes, in the largest unit that leaves a whole part, with one decimal.
-struct Bytes(u64);
+pub(crate) struct Bytes(pub(crate) u64);
 
 impl fmt::Display for Bytes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

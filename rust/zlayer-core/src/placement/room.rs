@@ -3,6 +3,7 @@
 use crate::record::{Device, NodeId, PortRange};
 
 use super::allocation::{Allocation, DeviceGrant};
+use super::amounts::Amounts;
 use super::demand::{Demand, DeviceDemand, WHOLE_DEVICE};
 use super::load_tree::Bound;
 use super::node::Node;
@@ -185,6 +186,26 @@ impl Room {
 
     fn devices_of(&self, kind: &str) -> impl Iterator<Item = &DeviceRoom> {
         self.devices.iter().filter(move |held| held.device.kind == kind)
+    }
+
+    /// Add its capacity to a sum.
+    pub(super) fn add_capacity(&self, sum: &mut Amounts) {
+        sum.cpu_millicores += u64::from(self.cpu);
+        sum.memory_bytes = sum.memory_bytes.saturating_add(self.memory);
+        for held in self.devices.iter().filter(|held| held.present) {
+            *sum.devices.entry(held.device.kind.clone()).or_default() += u64::from(WHOLE_DEVICE);
+        }
+    }
+
+    /// Whether all that a grant has is free.
+    pub(super) fn is_free(&self, demand: &Demand, grant: &Allocation) -> bool {
+        let is_taken = |wanted: &DeviceGrant| {
+            self.devices.iter().any(|one| one.device.is(wanted) && one.free() < wanted.thousandths)
+        };
+        self.free_cpu() >= demand.cpu_millicores
+            && self.free_memory() >= demand.memory_bytes
+            && !grant.devices.iter().any(is_taken)
+            && !grant.ports.iter().any(|port| self.is_used(*port))
     }
 
     /// Number of cores, rounded up.

@@ -7,6 +7,7 @@ use crate::placement::{Avoid, ServiceId};
 use crate::record::NodeId;
 use crate::rollout::{Cause, Exits, Preparation, Stage};
 use crate::service::{Spec, Volumes};
+use crate::sharing::Quotas;
 use crate::time::MonoMs;
 
 use super::planted_bug::PlantedBug;
@@ -83,6 +84,8 @@ pub struct View {
     pub keeps_history: bool,
     /// Room that is kept for those that wait.
     pub reservations: Reservations,
+    /// What projects hold and may hold.
+    pub quotas: Quotas,
     pub(crate) planted: PlantedBug,
 }
 

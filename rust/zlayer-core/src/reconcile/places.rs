@@ -48,7 +48,7 @@ impl<'a> Places<'a> {
         let Departures { outgoing, predecessors } = Departures::of(self.plan, self.change, &slots);
         let (demand, mut seekers) = (spec.demand(), Vec::new());
         let avoid = self.avoided(version);
-        for slot in slots {
+        for slot in self.within_quota(slots, &demand, &predecessors, &outgoing) {
             let (predecessor, home) =
                 (predecessors.get(&slot).copied(), self.home_of(slot, version));
             let seeker = Seeker { slot, predecessor, home };
@@ -76,6 +76,43 @@ impl<'a> Places<'a> {
             self.fleet.place_successors(id, &demand, wanted, &avoid, &outgoing, &homes);
         let left = self.hand_out(version, seekers, std::mem::take(&mut succession.grants));
         self.make_room(&demand, &left, &succession);
+    }
+
+    /// Return the slots that the project's quota has room for. In the others, the predecessor goes first if that makes room.
+    fn within_quota(
+        &mut self,
+        mut slots: Vec<u32>,
+        demand: &Demand,
+        predecessors: &BTreeMap<u32, &'a ReplicaRecord>,
+        outgoing: &BTreeMap<u32, Vec<Outgoing<'_>>>,
+    ) -> Vec<u32> {
+        let Plan { service, view, now, .. } = *self.plan;
+        let (name, mut quota) = (&service.name, view.quotas.beside(service, &self.change.start));
+        let allowed = quota.places(name, demand);
+        if allowed as usize >= slots.len() {
+            return slots;
+        }
+        slots.sort_by_key(|slot| predecessors.contains_key(slot));
+        quota.hold(name, demand, allowed);
+        for ending in outgoing.values().flatten().filter(|one| one.departure == Departure::Soon) {
+            quota.release(name, ending.demand, 1);
+        }
+        for slot in slots.split_off(allowed as usize) {
+            self.change.pending.push(slot);
+            let predecessor = predecessors.get(&slot).copied();
+            if allowed > 0 && predecessor.is_some() || quota.places(name, demand) > 0 {
+                quota.hold(name, demand, 1);
+                self.change.rollout.defer(slot, now);
+            } else if let Some(old) = predecessor.and_then(|one| service.spec(one.version).ok()) {
+                quota.release(name, &old.place, 1);
+                let fits = quota.places(name, demand) > 0;
+                quota.hold(name, if fits { demand } else { &old.place }, 1);
+                if fits {
+                    self.go_first(&Seeker { slot, predecessor, home: None });
+                }
+            }
+        }
+        slots
     }
 
     /// Return the nodes that a version avoids, with those that this change finds. The target's failures say nothing about
@@ -291,8 +328,10 @@ pub(super) fn set_aside_vacant(
         // Where nothing is replaced, no slots compete for room: it is enough to know whether there is any.
         let most = ending + empty.len().min(if is_change { STARTS_MAX } else { 1 });
         let specs = rollout.from.iter().filter_map(|from| service.spec(*from).ok());
+        let quota = plan.view.quotas.beside(service, &[]);
         let room = |spec: &Spec| {
-            fleet.room_after(service.id, &spec.demand(), most as u32, &BTreeMap::new(), &outgoing)
+            let allowed = ending.saturating_add(quota.places(&service.name, &spec.place) as usize);
+            fleet.room_after(service.id, &spec.demand(), most as u32, &BTreeMap::new(), &outgoing).min(allowed)
         };
         let room = specs.chain([plan.spec]).map(room).max().unwrap_or(0);
         if room < most {

@@ -42,6 +42,24 @@ pub enum PlanBug {
     LanesNeverYield,
     /// New lanes take room that is reserved.
     ReservationsIgnored,
+    /// Starts count against a quota only once they are committed.
+    ProposalsNotCounted,
+    /// A new leader does not count what projects hold already.
+    QuotasNotLoaded,
+    /// All projects have the same weight.
+    WeightsIgnored,
+    /// Past usage does not count for the order.
+    UsageForgotten,
+    /// An owner's small runs take the turns at which its large one does not fit.
+    PassingOverIsFree,
+    /// A lane yields before it has started a task.
+    UnusedLanesYield,
+    /// A run preempts others of its own priority.
+    EqualsPreempted,
+    /// Tasks are preempted for a gang that does not fit even then.
+    PreemptedInVain,
+    /// Tasks are preempted as soon as they have started.
+    PreemptedAtOnce,
     /// A task that starts again goes to any lane.
     PastIgnored,
     /// A node on which a run only fails keeps getting its tasks.

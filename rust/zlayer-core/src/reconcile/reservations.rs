@@ -1,17 +1,21 @@
-//! Room that is kept for runs and services that wait.
+//! Room and quota that are kept for runs and services that wait.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::placement::ServiceId;
+use crate::project::project_of;
 use crate::record::NodeId;
 use crate::service::ServiceRecord;
 use crate::time::UnixMs;
 
-/// A position in the queue for room; the lowest comes first. Services come before all runs, and those go by priority, then age.
+/// A position in the queue for room; the lowest comes first. Services come before all runs, and those go by priority, then by their
+/// turn in the last reservations, then by age.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct QueuePosition {
-    run_rank: Option<(Reverse<i32>, UnixMs)>,
+    priority: Option<Reverse<i32>>,
+    turn: usize,
+    created_ms: UnixMs,
     /// Id of the service or job.
     pub service: ServiceId,
     /// Number of the run; 0 for a service.
@@ -19,15 +23,31 @@ pub struct QueuePosition {
 }
 
 impl QueuePosition {
-    /// Return the position of a run; with `run` 0, that of a service.
+    /// Return the position of a run that has had no turn; with `run` 0, that of a service.
     pub fn of(service: &ServiceRecord, run: u64) -> Self {
         let record = service.job.as_ref().and_then(|job| job.runs.get(&run));
-        let run_rank = record.map(|record| {
+        let priority = record.map(|record| {
             let spec = service.spec(record.version).ok().and_then(|spec| spec.job.as_ref());
-            (Reverse(spec.map_or(0, |spec| spec.priority)), record.created_ms)
+            Reverse(spec.map_or(0, |spec| spec.priority))
         });
-        Self { run_rank, service: service.id, run }
+        let created_ms = record.map_or(UnixMs(0), |record| record.created_ms);
+        Self { priority, turn: usize::MAX, created_ms, service: service.id, run }
     }
+
+    /// Return the priority of a run; none for a service.
+    pub fn priority(self) -> Option<i32> {
+        self.priority.map(|Reverse(priority)| priority)
+    }
+}
+
+/// What a run or a service got at its turn.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Claim {
+    pub(crate) turn: usize,
+    /// Number of lanes that it may start.
+    pub(crate) lanes: u32,
+    /// The node of each of them that does not wait for quota.
+    pub(crate) nodes: Vec<NodeId>,
 }
 
 /// What those that wait will get, once the lanes that come later in the queue have finished their tasks.
@@ -35,16 +55,81 @@ impl QueuePosition {
 pub struct Reservations {
     /// For each node with room that somebody waits for, the first who does, and its name.
     pub holders: BTreeMap<NodeId, (QueuePosition, String)>,
-    /// Number of lanes that a run may start on each node without taking from those ahead of it, by job and run.
-    pub shares: BTreeMap<(ServiceId, u64), BTreeMap<NodeId, u32>>,
+    /// The same for the quota of each project.
+    pub(crate) quota_holders: BTreeMap<String, (QueuePosition, String)>,
+    /// By job and run.
+    pub(crate) claims: BTreeMap<(ServiceId, u64), Claim>,
     /// Fences of lanes whose room is needed: they get no further task.
     pub yielding: BTreeSet<u64>,
+    /// Fences of lanes that are stopped for a higher priority.
+    pub preempted: BTreeSet<u64>,
 }
 
 impl Reservations {
     /// Return the nodes that are reserved for somebody ahead of this position, each with that one's name.
     pub fn ahead_of(&self, position: QueuePosition) -> impl Iterator<Item = (NodeId, &str)> {
+        let position = self.with_turn(position);
         let holders = self.holders.iter().filter(move |(_, (holder, _))| *holder < position);
         holders.map(|(node, (_, name))| (*node, name.as_str()))
+    }
+
+    /// Return the name of one ahead of this position for whom quota is kept in the project of the job `name`.
+    pub(crate) fn ahead_for_quota(&self, name: &str, position: QueuePosition) -> Option<&str> {
+        let (holder, name) = self.quota_holders.get(project_of(name))?;
+        (*holder < self.with_turn(position)).then_some(name)
+    }
+
+    /// Return how many lanes a run may start on each node that is reserved for somebody ahead of it.
+    pub(crate) fn shares(&self, position: QueuePosition) -> BTreeMap<NodeId, u32> {
+        let mut shares: BTreeMap<_, _> = self.ahead_of(position).map(|(node, _)| (node, 0)).collect();
+        for node in self.claim(position).into_iter().flat_map(|claim| &claim.nodes) {
+            shares.entry(*node).and_modify(|share| *share += 1);
+        }
+        shares
+    }
+
+    pub(crate) fn claim(&self, position: QueuePosition) -> Option<&Claim> {
+        self.claims.get(&(position.service, position.run))
+    }
+
+    /// Return a position with the turn that it had, if it had one.
+    pub(crate) fn with_turn(&self, position: QueuePosition) -> QueuePosition {
+        self.claim(position).map_or(position, |claim| QueuePosition { turn: claim.turn, ..position })
+    }
+
+    /// Give a position the next turn.
+    pub(crate) fn give_turn(&mut self, position: QueuePosition) -> QueuePosition {
+        let claim = Claim { turn: self.claims.len(), ..Claim::default() };
+        self.claims.entry((position.service, position.run)).or_insert(claim);
+        self.with_turn(position)
+    }
+
+    /// Reserve more lanes for one that has had its turn, and these nodes for them.
+    pub(crate) fn add(
+        &mut self,
+        position: QueuePosition,
+        name: &str,
+        lanes: u32,
+        nodes: impl Iterator<Item = NodeId>,
+    ) {
+        let Some(claim) = self.claims.get_mut(&(position.service, position.run)) else { return };
+        claim.lanes += lanes;
+        for node in nodes {
+            claim.nodes.push(node);
+            if self.holders.get(&node).is_none_or(|(holder, _)| position < *holder) {
+                self.holders.insert(node, (position, name.to_owned()));
+            }
+        }
+    }
+
+    /// Move a reservation to other nodes.
+    pub(crate) fn move_to(
+        &mut self,
+        position: QueuePosition,
+        name: &str,
+        nodes: impl Iterator<Item = NodeId>,
+    ) {
+        self.claims.entry((position.service, position.run)).and_modify(|one| one.nodes.clear());
+        self.add(position, name, 0, nodes);
     }
 }

@@ -58,9 +58,4 @@ impl ServiceMemory {
         avoid.extend(of_run.map(|node| (*node, Avoid::FOR_THE_RUN)));
         avoid
     }
-
-    /// Whether replicas or lanes wait for room.
-    pub(super) fn lacks_room(&self) -> bool {
-        self.pending > 0 || self.runs.iter().any(|(_, missing)| *missing > 0)
-    }
 }

@@ -34,6 +34,7 @@ pub use fleet_state::FleetState;
 pub use memory::ServiceMemory;
 pub use obstacles::{Obstacle, Shortage, Wanted};
 pub use planner::Planner;
+pub use queue::{Listed, MIN_RUN_MS, ProjectTotals, Queued};
 pub use report::{DETAIL_MAX, NodeReport, ReplicaCause, ReplicaState, ReplicaStatus, Successor};
 
 #[cfg(test)]

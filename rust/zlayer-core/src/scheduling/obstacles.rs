@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use crate::placement::{Avoid, Demand, Miss, PlacementReason, ServiceId};
+use crate::project::{DEFAULT, project_of};
 use crate::reconcile::{PlanBug, QueuePosition, node_of};
 use crate::record::NodeId;
 use crate::service::{Kind, ServiceRecord, Spec};
@@ -91,7 +92,7 @@ impl FleetState {
         misses.into_iter().map(describe).collect()
     }
 
-    /// Return how much of what each node lacks is held by whom: a name, and `service` or `job`.
+    /// Return how much of what each node lacks is held by whom: a name, and `service`, `job` or `project`.
     fn held<'a>(
         &'a self,
         wanted: &Wanted<'a>,
@@ -105,8 +106,9 @@ impl FleetState {
         let mut held: BTreeMap<NodeId, BTreeMap<_, u64>> = BTreeMap::new();
         let mut add = |holder: &'a ServiceRecord, node, amount: u64| {
             let kind = if holder.job.is_some() { "job" } else { "service" };
+            let named = foreign_project(wanted, &holder.name).map_or((&*holder.name, kind), |project| (project, "project"));
             if amount.max(least) > 0 {
-                *held.entry(node).or_default().entry((&*holder.name, kind)).or_default() += amount;
+                *held.entry(node).or_default().entry(named).or_default() += amount;
             }
         };
         let others = ids.iter().filter_map(|id| self.records.get(id)).map(AsRef::as_ref);
@@ -138,12 +140,20 @@ impl FleetState {
         if let Some(text) = self.awaited_volume(wanted) {
             return Some(Shortage { nearest: None, text });
         }
+        let (name, demand) = (&wanted.service.name, &wanted.spec.place);
+        let needed = wanted.spec.job.as_ref().map_or(1, |job| job.lanes_needed());
+        if let Some(text) = self.view.quotas.left.lack(name, demand, needed) {
+            return Some(Shortage { nearest: None, text });
+        }
         if self.fleet.is_empty() {
             return Some(Shortage { nearest: None, text: "there are no nodes".to_owned() });
         }
         let mut misses = self.misses(wanted);
         let ahead =
-            self.ahead_of(wanted, &misses).map(|name| format!("{name} is ahead in the queue"));
+            self.ahead_of(wanted, &misses).map(|name| match foreign_project(wanted, name) {
+Some(project) => format!("project {project} is ahead in the queue"),
+None => format!("{name} is ahead in the queue"),
+});
         let has_room = |miss: &Miss| miss.reason == PlacementReason::NotChosen;
         let mut start = String::new();
         match wanted.spec.job.as_ref().filter(|job| job.gang) {
@@ -194,15 +204,18 @@ impl FleetState {
         Some(format!("volume {name} is on node {}: {why}", self.names.of(own.node)))
     }
 
-    /// Return the name of one for whom a node is reserved that a run could use.
+    /// Return the name of one for whom a node or quota is reserved that a run could use.
     fn ahead_of(&self, wanted: &Wanted<'_>, misses: &[Miss]) -> Option<&str> {
         let run = wanted.run.filter(|_| wanted.spec.place.takes_room())?;
         let could_fit = |node: &NodeId| {
             let at = misses.binary_search_by_key(node, |miss| miss.node);
             at.is_ok_and(|at| misses[at].could_fit())
         };
-        let mut ahead = self.view.reservations.ahead_of(QueuePosition::of(wanted.service, run));
-        ahead.find(|(node, _)| could_fit(node)).map(|(_, name)| name)
+        let (position, own) = (QueuePosition::of(wanted.service, run), &wanted.service.name);
+        let is_limited = self.view.quotas.left.places(own, &wanted.spec.place) < u32::MAX;
+        let for_quota = self.view.reservations.ahead_for_quota(own, position).filter(|_| is_limited);
+        let mut ahead = self.view.reservations.ahead_of(position);
+        ahead.find(|(node, _)| could_fit(node)).map(|(_, name)| name).or(for_quota)
     }
 
     /// Place as many tasks of a gang as fit. Return the start of a text that says so, and the misses of the next task on the
@@ -226,6 +239,12 @@ impl FleetState {
             if placed > 0 { format!("{placed} would fit; for the next, ") } else { String::new() };
         Ok((start, misses))
     }
+}
+
+/// Return the project of a service or job whose name the readers of this reason may not see.
+fn foreign_project<'a>(wanted: &Wanted<'_>, name: &'a str) -> Option<&'a str> {
+    let own = project_of(&wanted.service.name);
+    Some(project_of(name)).filter(|other| own != DEFAULT && *other != own)
 }
 
 /// Return how much a replica with this demand and these ports holds of what a reason says is missing.

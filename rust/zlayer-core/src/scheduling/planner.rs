@@ -1,6 +1,7 @@
 //! Decides what services run where, during one leadership.
 
 mod jobs;
+mod queue;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,12 +11,13 @@ use super::decision::{Decision, Draft, ServiceRequest, Undecided};
 use super::fleet_state::{Failed, FleetState};
 use super::memory::ServiceMemory;
 use super::next_look::next_look;
+use super::queue::Queue;
 use super::report::NodeReport;
 use super::resting::RestingJobs;
 use super::{optional_keys, project_rules};
 use crate::command::{Command, Refusal};
 use crate::placement::Failures;
-use crate::reconcile::{Change, QueuePosition, rebalance, reconcile, reconcile_unheard, release};
+use crate::reconcile::{Change, PlanBug, QueuePosition, rebalance, reconcile, reconcile_unheard, release};
 use crate::record::NodeId;
 use crate::rollout::{Cause, Phase, Preparation, WaitFor};
 use crate::service::{Intent, Kind, ReplicaRecord, ServiceRecord, ServiceVerb};
@@ -27,12 +29,20 @@ const REMOVED_MAX: usize = 10_000;
 
 /// Decides what services run where, during one leadership.
 #[derive(Debug)]
+#[allow(clippy::struct_excessive_bools)] // They are independent of each other.
 pub struct Planner {
     fleet: FleetState,
     services: BTreeMap<String, ServiceMemory>,
     /// Those of them that are no finished jobs.
     active: BTreeSet<String>,
+    /// Those of them that have a time for their next look.
+    timed: BTreeSet<String>,
     resting: RestingJobs,
+    queue: Queue,
+    /// [`State::projects_revision`] when the quotas were taken over.
+    projects_revision: u64,
+    /// All jobs have been looked at once.
+    has_passed: bool,
     /// Services to look at.
     due: BTreeSet<String>,
     /// Services that may look different from outside since [`Planner::take_changed`].
@@ -56,7 +66,11 @@ impl Default for Planner {
             fleet: FleetState::default(),
             services: BTreeMap::new(),
             active: BTreeSet::new(),
+            timed: BTreeSet::new(),
             resting: RestingJobs::default(),
+            queue: Queue::default(),
+            projects_revision: 0,
+            has_passed: false,
             due: BTreeSet::new(),
             changed: BTreeSet::new(),
             must_load: true,
@@ -97,7 +111,9 @@ impl Planner {
         if self.changed.len() > 2 * state.service_count() + REMOVED_MAX {
             self.changed.retain(|name| state.service(name).is_some());
         }
-        for (name, memory) in memories(&self.active, &self.services) {
+        self.follow_projects(state, now);
+        let looked_at = if touched.is_room_new { &self.active } else { &self.timed };
+        for (name, memory) in memories(looked_at, &self.services) {
             let is_time = memory.look_at.is_some_and(|at| at <= now);
             let may_grow = || memory.pending > 0 || !memory.runs.is_empty() || is_per_node(name);
             if is_time || touched.is_room_new && may_grow() {
@@ -137,6 +153,7 @@ impl Planner {
         if may_load {
             self.must_load = false;
             self.fleet.load(state, now);
+            self.load_quotas(state);
             // The new fleet does not hold their places.
             self.services.values_mut().for_each(|memory| memory.later = Vec::new());
         }
@@ -188,7 +205,7 @@ impl Planner {
 
     /// Plant a bug.
     #[cfg(feature = "planted-bugs")]
-    pub fn plant(&mut self, bug: Option<crate::reconcile::PlanBug>) {
+    pub fn plant(&mut self, bug: Option<PlanBug>) {
         self.fleet.view.planted.bug = bug;
     }
 
@@ -199,6 +216,7 @@ impl Planner {
         if self.must_load {
             return drafts;
         }
+        self.has_passed = true;
         for name in std::mem::take(&mut self.due) {
             if self.is_in_flight(&name) {
                 self.due.insert(name);
@@ -212,13 +230,15 @@ impl Planner {
             } else {
                 self.services.remove(&name);
                 self.active.remove(&name);
+                self.timed.remove(&name);
+                self.queue.remove(&name);
                 self.resting.set(&name, None);
             }
         }
         // Room goes to those first that are ahead in the queue; services stay in order of their names.
         drafts.sort_by_cached_key(|Draft { service, .. }| {
             let (run, _) = service.job.as_ref()?.unfinished().next()?;
-            Some(QueuePosition::of(service, run))
+            Some(self.fleet.view.reservations.with_turn(QueuePosition::of(service, run)))
         });
         drafts
     }
@@ -268,6 +288,10 @@ impl Planner {
         state.check_secrets_of(&service, verb).map_err(Undecided::Refused)?;
         state.check_volumes_of(&service, verb).map_err(Undecided::Refused)?;
         state.check_routes_of(&service, verb).map_err(Undecided::Refused)?;
+        let wanted_before = known.map_or(0, |known| known.wanted);
+        if let Some(why) = self.fleet.view.quotas.refusal(&service, wanted_before, verb) {
+            return Err(Undecided::Refused(Refusal::Invalid { field: "resources".into(), why }));
+        }
         Ok(Draft { service, if_revision, request: Some(request) })
     }
 
@@ -356,6 +380,7 @@ impl Planner {
                 }
             }
             memory.look_at = next_look(&self.fleet, &service, &change, now);
+            self.queue.set(&service, &change, memory);
         }
         self.conclude(service, change, if_revision, request)
     }
@@ -369,6 +394,13 @@ impl Planner {
         request: Option<ServiceRequest>,
     ) -> Option<Decision> {
         let memory = self.services.entry(service.name.clone()).or_default();
+        if memory.look_at.is_some() {
+            self.timed.insert(service.name.clone());
+        } else {
+            self.timed.remove(&service.name);
+        }
+        let is_counted = !self.fleet.view.planted.is(PlanBug::ProposalsNotCounted);
+        self.fleet.view.quotas.set(&service, change.starts().filter(|_| is_counted));
         let is_gone = service.intent == Intent::Remove && service.slots.is_empty();
         if request.is_none() && change.is_empty(&service) && !is_gone {
             memory.rollout = Some(change.rollout);
@@ -425,6 +457,10 @@ impl Planner {
             Some(record) => self.fleet.records.insert(record.id, Arc::clone(record)),
             None => self.fleet.records.remove(&service.id),
         };
+        match state.service(&service.name) {
+            Some(record) => self.fleet.view.quotas.set(record, &change.later),
+            None => self.fleet.view.quotas.forget(&service.name),
+        }
         // Two new services may have been decided on with one id.
         match state.service(&service.name).filter(|_| *is_new) {
             Some(known) if known.id == service.id => {}
@@ -444,6 +480,7 @@ impl Planner {
     /// Note that a decision was not committed.
     pub fn undone(&mut self, decision: &Decision) {
         decision.change.undo(&decision.service, &mut self.fleet.fleet);
+        self.fleet.view.quotas.set(&decision.service, []);
         self.end_flight(&decision.service.name);
     }
 
@@ -471,7 +508,7 @@ impl Planner {
 
     /// When a service has to be looked at again though nothing changes.
     pub fn next_look(&self) -> Option<MonoMs> {
-        memories(&self.active, &self.services)
+        memories(&self.timed, &self.services)
             .filter_map(|(_, memory)| memory.look_at)
             .chain(self.next_expiry())
             .chain(self.reserve_at.filter(|_| !self.must_load))

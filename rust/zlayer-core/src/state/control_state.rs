@@ -21,6 +21,7 @@ use crate::record::{FIRST_WORKER_ID, LockRecord, NodeId, NodeRecord, ServerRecor
 use crate::secret::SecretRecord;
 use crate::service::{ServiceRecord, Volumes};
 use crate::shared_map::SharedMap;
+use crate::sharing::Ledger;
 use crate::time::UnixMs;
 
 /// Result of applying a command: its outcome, or a refusal, which has changed nothing.
@@ -75,6 +76,7 @@ pub struct State {
     pub(super) last_fence: u64,
     pub(super) assignments: AssignmentIndex,
     pub(super) volumes: Volumes,
+    pub(super) ledger: Ledger,
     /// Changes of desired state, in a cluster without a vote.
     pub(super) lineages: BTreeMap<ItemKey, Lineage>,
     /// What did not count of two declarations, by the service's name, until somebody changes the service.
@@ -117,6 +119,7 @@ impl State {
             last_fence: 0,
             assignments: AssignmentIndex::default(),
             volumes: Volumes::default(),
+            ledger: Ledger::default(),
             lineages: BTreeMap::new(),
             superseded: BTreeMap::new(),
             events: EventLog::default(),
@@ -126,6 +129,11 @@ impl State {
     /// Return the id of the cluster.
     pub fn cluster_id(&self) -> &str {
         &self.cluster_id
+    }
+
+    /// Return what each project and owner has used.
+    pub fn ledger(&self) -> &Ledger {
+        &self.ledger
     }
 
     /// Return a node's record, if it is a member.

@@ -12,6 +12,7 @@ use super::limits::{NODES_MAX, VALUES_BYTES_MAX, VALUES_MAX};
 use super::value_store::size;
 use crate::feature_level::LevelRange;
 use crate::record::{CERTIFICATES_KEPT, FIRST_WORKER_ID, TokenRole};
+use crate::sharing::Ledger;
 
 impl State {
     /// Check the whole state. O(state).
@@ -27,6 +28,8 @@ impl State {
         self.check_values();
         self.check_events();
         self.check_services();
+        let counted = Ledger::restored(Vec::new(), self.services.values(), self.now);
+        assert!(self.ledger.held().eq(counted.held()), "the ledger has other amounts than the services");
         self.check_feature_level();
     }
 

@@ -92,6 +92,7 @@ impl State {
                 job.lost_up_to = job.last_run.max(job.lost_up_to) + RESUME_MARGIN_RUNS;
             }
         }
+        self.ledger = self.ledger.resumed(self.services.values(), self.now, now);
         // Of every node: one may have been assigned its first replica since.
         let revisions = self.nodes.keys().map(|id| (*id, self.applied_index)).collect();
         self.assignments = AssignmentIndex::restored(self.applied_index, revisions, &self.services);

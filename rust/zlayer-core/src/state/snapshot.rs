@@ -27,6 +27,7 @@ use crate::record::{
 use crate::secret::SecretRecord;
 use crate::service::{ServiceRecord, Volumes};
 use crate::shared_map::SharedMap;
+use crate::sharing::{Account, AccountRecord, LEDGER_LEVEL, Ledger};
 use crate::time::UnixMs;
 
 /// Fields of a snapshot as they are read. Fields are only ever added, with a default, and written
@@ -71,6 +72,8 @@ struct StateSnapshot {
     /// Index of the last change of the assignments of each node that ever had one.
     #[serde(default)]
     assignment_revisions: Vec<(NodeId, u64)>,
+    #[serde(default)]
+    usage: Vec<(Account, AccountRecord)>,
     #[serde(default)]
     lineages: Vec<(ItemKey, Lineage)>,
     #[serde(default)]
@@ -139,6 +142,8 @@ struct StateSnapshotRef<'a> {
     last_fence: u64,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     assignment_revisions: Vec<(NodeId, u64)>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    usage: Vec<(&'a Account, &'a AccountRecord)>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     lineages: Vec<(&'a ItemKey, &'a Lineage)>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
@@ -236,6 +241,7 @@ impl Serialize for State {
             next_service_id: self.next_service_id,
             last_fence: self.last_fence,
             assignment_revisions: self.assignments.revisions(),
+            usage: self.ledger.records().filter(|_| self.feature_level >= LEDGER_LEVEL).collect(),
             lineages: self.lineages.iter().collect(),
             superseded: &self.superseded,
             clients: self.clients().collect(),
@@ -351,6 +357,7 @@ impl TryFrom<StateSnapshot> for State {
             locks_revision: snapshot.applied_index,
             feature_level: snapshot.feature_level,
             feature_level_held: snapshot.feature_level_held,
+            ledger: Ledger::restored(snapshot.usage, services.values(), snapshot.now_ms),
             services,
             service_ids,
             next_service_id: snapshot.next_service_id,

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use serde::Serialize;
 use zlayer_core::job::{Output, RunState, RunTotals, TaskEnd, Usage};
+use zlayer_core::placement::Amounts;
 use zlayer_core::record::NodeId;
 use zlayer_core::schedule::Schedule;
 use zlayer_core::service::Spec;
@@ -25,6 +26,12 @@ pub(crate) struct JobSummary {
     pub(crate) count: u32,
     pub(crate) gang: bool,
     pub(crate) priority: i32,
+    /// Name of the token that started `run`, or else that applied the job.
+    #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
+    pub(crate) owner: String,
+    /// What each task of a new run reserves.
+    #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
+    pub(crate) resources: Amounts,
     /// Whether the job is removed automatically some time after its last run.
     pub(crate) temporary: bool,
     /// Whether the job is being removed; removal completes once its tasks have stopped.

@@ -15,6 +15,7 @@ pub(crate) mod members;
 pub(crate) mod nodes;
 pub(crate) mod page;
 pub(crate) mod projects;
+pub(crate) mod queue;
 pub(crate) mod secrets;
 pub(crate) mod service_watch;
 pub(crate) mod services;

@@ -9,6 +9,7 @@ use zlayer_raft::{MembershipError, ProposeError};
 
 use super::artifacts::ArtifactRequest;
 use super::jobs::{JobQuery, JobsQuery};
+use super::queue::{AccountingQuery, QueueQuery};
 use super::services::{
     LogsQuery, ServiceQuery, ServiceRequest, ServicesQuery, StreamQuery, TablePosition,
 };
@@ -80,6 +81,10 @@ pub enum AdminRequest {
     Service(ServiceQuery),
     /// List the jobs. Answered by a document.
     Jobs(JobsQuery),
+    /// List what runs and waits. Answered by a document.
+    Queue(QueueQuery),
+    /// Sum up what projects and owners have used. Answered by a document.
+    Usage(AccountingQuery),
     /// Look at one job, or wait for its next change. Answered by a document.
     Job(JobQuery),
     /// Wait for changes of services since a position; all 0 for all services. Answered by a document.

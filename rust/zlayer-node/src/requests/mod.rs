@@ -5,6 +5,7 @@ pub(crate) mod artifacts;
 mod jobs;
 mod json;
 mod listings;
+mod queue;
 mod services;
 mod values;
 
@@ -12,6 +13,7 @@ pub use admin::{AdminError, AdminRequest, AdminResponse, SignInCode};
 pub use jobs::{JobQuery, JobsQuery};
 pub use json::{admin_request_from_json, command_from_json};
 pub use listings::{NodesQuery, TokensQuery};
+pub use queue::{AccountingQuery, QueueQuery};
 pub use services::{LogsQuery, ServiceQuery, ServiceRequest, ServicesQuery, StreamQuery};
 pub(crate) use services::{TablePosition, WorkerReportsRequest};
 pub use values::{ChangedValue, StoredValue, ValueAnswer, ValueWrite};

@@ -88,6 +88,8 @@ impl ControlRequest {
                 | AdminRequest::Services(_)
                 | AdminRequest::Service(_)
                 | AdminRequest::Jobs(_)
+                | AdminRequest::Queue(_)
+                | AdminRequest::Usage(_)
                 | AdminRequest::TakeCode { .. }
                 | AdminRequest::OpenStream(_)
                 | AdminRequest::ReadLogs(_),
@@ -130,6 +132,8 @@ impl ControlRequest {
                         | AdminRequest::Services(_)
                         | AdminRequest::Service(_)
                         | AdminRequest::Jobs(_)
+                        | AdminRequest::Queue(_)
+                        | AdminRequest::Usage(_)
                         | AdminRequest::Job(_)
                         | AdminRequest::ServiceNews(_)
                         | AdminRequest::ReadLogs(_)

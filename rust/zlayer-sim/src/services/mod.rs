@@ -16,6 +16,7 @@
 //!
 //! `jobs` adds arrays, gangs and schedules to this world. `static_cluster` has the same services on nodes without a vote.
 //! `tight` has updates and drains on fleets with no room to spare. `uneven` has crash loops, and machines that differ.
+//! `shared` has projects, quotas, fair share and preemption.
 
 mod bug;
 mod daemon;
@@ -28,6 +29,7 @@ mod jobs;
 mod leader;
 mod operator;
 mod restores;
+mod shared;
 mod specs;
 mod static_cluster;
 mod tight;
@@ -38,6 +40,7 @@ pub use bug::ServiceBug;
 pub use failure::{ServiceFailure, ServiceSummary};
 pub use invariants::verdicts::VerdictBug;
 pub use jobs::{JobBug, JobSummary};
+pub use shared::{SharedSummary, SharedWorld};
 pub use static_cluster::{StaticBug, StaticSummary, StaticWorld};
 pub use tight::{TightSummary, TightWorld};
 pub use uneven::{UnevenSummary, UnevenWorld};

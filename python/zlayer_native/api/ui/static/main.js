@@ -14,6 +14,7 @@ import { JobsPage } from "./pages/jobs.js";
 import { NodePage } from "./pages/node.js";
 import { NodesPage } from "./pages/nodes.js";
 import { OverviewPage } from "./pages/overview.js";
+import { QueuePage } from "./pages/queue.js";
 import { ServersPage } from "./pages/servers.js";
 import { ServicePage } from "./pages/service.js";
 import { ServicesPage } from "./pages/services.js";
@@ -28,6 +29,7 @@ const PAGES = new Map([
   ["nodes", [NodesPage, NodePage]],
   ["services", [ServicesPage, ServicePage]],
   ["jobs", [JobsPage, JobPage]],
+  ["queue", [QueuePage]],
   ["servers", [ServersPage]],
   ["events", [EventsPage]],
 ]);

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import enum
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Annotated, Any
@@ -34,6 +36,19 @@ app = options.new_app("Run jobs: single tasks, arrays, gangs and schedules.", gr
 #: More than a run has.
 _ALL_LANES = 10_000
 
+
+class JobState(enum.StrEnum):
+    """State of a run; `scheduled` is that of a job without one."""
+
+    QUEUED = "queued"
+    RUNNING = "running"
+    CANCELLING = "cancelling"
+    SUCCEEDED = "succeeded"
+    FAILED = "failed"
+    CANCELLED = "cancelled"
+    SCHEDULED = "scheduled"
+
+
 app.command()(apply)
 
 
@@ -43,6 +58,15 @@ def list_command(
     name: Annotated[
         str | None, typer.Argument(metavar="[NAME]", help="List the runs of this job instead.")
     ] = None,
+    owner: Annotated[
+        str | None, typer.Option(metavar="NAME", help="Only those of the token with this name.")
+    ] = None,
+    state: Annotated[
+        list[JobState] | None, typer.Option(help="Only those in this state; can be repeated.")
+    ] = None,
+    active: Annotated[
+        bool, typer.Option("--active", help="Only those that have not ended.")
+    ] = False,
     limit: Annotated[
         int | None,
         typer.Option(
@@ -56,17 +80,31 @@ def list_command(
 
     Examples:
         zlayerd job ls --watch
+        zlayerd job ls --owner ada --state failed
         zlayerd job ls nightly
     """
+    is_filtered = bool(owner is not None or state or active)
+
+    def is_wanted(by: str | None, run: dict[str, Any] | None, is_active: bool) -> bool:
+        has_state = not state or (run["state"] if run else JobState.SCHEDULED) in state
+        return has_state and owner in (None, by) and (is_active or not active)
+
     with remote.connect() as api:
 
         def fetch() -> dict[str, Any]:
             if name is None:
-                return read_list(api, JOBS, {}, first="", id_of=_name_of, limit=limit)
+                most = None if is_filtered else limit
+                page = read_list(api, JOBS, {}, first="", id_of=_name_of, limit=most)
+                jobs = page["items"]
+                jobs = [it for it in jobs if is_wanted(it.get("owner"), it["run"], it["active_runs"])]
+                return {**page, "items": jobs[:limit]}
             job = api.get(path_of(name), {"max_lanes": 0})
-            return {"items": job["runs"][:limit], "revision": job["revision"]}
+            found = [run for run in job["runs"] if is_wanted(run["by"], run, not run["ended_ms"])]
+            return {"items": found[:limit], "revision": job["revision"]}
 
         listing = display.JOBS if name is None else display.RUNS
+        if is_filtered:
+            listing = replace(listing, empty="nothing matches these filters")
         watching.show(api, watch, form, fetch, partial(listing.show, form))
 
 

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from zlayer_native.cli import output
-from zlayer_native.cli.output import Cell, Format
+from zlayer_native.cli.output import Cell, Format, resources
 from zlayer_native.cli.output.health import health_cell, reason_cell, verdict_cell
 from zlayer_native.cli.output.listing import Listing
 from zlayer_native.cli.verbs.service.display import draw_node_reasons, draw_notes, draw_reasons
@@ -49,7 +49,8 @@ def _job_row(job: Mapping[str, Any], wide: bool) -> list[Cell]:
     if job["removing"] or not run:
         cells[1] = _state("removing" if job["removing"] else "scheduled")
     detail = reason_cell(job, run and run["message"])
-    cells += [Cell(text.until(job["next_run_ms"])), health_cell(job), detail]
+    cells += [Cell(text.until(job["next_run_ms"])), Cell(job.get("owner"))]
+    cells += [Cell(resources.listed(job.get("resources"))), health_cell(job), detail]
     more = (schedule and _schedule_text(schedule), job["priority"], job["version"])
     return [Cell(job["name"]), *cells, *map(Cell, more * wide)]
 
@@ -59,12 +60,12 @@ def _schedule_text(schedule: Mapping[str, Any]) -> str:
 
 
 JOBS = Listing(
-    headers=("NAME", *_RUN_HEADERS, "NEXT RUN", "HEALTH", "DETAIL"),
+    headers=("NAME", *_RUN_HEADERS, "NEXT RUN", "OWNER", "RESOURCES", "HEALTH", "DETAIL"),
     wide_headers=("SCHEDULE", "PRIORITY", "VERSION"),
     row=_job_row,
     name="name",
     empty="no jobs; start one with `zlayerd run -- COMMAND` or `zlayerd job apply -f FILE`",
-    gives_way=("TOOK", "RUN", "STARTED", "RUNNING"),
+    gives_way=("TOOK", "RUN", "STARTED", "RESOURCES", "RUNNING"),
 )
 RUNS = Listing(
     headers=(*_RUN_HEADERS, "BY", "HEALTH", "DETAIL"),

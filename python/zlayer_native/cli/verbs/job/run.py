@@ -80,6 +80,12 @@ def run(
     priority: Annotated[
         int | None, _option("N", "Runs with a higher priority are scheduled first.")
     ] = None,
+    preemptible: Annotated[
+        bool,
+        typer.Option(
+            "--preemptible", help="Let a higher priority stop its tasks; they start again later."
+        ),
+    ] = False,
     cpu: Annotated[str | None, _option("CORES", "Cores to reserve for each task.")] = None,
     memory: Annotated[str | None, _option("SIZE", "Memory to reserve for each task.")] = None,
     gpu: Annotated[
@@ -200,6 +206,8 @@ def run(
     job |= {
         key: value for key, value in {"outputs": fetch, "interactive": has_caller}.items() if value
     }
+    if preemptible:
+        job["preemptible"] = True
     if hard_limits:
         job["resources"]["limit"] = "hard"
     if requirements and artifact is None and isinstance(job["requirements"], str):

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use crate::job::{Halt, JobSpec, LANE_TASKS_MAX, PARALLEL_MAX, Pasts, Tasks};
+use crate::job::{Halt, JobSpec, LANE_TASKS_MAX, Lane, PARALLEL_MAX, Pasts, Tasks};
 use crate::placement::Allocation;
 use crate::reconcile::planted_bug::PlanBug;
 use crate::record::NodeId;
+use crate::rollout::Stage;
 use crate::service::ReplicaRecord;
 
 use super::lanes::RunPlan;
@@ -103,11 +104,13 @@ impl<'a> RunPlan<'a> {
         for (slot, replica, lane) in service.lanes_of(self.number) {
             let (node, tasks) = (replica.grant.node, lane.task_count());
             let must_stop = self.run.halt == Some(Halt::Cancelled) || self.is_forced(replica);
-            let must_close = self.run.halt.is_some()
-                || !self.is_usable(node)
-                || self.around.view.reservations.yielding.contains(&replica.fence)
-                    && !self.around.view.planted.is(PlanBug::LanesNeverYield);
-            let (movable, can_recall) = (alternatives.movable(lane, pasts), lane.can_recall());
+            let is_unwanted = self.run.halt.is_some() || !self.is_usable(node);
+            let yields = self.around.view.reservations.yielding.contains(&replica.fence)
+                && !self.around.view.planted.is(PlanBug::LanesNeverYield);
+            let must_close = is_unwanted || yields;
+            let keeps_tasks = yields && !is_unwanted && self.is_unused(replica, lane);
+            let can_recall = lane.can_recall() && !keeps_tasks;
+            let movable = alternatives.movable(lane, pasts);
             let lane = OpenLane { slot, node, replica: Some(replica), tasks, movable, can_recall };
             if !replica.stopping && !must_stop && !must_close {
                 open.push(lane);
@@ -121,6 +124,16 @@ impl<'a> RunPlan<'a> {
             }
         }
         (open, closing)
+    }
+
+    /// Whether a lane has yet to start its first task. If it yielded before, owners whose lanes take long to prepare would hand the
+    /// room back and forth, and none would run anything.
+    fn is_unused(&self, replica: &ReplicaRecord, lane: &Lane) -> bool {
+        let view = self.around.view;
+        lane.tasks.first().is_some_and(|range| range.seq == 0)
+            && view.replicas.get(&replica.fence).is_none_or(|seen| seen.stage == Stage::Starting)
+            && !view.causes.contains_key(&replica.fence)
+            && !view.planted.is(PlanBug::UnusedLanesYield)
     }
 
     /// Stop a lane if it is idle, and else have it give back what it has not started.

@@ -63,9 +63,10 @@ impl<'a> RunPlan<'a> {
             return Vec::new();
         }
         let (id, view, demand) = (self.service.id, self.around.view, self.demand);
-        let reserved = view.reservations.ahead_of(QueuePosition::of(self.service, self.number));
+        let position = QueuePosition::of(self.service, self.number);
         let is_bound = demand.takes_room() && !view.planted.is(PlanBug::ReservationsIgnored);
-        let reserved: Vec<NodeId> = reserved.filter(|_| is_bound).map(|(node, _)| node).collect();
+        let wanted = wanted.min(self.allowance(position, is_bound));
+        let reserved = if is_bound { view.reservations.shares(position) } else { BTreeMap::new() };
         let mut own: BTreeMap<NodeId, Avoid> = view.avoid.clone();
         for node in failed_on {
             let avoid = own.entry(*node).or_insert(Avoid { failures: 1, retry_in_ms: 0 });
@@ -73,16 +74,27 @@ impl<'a> RunPlan<'a> {
         }
         own.extend(self.avoided.iter().map(|node| (*node, Avoid::FOR_THE_RUN)));
         let mut avoid = own.clone();
-        avoid.extend(reserved.iter().map(|node| (*node, Avoid { failures: 0, retry_in_ms: 1 })));
+        avoid.extend(reserved.keys().map(|node| (*node, Avoid { failures: 0, retry_in_ms: 1 })));
         let mut grants = self.fleet.place(id, demand, wanted, &avoid);
-        let shares = view.reservations.shares.get(&(id, self.number));
-        for node in reserved {
-            let share = shares.and_then(|shares| shares.get(&node)).copied().unwrap_or(0);
+        for (node, share) in reserved {
             for _ in 0..share.min(wanted - grants.len() as u32) {
                 grants.extend(self.fleet.place_on(id, demand, node, &own).ok());
             }
         }
         grants
+    }
+
+    /// Return how many more lanes the quota allows, and with `is_bound` the run's turn in the queue.
+    fn allowance(&self, position: QueuePosition, is_bound: bool) -> u32 {
+        let (View { quotas, reservations, .. }, name) = (self.around.view, &self.service.name);
+        let allowed = quotas.beside(self.service, &self.change.start).places(name, self.demand);
+        let claimed = reservations.claim(position).map_or(0, |claim| claim.lanes);
+        let is_behind = allowed < u32::MAX && reservations.ahead_for_quota(name, position).is_some();
+        if !is_bound || claimed == 0 && !is_behind {
+            return allowed;
+        }
+        let started = self.step.lanes.iter().filter(|lane| lane.run == self.number).count();
+        allowed.min(claimed.saturating_sub(started as u32))
     }
 
     /// Start a lane in the lowest free slot, and return that.
@@ -102,8 +114,8 @@ impl<'a> RunPlan<'a> {
         }
     }
 
-    /// Whether a lane's node is drained by force.
+    /// Whether a lane is preempted, or its node is drained by force.
     pub(super) fn is_forced(&self, replica: &ReplicaRecord) -> bool {
-        self.around.view.forced.contains(&replica.grant.node)
+        self.around.view.forced.contains(&replica.grant.node) || self.around.view.reservations.preempted.contains(&replica.fence)
     }
 }

@@ -2,7 +2,8 @@
 //!
 //! * A lane gets about half a second of work ahead, so it never waits for a round trip.
 //! * While a lane is idle and nothing is left to hand out, the others give back what they have not started.
-//! * A lane closes when its node drains, or when a run that is ahead in the queue needs its room. Its task is not stopped.
+//! * A lane closes when its node drains, or when a run that is ahead in the queue needs its room. Its task is not stopped,
+//!   unless it is preempted.
 //! * A task that starts again goes to a lane with a higher fence, and to another node if it has failed. If no lane will do, one is
 //!   replaced.
 //! * A node on which a run only fails gets no more of it, unless it is the last.

@@ -14,5 +14,6 @@ mod retention;
 mod rig;
 mod runs;
 mod services;
+mod sharing;
 mod volumes;
 mod worker;

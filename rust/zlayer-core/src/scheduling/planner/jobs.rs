@@ -1,14 +1,13 @@
-//! The planner's decisions about jobs, and about the queue that they share.
+//! The planner's decisions about jobs.
 
-use super::{Planner, memories};
+use super::Planner;
 use crate::placement::Failures;
-use crate::reconcile::{Reservations, Surroundings, reconcile_job};
+use crate::reconcile::{Surroundings, reconcile_job};
 use crate::record::NodeId;
 use crate::scheduling::decision::{Decision, ServiceRequest};
 use crate::scheduling::fleet_state::FleetState;
 use crate::scheduling::memory::{ServiceMemory, Unsettled};
-use crate::scheduling::next_look::{LOOK_MS, ROOM_LOOK_MS};
-use crate::scheduling::queue::reserve;
+use crate::scheduling::next_look::LOOK_MS;
 use crate::scheduling::report::{NodeReport, ReplicaState};
 use crate::service::ServiceRecord;
 use crate::state::State;
@@ -19,6 +18,16 @@ const CALENDAR_LOOK_MS: u64 = 60_000;
 
 /// Remarks that are kept of a job. Chosen: one for each of the runs that are kept by default.
 const REMARKS_MAX: usize = 10;
+
+const PREEMPTED: &str = "a task was preempted by a run with a higher priority; that costs no retry";
+
+/// Keep a remark about a run, unless it has the same one already.
+fn remark(ServiceMemory { remarks, .. }: &mut ServiceMemory, run: u64, node: NodeId, text: &str) {
+    if !remarks.iter().any(|(of, _, known)| *of == run && known == text) {
+        remarks.push((run, node, text.to_owned()));
+        remarks.drain(..remarks.len().saturating_sub(REMARKS_MAX));
+    }
+}
 
 impl Planner {
     /// Tell the cluster's time, which schedules and back-offs go by.
@@ -51,33 +60,8 @@ impl Planner {
             let (Some(lane), Some(job)) = (&item.lane, state.service_by_id(item.service)) else {
                 continue;
             };
-            let remarks = &mut self.services.entry(job.name.clone()).or_default().remarks;
-            if !remarks.iter().any(|(run, _, text)| *run == lane.run && *text == status.detail) {
-                remarks.push((lane.run, node, status.detail.clone()));
-                remarks.drain(..remarks.len().saturating_sub(REMARKS_MAX));
-            }
+            remark(self.services.entry(job.name.clone()).or_default(), lane.run, node, &status.detail);
         }
-    }
-
-    /// Decide for whom room is kept, and have those looked at that it concerns.
-    pub(super) fn reserve(&mut self, state: &State, now: MonoMs) {
-        let active = || memories(&self.active, &self.services);
-        let has_runs = active().any(|(_, memory)| !memory.runs.is_empty());
-        self.reserve_at = has_runs.then(|| now.plus(ROOM_LOOK_MS));
-        if !has_runs || !active().any(|(_, memory)| memory.lacks_room()) {
-            self.fleet.view.reservations = Reservations::default();
-            return;
-        }
-        let counts = |one: &ServiceMemory| one.has_lanes || !one.runs.is_empty() || one.pending > 0;
-        let queued = active().filter(|(_, memory)| counts(memory));
-        let queued = queued.filter_map(|(name, memory)| match &memory.unsettled {
-            Some(unsettled) => Some((&unsettled.service, memory)),
-            None => Some((state.service(name)?.as_ref(), memory)),
-        });
-        let FleetState { fleet, view, .. } = &self.fleet;
-        let (reservations, concerned) = reserve(fleet, &view.reservations, queued, now);
-        self.fleet.view.reservations = reservations;
-        self.due.extend(concerned);
     }
 
     pub(super) fn decide_job(
@@ -113,6 +97,11 @@ impl Planner {
             self.reserve_at = Some(now);
         }
         if !request.as_ref().is_some_and(|request| request.dry_run) {
+            let preempted = change.stop.iter().filter(|one| view.reservations.preempted.contains(one));
+            for (_, replica) in service.replicas_among(preempted) {
+                let run = replica.lane.as_ref().map_or(0, |lane| lane.run);
+                remark(memory, run, replica.grant.node, PREEMPTED);
+            }
             memory.runs.clone_from(&job.missing);
             memory.avoided.clone_from(&job.avoided);
             memory.waits.clone_from(&change.waits);
@@ -130,6 +119,9 @@ impl Planner {
             let losses = change.waits.iter().filter_map(|wait| wait.deadline);
             let soon = is_time_open.then(|| now.plus(LOOK_MS));
             memory.look_at = losses.chain(calendar).chain(soon).min();
+            if self.queue.set(&service, &change, memory) {
+                self.reserve_at = Some(now);
+            }
         }
         self.conclude(service, change, if_revision, request)
     }

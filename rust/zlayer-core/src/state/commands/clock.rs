@@ -40,6 +40,7 @@ impl State {
         }
         self.values.cut_times(to);
         self.events.cut_times(to);
+        self.ledger.cut_times(to);
         Outcome::Done
     }
 }

@@ -133,6 +133,7 @@ impl State {
                 self.assignments.set(index, node, item);
             }
         }
+        self.ledger.replace(before.as_deref(), after.as_ref(), self.now);
         // A job is copied after each batch of outcomes.
         let is_job = after.as_ref().is_some_and(|service| service.job.is_some());
         if let Some(job) = after.as_ref().and_then(|service| service.job.as_ref()) {

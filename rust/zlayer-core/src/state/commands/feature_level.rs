@@ -4,6 +4,7 @@ use crate::command::{Command, Outcome, Refusal};
 use crate::event_record::EventKind;
 use crate::level_range::{FeatureLevel, LevelRange, MAX};
 use crate::record::NodeId;
+use crate::sharing::{LEDGER_LEVEL, Ledger};
 use crate::state::control_state::{Applied, State};
 use crate::state::rules;
 
@@ -87,6 +88,10 @@ impl State {
         self.check_raise(to)?;
         if to > MAX {
             return Err(rules::invalid("to", format!("this version supports {}", LevelRange::OWN)));
+        }
+        if self.feature_level < LEDGER_LEVEL {
+            // Each server has counted from its own last snapshot on.
+            self.ledger = Ledger::restored(Vec::new(), self.services.values(), self.now);
         }
         self.feature_level = to;
         self.digest.fold(&("feature_level", to));

@@ -159,6 +159,9 @@ impl State {
         service.revision = self.applied_index;
         self.digest.fold(&(name, verb, step, &started));
         self.note_assignments(known.as_deref(), &service, step, &started);
+        if verb.is_some() || !step.start.is_empty() || !step.forget.is_empty() {
+            self.ledger.replace(known.as_deref(), Some(&service), self.now);
+        }
         self.record_service_change(
             known.as_ref().map(|known| &known.rollout),
             &service,
@@ -249,8 +252,10 @@ impl State {
         for item in assigned.items() {
             let Some(service) = self.services.get_mut(&item.service) else { continue };
             let service = Arc::make_mut(service);
+            self.ledger.replace(Some(service), None, self.now);
             // It was assigned, so it is there.
             let _ = service.ended(item.fence);
+            self.ledger.replace(None, Some(service), self.now);
             service.revision = self.applied_index;
             self.digest.fold(&(item.service, item.fence));
         }

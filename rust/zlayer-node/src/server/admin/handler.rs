@@ -15,7 +15,7 @@ use crate::answers::members::{Transferred, WallClock};
 use crate::clock::Clock;
 use crate::options::MemberOptions;
 use crate::requests::{AdminError, AdminRequest, AdminResponse};
-use crate::server::services::{job_queries, scheduler};
+use crate::server::services::{job_queries, queue_queries, scheduler};
 use crate::server::session::state::Sessions;
 use crate::server::software::Software;
 
@@ -53,6 +53,8 @@ pub(crate) async fn handle_admin_request(
         }
         AdminRequest::Services(query) => return scheduler::services(&admin.services, &query).await,
         AdminRequest::Service(query) => return scheduler::service(&admin.services, &query).await,
+        AdminRequest::Queue(query) => return queue_queries::queue(&admin.services, query).await,
+        AdminRequest::Usage(query) => return queue_queries::usage(&admin.services, query).await,
         AdminRequest::Jobs(query) => return job_queries::jobs(&admin.services, query).await,
         AdminRequest::Job(query) => return job_queries::job(&admin.services, query).await,
         AdminRequest::ServiceNews(after) => {

@@ -177,6 +177,8 @@ fn needs_leader(request: &ControlRequest) -> bool {
                 | AdminRequest::Services(_)
                 | AdminRequest::Service(_)
                 | AdminRequest::Jobs(_)
+                | AdminRequest::Queue(_)
+                | AdminRequest::Usage(_)
                 | AdminRequest::Job(_)
                 | AdminRequest::ServiceNews(_)
         ),

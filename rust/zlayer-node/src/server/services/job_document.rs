@@ -3,11 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use zlayer_core::job::{FailedAttempt, Halt, JobRecord, JobVerb, RunRecord};
+use zlayer_core::placement::Amounts;
 use zlayer_core::record::NodeId;
 use zlayer_core::scheduling::{
     Decision, FleetState, Planner, ServiceMemory, ServiceRequest, Wanted,
 };
 use zlayer_core::service::{Intent, ServiceRecord, ServiceVerb};
+use zlayer_core::sharing::Account;
 use zlayer_core::state::State;
 use zlayer_core::time::{MonoMs, UnixMs};
 use zlayer_core::verdict::{JobFacts, RunFacts, Verdict};
@@ -68,6 +70,8 @@ impl<'a> JobDocument<'a> {
             count: spec.count,
             gang: spec.gang,
             priority: spec.priority,
+            owner: Account::of(service, service.rollout.target(), number).owner,
+            resources: Amounts::of(&service.spec(service.rollout.target()).ok()?.place, 1),
             temporary: spec.temporary,
             removing: service.intent == Intent::Remove,
             schedule: spec.schedule.clone(),
@@ -222,6 +226,14 @@ impl<'a> JobDocument<'a> {
             Some(format!("node {}: {}", names.of(*node), reachability.warning(*node)?))
         };
         nodes.iter().filter(|_| nodes.len() > 1).find_map(warning)
+    }
+
+    /// Say what a run waits for, also if some of its tasks run.
+    pub(super) fn wait(&self, number: u64) -> Option<String> {
+        let run = self.job.runs.get(&number)?;
+        let busy = self.service.lanes_of(number).filter(|(.., lane)| !lane.tasks.is_empty());
+        self.message(number, run, busy.count() as u32)
+            .or_else(|| (self.missing(number) > 0).then(|| self.lack_of_room(number, run)))
     }
 
     /// Number of lanes that a run has no room for.

@@ -12,6 +12,7 @@ pub(super) mod feed;
 mod job_document;
 pub(super) mod job_queries;
 pub(super) mod planner;
+pub(super) mod queue_queries;
 mod quota;
 mod reasons;
 mod run_ends;

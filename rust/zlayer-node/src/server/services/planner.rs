@@ -80,7 +80,7 @@ impl SharedPlanner {
     }
 
     /// Use the planner of a leadership, which has followed the control state.
-    fn with<T>(
+    pub(super) fn with<T>(
         &self,
         state: &StateView,
         leader: LeaderId,

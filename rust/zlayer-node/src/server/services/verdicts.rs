@@ -16,7 +16,7 @@ use super::document::{Judged, hold_note, message, wanted_room};
 use super::job_document::JobDocument;
 
 /// Nodes whose reasons one answer may look at, summed over its services. Chosen: some milliseconds.
-const EXPLAINED_MAX: usize = 200_000;
+pub(super) const EXPLAINED_MAX: usize = 200_000;
 
 /// Gives the verdicts of one answer.
 pub(super) struct Judge<'a> {
@@ -102,7 +102,7 @@ impl<'a> Judge<'a> {
     }
 
     /// Say why replicas have no node; nothing once this answer has explained many.
-    fn lack_of_room(&self, service: &ServiceRecord, memory: &ServiceMemory) -> Option<String> {
+    pub(super) fn lack_of_room(&self, service: &ServiceRecord, memory: &ServiceMemory) -> Option<String> {
         let fleet = self.planner.fleet();
         if self.explained.replace(self.explained.get() + fleet.fleet.len()) > EXPLAINED_MAX {
             return None;

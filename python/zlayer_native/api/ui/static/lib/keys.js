@@ -9,6 +9,7 @@ export const SECTIONS = [
   { key: "n", name: "Nodes", path: ["nodes"] },
   { key: "s", name: "Services", path: ["services"] },
   { key: "j", name: "Jobs", path: ["jobs"] },
+  { key: "q", name: "Queue", path: ["queue"] },
   { key: "c", name: "Servers", path: ["servers"] },
   { key: "e", name: "Events", path: ["events"] },
 ];

@@ -25,6 +25,7 @@ export function runTime({ started_ms, ended_ms }) {
 
 const COLUMNS = [
   { name: "Name", sort: "name", isName: true, cell: ({ name }) => html`<a href=${link(["jobs", name])}>${name}</a>` },
+  { name: "Owner", kind: "muted wide", cell: ({ owner }) => owner || "–" },
   { name: "Health", cell: (job) => html`<${Health} health=${verdictOf(job).health} />` },
   { name: "Newest run", sort: "state", cell: ({ run }) => html`<${State} state=${run?.state ?? "scheduled"} />` },
   { name: "Tasks done", cell: ({ run }) => (run ? html`<${Progress} run=${run} />` : "–") },

@@ -1,0 +1,45 @@
+"""What `/metrics` tells of the queue: what projects hold, and the demand that has no node."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterator, Sequence
+from typing import Any
+
+from zlayer_native._bridge.calls import Administers
+from zlayer_native.api import prometheus
+from zlayer_native.errors import ZLayerError
+from zlayer_native.jobs.queue import amounts
+
+_UNITS = "cores, bytes of memory or devices"
+#: Name and text of the metric for each field of a project's totals.
+_RESOURCES = {
+    "held": ("project_reserved", f"{_UNITS} that a project has reserved"),
+    "quota": ("project_quota", f"{_UNITS} that a project may reserve"),
+    "unplaced": ("unplaced_demand", f"{_UNITS} that wait for a node, within the project's quota"),
+}
+
+
+async def read_queue_metrics(core: Administers, *, is_leader: bool) -> list[prometheus.Metric]:
+    """Describe the queue if this server leads. If it can't be read, there are no series."""
+    if is_leader:
+        with contextlib.suppress(ZLayerError):
+            view = await core.admin_request({"queue": {}})
+            return [*of_projects(view["projects"], [*view["capacity"]["devices"]])]
+    return [*of_projects([], [])]
+
+
+def of_projects(projects: Sequence[Any], devices: Sequence[str]) -> Iterator[prometheus.Metric]:
+    """Convert the totals of projects. Demand that is gone stays as 0, for a scaler to see."""
+    zeros = dict.fromkeys(("gpu", *devices), 0.0)
+    for key, (name, text) in _RESOURCES.items():
+        known = {} if key == "quota" else zeros
+        series = (
+            (one["project"], *amount)
+            for one in projects
+            for amount in (known | amounts(one[key], keeps_zero=True)).items()
+        )
+        yield prometheus.family(name, text, ["project", "resource"], series)
+    counts = ((one["project"], one["unplaced_count"]) for one in projects)
+    text = "tasks and replicas that wait for a node, within the project's quota"
+    yield prometheus.family("unplaced_tasks", text, ["project"], counts)

@@ -1,0 +1,28 @@
+"""Amounts of resources as text."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from zlayer_native.jobs.queue import amounts
+from zlayer_native.process import text
+
+
+def _amount(name: str, count: float) -> str:
+    return text.size(count).replace(" ", "") if name == "memory" else f"{count:.10g}"
+
+
+def listed(resources: Mapping[str, Any] | None) -> str | None:
+    """Return `gpu=1,cpu=4`; None if there are none."""
+    found = amounts(resources) if resources else {}
+    return ",".join(f"{name}={_amount(name, count)}" for name, count in found.items()) or None
+
+
+def in_use(held: Mapping[str, Any], most: Mapping[str, Any]) -> str:
+    """Return `gpu 1 of 2, cpu 4 of 64`, for each resource that `most` has."""
+    used = amounts(held)
+    return ", ".join(
+        f"{name} {_amount(name, used.get(name, 0))} of {_amount(name, count)}"
+        for name, count in amounts(most, keeps_zero=True).items()
+    )

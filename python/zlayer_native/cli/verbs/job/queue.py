@@ -1,0 +1,86 @@
+"""`zlayerd queue`."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from functools import partial
+from typing import Annotated, Any
+
+import typer
+
+from zlayer_native.api_client.connection import Remote
+from zlayer_native.cli import options, output
+from zlayer_native.cli.output import Cell, Format, resources, watching
+from zlayer_native.jobs.queue import page_windows, joined
+from zlayer_native.process import text
+
+app = options.new_app()
+
+_HEADERS = ("POS", "PROJECT", "OWNER", "NAME", "PRIORITY", "RESOURCES", "RUNNING", "WAITING", "AGE")
+
+
+def _row(one: Mapping[str, Any], now_ms: int, wide: bool) -> list[Cell]:
+    return [
+        *(Cell(one[key]) for key in ("position", "project", "owner", "name")),
+        Cell("service" if one["run"] is None else one["priority"]),
+        Cell(resources.listed(one["resources"])),
+        Cell(one["running"], "cyan" * bool(one["running"])),
+        Cell(one["waiting"], "yellow" * bool(one["waiting"])),
+        Cell(text.span(max(0, now_ms - one["created_ms"]))),
+        *(Cell(one[key]) for key in ("run", "preemptible") * wide),
+        Cell(one["reason"] and one["reason"].removeprefix("waiting for room: ")),
+    ]
+
+
+def _draw(view: Mapping[str, Any], wide: bool) -> None:
+    items = view["items"]
+    output.table(
+        (*_HEADERS, *("RUN", "PREEMPTIBLE") * wide, "WHY"),
+        [_row(one, view["now_ms"], wide) for one in items],
+        gives_way=() if wide else ("PRIORITY", "AGE"),
+    )
+    if (more := view["total"] - len(items)) > 0:
+        output.note(f"and {more} more; see --all, --waiting and --owner")
+    shown = {one["project"] for one in items}
+    for one in view["projects"]:
+        is_shown = one["project"] in shown or len(view["projects"]) == 1
+        if is_shown and (quota := resources.in_use(one["held"], one["quota"])):
+            output.note(f"quota of {one['project']}: {quota}")
+    reserved = resources.in_use(view["held"], view["capacity"])
+    output.note(f"cluster: {reserved} reserved; {view['waiting']} waiting for room")
+
+
+@app.command()
+def command(
+    remote: Remote,
+    owner: Annotated[
+        str, typer.Option(metavar="NAME", help="Only the work of the token with this name.")
+    ] = "",
+    waiting: Annotated[bool, typer.Option("--waiting", help="Only work that waits.")] = False,
+    limit: Annotated[int, typer.Option(metavar="N", min=1, help="Maximum number of entries.")] = 100,
+    everything: Annotated[bool, typer.Option("--all", help="List all entries.")] = False,
+    watch: options.Watch = False,
+    form: options.Output = Format.TABLE,
+) -> None:
+    """Show what runs and what waits, in the scheduler's order, and why it waits.
+
+    POS is the place among all that wait for room, and RESOURCES are those of one task or replica.
+    Without a project, it covers all that the token may see.
+
+    Examples:
+        zlayerd queue --watch
+        zlayerd queue --project vision --owner ada
+    """
+
+    def fetch() -> dict[str, Any]:
+        pages: list[Any] = []
+        for window in page_windows(pages, None if everything else limit):
+            query = {"owner": owner, "waiting": str(waiting).lower()}
+            pages.append(api.get("/api/v1/queue", {**query, **window}))
+        return joined(pages)
+
+    def show(view: dict[str, Any]) -> None:
+        output.show(form, view, (one["name"] for one in view["items"]), partial(_draw, view))
+
+    with remote.connect() as api:
+        watching.show(api, watch, form, fetch, show)

@@ -1,0 +1,62 @@
+"""`zlayerd usage`."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Mapping
+from typing import Annotated, Any
+
+import typer
+
+from zlayer_native.api_client.connection import Remote
+from zlayer_native.cli import options, output
+from zlayer_native.cli.output import Cell, Format
+from zlayer_native.process import text
+
+app = options.new_app()
+
+
+def _hours(seconds: float) -> Cell:
+    """A short trial gets more decimals, so that it does not look like no usage."""
+    return Cell(f"{seconds / 3600:.{2 if seconds >= 360 else 4}f}" if seconds else 0)
+
+
+def _draw(report: Mapping[str, Any]) -> None:
+    items = report["items"]
+    kinds = sorted({"gpu"}.union(*(one["device_seconds"] for one in items)))
+    rows = [
+        [
+            Cell(one["project"]),
+            Cell(one["owner"]),
+            _hours(one["cpu_seconds"]),
+            _hours(one["memory_gib_seconds"]),
+            *(_hours(one["device_seconds"].get(kind, 0)) for kind in kinds),
+        ]
+        for one in items
+    ]
+    hours = (f"{unit.upper()} HOURS" for unit in ("cpu", "memory gib", *kinds))
+    output.table(("PROJECT", "OWNER", *hours), rows)
+    told = "reserved" if items else "no CPU, memory or device was reserved"
+    output.note(f"{told} since {text.local_time(report['since_ms'])}")
+
+
+@app.command()
+def command(
+    remote: Remote,
+    since: Annotated[str, typer.Option(metavar="DURATION", help="How far to look back.")] = "7d",
+    form: options.Output = Format.TABLE,
+) -> None:
+    """Show the CPU, memory and GPU time that was reserved, by project and owner.
+
+    The start is rounded down to the hour, and beyond two days to the day in UTC. Usage is kept for
+    at least 100 days. Without a project, it covers all that the token may see. `zlayerd top` shows
+    what programs really use.
+
+    Examples:
+        zlayerd usage
+        zlayerd usage --since 30d --project vision -o json
+    """
+    since_ms = max(0, int(time.time() - options.seconds(since, "--since")) * 1000)
+    with remote.connect() as api:
+        report = api.get("/api/v1/accounting", {"since_ms": since_ms})
+    output.show(form, report, (one["owner"] for one in report["items"]), lambda _: _draw(report))

@@ -1,0 +1,33 @@
+"""Reads the queue, and converts its amounts to the units of a job file."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any
+
+#: Entries of one answer at most, as in the core.
+PAGE_MAX = 1_000
+
+
+def amounts(of_core: Mapping[str, Any], *, keeps_zero: bool = False) -> dict[str, float]:
+    """Return devices by kind, cores as `cpu` and bytes as `memory`, as far as there are any."""
+    thousandths = {**of_core["devices"], "cpu": of_core["cpu_millicores"]}
+    found = {name: count and count / 1000 for name, count in thousandths.items()}
+    found["memory"] = of_core["memory_bytes"]
+    return {name: count for name, count in found.items() if count or (keeps_zero and count == 0)}
+
+
+def page_windows(pages: Sequence[Any], limit: int | None) -> Iterator[dict[str, int]]:
+    """Yield `offset` and `limit` of each page to read. The caller appends that page to `pages`."""
+    offset = 0
+    while not pages or (offset != limit and offset < pages[-1]["total"]):
+        size = PAGE_MAX if limit is None else min(PAGE_MAX, limit - offset)
+        yield {"offset": offset, "limit": size}
+        offset += size
+
+
+def joined(pages: Sequence[Any]) -> dict[str, Any]:
+    """Return pages as one answer. An entry that has moved between them is listed once."""
+    entries = (one for page in pages for one in page["items"])
+    items = {(one["project"], one["name"], one["run"]): one for one in entries}
+    return {**pages[-1], "items": [*items.values()]}

@@ -1,0 +1,71 @@
+//! The planner's decisions about the queue, and what it shows of it.
+
+use super::Planner;
+use crate::reconcile::{PlanBug, Reservations};
+use crate::scheduling::fleet_state::FleetState;
+use crate::scheduling::next_look::ROOM_LOOK_MS;
+use crate::scheduling::queue::{Listed, ProjectTotals, Queued, Round};
+use crate::sharing::{Account, Quotas};
+use crate::state::State;
+use crate::time::MonoMs;
+
+impl Planner {
+    fn round<'a>(&'a self, state: &'a State, now: MonoMs) -> Round<'a> {
+        let FleetState { fleet, view, .. } = &self.fleet;
+        let (queue, memories, time) = (&self.queue, &self.services, self.time(now));
+        Round { queue, state, memories, fleet, view, now, time }
+    }
+
+    /// Count again what projects hold.
+    pub(super) fn load_quotas(&mut self, state: &State) {
+        let view = &mut self.fleet.view;
+        view.quotas = Quotas::default();
+        view.quotas.set_projects(state.projects());
+        if !view.planted.is(PlanBug::QuotasNotLoaded) {
+            state.services_after("").for_each(|service| view.quotas.set(service, []));
+        }
+    }
+
+    /// Take over the settings of projects if they have changed.
+    pub(super) fn follow_projects(&mut self, state: &State, now: MonoMs) {
+        if self.projects_revision != state.projects_revision() {
+            self.projects_revision = state.projects_revision();
+            self.fleet.view.quotas.set_projects(state.projects());
+            self.reserve_at = Some(now);
+        }
+    }
+
+    /// Decide for whom room is kept, and have those looked at that it concerns.
+    pub(super) fn reserve(&mut self, state: &State, now: MonoMs) {
+        let has_runs = self.queue.has_runs();
+        self.reserve_at = has_runs.then(|| now.plus(ROOM_LOOK_MS));
+        if has_runs && (self.queue.lacks_room() || self.fleet.view.quotas.left.is_any_exceeded()) {
+            let (reservations, concerned) = self.round(state, now).reserve();
+            self.fleet.view.reservations = reservations;
+            self.due.extend(concerned);
+        } else {
+            self.fleet.view.reservations = Reservations::default();
+        }
+    }
+
+    /// Whether the queue has all jobs. A new leader has to look at them first.
+    pub fn knows_queue(&self) -> bool {
+        self.has_passed
+    }
+
+    /// Return the first `most` entries of the queue that `is_shown` selects, and the number of all that it selects.
+    pub fn list_queue<'a>(
+        &'a self,
+        state: &'a State,
+        now: MonoMs,
+        is_shown: &dyn Fn(&Account, &Queued) -> bool,
+        most: usize,
+    ) -> (Vec<Listed<'a>>, usize) {
+        self.round(state, now).list(is_shown, most)
+    }
+
+    /// Return what each project holds and waits for, by name.
+    pub fn project_totals(&self, state: &State, now: MonoMs) -> Vec<ProjectTotals> {
+        self.round(state, now).totals()
+    }
+}

@@ -1,0 +1,143 @@
+//! All that runs or waits. A pass over it touches no record, so a long queue of work that does not fit costs little.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use crate::job::{JobRecord, JobSpec};
+use crate::placement::{Affinity, Demand};
+use crate::reconcile::Change;
+use crate::scheduling::memory::ServiceMemory;
+use crate::service::{Kind, ServiceRecord};
+use crate::sharing::{Account, Age};
+use crate::time::UnixMs;
+
+/// The priority of a run, the highest first; none for a service.
+pub(super) type Priority = Option<Reverse<i32>>;
+
+/// Two new jobs may have the same id until they are committed, so the name is part of the key.
+type Key = (Age, Arc<str>);
+
+/// What one account has at one priority, oldest first.
+pub(super) type Line = BTreeMap<Key, Queued>;
+
+/// A run that has not ended, or a service that holds resources or waits for room.
+#[derive(Debug)]
+pub struct Queued {
+    /// Qualified name of the job or service.
+    pub name: Arc<str>,
+    /// Number of the run; 0 for a service.
+    pub run: u64,
+    /// What one task or replica asks for.
+    pub demand: Demand,
+    /// Lanes or replicas that it has.
+    pub held: u32,
+    /// Lanes or replicas that it has no room for.
+    pub missing: u32,
+    /// Lanes without which it can't start.
+    pub(super) needed: u32,
+    pub(super) age: Age,
+    pub(super) is_gang: bool,
+    /// Room can be reserved for it.
+    pub(super) has_turn: bool,
+}
+
+/// All that runs or waits, by priority and account.
+#[derive(Debug, Default)]
+pub(in crate::scheduling) struct Queue {
+    pub(super) levels: BTreeMap<Priority, BTreeMap<Account, Line>>,
+    /// Names of the jobs that have lanes, also of runs that have ended.
+    pub(super) with_lanes: BTreeSet<String>,
+    keys: BTreeMap<Arc<str>, Vec<(Priority, Account, Key)>>,
+    /// Number of entries that lack room.
+    lacking: usize,
+}
+
+impl Queue {
+    /// Take over a decision; return whether the service has other entries than before.
+    pub(in crate::scheduling) fn set(
+        &mut self,
+        service: &ServiceRecord,
+        change: &Change,
+        memory: &ServiceMemory,
+    ) -> bool {
+        let (before, name) = (self.remove(&service.name), Arc::<str>::from(service.name.as_str()));
+        let runs = service.job.iter().flat_map(JobRecord::unfinished);
+        let runs = runs.map(|(number, run)| (number, run.version, run.created_ms));
+        let own = service.job.is_none().then(|| (0, service.rollout.target(), UnixMs(0)));
+        let mut keys = Vec::new();
+        for (run, version, created) in runs.chain(own) {
+            let Ok(spec) = service.spec(version) else { continue };
+            let (held, missing, has_turn) = if let Some(job) = &change.job {
+                let new = job.step.lanes.iter().filter(|lane| lane.run == run).count();
+                let missing = memory.runs.iter().find(|(of, _)| *of == run).map(|(_, n)| *n);
+                (service.lanes_of(run).count() + new, missing.unwrap_or(0), missing.is_some())
+            } else if memory.pending > 0 || spec.place.has_resources() && !service.slots.is_empty()
+            {
+                let is_free = spec.kind == Kind::Service && spec.place.affinity != Affinity::Pin;
+                (service.replicas().count(), memory.pending as u32, is_free && memory.pending > 0)
+            } else {
+                continue;
+            };
+            let (job, age) = (spec.job.as_deref(), (created, service.id, run));
+            let queued = Queued {
+                name: Arc::clone(&name),
+                run,
+                demand: spec.demand().into_owned(),
+                held: held as u32,
+                missing,
+                needed: job.map_or(1, JobSpec::lanes_needed),
+                age,
+                is_gang: job.is_some_and(|job| job.gang),
+                has_turn,
+            };
+            let priority = job.map(|job| Reverse(job.priority));
+            let (account, key) = (Account::of(service, version, run), (age, Arc::clone(&name)));
+            let line = self.levels.entry(priority).or_default().entry(account.clone());
+            line.or_default().insert(key.clone(), queued);
+            self.lacking += usize::from(missing > 0);
+            keys.push((priority, account, key));
+        }
+        if memory.has_lanes {
+            self.with_lanes.insert(service.name.clone());
+        }
+        let is_changed = keys != before;
+        if !keys.is_empty() {
+            self.keys.insert(name, keys);
+        }
+        is_changed
+    }
+
+    /// Remove the entries of a service, and return their keys.
+    pub(in crate::scheduling) fn remove(&mut self, name: &str) -> Vec<(Priority, Account, Key)> {
+        self.with_lanes.remove(name);
+        let keys = self.keys.remove(name).unwrap_or_default();
+        for (priority, account, key) in &keys {
+            let Some(level) = self.levels.get_mut(priority) else { continue };
+            let Some(line) = level.get_mut(account) else { continue };
+            self.lacking -= usize::from(line.remove(key).is_some_and(|one| one.missing > 0));
+            if line.is_empty() {
+                level.remove(account);
+            }
+            if level.is_empty() {
+                self.levels.remove(priority);
+            }
+        }
+        keys
+    }
+
+    pub(in crate::scheduling) fn has_runs(&self) -> bool {
+        self.levels.keys().any(Option::is_some)
+    }
+
+    /// Whether replicas or lanes wait for room.
+    pub(in crate::scheduling) fn lacks_room(&self) -> bool {
+        self.lacking > 0
+    }
+
+    /// Return all entries, by priority, account and age.
+    pub(super) fn entries(&self) -> impl Iterator<Item = (&Account, &Queued)> {
+        let lines = self.levels.values().flatten();
+        lines.flat_map(|(account, line)| line.values().map(move |queued| (account, queued)))
+    }
+}

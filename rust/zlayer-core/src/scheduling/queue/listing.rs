@@ -1,0 +1,140 @@
+//! The queue as people see it.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use serde::Serialize;
+
+use super::index::Queued;
+use super::round::Round;
+use crate::placement::Amounts;
+use crate::project::Quota;
+use crate::sharing::Account;
+
+/// An entry of the queue, with its place.
+#[derive(Debug, Clone, Copy)]
+pub struct Listed<'a> {
+    /// Whose it is.
+    pub account: &'a Account,
+    /// The run or service.
+    pub queued: &'a Queued,
+    /// Its place among those that wait for room, from 1.
+    pub position: Option<usize>,
+}
+
+/// What a project holds, and what it waits for.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct ProjectTotals {
+    /// Name of the project.
+    pub project: String,
+    /// Its share of a busy cluster, relative to other projects.
+    pub weight: u32,
+    /// The most that it may reserve.
+    pub quota: Quota,
+    /// What its replicas and tasks have reserved.
+    pub held: Amounts,
+    /// What more nodes would let it start now. Work that its quota holds back does not count.
+    pub unplaced: Amounts,
+    /// Number of the tasks and replicas that ask for that.
+    pub unplaced_count: u64,
+    /// Runs and services that wait for room or for quota.
+    pub waiting: u64,
+}
+
+impl<'a> Round<'a> {
+    /// Return the first `most` entries that `is_shown` selects, and the number of all that it selects.
+    ///
+    /// First come those that have all the room that they want, then those that wait for room, then those that wait for something else.
+    pub(in crate::scheduling) fn list(
+        self,
+        is_shown: &dyn Fn(&Account, &Queued) -> bool,
+        most: usize,
+    ) -> (Vec<Listed<'a>>, usize) {
+        let (mut listed, mut others, mut total) = (Vec::new(), Vec::new(), 0);
+        for (account, queued) in self.queue.entries().filter(|(of, one)| is_shown(of, one)) {
+            total += 1;
+            if queued.missing == 0 {
+                let group = if queued.held > 0 { &mut listed } else { &mut others };
+                group.push(Listed { account, queued, position: None });
+            }
+        }
+        let (most_here, mut position) = (most.min(total - others.len()), 0);
+        self.visit_waiting(&mut |account, queued| {
+            position += 1;
+            if is_shown(account, queued) {
+                listed.push(Listed { account, queued, position: Some(position) });
+            }
+            listed.len() < most_here
+        });
+        listed.append(&mut others);
+        listed.truncate(most);
+        (listed, total)
+    }
+
+    /// Visit those that wait for room, until `visit` returns false. Within a priority, those with a reservation come in its order.
+    /// The others follow as their turns would come if all tasks took equally long.
+    fn visit_waiting(self, visit: &mut dyn FnMut(&'a Account, &'a Queued) -> bool) -> Option<()> {
+        let mut turns = self.turns();
+        for level in self.queue.levels.values() {
+            let (mut reserved, mut lines) = (BTreeMap::new(), BTreeMap::new());
+            for (account, line) in level {
+                let (owner, mut rest) = (turns.owner(account), VecDeque::new());
+                for queued in line.values() {
+                    let claim = self.view.reservations.claims.get(&(queued.age.1, queued.run));
+                    let claim = claim.filter(|claim| claim.lanes > 0 && queued.missing > 0);
+                    let charged = queued.held + claim.map_or(0, |_| queued.missing);
+                    if charged > 0 && queued.run != 0 {
+                        turns.charge(owner, &queued.demand, charged);
+                    }
+                    match claim {
+                        Some(claim) => _ = reserved.insert((claim.turn, &queued.name), (account, queued)),
+                        None if queued.missing > 0 => rest.push_back(queued),
+                        None => {}
+                    }
+                }
+                if let Some(first) = rest.front() {
+                    turns.enter(owner, first.age, None);
+                    lines.insert(owner, (account, rest));
+                }
+            }
+            reserved.into_values().all(|(account, queued)| visit(account, queued)).then_some(())?;
+            while let Some(owner) = turns.take() {
+                let (account, rest) = lines.get_mut(&owner)?;
+                let queued = rest.pop_front().filter(|queued| visit(account, queued))?;
+                if queued.run != 0 {
+                    turns.charge(owner, &queued.demand, queued.missing);
+                }
+                if let Some(next) = rest.front() {
+                    turns.enter(owner, next.age, None);
+                }
+            }
+        }
+        Some(())
+    }
+
+    /// Return the totals of all projects, by name.
+    pub(in crate::scheduling) fn totals(self) -> Vec<ProjectTotals> {
+        let mut totals = BTreeMap::new();
+        for one in self.state.projects() {
+            let (project, weight, quota) = (one.name.clone(), one.weight, one.quota.clone());
+            totals.insert(&one.name, ProjectTotals { project, weight, quota, ..Default::default() });
+        }
+        for (account, held) in self.state.ledger().held() {
+            totals.entry(&account.project).and_modify(|total| total.held.add(held));
+        }
+        let mut quotas = self.view.quotas.left.clone();
+        for (account, line) in self.queue.levels.values().flatten() {
+            let Some(total) = totals.get_mut(&account.project) else { continue };
+            for Queued { name, demand, missing, needed, .. } in line.values() {
+                total.waiting += u64::from(*missing > 0);
+                let count = quotas.places(name, demand).min(*missing);
+                if count >= *needed {
+                    quotas.hold(name, demand, count);
+                    total.unplaced.add(&Amounts::of(demand, count));
+                    total.unplaced_count += u64::from(count);
+                }
+            }
+        }
+        totals.into_values().collect()
+    }
+}

@@ -1,0 +1,176 @@
+//! Decides which tasks are stopped for runs with a higher priority.
+//!
+//! In a copy of the fleet, a waiting run first takes the room that is free or about to be. Then preemptible lanes are taken out, the
+//! lowest priority and the youngest first, until it fits. Those that fit back in stay. If it does not fit, all of them stay.
+//!
+//! Priorities only fall along a chain of preemptions, and the room is reserved for the run that it was made for. So preemption ends.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use super::round::{HeldLane, Round, Waiter};
+use crate::placement::{Allocation, Avoid, Fleet};
+use crate::project::project_of;
+use crate::reconcile::{PlanBug, Reservations};
+use crate::record::NodeId;
+use crate::sharing::Allowances;
+
+/// Time for which a lane runs before it can be preempted, milliseconds. Chosen: a program has set up its signal handlers by then.
+pub const MIN_RUN_MS: u64 = 10_000;
+
+/// Waiting runs for which one round looks for victims. Chosen: each may cost a pass over all of them.
+const SEARCHES_MAX: usize = 64;
+
+/// A lane of an array, or all lanes of a gang, and their priority.
+type Victim<'a> = (i32, Vec<&'a HeldLane<'a>>);
+
+/// The fleet and the quotas once the lanes that are stopped have ended.
+struct Trial {
+    fleet: Fleet,
+    quotas: Allowances,
+}
+
+/// The places that one waiting run gets in a trial.
+struct Attempt<'a> {
+    waiter: &'a Waiter<'a>,
+    wanted: usize,
+    avoid: BTreeMap<NodeId, Avoid>,
+    /// The lanes that it may still start on each node that is reserved for somebody ahead of it.
+    shares: BTreeMap<NodeId, u32>,
+    grants: Vec<Allocation>,
+}
+
+impl Round<'_> {
+    /// Add the lanes to stop to the reservations, and move those to their nodes. Return the names of their jobs.
+    pub(super) fn preempt(
+        self,
+        lanes: &[HeldLane<'_>],
+        waiters: &[Waiter<'_>],
+        reservations: &mut Reservations,
+    ) -> Vec<String> {
+        let (mut victims, mut concerned) = (self.victims(lanes), Vec::new());
+        let is_above = |waiter: &Waiter<'_>, (low, _): &Victim<'_>| {
+            let is_lax = self.view.planted.is(PlanBug::EqualsPreempted);
+            waiter.position.priority().is_some_and(|own| own > *low || is_lax && own == *low)
+        };
+        let last = victims.first().and_then(|low| waiters.iter().rposition(|one| is_above(one, low)));
+        let Some(last) = last else { return concerned };
+        let mut trial = Trial { fleet: self.fleet.clone(), quotas: self.view.quotas.left.clone() };
+        lanes.iter().filter(|lane| lane.stopping).for_each(|lane| trial.release(&[lane]));
+        for waiter in waiters[..=last].iter().filter(|one| self.is_ready(one)).take(SEARCHES_MAX) {
+            let (mut attempt, mut taken) = (Attempt::new(waiter, reservations), 0);
+            while !attempt.fill(&mut trial)
+                && let Some((_, lanes)) = victims.get(taken).filter(|one| is_above(waiter, one))
+            {
+                trial.release(lanes);
+                taken += 1;
+            }
+            let fits = attempt.grants.len() >= waiter.queued.needed as usize;
+            if !fits && !self.view.planted.is(PlanBug::PreemptedInVain) {
+                attempt.undo(&mut trial);
+            }
+            let before = victims.len();
+            for at in (0..taken).rev() {
+                if !trial.put_back(&victims[at].1, &attempt) {
+                    let (_, lanes) = victims.remove(at);
+                    reservations.preempted.extend(lanes.iter().filter_map(|lane| lane.fence));
+                    concerned.push(lanes[0].service.name.clone());
+                }
+            }
+            if victims.len() < before {
+                let nodes = attempt.grants.iter().map(|grant| grant.node);
+                reservations.move_to(waiter.position, &waiter.service.name, nodes);
+            }
+        }
+        concerned
+    }
+
+    /// Return what may be preempted, in the order in which it is.
+    fn victims<'a>(self, lanes: &'a [HeldLane<'a>]) -> Vec<Victim<'a>> {
+        let mut groups: BTreeMap<_, Victim<'a>> = BTreeMap::new();
+        for lane in lanes.iter().filter(|lane| !lane.stopping) {
+            if let Some(job) = lane.spec.job.as_ref().filter(|job| job.preemptible) {
+                let key = (lane.service.id, lane.run, lane.fence.filter(|_| !job.gang));
+                groups.entry(key).or_insert((job.priority, Vec::new())).1.push(lane);
+            }
+        }
+        let has_run = |lane: &&HeldLane<'_>| {
+            let seen = lane.fence.and_then(|fence| self.view.replicas.get(&fence));
+            seen.is_some_and(|seen| self.now.since(seen.placed) >= MIN_RUN_MS)
+                || self.view.planted.is(PlanBug::PreemptedAtOnce)
+        };
+        let mut victims: Vec<_> = groups.into_values().collect();
+        victims.retain(|(_, lanes)| lanes.iter().all(has_run));
+        victims.sort_by_key(|(priority, lanes)| (*priority, Reverse(lanes[0].fence)));
+        victims
+    }
+
+    /// Whether it would start if it had room. A gang keeps its reservation between two attempts.
+    fn is_ready(self, Waiter { queued, service, .. }: &Waiter<'_>) -> bool {
+        let run = service.job.as_ref().and_then(|job| job.runs.get(&queued.run));
+        !queued.is_gang || run.is_some_and(|run| run.pending.ready(self.time) >= queued.needed)
+    }
+}
+
+impl Trial {
+    fn release(&mut self, lanes: &[&HeldLane<'_>]) {
+        for HeldLane { service, spec, grant, .. } in lanes {
+            self.fleet.release(service.id, &spec.place, grant);
+            self.quotas.release(&service.name, &spec.place, 1);
+        }
+    }
+
+    /// Hold the lanes of a victim again, unless the attempt needs what one of them has. Return whether they are held.
+    fn put_back(&mut self, lanes: &[&HeldLane<'_>], attempt: &Attempt<'_>) -> bool {
+        let Waiter { queued, .. } = attempt.waiter;
+        for (at, HeldLane { service, spec, grant, .. }) in lanes.iter().enumerate() {
+            let lacks_room = !self.fleet.is_free(&spec.place, grant)
+                && attempt.grants.iter().any(|new| new.node == grant.node);
+            self.fleet.hold(service.id, &spec.place, grant);
+            self.quotas.hold(&service.name, &spec.place, 1);
+            let lacks_quota = !attempt.grants.is_empty()
+                && project_of(&queued.name) == project_of(&service.name)
+                && self.quotas.is_exceeded(&queued.name, &queued.demand);
+            if lacks_room || lacks_quota {
+                self.release(&lanes[..=at]);
+                return false;
+            }
+        }
+        true
+    }
+}
+
+impl<'a> Attempt<'a> {
+    fn new(waiter: &'a Waiter<'a>, reservations: &Reservations) -> Self {
+        let wanted = reservations.claim(waiter.position).map_or(0, |claim| claim.lanes as usize);
+        let (shares, mut avoid) = (reservations.shares(waiter.position), waiter.avoid.clone());
+        let closed = shares.iter().filter(|(_, share)| **share == 0);
+        avoid.extend(closed.map(|(node, _)| (*node, Avoid::FOR_THE_RUN)));
+        Self { waiter, wanted, avoid, shares, grants: Vec::new() }
+    }
+
+    /// Take what room there is; return whether that is all that is wanted.
+    fn fill(&mut self, Trial { fleet, quotas }: &mut Trial) -> bool {
+        let (service, demand) = (self.waiter.service, &self.waiter.queued.demand);
+        while self.grants.len() < self.wanted
+            && quotas.places(&service.name, demand) > 0
+            && let Some(grant) = fleet.place(service.id, demand, 1, &self.avoid).pop()
+        {
+            quotas.hold(&service.name, demand, 1);
+            if let Some(share) = self.shares.get_mut(&grant.node) {
+                *share = share.saturating_sub(1);
+                self.avoid.extend((*share == 0).then_some((grant.node, Avoid::FOR_THE_RUN)));
+            }
+            self.grants.push(grant);
+        }
+        self.grants.len() == self.wanted
+    }
+
+    fn undo(&mut self, trial: &mut Trial) {
+        let (service, demand) = (self.waiter.service, &self.waiter.queued.demand);
+        for grant in self.grants.drain(..) {
+            trial.fleet.release(service.id, demand, &grant);
+            trial.quotas.release(&service.name, demand, 1);
+        }
+    }
+}

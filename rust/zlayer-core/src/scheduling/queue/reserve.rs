@@ -1,0 +1,264 @@
+//! Decides for whom room and quota are kept.
+//!
+//! A copy of the fleet and of the quotas is emptied of all lanes, and filled again lane by lane, in the order of the queue. What a
+//! waiting run gets there is reserved for it, and a lane that no longer fits there has to close after its task. So later runs use
+//! only what earlier ones leave, and a gang does not starve. A run that would not fit even then reserves nothing.
+//!
+//! A reservation stays on its node for as long as it fits there. If it followed the best node, any change of a service could move
+//! it, and the room that lanes have left for it would go back to them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::index::{Line, Queued};
+use super::round::{HeldLane, Round, Waiter, held_lanes};
+use crate::placement::Fleet;
+use crate::project::project_of;
+use crate::reconcile::{PlanBug, QueuePosition, Reservations};
+use crate::record::NodeId;
+use crate::sharing::{Account, Allowances, Turns};
+
+/// Demands that are remembered as not fitting, and waiting runs for which any lane closes. Chosen: each is compared with many.
+const COMPARED_MAX: usize = 16;
+
+/// Mean run time below which it does not matter which lane makes room, microseconds. Chosen.
+const SHORT_TASK_MICROS: u64 = 300_000;
+
+/// A run with this many new lanes gets one more at each turn. Chosen: each search passes over the nodes that the run has.
+const LANES_PER_STEP: u32 = 16;
+
+/// The entry of an account that is next.
+struct Current<'a> {
+    waiter: Waiter<'a>,
+    /// Its lanes that have yet to get their turn, the last first.
+    lanes: Vec<HeldLane<'a>>,
+    /// The nodes of its last reservation, the last first.
+    kept: Vec<NodeId>,
+    /// New lanes that it has got so far.
+    granted: u32,
+    /// Those of them that have to wait for quota.
+    over_quota: u32,
+}
+
+/// The copy that is filled.
+struct Filling<'a> {
+    round: Round<'a>,
+    turns: Turns<'a>,
+    fleet: Fleet,
+    quotas: Allowances,
+    /// The quotas as they are, but for lanes that are stopping, and with the reservations so far.
+    unused: Allowances,
+    /// A long queue mostly asks for the same again and again.
+    hopeless: Vec<&'a Queued>,
+    /// Those that have a reservation, in their order.
+    waiters: Vec<Waiter<'a>>,
+    /// The indexes of those that wait for their first lane, and whether they wait for quota.
+    newcomers: Vec<(usize, bool)>,
+    reservations: Reservations,
+    concerned: BTreeSet<String>,
+}
+
+impl Round<'_> {
+    /// Decide the reservations; return them with the names of the services and jobs that have something to do about them.
+    pub(in crate::scheduling) fn reserve(self) -> (Reservations, BTreeSet<String>) {
+        let mut filling = Filling {
+            round: self,
+            turns: self.turns(),
+            fleet: self.fleet.clone(),
+            quotas: self.view.quotas.left.clone(),
+            unused: self.view.quotas.left.clone(),
+            hopeless: Vec::new(),
+            waiters: Vec::new(),
+            newcomers: Vec::new(),
+            reservations: Reservations::default(),
+            concerned: BTreeSet::new(),
+        };
+        let lanes = self.lanes();
+        for HeldLane { service, spec, grant, stopping, .. } in &lanes {
+            filling.fleet.release(service.id, &spec.place, grant);
+            filling.quotas.release(&service.name, &spec.place, 1);
+            if *stopping {
+                filling.unused.release(&service.name, &spec.place, 1);
+            }
+        }
+        for level in self.queue.levels.values() {
+            filling.fill(level);
+        }
+        let Filling { waiters, mut reservations, mut concerned, .. } = filling;
+        concerned.extend(self.preempt(&lanes, &waiters, &mut reservations));
+        (reservations, concerned)
+    }
+}
+
+impl<'a> Filling<'a> {
+    /// Give turns to the accounts of one priority, until none has a use for another.
+    fn fill(&mut self, level: &'a BTreeMap<Account, Line>) {
+        let mut lines = BTreeMap::new();
+        for (account, line) in level {
+            let (owner, mut rest) = (self.turns.owner(account), line.values());
+            if let Some(current) = rest.find_map(|queued| self.open(owner, queued)) {
+                self.enter(owner, &current);
+                lines.insert(owner, (current, rest));
+            }
+        }
+        while let Some(owner) = self.turns.take() {
+            let Some((current, rest)) = lines.get_mut(&owner) else { continue };
+            if !self.take_turn(owner, current) {
+                let Some(next) = rest.find_map(|queued| self.open(owner, queued)) else { continue };
+                *current = next;
+            }
+            self.enter(owner, current);
+        }
+    }
+
+    fn enter(&mut self, owner: usize, Current { waiter, lanes, .. }: &Current<'a>) {
+        self.turns.enter(owner, waiter.queued.age, lanes.last().map(|lane| &lane.spec.place));
+    }
+
+    /// Look up an entry, unless it has no use for a turn.
+    fn open(&mut self, owner: usize, queued: &'a Queued) -> Option<Current<'a>> {
+        if !queued.has_turn {
+            return None;
+        }
+        if queued.held == 0 && queued.missing > 0 && self.is_hopeless(queued) {
+            self.pass_over(owner, queued);
+            return None;
+        }
+        let (service, memory) = self.round.find(&queued.name)?;
+        // A gang that starts again needs no room beside its old lanes.
+        let stays = |lane: &HeldLane<'_>| {
+            lane.run == queued.run && !lane.stopping && (!queued.is_gang || queued.missing == 0)
+        };
+        let mut lanes: Vec<_> = held_lanes(service, memory).filter(stays).collect();
+        lanes.reverse();
+        let position = QueuePosition::of(service, queued.run);
+        let before = self.round.view.reservations.claim(position);
+        let kept = before.iter().flat_map(|claim| claim.nodes.iter().rev()).copied().collect();
+        let avoid = memory.avoid(queued.run, self.round.now);
+        let waiter = Waiter { queued, service, position, avoid };
+        Some(Current { waiter, lanes, kept, granted: 0, over_quota: 0 })
+    }
+
+    fn is_hopeless(&self, Queued { name, demand, needed, .. }: &Queued) -> bool {
+        let is_smaller = |one: &&Queued| one.needed <= *needed && demand.implies(&one.demand);
+        self.hopeless.iter().any(is_smaller) || self.quotas.places(name, demand) < *needed
+    }
+
+    fn pass_over(&mut self, owner: usize, queued: &Queued) {
+        if queued.run != 0 && !self.round.view.planted.is(PlanBug::PassingOverIsFree) {
+            self.turns.pass_over(owner, &queued.demand, queued.needed);
+        }
+    }
+
+    /// Keep one of an entry's lanes, or else reserve new ones. Return whether it wants another turn.
+    fn take_turn(&mut self, owner: usize, current: &mut Current<'a>) -> bool {
+        let queued = current.waiter.queued;
+        if let Some(lane) = current.lanes.pop() {
+            let stays = self.keep(&lane);
+            if stays {
+                self.turns.charge(owner, &queued.demand, 1);
+            }
+            if !queued.is_gang && (!stays || self.could_make_room(&lane)) {
+                self.reservations.yielding.extend(lane.fence);
+                self.concerned.insert(lane.service.name.clone());
+            }
+            if !current.lanes.is_empty() || queued.missing > 0 {
+                return true;
+            }
+        }
+        if current.granted == 0 {
+            current.waiter.position = self.reservations.give_turn(current.waiter.position);
+        }
+        let mut wanted = queued.missing - current.granted;
+        if wanted == 0 {
+            return false;
+        }
+        if !queued.is_gang && !self.turns.is_empty() {
+            wanted = wanted.min(1 + current.granted / LANES_PER_STEP);
+        }
+        let granted = if self.is_hopeless(queued) { 0 } else { self.grant(current, wanted) };
+        current.granted += granted;
+        if current.granted + queued.held == 0 {
+            self.pass_over(owner, queued);
+        } else if queued.run != 0 {
+            self.turns.charge(owner, &queued.demand, granted);
+        }
+        granted == wanted && current.granted < queued.missing
+    }
+
+    /// Put a lane back where it is; return whether room and quota are left for it.
+    fn keep(&mut self, HeldLane { service, spec, grant, .. }: &HeldLane<'_>) -> bool {
+        if !self.reservations.holders.contains_key(&grant.node) {
+            self.fleet.hold(service.id, &spec.place, grant);
+        } else if !self.fleet.squeeze_in(service.id, &spec.place, grant.node) {
+            return false;
+        }
+        let is_allowed = self.quotas.places(&service.name, &spec.place) > 0;
+        self.quotas.hold(&service.name, &spec.place, is_allowed.into());
+        is_allowed
+    }
+
+    /// Whether a run that is ahead of a lane could start in its place. Nobody knows which task ends next, so all such lanes get no
+    /// further one until that run has started.
+    fn could_make_room(&self, HeldLane { service, spec, run, grant, .. }: &HeldLane<'_>) -> bool {
+        let mean = service.job.as_ref().and_then(|job| job.runs.get(run)?.mean_micros());
+        let could_start = |&(at, lacks_quota): &(usize, bool)| {
+            let Waiter { queued, avoid, .. } = &self.waiters[at];
+            spec.place.covers(&queued.demand)
+                && self.fleet.suits(grant.node, &queued.demand)
+                && !avoid.contains_key(&grant.node)
+                && (!lacks_quota || project_of(&queued.name) == project_of(&service.name))
+        };
+        mean.is_none_or(|mean| mean >= SHORT_TASK_MICROS) && self.newcomers.iter().any(could_start)
+    }
+
+    /// Reserve up to `wanted` more lanes, and return their number.
+    ///
+    /// Lanes that have to wait for quota reserve only that. They may wait for hours, and other projects can use the nodes.
+    fn grant(&mut self, current: &mut Current<'a>, wanted: u32) -> u32 {
+        let Waiter { queued, service, position, ref avoid } = current.waiter;
+        let (id, name, demand) = (service.id, &service.name, &queued.demand);
+        let allowed = self.quotas.places(name, demand);
+        let (asked, mut grants) = (wanted.min(allowed) + current.over_quota, Vec::new());
+        while grants.len() < asked as usize
+            && let Some(node) = current.kept.pop()
+        {
+            grants.extend(self.fleet.place_on(id, demand, node, avoid).ok());
+        }
+        grants.extend(self.fleet.place(id, demand, asked - grants.len() as u32, avoid));
+        let whole = |count: u32| if count < queued.needed { 0 } else { count };
+        let granted = whole((grants.len() as u32).saturating_sub(current.over_quota));
+        let placed = whole(granted.min(self.unused.places(name, demand)));
+        for grant in grants.drain(placed as usize..) {
+            self.fleet.release(id, demand, &grant);
+        }
+        if granted == 0 {
+            if avoid.is_empty() && current.over_quota == 0 {
+                self.note_hopeless(queued);
+            }
+            return 0;
+        }
+        current.over_quota += granted - placed;
+        self.quotas.hold(name, demand, granted);
+        self.unused.hold(name, demand, placed);
+        self.reservations.add(position, name, granted, grants.iter().map(|grant| grant.node));
+        if allowed < u32::MAX {
+            let holder = self.reservations.quota_holders.entry(project_of(name).to_owned());
+            holder.or_insert_with(|| (position, name.clone()));
+        }
+        if current.granted == 0 {
+            let is_newcomer = queued.held == 0 && queued.needed == 1 && demand.has_resources();
+            if is_newcomer && self.newcomers.len() < COMPARED_MAX {
+                self.newcomers.push((self.waiters.len(), placed == 0));
+            }
+            self.waiters.push(current.waiter.clone());
+            self.concerned.insert(name.clone());
+        }
+        granted
+    }
+
+    fn note_hopeless(&mut self, queued: &'a Queued) {
+        self.hopeless.retain(|one| one.needed < queued.needed || !one.demand.implies(&queued.demand));
+        self.hopeless.insert(0, queued);
+        self.hopeless.truncate(COMPARED_MAX);
+    }
+}

@@ -1,0 +1,103 @@
+//! What one look at the queue goes by.
+
+use std::collections::BTreeMap;
+
+use super::index::{Queue, Queued};
+use crate::job::JobRecord;
+use crate::placement::{Allocation, Avoid, Fleet};
+use crate::reconcile::{PlanBug, QueuePosition, View};
+use crate::record::NodeId;
+use crate::scheduling::memory::ServiceMemory;
+use crate::service::{ServiceRecord, Spec};
+use crate::sharing::Turns;
+use crate::state::State;
+use crate::time::{MonoMs, UnixMs};
+
+/// Least and most time that a lane is charged in advance, milliseconds; between them, as long as the longest tasks take. A lane
+/// changes hands about that often, and the upper limit keeps the shares within a few percent.
+const ADVANCE_MS: (u64, u64) = (5_000, 300_000);
+
+/// The queue at one moment, with all that its decisions depend on.
+#[derive(Clone, Copy)]
+pub(in crate::scheduling) struct Round<'a> {
+    pub(in crate::scheduling) queue: &'a Queue,
+    pub(in crate::scheduling) state: &'a State,
+    pub(in crate::scheduling) memories: &'a BTreeMap<String, ServiceMemory>,
+    pub(in crate::scheduling) fleet: &'a Fleet,
+    pub(in crate::scheduling) view: &'a View,
+    pub(in crate::scheduling) now: MonoMs,
+    pub(in crate::scheduling) time: UnixMs,
+}
+
+/// A lane for which the fleet holds room.
+pub(super) struct HeldLane<'a> {
+    pub(super) service: &'a ServiceRecord,
+    pub(super) spec: &'a Spec,
+    pub(super) run: u64,
+    pub(super) grant: &'a Allocation,
+    /// None until the log has it.
+    pub(super) fence: Option<u64>,
+    pub(super) stopping: bool,
+}
+
+/// A run or a service that asks for room.
+#[derive(Clone)]
+pub(super) struct Waiter<'a> {
+    pub(super) queued: &'a Queued,
+    pub(super) service: &'a ServiceRecord,
+    pub(super) position: QueuePosition,
+    pub(super) avoid: BTreeMap<NodeId, Avoid>,
+}
+
+impl<'a> Round<'a> {
+    /// Return a service as the fleet holds room for it.
+    pub(super) fn find(self, name: &str) -> Option<(&'a ServiceRecord, &'a ServiceMemory)> {
+        let memory = self.memories.get(name)?;
+        match &memory.unsettled {
+            Some(unsettled) => Some((&unsettled.service, memory)),
+            None => Some((self.state.service(name)?.as_ref(), memory)),
+        }
+    }
+
+    fn jobs_with_lanes(self) -> impl Iterator<Item = (&'a ServiceRecord, &'a ServiceMemory)> {
+        self.queue.with_lanes.iter().filter_map(move |name| self.find(name))
+    }
+
+    /// Return the lanes of all jobs.
+    pub(super) fn lanes(self) -> Vec<HeldLane<'a>> {
+        self.jobs_with_lanes().flat_map(|(job, memory)| held_lanes(job, memory)).collect()
+    }
+
+    /// Return the turns as recent usage has them, before any lane is charged.
+    pub(super) fn turns(self) -> Turns<'a> {
+        let jobs = self.jobs_with_lanes().filter_map(|(service, _)| service.job.as_ref());
+        let means = jobs.flat_map(JobRecord::unfinished).filter_map(|(_, run)| run.mean_micros());
+        let advance_ms = (means.max().unwrap_or(0) / 1_000).clamp(ADVANCE_MS.0, ADVANCE_MS.1);
+        let (mut turns, planted) = (Turns::new(self.fleet.capacity(), advance_ms), self.view.planted);
+        for project in self.state.projects().filter(|_| !planted.is(PlanBug::WeightsIgnored)) {
+            turns.set_weight(&project.name, project.weight);
+        }
+        let recent = self.state.ledger().recent(self.time);
+        for (account, used) in recent.filter(|_| !planted.is(PlanBug::UsageForgotten)) {
+            turns.add_usage(account, &used);
+        }
+        turns
+    }
+}
+
+/// Return the lanes of a job, with those that are on their way into the log.
+pub(super) fn held_lanes<'a>(
+    service: &'a ServiceRecord,
+    memory: &'a ServiceMemory,
+) -> impl Iterator<Item = HeldLane<'a>> {
+    let lane = move |run, version, grant, fence, stopping| {
+        Some(HeldLane { service, spec: service.spec(version).ok()?, run, grant, fence, stopping })
+    };
+    let recorded = service.job.iter().flat_map(|_| service.lanes());
+    let recorded = recorded.filter_map(move |(_, one, own)| {
+        lane(own.run, one.version, &one.grant, Some(one.fence), one.stopping)
+    });
+    let proposed = memory.unsettled.iter().flat_map(|unsettled| &unsettled.start);
+    recorded
+        .chain(proposed.filter_map(move |(run, new)| lane(*run, new.version, &new.grant, None, false)))
+}

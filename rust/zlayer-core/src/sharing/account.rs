@@ -1,0 +1,58 @@
+//! Who uses resources, and the unit of their use.
+
+use serde::{Deserialize, Serialize};
+
+use crate::placement::Amounts;
+use crate::project::project_of;
+use crate::service::ServiceRecord;
+
+/// Bytes in the unit that memory is counted in over time. In bytes, a terabyte would overflow within hours.
+pub(super) const MEMORY_UNIT: u64 = 1 << 20;
+
+/// An owner in a project.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Account {
+    /// Name of the project.
+    pub project: String,
+    /// Name of the token that submitted the work; may be empty.
+    pub owner: String,
+}
+
+impl Account {
+    /// Return the account of a run; with `run` 0, that of a service's version.
+    pub fn of(service: &ServiceRecord, version: u64, run: u64) -> Self {
+        let owner = match service.job.as_ref().and_then(|job| job.runs.get(&run)) {
+            Some(run) => service.owner_of(run),
+            None => service.versions.get(&version).map_or("", |version| &version.by),
+        };
+        Self { project: project_of(&service.name).to_owned(), owner: owner.to_owned() }
+    }
+}
+
+/// Amounts times milliseconds, with memory in MiB.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct ResourceTime(pub(super) Amounts);
+
+impl ResourceTime {
+    pub(super) fn of(held: &Amounts, ms: f64) -> Self {
+        let memory_bytes = (held.memory_bytes as f64 / MEMORY_UNIT as f64 * ms).round() as u64;
+        Self(Amounts { memory_bytes, ..held.times(ms) })
+    }
+
+    /// Return cores times seconds.
+    pub fn cpu_seconds(&self) -> f64 {
+        self.0.cpu_millicores as f64 / 1e6
+    }
+
+    /// Return GiB times seconds.
+    pub fn memory_gib_seconds(&self) -> f64 {
+        self.0.memory_bytes as f64 / 1_024e3
+    }
+
+    /// Return devices times seconds, by kind.
+    pub fn device_seconds(&self) -> impl Iterator<Item = (String, f64)> {
+        self.0.devices.iter().map(|(kind, used)| (kind.clone(), *used as f64 / 1e6))
+    }
+}

@@ -1,0 +1,186 @@
+//! Fair share: the next lane goes to the project, and in it the owner, with the least recent dominant usage for its weight.
+//!
+//! Usage is counted in parts of the fleet's capacity, and the dominant one is the largest over all resources. Each lane that an
+//! owner gets is charged some time in advance. So owners with similar usage divide the fleet, rather than take all of it in turns.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::account::{Account, MEMORY_UNIT, ResourceTime};
+use crate::placement::{Amounts, Demand, ServiceId};
+use crate::time::UnixMs;
+
+/// When a run was made, the id of its job, and its number. It decides between equal usages.
+pub(crate) type Age = (UnixMs, ServiceId, u64);
+
+/// The bits of a score, which sort as the score does; the age; the number of the project or owner.
+type Rank = (u64, Age, usize);
+
+/// The usage of a project or an owner, in milliseconds of the whole fleet.
+#[derive(Default)]
+struct Score {
+    /// By resource.
+    used: Vec<f64>,
+    /// The advance for the largest run that was passed over.
+    passed_over: f64,
+}
+
+impl Score {
+    fn add(&mut self, parts: impl Iterator<Item = f64>, factor: f64) {
+        for (at, part) in parts.enumerate() {
+            match self.used.get_mut(at) {
+                Some(used) => *used += part * factor,
+                None => self.used.push(part * factor),
+            }
+        }
+    }
+
+    /// A bonus never brings it to zero, so a newcomer is always first.
+    fn less(&self, bonus: f64) -> f64 {
+        let score = dominant(self.used.iter().copied()) + self.passed_over;
+        score - bonus.min(score / 2.0)
+    }
+}
+
+#[derive(Default)]
+struct Project {
+    score: Score,
+    weight: u32,
+    waiting: BTreeSet<Rank>,
+    rank: Option<Rank>,
+}
+
+#[derive(Default)]
+struct Owner {
+    score: Score,
+    project: usize,
+    bonus: f64,
+}
+
+/// Decides which owner gets the next lane.
+#[derive(Default)]
+pub(crate) struct Turns<'a> {
+    capacity: Amounts,
+    advance_ms: f64,
+    project_ids: BTreeMap<&'a str, usize>,
+    owner_ids: BTreeMap<&'a Account, usize>,
+    projects: Vec<Project>,
+    owners: Vec<Owner>,
+    waiting: BTreeSet<Rank>,
+}
+
+impl<'a> Turns<'a> {
+    /// Start without any usage. Each lane is charged `advance_ms`.
+    pub(crate) fn new(capacity: Amounts, advance_ms: u64) -> Self {
+        Self { capacity, advance_ms: advance_ms as f64, ..Self::default() }
+    }
+
+    fn project(&mut self, name: &'a str) -> usize {
+        *self.project_ids.entry(name).or_insert_with(|| {
+            self.projects.push(Project { weight: 1, ..Project::default() });
+            self.projects.len() - 1
+        })
+    }
+
+    /// Return the number by which the other methods know an account.
+    pub(crate) fn owner(&mut self, account: &'a Account) -> usize {
+        let project = self.project(&account.project);
+        *self.owner_ids.entry(account).or_insert_with(|| {
+            self.owners.push(Owner { project, ..Owner::default() });
+            self.owners.len() - 1
+        })
+    }
+
+    pub(crate) fn set_weight(&mut self, project: &'a str, weight: u32) {
+        let project = self.project(project);
+        self.projects[project].weight = weight.max(1);
+    }
+
+    /// Charge an account for its recent usage.
+    pub(crate) fn add_usage(&mut self, account: &'a Account, ResourceTime(used): &ResourceTime) {
+        let owner = self.owner(account);
+        let owner = &mut self.owners[owner];
+        let (cpu, memory) = (used.cpu_millicores, used.memory_bytes as f64 * MEMORY_UNIT as f64);
+        for score in [&mut owner.score, &mut self.projects[owner.project].score] {
+            score.add(parts(&self.capacity, cpu, memory, |kind| used.device(kind)), 1.0);
+        }
+    }
+
+    /// Charge an owner that does not wait for lanes that it gets.
+    pub(crate) fn charge(&mut self, owner: usize, demand: &Demand, count: u32) {
+        let project = self.owners[owner].project;
+        for score in [&mut self.owners[owner].score, &mut self.projects[project].score] {
+            score.add(parts_of(&self.capacity, demand), self.advance_ms * f64::from(count));
+        }
+        self.rank(project);
+    }
+
+    /// Charge an owner for a run that did not fit at its turn. Otherwise its smaller runs could keep its usage just high enough
+    /// for that run never to come first.
+    pub(crate) fn pass_over(&mut self, owner: usize, demand: &Demand, count: u32) {
+        let part = dominant(parts_of(&self.capacity, demand)) * f64::from(count);
+        let (advance, owner) = (part.min(1.0) * self.advance_ms, &mut self.owners[owner]);
+        if advance > owner.score.passed_over {
+            owner.score.passed_over = advance;
+            let project = owner.project;
+            let score = &mut self.projects[project].score;
+            score.passed_over = score.passed_over.max(advance);
+            self.rank(project);
+        }
+    }
+
+    /// Let an owner wait for a turn. If that is to keep a lane with the demand `keeps`, it has a bonus: handing room over takes time.
+    pub(crate) fn enter(&mut self, id: usize, age: Age, keeps: Option<&Demand>) {
+        let part = keeps.map_or(0.0, |demand| dominant(parts_of(&self.capacity, demand)));
+        let owner = &mut self.owners[id];
+        owner.bonus = part * self.advance_ms / 2.0;
+        let (project, score) = (owner.project, owner.score.less(owner.bonus));
+        self.projects[project].waiting.insert((score.to_bits(), age, id));
+        self.rank(project);
+    }
+
+    /// Return the owner whose turn it is, which then waits no more.
+    pub(crate) fn take(&mut self) -> Option<usize> {
+        let &(.., project) = self.waiting.first()?;
+        let (.., owner) = self.projects[project].waiting.pop_first()?;
+        self.rank(project);
+        Some(owner)
+    }
+
+    /// Whether nobody waits.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.waiting.is_empty()
+    }
+
+    fn rank(&mut self, id: usize) {
+        let project = &mut self.projects[id];
+        if let Some(before) = project.rank {
+            self.waiting.remove(&before);
+        }
+        project.rank = project.waiting.first().map(|&(_, age, owner)| {
+            let score = project.score.less(self.owners[owner].bonus) / f64::from(project.weight);
+            (score.to_bits(), age, id)
+        });
+        self.waiting.extend(project.rank);
+    }
+}
+
+fn dominant(parts: impl Iterator<Item = f64>) -> f64 {
+    parts.fold(0.0, f64::max)
+}
+
+/// Return amounts as parts of the capacity, one for each of its resources.
+fn parts(
+    capacity: &Amounts,
+    cpu: u64,
+    memory: f64,
+    device: impl Fn(&str) -> u64,
+) -> impl Iterator<Item = f64> {
+    let devices = capacity.devices.iter().map(move |(kind, all)| (device(kind) as f64, *all));
+    let others = [(cpu as f64, capacity.cpu_millicores), (memory, capacity.memory_bytes)];
+    devices.chain(others).filter(|(_, all)| *all > 0).map(|(amount, all)| amount / all as f64)
+}
+
+fn parts_of(capacity: &Amounts, demand: &Demand) -> impl Iterator<Item = f64> {
+    let (cpu, memory) = (demand.cpu_millicores.into(), demand.memory_bytes as f64);
+    parts(capacity, cpu, memory, |kind| demand.device(kind).into())
+}

@@ -1,0 +1,79 @@
+//! The queue, and what projects and owners have used.
+
+use std::collections::BTreeMap;
+
+use serde::Serialize;
+use zlayer_core::placement::Amounts;
+use zlayer_core::scheduling::ProjectTotals;
+use zlayer_core::time::UnixMs;
+
+/// A run that has not ended, or a service that holds resources or waits for room.
+#[derive(Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub(crate) struct QueueEntry {
+    /// Its place among all in the cluster that wait for room, from 1; null if it does not wait for room.
+    pub(crate) position: Option<usize>,
+    pub(crate) project: String,
+    /// Name of the token that submitted it.
+    pub(crate) owner: String,
+    /// Name of the job or service in its project.
+    pub(crate) name: String,
+    /// Null for a service.
+    pub(crate) run: Option<u64>,
+    /// Null for a service, which comes before all runs.
+    pub(crate) priority: Option<i32>,
+    pub(crate) preemptible: bool,
+    /// What each task or replica reserves.
+    pub(crate) resources: Amounts,
+    /// Tasks or replicas that have a node.
+    pub(crate) running: u32,
+    /// Tasks or replicas that have yet to start.
+    pub(crate) waiting: u32,
+    /// When the run was made, or the service's version.
+    pub(crate) created_ms: UnixMs,
+    /// What it waits for.
+    pub(crate) reason: Option<String>,
+}
+
+/// A part of the queue, and its totals.
+#[derive(Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub(crate) struct QueueView {
+    /// First what has all the room that it wants, then what waits for room, in the scheduler's order, then what waits for
+    /// something else.
+    pub(crate) items: Vec<QueueEntry>,
+    /// Number of entries that match the request, listed or not.
+    pub(crate) total: usize,
+    /// The requested project, or all, by name.
+    pub(crate) projects: Vec<ProjectTotals>,
+    /// Resources of all nodes that take work.
+    pub(crate) capacity: Amounts,
+    /// What all projects have reserved.
+    pub(crate) held: Amounts,
+    /// Runs and services of all projects that wait for room or for quota.
+    pub(crate) waiting: u64,
+    /// The cluster's time.
+    pub(crate) now_ms: UnixMs,
+}
+
+/// What one owner has reserved in one project, times the time for which it was reserved.
+#[derive(Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub(crate) struct OwnerUsage {
+    pub(crate) project: String,
+    pub(crate) owner: String,
+    pub(crate) cpu_seconds: f64,
+    pub(crate) memory_gib_seconds: f64,
+    /// By kind of device, such as `gpu`.
+    pub(crate) device_seconds: BTreeMap<String, f64>,
+}
+
+/// Usage by project and owner.
+#[derive(Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub(crate) struct UsageReport {
+    pub(crate) items: Vec<OwnerUsage>,
+    /// The requested start, rounded down to the hour; if it is more than two days ago, to the day in UTC.
+    pub(crate) since_ms: UnixMs,
+    pub(crate) until_ms: UnixMs,
+}

@@ -1,0 +1,163 @@
+//! Answers questions about the queue and about usage, on the leader.
+
+use std::sync::Arc;
+
+use zlayer_core::command::{Outcome, Refusal};
+use zlayer_core::placement::Amounts;
+use zlayer_core::project::local_name;
+use zlayer_core::scheduling::{Listed, Planner, Queued};
+use zlayer_core::service::ServiceRecord;
+use zlayer_core::sharing::{Account, LEDGER_LEVEL, period_start};
+use zlayer_core::state::State;
+use zlayer_core::time::{MonoMs, UnixMs};
+use zlayer_raft::{ProposeError, StateView};
+
+use super::job_document::JobDocument;
+use super::scheduler::{leader_or_error, plan};
+use super::state::Services;
+use super::verdicts::{EXPLAINED_MAX, Judge};
+use crate::answers::queue::{OwnerUsage, QueueEntry, QueueView, UsageReport};
+use crate::requests::{AccountingQuery, AdminError, AdminResponse, QueueQuery};
+
+/// Entries of one answer at most.
+const ENTRIES_MAX: usize = 1_000;
+
+/// Return a part of the queue.
+pub(crate) async fn queue(
+    services: &Arc<Services>,
+    query: QueueQuery,
+) -> Result<AdminResponse, AdminError> {
+    answer(services, query.project.clone(), move |planner, state, now| {
+        // An empty queue would be a wrong answer.
+        planner.knows_queue().then(|| AdminResponse::document(&view(planner, state, now, &query)))
+    })
+    .await
+}
+
+/// Return what projects and owners have used.
+pub(crate) async fn usage(
+    services: &Arc<Services>,
+    query: AccountingQuery,
+) -> Result<AdminResponse, AdminError> {
+    answer(services, query.project.clone(), move |planner, state, now| {
+        Some(match state.with_state(|state| report(state, planner.time(now), &query)) {
+            Ok(report) => AdminResponse::document(&report),
+            Err(refusal) => Outcome::Refused { refusal }.into(),
+        })
+    })
+    .await
+}
+
+/// Answer from the planner, once the leadership is confirmed. `read` returns none while that can't answer yet.
+async fn answer(
+    services: &Arc<Services>,
+    project: Option<String>,
+    read: impl FnOnce(&Planner, &StateView, MonoMs) -> Option<AdminResponse> + Send + 'static,
+) -> Result<AdminResponse, AdminError> {
+    services.common.log.confirm_leader().await?;
+    let leader = leader_or_error(services)?;
+    let unknown = |state: &State| state.existing_project(project.as_deref()?).err();
+    if let Some(refusal) = services.common.state.with_state(unknown) {
+        return Ok(Outcome::Refused { refusal }.into());
+    }
+    let answer = plan(services, move |services| {
+        let (state, now) = (&services.common.state, services.common.clock.now());
+        services.planner.with(state, leader, now, |planner| read(planner, state, now))
+    });
+    // Following the state may have made jobs due.
+    let answer = answer.await.inspect(|_| services.planner_wake.notify_one());
+    Ok(answer.map_err(|error| ProposeError::stopped(&error))?.ok_or(ProposeError::NoLeader)?)
+}
+
+fn report(state: &State, now: UnixMs, query: &AccountingQuery) -> Result<UsageReport, Refusal> {
+    let (level, needed) = (state.feature_level(), LEDGER_LEVEL);
+    if level < needed {
+        return Err(Refusal::FeatureLevelTooLow { command: "usage".into(), needed, level });
+    }
+    let until_ms = now.max(state.stamp());
+    let since_ms = period_start(query.since_ms.min(until_ms), until_ms);
+    let all = state.ledger().used(since_ms, until_ms);
+    let asked = all.filter(|(of, _)| query.project.as_ref().is_none_or(|one| *one == of.project));
+    let items = asked.map(|(Account { project, owner }, used)| OwnerUsage {
+        project: project.clone(),
+        owner: owner.clone(),
+        cpu_seconds: used.cpu_seconds(),
+        memory_gib_seconds: used.memory_gib_seconds(),
+        device_seconds: used.device_seconds().collect(),
+    });
+    Ok(UsageReport { items: items.collect(), since_ms, until_ms })
+}
+
+fn view(planner: &Planner, state: &StateView, now: MonoMs, query: &QueueQuery) -> QueueView {
+    let is_asked = |project: &String| query.project.as_ref().is_none_or(|one| one == project);
+    let is_shown = |of: &Account, one: &Queued| {
+        is_asked(&of.project)
+            && query.owner.as_ref().is_none_or(|owner| *owner == of.owner)
+            && (!query.waiting || one.missing > 0 || one.held == 0)
+    };
+    let (entries, total, mut projects) = state.with_state(|state| {
+        let most = query.offset.saturating_add(query.limit.min(ENTRIES_MAX));
+        let (listed, total) = planner.list_queue(state, now, &is_shown, most);
+        let entries = listed.into_iter().skip(query.offset).filter_map(|listed| {
+            let service = state.service(&listed.queued.name)?;
+            Some((entry(service, listed)?, Arc::clone(service)))
+        });
+        (entries.collect::<Vec<_>>(), total, planner.project_totals(state, now))
+    });
+    // The log goes on meanwhile.
+    let (judge, fleet) = (Judge::new(planner, state, now), &planner.fleet().fleet);
+    let mut explained = 0;
+    let items = entries.into_iter().map(|(entry, service)| {
+        explained += entry.position.map_or(0, |_| fleet.len());
+        let reason = match entry.run {
+            _ if entry.position.is_some() && explained > EXPLAINED_MAX => {
+                Some("waiting for room".to_owned())
+            }
+            Some(run) => JobDocument::of(planner, &service, now).and_then(|job| job.wait(run)),
+            None => entry.position.and_then(|_| {
+                let why = judge.lack_of_room(&service, planner.memory(&service.name)?)?;
+                Some(format!("waiting for room: {why}"))
+            }),
+        };
+        QueueEntry { reason, ..entry }
+    });
+    let (items, mut held, mut waiting) = (items.collect(), Amounts::default(), 0);
+    for project in &projects {
+        held.add(&project.held);
+        waiting += project.waiting;
+    }
+    projects.retain(|one| is_asked(&one.project));
+    let (capacity, now_ms) = (fleet.capacity(), planner.time(now));
+    QueueView { items, total, projects, capacity, held, waiting, now_ms }
+}
+
+/// Describe an entry, but for its reason; none if its run is not committed yet.
+fn entry(service: &ServiceRecord, listed: Listed<'_>) -> Option<QueueEntry> {
+    let Listed { account, queued, position } = listed;
+    let run = match &service.job {
+        Some(job) => Some(job.runs.get(&queued.run)?),
+        None => None,
+    };
+    let version = service.versions.get(&run.map_or(service.rollout.target(), |run| run.version))?;
+    let (running, waiting) = run.map_or((queued.held, queued.missing), |run| {
+        let busy = service.lanes_of(queued.run).filter(|(.., lane)| !lane.tasks.is_empty());
+        let running = busy.count() as u32;
+        let left = run.count.saturating_sub(run.succeeded + run.failed() + running);
+        (running, if run.halt.is_some() || run.gang.is_some() { 0 } else { left })
+    });
+    let job = version.spec.job.as_deref();
+    Some(QueueEntry {
+        position,
+        project: account.project.clone(),
+        owner: account.owner.clone(),
+        name: local_name(&service.name).to_owned(),
+        run: run.map(|_| queued.run),
+        priority: job.map(|job| job.priority),
+        preemptible: job.is_some_and(|job| job.preemptible),
+        resources: Amounts::of(&queued.demand, 1),
+        running,
+        waiting,
+        created_ms: run.map_or(version.at_ms, |run| run.created_ms),
+        reason: None,
+    })
+}

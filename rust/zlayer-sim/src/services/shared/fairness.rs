@@ -1,0 +1,105 @@
+//! Owners with more work than the fleet can ever do.
+
+use zlayer_core::job::JobSpec;
+use zlayer_core::service::Spec;
+
+use super::cluster::{Cluster, job};
+use super::invariants::Checked;
+use super::worker::PREPARE;
+use crate::Ms;
+
+const MINUTE: Ms = 60_000;
+
+fn endless(longest_ms: Ms) -> Spec {
+    job(1, longest_ms, JobSpec { count: 1_000_000, ..JobSpec::default() })
+}
+
+/// Check the shares of three projects, one of them with two owners. Return the largest error, in thousandths.
+pub(super) fn shares(cluster: &mut Cluster) -> Checked<u64> {
+    let (nodes, cores) = (cluster.rng.between(1, 3), cluster.rng.between(1, 4));
+    cluster.add_nodes(nodes, cores);
+    let weight = cluster.rng.between(2, 3);
+    for (project, weight) in [("a", 1), ("b", 1), ("c", weight)] {
+        cluster.add_project(project, weight, None);
+    }
+    let owners = [("ada", "a..x", 2), ("bob", "b..x", 2), ("cy", "c..x", weight), ("di", "c..y", weight)];
+    for (owner, name, _) in owners {
+        let longest_ms = cluster.rng.between(2_000, 12_000);
+        cluster.submit(owner, name, endless(longest_ms))?;
+    }
+    cluster.pass(15 * MINUTE)?;
+    let used = owners.map(|(_, name, _)| cluster.truth.of(name).used);
+    let (all, parts) = (used.iter().sum::<u64>(), 4 + 2 * weight);
+    let errors = owners.iter().zip(used).map(|((.., part), used)| {
+        (used * parts * 1_000 / (all * part).max(1)).abs_diff(1_000)
+    });
+    let error = errors.max().unwrap_or(0);
+    // A step is 100 ms, so a busy core counts 10 for each millisecond.
+    let percent_busy = all * 10 / (nodes * cores * 15 * MINUTE);
+    if error > 100 || percent_busy < 85 {
+        return Err(("shares", format!("{owners:?} have used {used:?}, {percent_busy} % of all")));
+    }
+    newcomer(cluster).map(|()| error)
+}
+
+fn newcomer(cluster: &mut Cluster) -> Checked {
+    cluster.elections = 0;
+    cluster.submit("eve", "new", job(1, 1_000, JobSpec::default()))?;
+    // Until the lanes have heard of it.
+    cluster.pass(800)?;
+    let before = cluster.truth.succeeded;
+    cluster.until(MINUTE, |cluster| cluster.truth.succeeded > before)?;
+    if cluster.until(1_000, |cluster| cluster.truth.of("new").started > 0)? {
+        return Ok(());
+    }
+    Err(("newcomer", "a task has ended, and the newcomer still waits".to_owned()))
+}
+
+/// Check that a gang of the whole fleet starts.
+pub(super) fn large_run(cluster: &mut Cluster) -> Checked {
+    let (nodes, cores) = (cluster.rng.between(1, 3), 2 * cluster.rng.between(1, 2));
+    cluster.add_nodes(nodes, cores);
+    let tasks = |count: u64, gang| JobSpec { count: count as u32, gang, ..JobSpec::default() };
+    cluster.submit("ada", "first", job(1, 2_000, tasks(20 * nodes * cores, false)))?;
+    cluster.submit("bob", "other", endless(2_000))?;
+    cluster.pass(1_000)?;
+    cluster.submit("ada", "gang", job(cores, 2_000, tasks(nodes, true)))?;
+    cluster.pass(1_000)?;
+    cluster.submit("ada", "own", endless(2_000))?;
+    all_succeed(cluster, &["gang", "own", "other"], 3 * MINUTE)
+}
+
+/// Check that owners get work done although their turns are over before their lanes are prepared.
+pub(super) fn slow_lanes(cluster: &mut Cluster) -> Checked {
+    cluster.add_nodes(1, 1);
+    for owner in ["ada", "bob"] {
+        let mut spec = endless(2_000);
+        spec.env.insert(PREPARE.into(), cluster.rng.between(15_000, 30_000).to_string());
+        cluster.submit(owner, owner, spec)?;
+    }
+    all_succeed(cluster, &["ada", "bob"], 2 * MINUTE)
+}
+
+fn all_succeed(cluster: &mut Cluster, names: &[&str], within: Ms) -> Checked {
+    let starved = |cluster: &Cluster| names.iter().find(|name| cluster.truth.of(name).succeeded == 0);
+    cluster.until(within, |cluster| starved(cluster).is_none())?;
+    starved(cluster).map_or(Ok(()), |name| Err(("starvation", format!("{name} gets nothing done"))))
+}
+
+/// Fill 25 nodes and a long queue with runs of different sizes. Every other project has a quota.
+pub(super) fn crowd(cluster: &mut Cluster, projects: u64, runs: u64) -> Checked {
+    cluster.elections = 0;
+    cluster.add_nodes(25, 8);
+    for at in 0..projects {
+        cluster.add_project(&format!("p{at}"), 1 + at % 3, (at % 2 == 0).then_some(8));
+    }
+    for at in 0..runs {
+        let mut spec = job(cluster.rng.between(1, 4), 2 * MINUTE, JobSpec::default());
+        spec.place.memory_bytes = cluster.rng.between(1, 100) << 20;
+        cluster.submit(&format!("o{}", at % 3), &format!("p{}..j{at}", at % projects), spec)?;
+        if at % 500 == 0 {
+            cluster.step()?;
+        }
+    }
+    cluster.pass(1_000)
+}

@@ -1,0 +1,62 @@
+//! Arrays, gangs and services with quotas, priorities, preemption and needs. All of them have to come to their end.
+
+use zlayer_core::job::JobSpec;
+use zlayer_core::rollout::Phase;
+use zlayer_core::service::{ServiceRecord, Spec};
+
+use super::cluster::{Cluster, job};
+use super::invariants::Checked;
+use crate::Ms;
+
+const JOBS: u64 = 16;
+const CORES: u64 = 4;
+
+/// Time for all tasks, if they ran one after another.
+const END_MS: Ms = 90 * 60_000;
+
+/// Run the part; return the number of tasks that were preempted.
+pub(super) fn run(cluster: &mut Cluster) -> Checked<u64> {
+    let nodes = cluster.rng.between(1, 3);
+    cluster.add_nodes(nodes, CORES);
+    let quotas = [Some(cluster.rng.between(3, 5)), Some(cluster.rng.between(2, 8)), None];
+    for (at, quota) in quotas.into_iter().enumerate() {
+        cluster.add_project(&format!("p{at}"), 1 + at as u64, quota);
+    }
+    let mut newest: [Option<String>; 3] = Default::default();
+    for at in 0..JOBS {
+        if at % 6 == 0 {
+            // Each time another version, whose update has to get by with the quota.
+            let mut web = Spec { job: None, ..job(1, at, JobSpec::default()) };
+            web.update.healthy_for_ms = 0;
+            cluster.submit("ops", "p0..web", web)?;
+        }
+        let rng = &mut cluster.rng;
+        let (project, cores, gang) = (rng.below(3) as usize, rng.between(1, 2), rng.once_in(3));
+        let beside_web = quotas[project].map_or(u64::MAX, |all| all - u64::from(project == 0));
+        let most = if gang { beside_web.min(nodes * CORES - 1) / cores } else { 6 };
+        let (count, priority) = (rng.between(1, most) as u32, rng.below(3) as i32);
+        let tasks = JobSpec { count, gang, priority, preemptible: !rng.once_in(3), ..JobSpec::default() };
+        let mut spec = job(cores, rng.between(5_000, 60_000), tasks);
+        let before = newest[project].replace(format!("j{at}"));
+        let needs = Vec::from_iter(before.filter(|_| rng.once_in(4)));
+        let (owner, pause) = (format!("o{}", rng.below(2)), rng.below(2) * rng.below(40_000));
+        if !needs.is_empty() {
+            // What it needs has to be in the log.
+            cluster.pass(200)?;
+        }
+        cluster.submit(&owner, &format!("p{project}..j{at}"), spec)?;
+        cluster.pass(pause)?;
+    }
+    cluster.pass(200)?;
+    let unfinished = |cluster: &Cluster| {
+        let mut all = cluster.journal.state().services_after("");
+        all.find(|one| !is_done(one)).map(|one| ("starvation", format!("{} is not done", one.name)))
+    };
+    cluster.until(END_MS, |cluster| unfinished(cluster).is_none())?;
+    unfinished(cluster).map_or(Ok(cluster.truth.preempted), Err)
+}
+
+/// The jobs have no retries, so a preemption that cost one would fail them.
+fn is_done(service: &ServiceRecord) -> bool {
+    service.job.as_ref().map_or(service.rollout.phase == Phase::Done, |job| job.totals.succeeded == 1)
+}

@@ -1,0 +1,104 @@
+//! A cluster that several projects and owners share, with slow commits and changing leaders.
+//!
+//! Each seed has four parts, all judged by what really ran on the machines:
+//!
+//! * `shares`: projects with full queues get what their weights say, and a newcomer starts when the next task ends.
+//! * `large_run`: a gang starts although its owner and another have endless small tasks.
+//! * `slow_lanes`: owners whose lanes take long to prepare all get work done.
+//! * `mixed`: arrays, gangs and services with quotas, priorities, preemption and needs all come to their end.
+//!
+//! `invariants` has what must hold at every step.
+
+mod cluster;
+mod fairness;
+mod invariants;
+mod mixed;
+mod worker;
+
+use std::fmt;
+
+#[cfg(feature = "planted-bugs")]
+use zlayer_core::reconcile::PlanBug;
+
+use super::failure::ServiceFailure;
+use crate::rng::{SimRng, Stream};
+use cluster::Cluster;
+use invariants::Checked;
+
+/// Figures of a world in which every invariant held.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct SharedSummary {
+    /// The largest difference between a share and what its weight says, in thousandths of the latter.
+    pub share_error: u64,
+    /// Tasks that were preempted.
+    pub preempted: u64,
+}
+
+/// A cluster that several projects share.
+pub struct SharedWorld {
+    seed: u64,
+    #[cfg(feature = "planted-bugs")]
+    bug: Option<PlanBug>,
+}
+
+impl SharedWorld {
+    /// Make the world of a seed.
+    pub fn new(seed: u64) -> Self {
+        Self {
+            seed,
+            #[cfg(feature = "planted-bugs")]
+            bug: None,
+        }
+    }
+
+    /// Make the world of a seed, with a planted bug.
+    #[cfg(feature = "planted-bugs")]
+    pub fn with_bug(seed: u64, bug: PlanBug) -> Self {
+        Self { seed, bug: Some(bug) }
+    }
+
+    /// Run the world to its end.
+    ///
+    /// # Errors
+    /// The first invariant that is broken, with what led to it.
+    pub fn run(self) -> Result<SharedSummary, Box<ServiceFailure>> {
+        let preempted = self.part(mixed::run)?;
+        self.part(fairness::large_run)?;
+        self.part(fairness::slow_lanes)?;
+        Ok(SharedSummary { share_error: self.part(fairness::shares)?, preempted })
+    }
+
+    /// Queue runs of many projects on a full fleet. `measure` gets a function that takes the next step, with all its reports and
+    /// decisions, and returns the number of those decisions.
+    ///
+    /// # Errors
+    /// If the work is refused.
+    pub fn crowd(
+        self,
+        (projects, runs): (u64, u64),
+        measure: impl FnOnce(&mut dyn FnMut() -> usize),
+    ) -> Result<(), Box<ServiceFailure>> {
+        self.part(|cluster| {
+            fairness::crowd(cluster, projects, runs)?;
+            measure(&mut || cluster.step().unwrap_or_else(|(_, what)| panic!("{what}")));
+            Ok(())
+        })
+    }
+
+    fn part<T>(&self, run: impl FnOnce(&mut Cluster) -> Checked<T>) -> Result<T, Box<ServiceFailure>> {
+        let mut cluster = Cluster::new(SimRng::new(self.seed, Stream::Scenario));
+        #[cfg(feature = "planted-bugs")]
+        cluster.bug.clone_from(&self.bug);
+        run(&mut cluster).map_err(|(invariant, what)| {
+            let (seed, at, before) = (self.seed, cluster.now, cluster.facts);
+            Box::new(ServiceFailure { world: "--shared", seed, invariant, at, what, before })
+        })
+    }
+}
+
+impl fmt::Display for SharedSummary {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (error, preempted) = (self.share_error as f64 / 10.0, self.preempted);
+        write!(f, "shares within {error} %, {preempted} tasks preempted")
+    }
+}

@@ -1,0 +1,83 @@
+//! A worker that is always in contact. Its lanes follow the guard's own rules.
+
+use std::collections::BTreeMap;
+
+use zlayer_core::record::NodeId;
+use zlayer_core::scheduling::{NodeReport, ReplicaState, ReplicaStatus};
+use zlayer_core::state::State;
+
+use crate::Ms;
+use crate::services::jobs::{Lane, TaskFact};
+
+/// The variable of a declaration with the time that its lanes take to prepare.
+pub(super) const PREPARE: &str = "PREPARE_MS";
+
+/// Longest time from the stop signal to the end of a task.
+const STOP_MS: Ms = 1_500;
+
+/// A replica or a lane on its machine.
+pub(super) struct Process {
+    /// Qualified name of its service or job.
+    pub(super) name: String,
+    pub(super) cpu_millicores: u32,
+    pub(super) ready_at: Ms,
+    /// When it ends, once it was told to stop.
+    pub(super) ends_at: Option<Ms>,
+    pub(super) lane: Option<Lane>,
+}
+
+#[derive(Default)]
+pub(super) struct Worker {
+    /// By fence.
+    pub(super) processes: BTreeMap<u64, Process>,
+    /// What the leader has heard of it.
+    pub(super) heard: Option<NodeReport>,
+}
+
+impl Worker {
+    /// Carry out the assignments; return a report if there is news. `interrupted` gets the fence of each task that is stopped.
+    pub(super) fn step(
+        &mut self,
+        (state, node, now): (&State, NodeId, Ms),
+        facts: &mut Vec<TaskFact>,
+        interrupted: &mut Vec<u64>,
+    ) -> Option<NodeReport> {
+        let assigned = state.assignments(node)?;
+        let mut report = NodeReport { revision: assigned.revision(), ..NodeReport::default() };
+        self.processes.retain(|fence, _| assigned.items().any(|item| item.fence == *fence));
+        for item in assigned.items() {
+            let (fence, service) = (item.fence, state.service_by_id(item.service)?);
+            let spec = service.spec(item.version).ok()?;
+            let own = self.processes.entry(fence).or_insert_with(|| Process {
+                name: service.name.clone(),
+                cpu_millicores: spec.place.cpu_millicores,
+                ready_at: now + spec.env.get(PREPARE).and_then(|ms| ms.parse().ok()).unwrap_or(0),
+                ends_at: None,
+                lane: Lane::of(item, spec, None),
+            });
+            if item.stopping && own.ends_at.is_none() {
+                let is_busy = own.lane.as_ref().is_some_and(Lane::is_busy);
+                interrupted.extend(is_busy.then_some(fence));
+                own.ends_at = Some(now + if is_busy { fence * 397 % STOP_MS } else { 0 });
+            }
+            let state = match own.ends_at {
+                Some(at) if at <= now => ReplicaState::Ended,
+                Some(_) => ReplicaState::Stopping,
+                None if own.ready_at > now => ReplicaState::Installing,
+                None => ReplicaState::Healthy,
+            };
+            if let (Some(lane), Some(handed)) = (&mut own.lane, &item.lane) {
+                lane.hand(handed);
+                match state {
+                    ReplicaState::Ended => lane.stop(),
+                    ReplicaState::Stopping => {}
+                    _ => lane.step((now, now + 1), own.ready_at <= now, facts),
+                }
+                report.outcomes.extend(lane.outcomes());
+            }
+            let (detail, cause, successor) = (String::new(), None, None);
+            report.replicas.push(ReplicaStatus { fence, state, restarts: 0, detail, cause, successor });
+        }
+        (self.heard.as_ref() != Some(&report)).then(|| self.heard.insert(report).clone())
+    }
+}

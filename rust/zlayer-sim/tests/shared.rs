@@ -1,0 +1,32 @@
+//! A cluster that projects share: every invariant holds, and every planted bug is detected.
+
+use zlayer_core::reconcile::PlanBug;
+use zlayer_sim::SharedWorld;
+
+#[test]
+fn every_invariant_holds_on_shared_clusters() {
+    let run = |seed| SharedWorld::new(seed).run().unwrap_or_else(|failure| panic!("{failure}"));
+    assert!((1..=40).map(run).map(|world| world.preempted).sum::<u64>() > 100);
+}
+
+#[test]
+fn every_planted_bug_is_detected_on_shared_clusters() {
+    let planted = [
+        (PlanBug::ProposalsNotCounted, "quota"),
+        (PlanBug::QuotasNotLoaded, "quota"),
+        (PlanBug::WeightsIgnored, "shares"),
+        (PlanBug::UsageForgotten, "starvation"),
+        (PlanBug::LanesNeverYield, "starvation"),
+        (PlanBug::PassingOverIsFree, "starvation"),
+        (PlanBug::UnusedLanesYield, "starvation"),
+        (PlanBug::EqualsPreempted, "preemption"),
+        (PlanBug::PreemptedInVain, "preemption"),
+        (PlanBug::PreemptedAtOnce, "preemption"),
+        // (PlanBug::NeedsIgnored, "needs"),
+    ];
+    let is_missed = |(bug, invariant): &(PlanBug, &str)| {
+        let mut failures = (1..=40).filter_map(|seed| SharedWorld::with_bug(seed, *bug).run().err());
+        !failures.any(|failure| failure.invariant == *invariant)
+    };
+    assert_eq!(planted.into_iter().filter(is_missed).collect::<Vec<_>>(), []);
+}
