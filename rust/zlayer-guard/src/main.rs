@@ -3,6 +3,7 @@
 //! A worker's daemon starts it, and talks to it over a socket: README.md. It has one thread and one loop. What it
 //! decides is in `policy`, which knows no clock and no kernel.
 
+mod container;
 mod guard;
 mod hold;
 mod logs;
@@ -27,6 +28,10 @@ zlayer-guard: runs the replicas of a zlayer worker
       prints what replicas wrote to these log files
   zlayer-guard hold DESCRIPTOR STOP-TIMEOUT-MS STOP-AT-MS KILL-AT-MS COMMAND...
       runs the command of `zlayerd lock`
+  zlayer-guard launch DESCRIPTOR
+      runs a program in a container
+  zlayer-guard discard FOLDER...
+      deletes the folders of containers
   zlayer-guard version
   zlayer-guard accepts STATE-VERSION
       exits with 0 when an upgrade from a guard with this version of state is possible
@@ -64,6 +69,8 @@ fn run(arguments: &[String]) -> Result<u8, String> {
             let is_known = version.parse().is_ok_and(|one| (1..=STATE_VERSION).contains(&one));
             Ok(u8::from(!is_known))
         }
+        ("launch", [descriptor]) => container::launch(descriptor),
+        ("discard", folders) => Ok(container::discard(folders)),
         ("cat", files) => cat(files).map(|()| 0),
         ("version", []) => print(env!("CARGO_PKG_VERSION")).map(|()| 0),
         _ => Err(USAGE.into()),

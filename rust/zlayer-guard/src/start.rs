@@ -18,14 +18,12 @@ use crate::guard::eprintln_line;
 use crate::sys::cgroup::Subtree;
 use crate::sys::clock::now;
 use crate::sys::fds::keep_to_self;
+use crate::sys::process::SELF;
 use crate::sys::process_table;
 use crate::sys::signals::Signals;
 
 /// What `run` says when it listens.
 pub(crate) const READY: &[u8] = b"ready\n";
-
-/// This program, also when its file was replaced meanwhile.
-const SELF: &str = "/proc/self/exe";
 
 /// What lists of processes show.
 const NAME: &str = "zlayer-guard";

@@ -139,7 +139,7 @@ impl Guard {
             if now.boot >= kill_at {
                 command.tree.kill(None);
             }
-            for process in command.tree.processes() {
+            for process in command.tree.processes().into_iter().filter(|one| !one.is_auxiliary) {
                 if command.signalled.insert((process.pid, process.started)) {
                     process_table::signal(process, command.signal);
                     process_table::signal(process, libc::SIGCONT);

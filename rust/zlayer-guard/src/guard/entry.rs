@@ -65,6 +65,8 @@ pub(super) struct Entry {
     pub(super) attached: Option<Box<Attached>>,
     /// The temporary folder of its task.
     pub(super) tmp: Option<String>,
+    /// Its container is being made: the launcher runs, and the program not yet. Never set for a lane.
+    pub(super) is_launching: bool,
 }
 
 /// The caller of an interactive task.
@@ -87,6 +89,7 @@ impl Entry {
         Self {
             hold: (log_run, replica.started.boot + HOLD_MS),
             attached: None,
+            is_launching: false,
             tmp: running.and_then(|task| replica.spec.tmp_of(task)),
             replica,
             log,
@@ -120,7 +123,9 @@ impl Entry {
             replica: replica.spec.replica.clone(),
             fence: replica.spec.fence,
             phase: replica.phase.clone(),
-            health: replica.verdict(),
+            health: replica
+                .verdict()
+                .map(|one| if self.is_launching { Verdict::Starting } else { one }),
             health_detail: replica.health.as_ref().and_then(|health| health.detail.clone()),
             restarts: replica.restarts,
             started_unix_ms: replica.started.unix,

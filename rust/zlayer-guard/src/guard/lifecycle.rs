@@ -7,6 +7,7 @@ use super::entry::{Entry, Output};
 use super::{Child, Guard, Source};
 use crate::logs::Stream;
 use crate::policy::Now;
+use crate::policy::container::Role;
 use crate::policy::exit::{Reason, WaitStatus};
 use crate::policy::lane::Lane;
 use crate::policy::phase::{Action, ReplicaEvent};
@@ -82,6 +83,7 @@ impl Guard {
             return ReplicaEvent::NotSpawned { reason };
         }
         entry.tmp = task.and_then(|task| spec.tmp_of(task));
+        entry.is_launching = spec.container.is_some() && task.is_none();
         match self.try_spawn(name, &spec) {
             Ok(pid) => {
                 self.children.insert(pid, Child::Main { replica: name.to_owned() });
@@ -105,6 +107,7 @@ impl Guard {
         };
         let run = self.replicas.get(name).map_or(0, |entry| entry.replica.restarts);
         let mut start = Start::of(spec, &spec.argv, &self.instance, self.files);
+        start.role = Role::Main;
         if let Some(Tree::Cgroup(kept)) = self.replicas.get(name).and_then(|one| one.tree.as_ref())
         {
             start.cgroup = kept.directory().ok();
@@ -211,6 +214,9 @@ impl Guard {
         let Some(entry) = self.replicas.get_mut(name) else { return };
         entry.replica.lane.iter_mut().for_each(|lane| lane.usage = Some(used));
         let oom = entry.tree.as_ref().and_then(Tree::out_of_memory);
+        if oom.is_none() {
+            entry.note_failed_launch();
+        }
         self.drive(now, name, ReplicaEvent::Exited { status, oom });
     }
 
@@ -241,6 +247,7 @@ impl Guard {
         let Some(entry) = self.replicas.get_mut(name) else { return };
         let can_keep_cgroup = entry.can_keep_cgroup();
         entry.remove_tmp(self.files);
+        entry.discard_container(self.files);
         let attached = entry.attached.take_if(|attached| attached.stdio.is_none());
         if !entry.save_outcome() {
             let text =

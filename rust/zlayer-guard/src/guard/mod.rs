@@ -4,6 +4,7 @@ mod callers;
 mod check;
 mod command;
 pub(crate) mod connection;
+mod containers;
 pub(crate) mod directory;
 mod entry;
 mod journal;
@@ -23,6 +24,7 @@ use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixListener;
 use std::path::PathBuf;
 
+use rustix::process::{Pid, WaitOptions, waitpid};
 use serde::{Deserialize, Serialize};
 
 use self::check::Check;
@@ -195,6 +197,9 @@ impl Guard {
     /// Works until it was told to end and no replica is left.
     pub(crate) fn run(mut self) -> std::io::Result<()> {
         let mut events = Vec::new();
+        if self.upgrades == 0 {
+            self.discard_containers();
+        }
         // Children may have ended before the signals were read from here.
         self.reap(now());
         loop {
@@ -231,6 +236,9 @@ impl Guard {
         self.send_changes();
         if let Some(subtree) = &self.subtree {
             Subtree::destroy(&subtree.path);
+        }
+        if let Some(pid) = self.discard_containers().and_then(Pid::from_raw) {
+            let _ = waitpid(Some(pid), WaitOptions::empty());
         }
         Ok(())
     }
@@ -284,6 +292,7 @@ impl Guard {
     }
 
     fn reap(&mut self, now: Now) {
+        self.notice_launches();
         let ended = reap();
         let mut checked = None;
         for (pid, status, used) in &ended {

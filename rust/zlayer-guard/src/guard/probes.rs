@@ -12,6 +12,7 @@ use super::entry::ProbeRun;
 use super::lifecycle::pipe;
 use super::{Child, Guard, Source};
 use crate::policy::Now;
+use crate::policy::container::CANCEL_SIGNAL;
 use crate::policy::exit::WaitStatus;
 use crate::policy::health::{HealthSpec, Probe, Verdict};
 use crate::policy::phase::ReplicaEvent;
@@ -122,9 +123,13 @@ impl Guard {
                 self.poller.remove(&fd);
                 self.sources.remove(&token);
             }
-            ProbeRun::Exec { pid, .. } => {
+            ProbeRun::Exec { pid, output } => {
                 self.children.remove(&pid);
-                signal(pid, libc::SIGKILL, true);
+                if output.is_none() && self.replicas[name].replica.spec.container.is_some() {
+                    signal(pid, CANCEL_SIGNAL, false);
+                } else {
+                    signal(pid, libc::SIGKILL, true);
+                }
             }
         }
     }

@@ -69,7 +69,8 @@ impl Guard {
 
 impl Entry {
     fn processes(&mut self) -> Vec<Process> {
-        self.tree.as_mut().map(crate::sys::tree::Tree::processes).unwrap_or_default()
+        let all = self.tree.iter_mut().flat_map(crate::sys::tree::Tree::processes);
+        all.filter(|process| !process.is_auxiliary).collect()
     }
 
     fn emptied(&mut self) -> Option<ReplicaEvent> {

@@ -1,6 +1,7 @@
 //! Decisions of the guard without I/O: time, chance and what happened come in as arguments.
 
 pub(crate) mod backoff;
+pub(crate) mod container;
 pub(crate) mod environment;
 pub(crate) mod exit;
 pub(crate) mod health;

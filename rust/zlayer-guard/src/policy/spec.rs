@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::backoff::RestartPolicy;
+use super::container::Container;
 use super::environment::Environment;
 use super::health::{HealthSpec, Probe};
 use super::rotation::LogPolicy;
@@ -97,10 +98,13 @@ pub(crate) struct Spec {
     /// Makes it a lane of a job; `restart` is not used then.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) tasks: Option<TaskPolicy>,
+    /// Its processes run in this, whose configuration takes the place of `workdir`, `umask` and `user`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) container: Option<Box<Container>>,
 }
 
 /// The version of [`Spec`]. 2 brought `fence_grace_ms`, `written`, `tasks`, the `address` of probes, and HTTPS probes;
-/// 3 brought `wait_for_reader`, `interactive` and `tmp_prefix` of `tasks`.
+/// 3 brought `container`, and `wait_for_reader`, `interactive` and `tmp_prefix` of `tasks`.
 pub(crate) const SPEC_VERSION: u32 = 3;
 
 const MAX_NAME: usize = 128;

@@ -6,17 +6,22 @@
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, IsTerminal};
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsRawFd, OwnedFd};
+use std::os::unix::fs::FileExt;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
+use crate::policy::container::{Container, Launch, Role};
 use crate::policy::exit::WaitStatus;
 use crate::policy::spec::{Spec, User};
 use crate::policy::task::Usage;
 use crate::sys::group_start;
+
+/// This program, also when its file was replaced meanwhile.
+pub(crate) const SELF: &str = "/proc/self/exe";
 
 /// What a child starts with beside its program.
 pub(crate) struct Start<'a> {
@@ -27,6 +32,9 @@ pub(crate) struct Start<'a> {
     pub(crate) workdir: Option<&'a str>,
     pub(crate) umask: Option<u32>,
     pub(crate) user: Option<&'a User>,
+    pub(crate) container: Option<&'a Container>,
+    /// Its part in that container.
+    pub(crate) role: Role,
     /// The directory of the cgroup that the child starts in.
     pub(crate) cgroup: Option<File>,
     /// The limit of open files that the guard itself was started with.
@@ -59,6 +67,8 @@ impl<'a> Start<'a> {
             workdir: spec.workdir.as_deref(),
             umask: spec.umask,
             user: spec.user.as_ref(),
+            container: spec.container.as_deref(),
+            role: Role::Beside,
             cgroup: None,
             files,
             stdin: None,
@@ -77,6 +87,8 @@ impl<'a> Start<'a> {
             workdir: None,
             umask: None,
             user: None,
+            container: None,
+            role: Role::Beside,
             cgroup: None,
             files,
             stdin: None,
@@ -94,11 +106,38 @@ impl<'a> Start<'a> {
         [self.stdin, self.stdout, self.stderr] = stdio.map(Some);
     }
 
+    /// Starts a launcher in its place. Of the variables, that gets only the marks of its tree.
+    fn spawn_launcher(self, container: &Container) -> Result<i32, NotStarted> {
+        let mut env = self.env.clone();
+        env.retain(|name, _| name.starts_with("ZLAYER_"));
+        let launch = Launch {
+            container: container.clone(),
+            role: self.role,
+            argv: self.argv.to_vec(),
+            env: self.env,
+            written: self.written.map(str::to_owned),
+        };
+        let write = || -> io::Result<File> {
+            // Open across `exec`; no other child is started before it is closed.
+            let flags = rustix::fs::MemfdFlags::empty();
+            let file = File::from(rustix::fs::memfd_create("zlayer-launch", flags)?);
+            file.write_all_at(&serde_json::to_vec(&launch)?, 0).map(|()| file)
+        };
+        let failed = |error| NotStarted { detail: format!("container: {error}"), is_passing: true };
+        let input = write().map_err(failed)?;
+        let argv = &[SELF.into(), "launch".into(), input.as_raw_fd().to_string()];
+        let (written, workdir, umask, user) = (None, None, None, None);
+        Start { argv, written, env, workdir, umask, user, container: None, ..self }.spawn()
+    }
+
     /// Starts it; returns its pid. The error names what could not be used: the program, or its working directory.
     pub(crate) fn spawn(self) -> Result<i32, NotStarted> {
         let Some((program, arguments)) = self.argv.split_first() else {
             return Err(NotStarted { detail: "there is no program".into(), is_passing: false });
         };
+        if let Some(container) = self.container {
+            return self.spawn_launcher(container);
+        }
         let mut command = Command::new(program);
         command.args(arguments).env_clear().envs(&self.env);
         let has_terminal = self.stdin.as_ref().is_some_and(IsTerminal::is_terminal);

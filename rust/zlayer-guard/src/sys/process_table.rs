@@ -5,6 +5,8 @@ use std::fs;
 
 use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 
+use crate::policy::container::{INIT_NAME, LAUNCHER_NAME};
+
 /// One process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Process {
@@ -15,6 +17,8 @@ pub(crate) struct Process {
     pub(crate) state: char,
     /// Ticks since boot; with the pid it names a process for good.
     pub(crate) started: u64,
+    /// It is a launcher or the init of a container, which end with the programs that they serve.
+    pub(crate) is_auxiliary: bool,
 }
 
 /// Reads one process; none when there is none.
@@ -30,7 +34,9 @@ fn parse(pid: i32, stat: &str) -> Option<Process> {
     let parent = fields.next()?.parse().ok()?;
     let session = fields.nth(1)?.parse().ok()?;
     let started = fields.nth(15)?.parse().ok()?;
-    Some(Process { pid, parent, session, state, started })
+    let name = stat.get(stat.find('(')? + 1..stat.rfind(')')?)?;
+    let is_auxiliary = [LAUNCHER_NAME, INIT_NAME].contains(&name);
+    Some(Process { pid, parent, session, state, started, is_auxiliary })
 }
 
 /// Reads all.

@@ -16,11 +16,20 @@ pub(crate) struct Signals {
 impl Signals {
     /// Blocks the signals. `process::Start` gives a program an empty mask again.
     pub(crate) fn block() -> std::io::Result<Self> {
+        Self::block_these(TAKEN)
+    }
+
+    /// Blocks all signals that can be blocked.
+    pub(crate) fn block_all() -> std::io::Result<Self> {
+        Self::block_these(1..=libc::SIGRTMAX())
+    }
+
+    fn block_these(signals: impl IntoIterator<Item = i32>) -> std::io::Result<Self> {
         // SAFETY: `set` is a plain value that sigemptyset initialises; the calls only read and write it.
         let fd = unsafe {
             let mut set: libc::sigset_t = std::mem::zeroed();
             libc::sigemptyset(&raw mut set);
-            for signal in TAKEN {
+            for signal in signals {
                 libc::sigaddset(&raw mut set, signal);
             }
             if libc::sigprocmask(libc::SIG_BLOCK, &raw const set, std::ptr::null_mut()) != 0 {

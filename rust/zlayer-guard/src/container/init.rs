@@ -1,0 +1,72 @@
+//! Process 1 of a container.
+//!
+//! The program is not that process, which ignores the signals that it does not handle, and whose end kills all others. This one
+//! is a fork of the launcher, so it needs no file in the image.
+
+use std::io::{self, Read, Write};
+use std::os::unix::net::UnixStream;
+use std::time::Duration;
+
+use rustix::process::{WaitOptions, wait};
+
+use super::kernel;
+use crate::policy::container::INIT_NAME;
+use crate::sys::process::signal;
+
+/// Time between two looks at the processes that outlive the program.
+const LOOK_AGAIN: Duration = Duration::from_millis(20);
+
+/// The launcher's handle of the process.
+pub(super) struct Init {
+    pub(super) pid: i32,
+    channel: UnixStream,
+}
+
+impl Init {
+    /// Start it in a new PID namespace and, without root, in a new user namespace.
+    pub(super) fn start(is_rootless: bool) -> io::Result<Self> {
+        std::fs::create_dir("empty")?;
+        let (channel, theirs) = UnixStream::pair()?;
+        let pid = kernel::fork_into_namespaces(is_rootless)?;
+        if pid == 0 {
+            drop(channel);
+            std::process::exit(i32::from(serve(theirs).is_err()));
+        }
+        Ok(Self { pid, channel })
+    }
+
+    /// Let it end with the container's last process; wait for that if there is none.
+    pub(super) fn release(mut self) {
+        let _ = self.channel.write_all(b".");
+        if self.channel.read_exact(&mut [0]).is_err() {
+            wait_for_children();
+        }
+    }
+
+    /// End it, and so all processes of the container.
+    pub(super) fn kill(self) {
+        signal(self.pid, libc::SIGKILL, false);
+        wait_for_children();
+    }
+}
+
+fn wait_for_children() {
+    while wait(WaitOptions::empty()).is_ok() {}
+}
+
+fn serve(mut channel: UnixStream) -> io::Result<()> {
+    kernel::set_name(INIT_NAME);
+    kernel::detach();
+    // The container sees this process, and must find nothing of the host through it.
+    std::env::set_current_dir("empty")?;
+    std::os::unix::fs::chroot(".")?;
+    // Until the program or the launcher has ended.
+    let _ = channel.read_exact(&mut [0]);
+    if kernel::has_company() {
+        let _ = channel.write_all(b".");
+    }
+    while kernel::has_company() {
+        std::thread::sleep(LOOK_AGAIN);
+    }
+    Ok(())
+}

@@ -1,0 +1,123 @@
+//! The launcher's system calls: namespaces, mounts and its own end.
+
+// They have no safe wrappers among the features of rustix that are built.
+#![allow(unsafe_code)]
+
+use std::ffi::CString;
+use std::fs::{self, File};
+use std::io;
+use std::os::fd::AsRawFd;
+use std::os::unix::ffi::OsStrExt;
+use std::path::Path;
+
+use rustix::process::{DumpableBehavior, getegid, geteuid, set_dumpable_behavior};
+
+fn checked(what: &str, result: i32) -> io::Result<i32> {
+    if result < 0 {
+        let error = io::Error::last_os_error();
+        return Err(io::Error::new(error.kind(), format!("{what}: {error}")));
+    }
+    Ok(result)
+}
+
+/// Enter a new user namespace, in which this process's account is root.
+pub(super) fn become_root() -> io::Result<()> {
+    let outer = (geteuid().as_raw(), getegid().as_raw());
+    // SAFETY: a plain system call.
+    checked("a new user namespace", unsafe { libc::unshare(libc::CLONE_NEWUSER) })?;
+    map_ids("self", (0, 0), outer)
+}
+
+/// Give the user namespace of a process its one user and its one group.
+pub(super) fn map_ids(process: &str, inner: (u32, u32), outer: (u32, u32)) -> io::Result<()> {
+    let write = |file: &str, text: String| {
+        fs::write(format!("/proc/{process}/{file}"), text)
+            .map_err(|error| io::Error::other(format!("{file} of a user namespace: {error}")))
+    };
+    write("setgroups", "deny".into())?;
+    write("uid_map", format!("{} {} 1", inner.0, outer.0))?;
+    write("gid_map", format!("{} {} 1", inner.1, outer.1))
+}
+
+/// Enter a new mount namespace, whose mounts the host does not get.
+pub(super) fn unshare_mounts() -> io::Result<()> {
+    // SAFETY: a plain system call.
+    checked("a new mount namespace", unsafe { libc::unshare(libc::CLONE_NEWNS) })?;
+    mount("none", Path::new("/"), libc::MS_REC | libc::MS_SLAVE, "")
+}
+
+/// Enter the namespaces of another launcher.
+pub(super) fn join(pid: i32, is_rootless: bool) -> io::Result<()> {
+    for name in is_rootless.then_some("user").into_iter().chain(["mnt"]) {
+        let file = File::open(format!("/proc/{pid}/ns/{name}"))?;
+        // SAFETY: a plain system call on an open descriptor.
+        checked("entering the container", unsafe { libc::setns(file.as_raw_fd(), 0) })?;
+    }
+    Ok(())
+}
+
+/// Mount `source`, which is a type of file system, or a folder with `MS_BIND`.
+pub(super) fn mount(source: &str, at: &Path, flags: libc::c_ulong, data: &str) -> io::Result<()> {
+    let what = format!("mounting {source}");
+    let (source, data) = (CString::new(source)?, CString::new(data)?);
+    let at = CString::new(at.as_os_str().as_bytes())?;
+    // SAFETY: the strings live until the call returns.
+    let result = unsafe {
+        libc::mount(source.as_ptr(), at.as_ptr(), source.as_ptr(), flags, data.as_ptr().cast())
+    };
+    checked(&what, result).map(drop)
+}
+
+/// Detach what is mounted at and below a path, if anything.
+pub(super) fn unmount(at: &Path) {
+    if let Ok(at) = CString::new(at.as_os_str().as_bytes()) {
+        // SAFETY: the string lives until the call returns.
+        unsafe { libc::umount2(at.as_ptr(), libc::MNT_DETACH) };
+    }
+}
+
+/// Make a child like `fork` does, as process 1 of a new PID namespace. Returns 0 in the child.
+pub(super) fn fork_into_namespaces(with_users: bool) -> io::Result<i32> {
+    let users = if with_users { libc::CLONE_NEWUSER } else { 0 };
+    let (flags, none) = ((libc::CLONE_NEWPID | users | libc::SIGCHLD) as usize, 0_usize);
+    // SAFETY: without a stack of its own the child goes on here, as after `fork`; the launcher has one thread so far.
+    let pid = unsafe { libc::syscall(libc::SYS_clone, flags, none, none, none, none) };
+    checked("a new PID namespace", pid as i32)
+}
+
+/// Set the name that lists of processes show.
+pub(super) fn set_name(name: &str) {
+    let _ = fs::write("/proc/self/comm", name);
+}
+
+/// Let go of the standard descriptors, and have the kernel reap all children.
+pub(super) fn detach() {
+    // SAFETY: plain system calls; nothing is read from or written to these descriptors afterwards.
+    unsafe {
+        libc::signal(libc::SIGCHLD, libc::SIG_IGN);
+        for descriptor in 0..3 {
+            libc::close(descriptor);
+        }
+    }
+}
+
+/// Whether this PID namespace has another process.
+pub(super) fn has_company() -> bool {
+    // SAFETY: a plain system call; signal 0 is not sent.
+    unsafe { libc::kill(-1, 0) == 0 }
+}
+
+/// End by a signal, without a core dump.
+pub(super) fn die_of(signal: i32) -> ! {
+    let _ = set_dumpable_behavior(DumpableBehavior::NotDumpable);
+    // SAFETY: plain system calls; `set` is a plain value that sigemptyset initialises.
+    unsafe {
+        let mut set: libc::sigset_t = std::mem::zeroed();
+        libc::sigemptyset(&raw mut set);
+        libc::sigaddset(&raw mut set, signal);
+        libc::signal(signal, libc::SIG_DFL);
+        libc::sigprocmask(libc::SIG_UNBLOCK, &raw const set, std::ptr::null_mut());
+        libc::raise(signal);
+        libc::_exit(128 + signal)
+    }
+}

@@ -1,0 +1,150 @@
+//! The launcher: runs one program in a container, and stands in for it.
+//!
+//! ```text
+//! guard ── launcher ─┬─ init       process 1 of the container; adopts its orphans
+//!                    └─ program    started by crun, which has exited
+//! ```
+//!
+//! The launcher passes signals on, and ends as the program did. So the guard treats it like any other main process. All mounts
+//! and crun's state are in the launcher's own mount namespace, and go with its processes, however those end.
+
+mod init;
+mod kernel;
+mod root;
+mod runtime;
+mod terminal;
+
+use std::io::{self, Write};
+use std::path::Path;
+use std::time::{Duration, Instant};
+use std::{fs, process};
+
+use rustix::event::{PollFd, PollFlags, poll};
+use rustix::process::{geteuid, getpid, set_child_subreaper};
+
+use self::init::Init;
+use self::runtime::{Failure, Program};
+use crate::policy::container::{CANCEL_SIGNAL, Container, LAUNCHER_NAME, Launch, Role};
+use crate::policy::exit::{Reason, WaitStatus};
+use crate::sys::process::{reap, signal};
+use crate::sys::signals::Signals;
+
+/// How long a command waits for a container that is being made.
+const START_WITHIN: Duration = Duration::from_secs(30);
+
+/// The exit code for a program that can't be started, as a shell has it.
+const NOT_STARTED: u8 = 127;
+
+/// Carry out the [`Launch`] in the file with this descriptor.
+pub(crate) fn launch(descriptor: &str) -> Result<u8, String> {
+    let launch = read(descriptor).map_err(|error| format!("descriptor {descriptor}: {error}"))?;
+    let container = &launch.container;
+    let ended = run(&launch);
+    if launch.role == Role::Alone {
+        root::unmount(container);
+        delete(&container.folder);
+    }
+    let reason = match ended {
+        Ok(WaitStatus::Code(code)) => return Ok(code as u8),
+        Ok(WaitStatus::Signal(number)) => kernel::die_of(number),
+        // crun has said why.
+        Err(Failure::Program(_)) if launch.role != Role::Main => return Ok(NOT_STARTED),
+        Err(Failure::Machine(text)) if launch.role != Role::Main => return Err(text),
+        Err(Failure::Program(detail)) => Reason::Spawn { detail },
+        Err(Failure::Machine(text)) => Reason::Machine { detail: format!("container: {text}") },
+    };
+    let text = serde_json::to_string(&reason).unwrap_or_default();
+    // On a full disk, the replica's log may still get it.
+    fs::write(container.failure_file(), &text).map(|()| NOT_STARTED).map_err(|_| text)
+}
+
+/// Delete the folders of containers that have ended.
+pub(crate) fn discard(folders: &[String]) -> u8 {
+    if !geteuid().is_root() {
+        // For folders without permissions. Without it, most can be deleted all the same.
+        let _ = kernel::become_root();
+    }
+    for folder in folders {
+        delete(Path::new(folder));
+    }
+    0
+}
+
+fn delete(folder: &Path) {
+    if let Err(error) = fs::remove_dir_all(folder)
+        && error.kind() != io::ErrorKind::NotFound
+    {
+        let _ = writeln!(io::stderr(), "{} stays: {error}", folder.display());
+    }
+}
+
+fn read(descriptor: &str) -> io::Result<Launch> {
+    let file = crate::sys::fds::inherit(descriptor.parse().map_err(io::Error::other)?)?;
+    Ok(serde_json::from_str(&io::read_to_string(fs::File::from(file))?)?)
+}
+
+fn run(launch: &Launch) -> Result<WaitStatus, Failure> {
+    let (container, is_rootless) = (&launch.container, !geteuid().is_root());
+    let signals = Signals::block_all()?;
+    terminal::make_raw();
+    kernel::set_name(LAUNCHER_NAME);
+    set_child_subreaper(Some(getpid())).map_err(io::Error::from)?;
+    if launch.role == Role::Beside {
+        kernel::join(main_launcher(container)?, is_rootless)?;
+        std::env::set_current_dir(root::bundle(container))?;
+        return Ok(attend(runtime::exec(launch)?, &signals, launch.role));
+    }
+    root::mount(container, is_rootless)?;
+    let init = Init::start(is_rootless)?;
+    let ended = runtime::run(launch, init.pid, is_rootless).and_then(|program| {
+        std::os::unix::fs::symlink(process::id().to_string(), container.started_link())?;
+        // Makes the guard look.
+        signal(std::os::unix::process::parent_id() as i32, libc::SIGCHLD, false);
+        Ok(attend(program, &signals, launch.role))
+    });
+    if launch.role == Role::Main && ended.is_ok() {
+        init.release();
+    } else {
+        init.kill();
+    }
+    ended
+}
+
+/// Return the pid of the launcher that has made the container.
+fn main_launcher(container: &Container) -> io::Result<i32> {
+    let since = Instant::now();
+    loop {
+        if let Ok(target) = fs::read_link(container.started_link()) {
+            return target.to_string_lossy().parse().map_err(io::Error::other);
+        }
+        if container.failure_file().exists() || since.elapsed() > START_WITHIN {
+            return Err(io::Error::other("the container has not started"));
+        }
+        std::thread::sleep(Duration::from_millis(2));
+    }
+}
+
+/// Pass signals and the terminal's output on until the program ends.
+fn attend(Program { pid, mut terminal }: Program, signals: &Signals, role: Role) -> WaitStatus {
+    loop {
+        if let Some((_, status, _)) = reap().into_iter().find(|ended| ended.0 == pid) {
+            terminal.iter().for_each(terminal::Terminal::drain);
+            return status;
+        }
+        let mut sources = vec![PollFd::new(signals, PollFlags::IN)];
+        sources.extend(terminal.iter().map(|one| PollFd::new(one, PollFlags::IN)));
+        // Interrupted is as good as woken.
+        let _ = poll(&mut sources, None);
+        let has_output = sources.get(1).is_some_and(|one| !one.revents().is_empty());
+        // Closing it would hang up on a program that is about to exit.
+        std::mem::forget(terminal.take_if(|one| has_output && !one.copy_output()));
+        for number in signals.take() {
+            match (number, &terminal) {
+                (libc::SIGCHLD | libc::SIGPIPE, _) => {}
+                (libc::SIGWINCH, Some(terminal)) => terminal.resize(),
+                (CANCEL_SIGNAL, _) if role == Role::Beside => signal(pid, libc::SIGKILL, true),
+                _ => signal(pid, number, false),
+            }
+        }
+    }
+}

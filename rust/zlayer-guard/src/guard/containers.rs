@@ -1,0 +1,73 @@
+//! What the guard does for replicas in containers alone. Their main process is a launcher: see `crate::container`.
+
+use std::fs;
+use std::os::fd::AsFd;
+use std::path::{Path, PathBuf};
+use std::time::UNIX_EPOCH;
+
+use super::Guard;
+use super::entry::Entry;
+use crate::policy::exit::Reason;
+use crate::sys::process::{OpenFiles, SELF, Start};
+
+impl Guard {
+    /// Tell watchers of the replicas whose program has started since the last look.
+    pub(super) fn notice_launches(&mut self) {
+        let mut started = Vec::new();
+        for (name, entry) in self.replicas.iter_mut().filter(|(_, entry)| entry.is_launching) {
+            if entry.replica.spec.container.iter().all(|one| one.started_link().is_symlink()) {
+                entry.is_launching = false;
+                started.push(name.clone());
+            }
+        }
+        for name in started {
+            self.changed(&name);
+        }
+    }
+
+    /// Begin to delete the folders of all containers, none of which may run; return the process that does it.
+    pub(super) fn discard_containers(&self) -> Option<i32> {
+        let found = fs::read_dir(self.settings.dir.join("containers")).ok()?;
+        let folders: Vec<PathBuf> = found.filter_map(|one| Some(one.ok()?.path())).collect();
+        discard(&folders, self.files)
+    }
+}
+
+impl Entry {
+    /// Take the launcher's reason for the end of a run in which the program has not started.
+    pub(super) fn note_failed_launch(&mut self) {
+        let container = self.replica.spec.container.as_ref();
+        let Some(container) = container.filter(|one| !one.started_link().is_symlink()) else {
+            return;
+        };
+        let text = fs::read(container.failure_file()).unwrap_or_default();
+        let detail = "its container could not be made: see its log, and the disk".into();
+        let reason = serde_json::from_slice(&text).unwrap_or(Reason::Machine { detail });
+        self.replica.cause.get_or_insert(reason);
+    }
+
+    /// Begin to delete the container of the run that has ended.
+    pub(super) fn discard_container(&mut self, files: OpenFiles) {
+        self.is_launching = false;
+        if let Some(container) = &self.replica.spec.container {
+            discard(std::slice::from_ref(&container.folder), files);
+        }
+    }
+}
+
+/// Free the folders' names at once, and leave the rest to a process, since the guard must not wait.
+fn discard(folders: &[PathBuf], files: OpenFiles) -> Option<i32> {
+    let mut argv = vec![SELF.to_owned(), "discard".to_owned()];
+    argv.extend(folders.iter().filter(|one| one.exists()).map(|one| set_aside(one)));
+    argv.get(2)?;
+    let mut start = Start::helper(&argv, files);
+    start.stderr = std::io::stderr().as_fd().try_clone_to_owned().ok();
+    start.spawn().inspect_err(|error| super::eprintln_line(&error.detail)).ok()
+}
+
+fn set_aside(folder: &Path) -> String {
+    let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_nanos();
+    let aside = folder.with_file_name(format!(".{now}"));
+    let path = if fs::rename(folder, &aside).is_ok() { &aside } else { folder };
+    path.to_string_lossy().into_owned()
+}

@@ -1,0 +1,70 @@
+//! The container of a replica, and what its launcher is asked to do.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use serde::{Deserialize, Serialize};
+
+/// A container, which is made anew for each run and each task.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Container {
+    /// The path of crun.
+    pub(crate) runtime: PathBuf,
+    /// The folder of one run. The launcher makes it, and the guard deletes it.
+    pub(crate) folder: PathBuf,
+    /// The text of an OCI configuration, without namespaces, and without the process's arguments and variables.
+    pub(crate) config: String,
+    /// The folders of the image's layers, the top one first. Without any, the root is empty.
+    pub(crate) layers: Vec<PathBuf>,
+    /// Where the changes to the image go, if they are to outlive the run.
+    #[serde(default)]
+    pub(crate) changes: Option<PathBuf>,
+    /// Names of empty folders that are made in `folder`, for any user.
+    #[serde(default)]
+    pub(crate) scratch: Vec<String>,
+}
+
+impl Container {
+    /// Return the link that appears once the program runs. Its target is the launcher's pid.
+    pub(crate) fn started_link(&self) -> PathBuf {
+        self.folder.join("started")
+    }
+
+    /// Return the file that says why the program can't be started.
+    pub(crate) fn failure_file(&self) -> PathBuf {
+        self.folder.join("failure")
+    }
+}
+
+/// The part of a process in its container.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Role {
+    /// The main process of a replica: the container is made for it.
+    Main,
+    /// A probe or a caller's command, in the container of a main process.
+    Beside,
+    /// A main process without a guard: the launcher ends the container with it, and deletes the folder.
+    Alone,
+}
+
+/// The input of a launcher. The program's variables must not be the launcher's own: that runs outside, maybe as root.
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Launch {
+    pub(crate) container: Container,
+    pub(crate) role: Role,
+    pub(crate) argv: Vec<String>,
+    pub(crate) env: BTreeMap<String, String>,
+    /// What errors call the program, if not by its name.
+    #[serde(default)]
+    pub(crate) written: Option<String>,
+}
+
+/// The process names of a launcher, and of the first process of its container.
+pub(crate) const LAUNCHER_NAME: &str = "zlayer-launcher";
+pub(crate) const INIT_NAME: &str = "zlayer-init";
+
+/// The signal on which the launcher of a probe kills it.
+pub(crate) const CANCEL_SIGNAL: i32 = libc::SIGXCPU;
