@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
+use zlayer_core::container_support::ContainerSupport;
 use zlayer_core::placement::{
     Allocation, Availability, Demand, Fleet, Node, PortDemand, PortRange, ServiceId,
 };
@@ -124,6 +125,7 @@ fn new_fleet(nodes: u32) -> Fleet {
             devices: Vec::new(),
             ports: PortRange { first: 20_000, last: 20_999 },
             attached: Vec::new(),
+            containers: ContainerSupport::NoCrun,
             feature_level: 3,
         });
     }

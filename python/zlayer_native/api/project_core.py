@@ -64,6 +64,10 @@ class ProjectCore:
             answer["items"] = [item for item in answer["items"] if item["services"]]
         return self._local(answer)
 
+    async def open_secret(self, name: str) -> str | None:
+        """As in `Server`."""
+        return await self._core.open_secret(qualify(self.project, name))
+
     def service_spec(self, name: str, version: int) -> Document[Any] | None:
         """As in `Server`."""
         return self._core.service_spec(qualify(self.project, name), version)

@@ -8,6 +8,7 @@ pub mod assignment;
 pub mod batch;
 pub mod ca_rotation;
 pub mod command;
+pub mod container_support;
 pub mod desired;
 pub mod event_record;
 pub mod feature_level;

@@ -7,6 +7,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
 
+use crate::container_support::ContainerSupport;
 use crate::grant::Grant;
 use crate::level_range::LevelRange;
 use crate::time::UnixMs;
@@ -111,6 +112,9 @@ pub struct Inventory {
     /// level 5.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub address_in_doubt: bool,
+    /// Which containers it can run; omitted for `no_crun`. From feature level 5.
+    #[serde(default, skip_serializing_if = "ContainerSupport::is_default")]
+    pub containers: ContainerSupport,
 }
 
 /// A device of a machine, such as a GPU.

@@ -53,6 +53,8 @@ pub fn guard_spec(
         workdir: _,
         user: _,
         project: _,
+        image: _,
+        sandbox: _,
         artifact: _,
         requirements: _,
         exact_requirements: _,
@@ -62,6 +64,9 @@ pub fn guard_spec(
         volumes: _,
         allow: _,
     } = spec;
+    if spec.is_contained() && version < 3 {
+        return Err("containers");
+    }
     let named =
         place.ports.iter().zip(ports).map(|(port, number)| (port.name.clone(), json!(number)));
     let ports: Map<String, Value> = named.collect();

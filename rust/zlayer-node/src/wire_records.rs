@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 
 use zlayer_core::assignment::Assignment;
+use zlayer_core::container_support::ContainerSupport;
 use zlayer_core::placement::{Allocation, DeviceGrant};
 use zlayer_core::record::{Device, Inventory, PortRange};
 use zlayer_core::rollout::Preparation;
@@ -73,6 +74,7 @@ pub(crate) fn inventory_of(wire: &v1::Inventory) -> Inventory {
             .collect(),
         ports: PortRange { first: port(wire.first_port), last: port(wire.last_port) },
         attached: wire.attached.clone(),
+        containers: ContainerSupport::of_number(wire.containers),
         feature_level: Some(wire.feature_level).filter(|level| *level != 0),
         address: wire
             .address
@@ -100,6 +102,7 @@ pub(crate) fn inventory_to_wire(inventory: &Inventory) -> v1::Inventory {
         first_port: inventory.ports.first.into(),
         last_port: inventory.ports.last.into(),
         attached: inventory.attached.clone(),
+        containers: inventory.containers as u32,
         feature_level: inventory.feature_level.unwrap_or(0),
         address: inventory.address.clone(),
     }
@@ -274,6 +277,7 @@ mod tests {
             devices: vec![Device { kind: "gpu".into(), id: "GPU-1".into() }],
             ports: PortRange { first: 20_000, last: 20_999 },
             attached: vec!["embedder".into()],
+            containers: ContainerSupport::Images,
             feature_level: Some(4),
             address: "fd00::5".into(),
             address_in_doubt: false,

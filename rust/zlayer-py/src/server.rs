@@ -215,6 +215,12 @@ impl ServerNode {
         Ok(())
     }
 
+    fn open_secret(&self, ticket: u64, name: String) -> PyResult<()> {
+        self.owner.check()?;
+        self.node.open_secret(ticket, name);
+        Ok(())
+    }
+
     fn answer_material(&self, id: u64, content: &[u8], error: Option<String>) -> PyResult<()> {
         self.owner.check()?;
         self.node.answer_material(id, error.map_or_else(|| Ok(content.to_vec()), Err));

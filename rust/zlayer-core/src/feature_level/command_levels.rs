@@ -101,6 +101,9 @@ impl Command {
             Self::CancelCaRotation {} => ("cancel_ca_rotation", 3),
             Self::NoteServerCa { .. } => ("note_server_ca", 3),
             Self::ConfirmCertificates { .. } => ("confirm_certificates", 3),
+            Self::NoteInventory { inventory: Some(new), .. } if !new.containers.is_default() => {
+                ("note_inventory", super::worker_levels::CONTAINERS_FROM)
+            }
             Self::NoteInventory { inventory: Some(new), .. } if new.address_in_doubt => {
                 ("note_inventory", super::worker_levels::ADDRESS_DOUBT_FROM)
             }

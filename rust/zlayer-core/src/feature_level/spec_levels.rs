@@ -59,6 +59,8 @@ impl Spec {
             place,
             update,
             disconnect: Disconnect { lost_after_ms: _, stop_on_worker_after_ms: _, replace: _ },
+            image,
+            sandbox,
             artifact,
             requirements,
             exact_requirements,
@@ -83,6 +85,7 @@ impl Spec {
             match limit {
                 Limit::None | Limit::Hard => FIRST,
             },
+            if image.is_some() || *sandbox { 5 } else { FIRST },
             health.as_ref().map_or(FIRST, health_level),
             artifact.as_ref().map_or(FIRST, |Artifact { sha256: _, size: _, name: _, url: _ }| 4),
             if env_from_secret.is_empty() { FIRST } else { 4 },
@@ -134,6 +137,7 @@ fn demand_level(demand: &Demand) -> FeatureLevel {
     let Demand {
         attached: _,
         feature_level: _,
+        container: _,
         os: _,
         arch: _,
         selector,

@@ -5,6 +5,7 @@
 
 use std::borrow::Cow;
 
+use crate::container_support::{ContainerDemand, ContainerSupport};
 use crate::level_range::{ANNOUNCED_FROM, FeatureLevel, UNANNOUNCED_WORKER};
 use crate::placement::Demand;
 use crate::record::Inventory;
@@ -16,15 +17,21 @@ const ADDRESS_FROM: FeatureLevel = 4;
 /// Level from which on the log has [`Inventory::address_in_doubt`].
 pub const ADDRESS_DOUBT_FROM: FeatureLevel = 5;
 
+/// Level from which on the log has [`Inventory::containers`].
+pub(super) const CONTAINERS_FROM: FeatureLevel = 5;
+
 impl Inventory {
     /// Return the inventory as a log at this active level can record it.
     #[must_use]
     pub fn at_level(&self, active: FeatureLevel) -> Self {
         let address_in_doubt = self.address_in_doubt && active >= ADDRESS_DOUBT_FROM;
+        let containers =
+            if active >= CONTAINERS_FROM { self.containers } else { ContainerSupport::NoCrun };
+        let known = Self { address_in_doubt, containers, ..self.clone() };
         if active >= ANNOUNCED_FROM {
-            return Self { address_in_doubt, ..self.clone() };
+            return known;
         }
-        Self { feature_level: None, address: String::new(), address_in_doubt, ..self.clone() }
+        Self { feature_level: None, address: String::new(), ..known }
     }
 }
 
@@ -36,8 +43,22 @@ impl Spec {
         let of_variables = if self.uses_address() { ADDRESS_FROM } else { UNANNOUNCED_WORKER };
         match self.min_level().max(of_variables) {
             ..=UNANNOUNCED_WORKER => Cow::Borrowed(&self.place),
-            feature_level => Cow::Owned(Demand { feature_level, ..self.place.clone() }),
+            feature_level => Cow::Owned(Demand {
+                feature_level,
+                container: self.container_demand(),
+                ..self.place.clone()
+            }),
         }
+    }
+
+    fn container_demand(&self) -> ContainerDemand {
+        let support = match &self.image {
+            Some(_) => ContainerSupport::Images,
+            None if self.sandbox => ContainerSupport::FOR_SANDBOX,
+            None => ContainerSupport::NoCrun,
+        };
+        let arches = self.image.iter().flat_map(|image| image.digests.keys().cloned()).collect();
+        ContainerDemand { support, arches }
     }
 
     /// Whether the worker has to put the node's address into the command, the probe or the environment.

@@ -1,5 +1,6 @@
-//! Nodes of equal operating system, architecture, labels, attached services and feature level.
+//! Nodes of equal operating system, architecture, labels, attached services, feature level and containers.
 
+use crate::container_support::{ContainerDemand, ContainerSupport};
 use crate::record::{Labels, NodeId};
 
 use super::demand::Demand;
@@ -15,6 +16,7 @@ pub(super) struct ClassKey {
     pub(super) labels: Labels,
     pub(super) attached: Vec<String>,
     pub(super) feature_level: u32,
+    containers: ContainerSupport,
 }
 
 impl ClassKey {
@@ -25,6 +27,7 @@ impl ClassKey {
             labels: node.labels.clone(),
             attached: node.attached.clone(),
             feature_level: node.feature_level,
+            containers: node.containers,
         }
     }
 
@@ -52,7 +55,15 @@ impl ClassKey {
             return Some(PlacementReason::Label { wants: unmet.to_string(), has });
         }
         let (wants, has) = (demand.feature_level, self.feature_level);
-        (wants > has).then_some(PlacementReason::WorkerTooOld { wants, has })
+        if wants > has {
+            return Some(PlacementReason::WorkerTooOld { wants, has });
+        }
+        let ContainerDemand { support, arches } = &demand.container;
+        if *support > self.containers {
+            return Some(PlacementReason::Containers { wants: *support, has: self.containers });
+        }
+        (!arches.is_empty() && !arches.contains(&self.arch))
+            .then(|| PlacementReason::Arch { wants: arches.join(" or "), has: self.arch.clone() })
     }
 
     /// The zone of these nodes: the label's value, or nothing.

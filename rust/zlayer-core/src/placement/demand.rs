@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
+use crate::container_support::ContainerDemand;
 use crate::labels::{KEY_RULE, NAME_RULE, is_label_key, is_name};
 use crate::record::NodeId;
 use crate::selector::Selector;
@@ -34,6 +35,9 @@ pub struct Demand {
     /// Lowest feature level of the node's worker. It is never stored: `Spec::demand` fills it in.
     #[serde(skip)]
     pub feature_level: u32,
+    /// What its container needs. It is never stored either.
+    #[serde(skip)]
+    pub container: ContainerDemand,
     /// Operating system; empty for any.
     pub os: String,
     /// CPU architecture; empty for any.

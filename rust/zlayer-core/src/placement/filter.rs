@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::class::Class;
 use super::demand::Demand;
+use crate::container_support::ContainerDemand;
 
 /// Most filters that are kept. Chosen: a fleet's services share few selectors.
 const FILTERS_MAX: usize = 1_024;
@@ -17,6 +18,7 @@ struct FilterKey {
     selector: String,
     over: String,
     feature_level: u32,
+    container: ContainerDemand,
 }
 
 /// Classes that a demand may be placed in, each with its zone.
@@ -70,6 +72,7 @@ impl Filters {
             selector: demand.selector.to_string(),
             over: demand.over.clone(),
             feature_level: demand.feature_level,
+            container: demand.container.clone(),
         };
         if self.0.len() >= FILTERS_MAX && !self.0.contains_key(&key) {
             self.0.clear();

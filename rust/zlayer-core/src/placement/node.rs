@@ -1,5 +1,6 @@
 //! What placement knows of a node.
 
+use crate::container_support::ContainerSupport;
 use crate::level_range::UNANNOUNCED_WORKER;
 use crate::record::{Device, Labels, Liveness, NodeId, NodeRecord, PortRange};
 
@@ -28,6 +29,8 @@ pub struct Node {
     pub attached: Vec<String>,
     /// Highest feature level of the services that its worker can run.
     pub feature_level: u32,
+    /// Which containers it can run.
+    pub containers: ContainerSupport,
 }
 
 /// Whether anything new is placed on a node.
@@ -68,6 +71,7 @@ impl Node {
             devices: inventory.devices,
             ports: inventory.ports,
             attached: inventory.attached,
+            containers: inventory.containers,
             feature_level: inventory.feature_level.unwrap_or(UNANNOUNCED_WORKER),
         }
     }

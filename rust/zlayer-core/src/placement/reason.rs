@@ -4,6 +4,7 @@ use std::fmt;
 
 use serde::Serialize;
 
+use crate::container_support::ContainerSupport;
 use crate::record::{Liveness, NodeId};
 
 /// The first reason, in the order of this list, that a node does not take one more replica of a service.
@@ -55,6 +56,13 @@ pub enum PlacementReason {
         wants: u32,
         /// Feature level of the worker.
         has: u32,
+    },
+    /// The node can't run the service's image or sandbox.
+    Containers {
+        /// The least that the service needs.
+        wants: ContainerSupport,
+        /// What the node has.
+        has: ContainerSupport,
     },
     /// The slot belongs to another node.
     Pinned {
@@ -133,6 +141,7 @@ pub enum ReasonKind {
     Arch,
     Label,
     WorkerTooOld,
+    Containers,
     Pinned,
     RecentlyFailed,
     Cpu,
@@ -180,6 +189,7 @@ impl PlacementReason {
             Self::Arch { .. } => ReasonKind::Arch,
             Self::Label { .. } => ReasonKind::Label,
             Self::WorkerTooOld { .. } => ReasonKind::WorkerTooOld,
+            Self::Containers { .. } => ReasonKind::Containers,
             Self::Pinned { .. } => ReasonKind::Pinned,
             Self::RecentlyFailed { .. } => ReasonKind::RecentlyFailed,
             Self::Cpu { .. } => ReasonKind::Cpu,
@@ -216,6 +226,7 @@ impl fmt::Display for PlacementReason {
             Self::WorkerTooOld { wants, has } => {
                 write!(f, "worker too old: wants feature level {wants}, has {has}; upgrade it")
             }
+            Self::Containers { wants, has } => write!(f, "containers: {}", has.remedy(*wants)),
             Self::Pinned { to } => write!(f, "pinned to node {to}"),
             Self::RecentlyFailed { retry_in_ms: u64::MAX, .. } => {
                 f.write_str("avoided: the tasks of this run fail there")

@@ -8,6 +8,7 @@ mod reference;
 use std::collections::BTreeMap;
 
 use super::{Allocation, Availability, Demand, Device, Fleet, Node, PortRange};
+use crate::container_support::ContainerSupport;
 use crate::record::{Labels, NodeId};
 
 /// A Linux node of four cores and 8 GiB, with ports 20000-20009.
@@ -23,6 +24,7 @@ fn node(id: NodeId, labels: &[(&str, &str)]) -> Node {
         devices: Vec::new(),
         ports: PortRange { first: 20_000, last: 20_009 },
         attached: Vec::new(),
+        containers: ContainerSupport::NoCrun,
         feature_level: 3,
     }
 }

@@ -23,7 +23,13 @@ impl ProjectRecord {
             return refuse("user", format!("project {name} runs as {account}: leave it out"));
         }
         spec.user.clone_from(&self.user);
-        spec.workdir.iter().try_for_each(|path| self.check_path("workdir", path))?;
+        if self.sandbox && !spec.is_contained() {
+            let why = format!("project {name} requires an image or a sandbox: set sandbox: true");
+            return refuse("sandbox", format!("{why}, or use `run --sandbox`"));
+        }
+        // That of an image is no path of the host.
+        let workdir = spec.workdir.as_ref().filter(|_| spec.image.is_none());
+        workdir.into_iter().try_for_each(|path| self.check_path("workdir", path))?;
         for (volume, host) in
             spec.volumes.iter().filter_map(|(name, one)| Some((name, one.host.as_ref()?)))
         {

@@ -6,6 +6,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 
 use super::{Change, Loss, Observed, View, rebalance, reconcile};
+use crate::container_support::ContainerSupport;
 use crate::node_names::NodeNames;
 use crate::placement::{Affinity, Availability, Demand, Fleet, Node, PortRange};
 use crate::record::{Labels, Liveness, NodeId};
@@ -13,6 +14,7 @@ use crate::rollout::{Phase, Stage, UpdatePolicy};
 use crate::service::{Disconnect, Kind, NewReplica, Run, ServiceRecord, Spec, VersionRecord};
 use crate::time::{MonoMs, UnixMs};
 
+mod containers;
 mod moves;
 mod old_workers;
 mod tight;
@@ -142,6 +144,7 @@ fn node(id: NodeId, labels: Labels) -> Node {
         devices: Vec::new(),
         ports: PortRange::default(),
         attached: Vec::new(),
+        containers: ContainerSupport::NoCrun,
         feature_level: 3,
     }
 }

@@ -33,7 +33,7 @@ pub enum ReplicaFile {
 pub struct SecretUse<'a> {
     /// Name of the secret.
     pub secret: &'a str,
-    /// Name of the variable or the file.
+    /// Name of the variable or the file; empty for the login of an image.
     pub name: &'a str,
     /// Whether that is a variable.
     pub is_variable: bool,
@@ -42,6 +42,9 @@ pub struct SecretUse<'a> {
 impl SecretUse<'_> {
     /// Return the field of the spec, for errors.
     pub fn field(&self) -> String {
+        if self.name.is_empty() {
+            return "image_secret".into();
+        }
         format!("{}.{}", if self.is_variable { "env_from_secret" } else { "files" }, self.name)
     }
 }

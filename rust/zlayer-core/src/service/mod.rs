@@ -7,6 +7,7 @@ mod artifact;
 mod error;
 mod fencing;
 mod files;
+mod image;
 mod process;
 mod record;
 mod requirements;
@@ -23,6 +24,7 @@ pub use artifact::{Artifact, is_sha256};
 pub use error::ServiceError;
 pub use fencing::Fencing;
 pub use files::{ReplicaFile, SecretUse};
+pub use image::Image;
 pub use process::{Health, Limit, Logs, Probe, Restart, RestartOn, Scheme};
 pub use record::{
     FORMER_KEPT, FormerReplica, Intent, REPLICAS_MAX, ReplicaRecord, ServiceRecord, SlotRecord,

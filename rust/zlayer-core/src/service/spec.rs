@@ -13,6 +13,7 @@ use crate::rollout::{Order, UpdatePolicy};
 use super::artifact::Artifact;
 use super::error::{ServiceError, invalid};
 use super::files::{self, ReplicaFile, SecretUse};
+use super::image::Image;
 use super::process::{Health, Limit, Logs, Restart, check_signal, is_command};
 use super::requirements::Requirements;
 use super::route::Route;
@@ -81,6 +82,12 @@ pub struct Spec {
     /// What happens to replicas when their node is lost.
     #[serde(default)]
     pub disconnect: Disconnect,
+    /// The image that a replica runs in.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub image: Option<Box<Image>>,
+    /// A replica sees only the host's system folders and its own.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub sandbox: bool,
     /// The file that holds the program; none if the program is installed on the workers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub artifact: Option<Artifact>,
@@ -185,6 +192,8 @@ impl Spec {
             place: Demand::default(),
             update: UpdatePolicy::default(),
             disconnect: Disconnect::default(),
+            image: None,
+            sandbox: false,
             artifact: None,
             requirements: None,
             exact_requirements: false,
@@ -204,7 +213,7 @@ impl Spec {
     /// [`ServiceError::Invalid`] that names the first field that can't be as it is.
     pub fn check(&self) -> Result<(), ServiceError> {
         match &self.run {
-            Run::Exec(words) if !is_command(words) => {
+            Run::Exec(words) if !is_command(words) && !self.takes_as_arguments(words) => {
                 return invalid("run.exec", "a program and its arguments, without NUL characters");
             }
             Run::Exec(words) => {
@@ -232,6 +241,7 @@ impl Spec {
                 return invalid("env", "names without '=', nothing with NUL characters");
             }
         }
+        self.check_image()?;
         self.check_process()?;
         self.check_job()?;
         if self.update.parallel == 0 {
@@ -244,6 +254,25 @@ impl Spec {
             field: format!("place.{}", error.field),
             why: error.why,
         })
+    }
+
+    /// Whether its replicas run in an image or a sandbox.
+    pub fn is_contained(&self) -> bool {
+        self.sandbox || self.image.is_some()
+    }
+
+    fn takes_as_arguments(&self, words: &[String]) -> bool {
+        self.image.as_ref().is_some_and(|image| image.keeps_entrypoint)
+            && words.iter().all(|word| !word.contains('\0'))
+    }
+
+    fn check_image(&self) -> Result<(), ServiceError> {
+        let Some(image) = &self.image else { return Ok(()) };
+        if self.installs_packages() || !matches!(self.run, Run::Exec(_)) {
+            let why = "the worker's Python can't run in an image: put the packages into the image, or use sandbox: true";
+            return invalid("image", why);
+        }
+        image.check()
     }
 
     /// Whether it declares a job.
@@ -291,6 +320,7 @@ impl Spec {
     /// Refuse what a worker does to processes alone.
     fn check_attached(&self) -> Result<(), ServiceError> {
         let of_processes = [
+            ("sandbox", self.sandbox),
             ("artifact", self.artifact.is_some()),
             ("requirements", self.requirements.is_some()),
             ("env_from_secret", !self.env_from_secret.is_empty()),
@@ -395,6 +425,9 @@ impl Spec {
         if !self.build.is_empty() && self != former {
             return true;
         }
+        if self.image.is_some() && self.image != former.image {
+            return true;
+        }
         (self.artifact.is_some() || self.requirements.is_some())
             && (&self.artifact, &self.requirements, self.exact_requirements, &self.user)
                 != (&former.artifact, &former.requirements, former.exact_requirements, &former.user)
@@ -410,7 +443,9 @@ impl Spec {
 
     /// Return each place where a secret is named.
     pub fn secret_uses(&self) -> impl Iterator<Item = SecretUse<'_>> {
+        let login = self.image.as_ref().and_then(|image| image.secret.as_deref());
         files::secret_uses(&self.env_from_secret, &self.files)
+            .chain(login.map(|secret| SecretUse { secret, name: "", is_variable: false }))
     }
 
     /// The order in which a slot's replicas follow each other, and why it is not the declared one.

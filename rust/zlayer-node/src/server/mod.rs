@@ -58,6 +58,7 @@ use zlayer_core::record::NodeId;
 use zlayer_core::state::EventsQuery;
 use zlayer_raft::ControlLog;
 
+use crate::answers::material::MaterialOrder;
 use crate::client_verifier;
 use crate::completions::Completion;
 use crate::error::NodeError;
@@ -333,7 +334,23 @@ impl ServerNode {
         });
     }
 
-    /// Answer such a request with the content, or with the reason why there is none.
+    /// Have the embedding program decrypt a secret for itself. Answered by `{"text": …}`; null if that can't be done.
+    pub fn open_secret(&self, ticket: u64, name: String) {
+        let pending = self.parts.completions.begin_uncounted(ticket);
+        let sessions = Arc::clone(&self.shared().sessions);
+        self.parts.control.spawn(async move {
+            let opened = async {
+                let state = &sessions.common.state;
+                let value = state.with_state(|state| Some(state.secret(&name)?.value.clone()))?;
+                let order = MaterialOrder::Secret { name, value };
+                String::from_utf8(sessions.material_requests.ask(0, 0, order).await?.ok()?).ok()
+            };
+            let text = opened.await;
+            pending.complete(Ok(AdminResponse::Document(serde_json::json!({"text": text}))));
+        });
+    }
+
+    /// Answer a request for material with the content, or with the reason why there is none.
     pub fn answer_material(&self, id: u64, produced: Result<Vec<u8>, String>) {
         self.shared().sessions.material_requests.answer(id, produced);
     }

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use tonic::Streaming;
 use zlayer_core::command::{Command, Outcome};
+use zlayer_core::container_support::ContainerSupport;
 use zlayer_core::placement::Allocation;
 use zlayer_core::record::{Inventory, NodeId, PortRange};
 use zlayer_core::service::{Disconnect, NewReplica, Run, ServiceStep, ServiceVerb, Spec};
@@ -47,6 +48,7 @@ impl<'a> Service<'a> {
                 devices: Vec::new(),
                 ports: PortRange { first: 20_000, last: 20_099 },
                 attached: Vec::new(),
+                containers: ContainerSupport::NoCrun,
                 feature_level: None,
                 address: String::new(),
                 address_in_doubt: false,

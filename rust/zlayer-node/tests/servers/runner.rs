@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::Value;
+use zlayer_core::container_support::ContainerSupport;
 use zlayer_core::record::{Inventory, NodeId, PortRange};
 use zlayer_node::session::{Running, WorkerSession};
 use zlayer_node::{NodeReport, ReplicaState, ReplicaStatus};
@@ -32,6 +33,7 @@ pub(crate) fn inventory() -> Inventory {
         devices: Vec::new(),
         ports: PortRange { first: 20_000, last: 20_099 },
         attached: Vec::new(),
+        containers: ContainerSupport::NoCrun,
         feature_level: None,
         address: String::new(),
         address_in_doubt: false,

@@ -180,6 +180,10 @@ pub struct Inventory {
     /// means level 3.
     #[prost(uint32, tag = "9")]
     pub feature_level: u32,
+    /// Which containers it can run. None: 0 without crun, 1 if a test container failed. Sandboxes alone: 2 without
+    /// overlays, 3 without Podman. Sandboxes and images: 4.
+    #[prost(uint32, tag = "10")]
+    pub containers: u32,
     /// IP address at which the worker's replicas are reached, without brackets. If empty or not an IP address, the server
     /// chooses one from the two ends of the connection.
     #[prost(string, tag = "30")]

@@ -16,6 +16,7 @@ use serde_json::Value;
 use super::super::{Allocation, Availability, Avoid, Demand, Device, Fleet, Node, PortRange};
 use super::properties::{a_demand, a_node, avoided};
 use super::reference::Reference;
+use crate::container_support::ContainerSupport;
 use crate::record::{Labels, NodeId};
 
 const FILE: &str = "../../tests/contract/golden/placement.json";
@@ -95,6 +96,7 @@ impl From<KeptNode> for Node {
             devices: kept.devices,
             ports: kept.ports,
             attached: kept.attached,
+            containers: ContainerSupport::NoCrun,
             feature_level: 3,
         }
     }

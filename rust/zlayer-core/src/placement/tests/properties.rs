@@ -12,6 +12,7 @@ use super::super::{
 };
 use super::reference::Reference;
 use super::{gpu, node};
+use crate::container_support::ContainerDemand;
 use crate::record::{Liveness, NodeId};
 
 /// One of these, most often the first: each of the others keeps replicas from many nodes.
@@ -88,6 +89,7 @@ pub(super) fn a_demand() -> impl Strategy<Value = Demand> {
             let ports = ports.into_iter().enumerate();
             let demand = Demand {
                 attached: attached.to_owned(),
+                container: ContainerDemand::default(),
                 feature_level: 0,
                 os: os.to_owned(),
                 arch: arch.to_owned(),

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::job::{JobRecord, JobSpec};
-use crate::placement::{Affinity, Demand};
+use crate::placement::Demand;
 use crate::reconcile::Change;
 use crate::scheduling::memory::ServiceMemory;
 use crate::service::{Kind, ServiceRecord};
@@ -74,7 +74,7 @@ impl Queue {
                 (service.lanes_of(run).count() + new, missing.unwrap_or(0), missing.is_some())
             } else if memory.pending > 0 || spec.place.has_resources() && !service.slots.is_empty()
             {
-                let is_free = spec.kind == Kind::Service && spec.place.affinity != Affinity::Pin;
+                let is_free = spec.kind == Kind::Service && !spec.is_pinned();
                 (service.replicas().count(), memory.pending as u32, is_free && memory.pending > 0)
             } else {
                 continue;

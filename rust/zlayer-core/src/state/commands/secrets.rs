@@ -99,7 +99,7 @@ impl State {
         Some((service, service.versions.get(&item.version)?))
     }
 
-    /// Return the version that will replace a node's replica, if the node may need this secret to install its packages.
+    /// Return the version that will replace a node's replica, if the node may need this secret for its packages or its image.
     pub fn successor_with_secret(
         &self,
         node: NodeId,
@@ -110,8 +110,9 @@ impl State {
         let (_, replica) = service.replicas().find(|(_, replica)| replica.fence == fence)?;
         let version = service.versions.get(&service.successor_of(replica)?)?;
         let spec = &version.spec;
-        let is_entitled = spec.exact_requirements
-            && spec.env_from_secret.values().any(|name| name == secret)
+        let is_login = spec.image.as_ref().is_some_and(|one| one.secret.as_deref() == Some(secret));
+        let is_variable = spec.env_from_secret.values().any(|name| name == secret);
+        let is_entitled = (is_login || spec.exact_requirements && is_variable)
             && spec.place.selector.matches(&self.node(node)?.labels);
         is_entitled.then_some(version)
     }

@@ -1,6 +1,7 @@
 //! The health document: what a node answers to the probes of the others.
 
 use serde::{Deserialize, Serialize};
+use zlayer_core::container_support::ContainerSupport;
 use zlayer_core::feature_level::{FeatureLevel, MAX, MIN};
 use zlayer_core::record::{Inventory, NodeId};
 use zlayer_core::state::State;
@@ -62,6 +63,9 @@ pub(crate) struct HealthDocument {
     /// The disk of its data folder; none before level 5.
     #[serde(default)]
     pub(super) disk: Option<Disk>,
+    /// Which containers it can run.
+    #[serde(default)]
+    pub(super) containers: ContainerSupport,
 }
 
 impl HealthDocument {
@@ -85,6 +89,7 @@ impl HealthDocument {
             desired: common.state.with_state(State::desired_digest).to_string(),
             wall_ms: Clock::unix().0,
             inventory: inventory.as_ref().map(|own| own.at_level(MIN)),
+            containers: inventory.as_ref().map(|own| own.containers).unwrap_or_default(),
             address: inventory.map(|own| own.address).unwrap_or_default(),
             feature_level: Some(MAX),
             secret_hash: cluster.secrets.hash_of(cluster.node_id),

@@ -275,6 +275,7 @@ impl PeerProbe {
         let inventory = &inventory.clone().map(|mut inventory| {
             inventory.feature_level = *feature_level;
             inventory.address.clone_from(&health.address);
+            inventory.containers = health.containers;
             inventory.at_level(active)
         });
         let (is_renamed, is_refitted) = self.sessions.common.state.with_state(|state| {

@@ -1,0 +1,41 @@
+//! Nodes get only the containers that they can run.
+
+use std::collections::BTreeMap;
+
+use super::{node, spec};
+use crate::container_support::ContainerSupport::{Failed, Images, NoCrun, NoOverlay, NoPodman};
+use crate::placement::{Fleet, Node};
+use crate::record::Labels;
+use crate::service::{Image, Run, Spec};
+
+fn with_image(reference: &str, arches: &[&str]) -> Spec {
+    let digest = |arch: &&str| ((*arch).to_owned(), format!("sha256:{}", "ab".repeat(32)));
+    let (reference, digests) = (reference.into(), arches.iter().map(digest).collect());
+    let image = Image { reference, digests, secret: None, keeps_entrypoint: true };
+    Spec { image: Some(image.into()), run: Run::Exec(Vec::new()), ..spec() }
+}
+
+#[test]
+fn a_node_gets_only_what_it_can_run() {
+    let mut fleet = Fleet::default();
+    for (id, containers) in (1..).zip([NoCrun, Failed, NoOverlay, NoPodman, Images]) {
+        let arch = "x86_64".into();
+        fleet.set_node(&Node { containers, arch, feature_level: 5, ..node(id, Labels::new()) });
+    }
+    let suited = |spec: Spec| (1..=5).filter(|id| fleet.suits(*id, &spec.demand())).count();
+    assert_eq!(suited(spec()), 5);
+    assert_eq!(suited(Spec { sandbox: true, ..spec() }), 3);
+    assert_eq!(suited(with_image("redis", &["aarch64", "x86_64"])), 1);
+    let foreign = with_image("redis", &["aarch64"]);
+    let reasons = fleet.explain(1, &foreign.demand(), None, &BTreeMap::new());
+    assert!(reasons[3].1.to_string().starts_with("containers: podman is missing; install"));
+    assert_eq!(reasons[4].1.to_string(), "arch: wants aarch64, has x86_64");
+}
+
+#[test]
+fn a_version_is_always_pinned() {
+    assert!(with_image("redis:7", &[]).check().is_err());
+    assert!(with_image("--root", &["x86_64"]).check().is_err());
+    assert_eq!(with_image("redis:7", &["x86_64"]).check(), Ok(()));
+    assert_eq!(with_image(&format!("redis@sha256:{}", "0".repeat(64)), &[]).check(), Ok(()));
+}

@@ -1,0 +1,59 @@
+//! The container image of a service.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::artifact::is_sha256;
+use super::error::{ServiceError, invalid};
+use crate::labels::{NAME_RULE, is_name};
+
+/// Most bytes of a reference. Derived: the longest name and tag that registries take, and a digest.
+const REFERENCE_BYTES_MAX: usize = 456;
+
+/// Most architectures of an image. Chosen.
+const ARCHES_MAX: usize = 16;
+
+/// An image in a registry. A version has the same content on all nodes, whatever becomes of its tag.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub struct Image {
+    /// The reference, as it was written.
+    pub reference: String,
+    /// What its tag stood for: `sha256:…` by architecture. May be empty if the reference has a digest.
+    pub digests: BTreeMap<String, String>,
+    /// Name of the secret with the registry's login.
+    pub secret: Option<String>,
+    /// The words of `run` are arguments of the image's entrypoint. Without any, the image's command is used.
+    pub keeps_entrypoint: bool,
+}
+
+impl Image {
+    pub(super) fn check(&self) -> Result<(), ServiceError> {
+        let text = &self.reference;
+        let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._-/:@".contains(&byte);
+        if text.len() > REFERENCE_BYTES_MAX
+            || !text.bytes().all(is_plain)
+            || !text.starts_with(|first: char| first.is_ascii_alphanumeric())
+        {
+            return invalid("image", "a reference such as registry.example.com/redis:7");
+        }
+        let is_digest = |text: &str| text.strip_prefix("sha256:").is_some_and(is_sha256);
+        let is_pinned =
+            text.split_once('@').map_or(!self.digests.is_empty(), |(_, own)| is_digest(own));
+        if !is_pinned
+            || self.digests.len() > ARCHES_MAX
+            || !self.digests.iter().all(|(arch, digest)| is_name(arch) && is_digest(digest))
+        {
+            return invalid(
+                "image",
+                format!("a digest for each of 1 to {ARCHES_MAX} architectures"),
+            );
+        }
+        if self.secret.as_ref().is_some_and(|name| !is_name(name)) {
+            return invalid("image_secret", format!("the name of a secret: {NAME_RULE}"));
+        }
+        Ok(())
+    }
+}
