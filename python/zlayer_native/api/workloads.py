@@ -4,12 +4,26 @@ from __future__ import annotations
 
 from typing import Any
 
+from zlayer_native._bridge.generated.spec import VersionNote
 from zlayer_native.api import parsing
 from zlayer_native.api.problem import Problem
 from zlayer_native.errors import ConfigError
 from zlayer_native.services.artifact import LOCAL_PATH
 from zlayer_native.services.files import check_resolved
 from zlayer_native.services.workload import W
+
+
+class NoteParameters(parsing.Parameters):
+    """What to record on a new version."""
+
+    #: One line of at most 200 characters, which says why.
+    message: str = ""
+    #: The git commit that it comes from.
+    commit: str = ""
+
+    def note(self) -> VersionNote:
+        """Return both."""
+        return {"message": self.message, "commit": self.commit}
 
 
 def read_workload(model: type[W], name: str, body: dict[str, Any]) -> W:
@@ -29,4 +43,7 @@ def read_workload(model: type[W], name: str, body: dict[str, Any]) -> W:
         raise Problem(400, "invalid_request", "; ".join(error.problems) or str(error)) from None
     if workload.artifact is not None and workload.artifact.path is not None:
         raise parsing.invalid_field("artifact", LOCAL_PATH)
+    if isinstance(getattr(workload, "each", None), str | tuple):
+        told = "upload the lines with PUT /api/v1/artifacts/SHA256; give {sha256, size}, and count"
+        raise parsing.invalid_field("each", told)
     return workload

@@ -12,6 +12,7 @@ from zlayer_native._lazy_exports import LazyExports
 
 if TYPE_CHECKING:
     from zlayer_native.cluster.access import ClusterAccess as ClusterAccess
+    from zlayer_native.cluster.application import Applied as Applied
     from zlayer_native.cluster.compat import Entry as Entry
     from zlayer_native.cluster.compat import EventsLost as EventsLost
     from zlayer_native.cluster.compat import Term as Term

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 from zlayer_native.following.backend import Backend, Document, Kind
 
 if TYPE_CHECKING:
+    from zlayer_native._bridge.generated.spec import VersionNote
     from zlayer_native.cluster.events import EventsPart
     from zlayer_native.services.packing import Packed
     from zlayer_native.services.workload import Workload
@@ -23,7 +24,13 @@ class ClusterBackend(Backend, Protocol):
     def now(self) -> float:
         """Return the cluster's time, as well as it is known here, in Unix seconds."""
 
-    async def apply(self, declared: Workload, dry_run: bool, if_revision: int | None) -> Any:
+    async def apply(
+        self,
+        declared: Workload,
+        dry_run: bool,
+        if_revision: int | None,
+        note: VersionNote | None = None,
+    ) -> Any:
         """Create or update a service or job."""
 
     async def change(self, kind: Kind, name: str, verb: str, **body: Any) -> Any:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import os
 import time
@@ -12,6 +13,8 @@ from typing import Any
 from zlayer_native._bridge.selector import Selector
 from zlayer_native._process_bound import ProcessBound
 from zlayer_native._public import public
+from zlayer_native.applications.sources import Sources
+from zlayer_native.cluster.application import Applied, apply_all
 from zlayer_native.cluster.backend import ClusterBackend
 from zlayer_native.cluster.events import Event, EventsCompacted, NodeEvent
 from zlayer_native.cluster.events import follow as follow_nodes
@@ -29,6 +32,7 @@ from zlayer_native.following.waits import Late, busy_nodes, first
 from zlayer_native.inside import targets
 from zlayer_native.inside.commands import Command, inputs_of
 from zlayer_native.inside.ports import PortForward, forward
+from zlayer_native.log import get_logger
 
 _PAGE = 1000
 #: Bytes of a command's output that `exec` keeps in memory.
@@ -55,6 +59,45 @@ class Connection(ProcessBound):
         self._backend, self.values = backend, values
         self.services, self.jobs = ClusterServices(backend), ClusterJobs(backend)
         self.secrets = ClusterSecrets(backend)
+
+    async def apply(
+        self,
+        *paths: str | os.PathLike[str],
+        vars: Mapping[str, str | float | bool] | None = None,
+        var_files: Sequence[str | os.PathLike[str]] = (),
+        message: str = "",
+        dry_run: bool = False,
+        wait: bool = False,
+        timeout: float | None = None,
+    ) -> list[Applied]:
+        """Apply services and jobs together, as `zlayerd apply` does; return them in order of needs.
+
+        Args:
+            paths: files, or folders of them.
+            vars: values of the files' `vars`; they win over `var_files`.
+            var_files: YAML or JSON files with such values.
+            message: one line that new versions record, beside the git commit.
+            dry_run: change nothing; each result has a `diff`.
+            wait: wait until services are ready and jobs have succeeded. Then it raises as
+                `services.wait` and `jobs.wait` do.
+            timeout: seconds for each of those waits; None waits indefinitely.
+
+        Raises:
+            ConfigError: with a line for each problem; nothing was changed.
+        """
+        if not paths or isinstance(var_files, str) or (dry_run and wait):
+            raise TypeError("apply takes paths, a list as var_files, and either dry_run or wait")
+        files, of_vars = [*map(os.fspath, paths)], [*map(os.fspath, var_files)]
+        sources = await asyncio.to_thread(Sources, files, vars or {}, of_vars)
+        for warning in sources.warnings:
+            get_logger("zlayer_native.cluster.services").warning(warning)
+        done = [one async for one in apply_all(self._backend, sources, message, dry_run=dry_run)]
+        for one in done if wait else ():
+            if one.kind == "service":
+                await self.services.wait(one, timeout)
+            elif one.run is not None:
+                await self.jobs.wait(one, timeout)
+        return done
 
     async def nodes(self, selector: str = "", *, stale: bool = False) -> list[Node]:
         """Return the nodes, sorted by id.

@@ -31,6 +31,7 @@ from zlayer_native.streams.opening import open_stream
 from zlayer_native.streams.stream import Stream
 
 if TYPE_CHECKING:
+    from zlayer_native._bridge.generated.spec import VersionNote
     from zlayer_native.identity.secret_key import SecretKey
     from zlayer_native.services.packing import Packed
 
@@ -67,9 +68,13 @@ class LocalBackend:
         page: Any = await self._core.admin_request(request)
         return [*page["items"]]
 
-    async def apply(self, declared: Any, dry_run: bool, if_revision: int | None) -> Any:
+    async def apply(
+        self, declared: Any, dry_run: bool, if_revision: int | None, note: VersionNote | None = None
+    ) -> Any:
         kind = JobOperations if isinstance(declared, Job) else ServiceOperations
-        return await kind(self._core, owner(), declared.name, dry_run, if_revision).apply(declared)
+        return await kind(self._core, owner(), declared.name, dry_run, if_revision).apply(
+            declared, note
+        )
 
     async def change(self, kind: Kind, name: str, verb: str, **body: Any) -> Any:
         if kind == "jobs":

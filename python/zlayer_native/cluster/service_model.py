@@ -87,11 +87,15 @@ class ServiceVersion:
         version: its number.
         at_ms: when it was declared, in Unix milliseconds of the leader's clock.
         by: who declared it: the name of an API token, or `host:pid` of a program.
+        message: why it was made; may be empty.
+        commit: the git commit of its file, with `-dirty` if the work tree differed; may be empty.
     """
 
     version: int
     at_ms: int
     by: str
+    message: str = ""
+    commit: str = ""
 
 
 @public
@@ -174,7 +178,10 @@ class ServiceView(ServiceSummary):
         return cls(
             **_summary_of(view),
             declared=parse_service(spec),
-            versions=tuple(ServiceVersion(**one) for one in view["versions"]),
+            versions=tuple(
+                ServiceVersion(one["version"], one["at_ms"], one["by"], **(one.get("note") or {}))
+                for one in view["versions"]
+            ),
             replicas=tuple(map(Replica.of, view["replicas"])),
             waits=tuple(view["waits"]),
             changes_waiting=view["changes_waiting"],

@@ -8,6 +8,7 @@ from typing import Any
 
 from zlayer_native._process_bound import ProcessBound
 from zlayer_native._public import public
+from zlayer_native.cluster.application import Applied
 from zlayer_native.cluster.backend import ClusterBackend
 from zlayer_native.cluster.endpoints import Endpoint, follow_endpoints, read_endpoints
 from zlayer_native.cluster.lock import Duration, seconds
@@ -141,7 +142,9 @@ class ClusterServices(ProcessBound):
             PlacementReason(one["reason"], one["text"], one["node_id"], 1) for one in found["nodes"]
         ]
 
-    async def wait(self, service: str | ServiceChange, timeout: float | None = None) -> ServiceView:
+    async def wait(
+        self, service: str | ServiceChange | Applied, timeout: float | None = None
+    ) -> ServiceView:
         """Wait until every wanted replica is ready in the new version; return the service.
 
         For a stopped service, wait until no replica runs. Survives a change of leader.
@@ -153,7 +156,7 @@ class ClusterServices(ProcessBound):
             timeout: seconds; None waits indefinitely.
 
         Raises:
-            RolloutFailed: the update was rolled back, or is held.
+            RolloutFailed: the update was rolled back or is held, or a need has failed.
             RolloutTimeout: the timeout expired; the message says what the service is waiting for.
             ServiceNotFound: the service does not exist, or its removal has finished.
         """

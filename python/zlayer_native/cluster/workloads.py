@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import os
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any
 
 from zlayer_native.cluster.backend import ClusterBackend
 from zlayer_native.errors import ArtifactError, ConfigError
 from zlayer_native.following.backend import Document, Kind
 from zlayer_native.log import get_logger
-from zlayer_native.services.local_files import resolve
+from zlayer_native.services.local_files import resolve, resolve_inputs
 from zlayer_native.services.reading import read_declared
 from zlayer_native.services.workload import W, Workload
 
@@ -40,18 +40,20 @@ async def applied(
     if_revision: int | None,
 ) -> Document:
     """Read the local files of a service or job, store its artifact, and apply it."""
-    loop = asyncio.get_running_loop()
-
-    def admit(contents: Contents) -> None:
-        asyncio.run_coroutine_threadsafe(_admit(backend, contents), loop).result()
-
-    declared, packed = await asyncio.to_thread(lambda: resolve(_declared(model, given), admit))
+    declared, inputs = await asyncio.to_thread(lambda: resolve_inputs(_declared(model, given)))
+    declared, packed = await asyncio.to_thread(resolve, declared, admitting(backend))
     for warning in (warnings := packed.warnings if packed else ()):
         _log.warning(warning, **{model.noun: declared.name})
-    if packed is not None and not dry_run:
-        await backend.store(packed)
+    for upload in () if dry_run else filter(None, (packed, inputs)):
+        await backend.store(upload)
     answer = await backend.apply(declared, dry_run, if_revision)
     return {**answer, "notes": [*warnings, *answer["notes"]]}
+
+
+def admitting(backend: ClusterBackend) -> Callable[[Contents], None]:
+    """Return the check of an artifact's size, for the thread that packs it."""
+    loop = asyncio.get_running_loop()
+    return lambda found: asyncio.run_coroutine_threadsafe(_admit(backend, found), loop).result()
 
 
 async def _admit(backend: ClusterBackend, contents: Contents) -> None:

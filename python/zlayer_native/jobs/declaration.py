@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import os
+import re
 from typing import Annotated, Any, ClassVar, Literal, Self
 
 from pydantic import BeforeValidator, model_validator
@@ -10,9 +12,12 @@ from zlayer_native._bridge.spec import limits_of
 from zlayer_native._public import public
 from zlayer_native.config.fields import Switch, choice, whole
 from zlayer_native.config.reporting.field_errors import field_error, field_errors
+from zlayer_native.config.reporting.problems import shown
+from zlayer_native.services.artifact import SHA256
 from zlayer_native.services.blocks import Block, default
 from zlayer_native.services.fields import Duration, Line, PositiveDuration, decimal
-from zlayer_native.services.workload import Errors, Workload
+from zlayer_native.services.inputs import check_inputs
+from zlayer_native.services.workload import Errors, Workload, as_list
 
 COUNT_MAX, _PARALLEL_MAX = limits_of("count")[1], limits_of("parallel")[1]
 
@@ -23,8 +28,25 @@ _GANG_VARIABLES = (
 )
 
 
-def _as_list(value: Any) -> Any:
-    return [value] if isinstance(value, str) else value
+def _inputs(value: object) -> object:
+    match os.fspath(value) if isinstance(value, os.PathLike) else value:
+        case None:
+            return None
+        case str(path) if path and path.isprintable():
+            return str(path)
+        case {"sha256": str(sha256), "size": size, **more} if SHA256.fullmatch(sha256) and not more:
+            if re.fullmatch("[0-9]{1,9}", str(size)):
+                return {"sha256": str(sha256), "size": int(size)}
+        case [*items] if all(isinstance(one, str | int | float | os.PathLike) for one in items):
+            lines = tuple(map(str, items))
+            if not all(line.strip() and not re.search("[\n\0]", line) for line in lines):
+                raise field_error("an input is blank or has several lines", "one line each")
+            try:
+                check_inputs(lines, "the list")
+            except ValueError as error:
+                raise field_error(str(error), "one input for each task") from None
+            return lines
+    raise field_error(f"got {shown(value)}", "a file with one line for each task, or a list")
 
 
 class JobSchedule(Block):
@@ -74,6 +96,8 @@ class Job(Workload):
     Attributes:
         kind: must be `job` in a file.
         count: number of tasks in a run; each gets a `TASK_INDEX`, starting at 0.
+        each: in place of `count`, a file with one line for each task, or a list; a task gets its
+            line as `TASK_INPUT`.
         parallel: maximum number of tasks that run at once. 0 means as many as fit, or one for each
             core of the cluster if the job asks for no resources.
         retries: how many times a failed task is retried. Losing a node does not use up a retry.
@@ -99,6 +123,9 @@ class Job(Workload):
 
     kind: Annotated[Literal["job"], choice("job")] = "job"
     count: Annotated[int, whole(*limits_of("count"))] = default("job.count")
+    each: Annotated[
+        str | tuple[str, ...] | dict[str, str | int] | None, BeforeValidator(_inputs)
+    ] = None
     parallel: Annotated[int, whole(*limits_of("parallel"))] = default("job.parallel")
     retries: Annotated[int, whole(*limits_of("retries"))] = default("job.retries")
     backoff: Backoff = Backoff()
@@ -110,7 +137,7 @@ class Job(Workload):
     keep_runs: Annotated[int, whole(*limits_of("keep_runs"))] = default("job.keep_runs")
     keep_for: Duration = default("job.keep_for_ms")
     temporary: Switch = False
-    outputs: Annotated[tuple[Line, ...], BeforeValidator(_as_list)] = ()
+    outputs: Annotated[tuple[Line, ...], BeforeValidator(as_list)] = ()
     interactive: Switch = False
     wait_for_reader: Switch = False
 
@@ -143,6 +170,8 @@ class Job(Workload):
         elif self.gang and self.parallel not in (0, self.count):
             told = f"all {self.count} tasks of a gang run at once, got {self.parallel}"
             yield ("parallel",), field_error(told, "no such key with gang", sibling="gang")
+        if isinstance(self.each, str | tuple) and self.count != 1:
+            yield ("count",), field_error("each sets the number of tasks", "only one of them")
         if self.place.affinity == "pin":
             yield ("place", "affinity"), field_error("tasks can't be pinned", "spread or pack")
         if self.stop.unready_first != "0s":
@@ -152,4 +181,5 @@ class Job(Workload):
             yield ("temporary",), field_error(told, "only one of them")
 
     def _own_variables(self) -> tuple[str, ...]:
-        return (*super()._own_variables(), *_TASK_VARIABLES, *_GANG_VARIABLES * self.gang)
+        given = ("TASK_INPUT",) * bool(self.each) + ("TASK_NEEDS",) * bool(self.needs)
+        return (*super()._own_variables(), *given, *_TASK_VARIABLES, *_GANG_VARIABLES * self.gang)

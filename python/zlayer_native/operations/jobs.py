@@ -9,10 +9,11 @@ from typing import NotRequired, TypedDict
 from zlayer_native._bridge.calls import Administers
 from zlayer_native._bridge.generated.jobs import JobsQuery, JobSummary, JobView
 from zlayer_native._bridge.generated.services import ReasonCount, Verb
+from zlayer_native._bridge.generated.spec import VersionNote
 from zlayer_native.errors import InvalidRequest
 from zlayer_native.jobs.declaration import Job
 from zlayer_native.jobs.spec import job_to_spec
-from zlayer_native.operations.services import ServiceOperations
+from zlayer_native.operations.services import ServiceOperations, noted
 from zlayer_native.services.advice import advise
 
 _PAGE = 1000
@@ -26,6 +27,8 @@ class JobChanged(TypedDict):
     revision: int
     version: int
     is_new: bool
+    #: In a dry run of a declaration: it is there already, and no run is due or has to be retried.
+    up_to_date: NotRequired[bool]
     #: Number of the run that the change created or affected; null if there is none.
     run: int | None
     #: Numbers of the queued runs that a new version cancelled; `notes` says whose they were.
@@ -49,10 +52,10 @@ class JobOperations:
     if_revision: int | None = None
     force: bool = False
 
-    async def apply(self, job: Job) -> JobChanged:
+    async def apply(self, job: Job, note: VersionNote | None = None) -> JobChanged:
         """Create or update the job; the result's notes include advice on the declaration."""
         try:
-            done = await self._change({"apply": {"spec": job_to_spec(job)}})
+            done = await self._change({"apply": {"spec": noted(job_to_spec(job), note)}})
         except InvalidRequest as error:  # In the file, the keys of the spec's `job` are at the top.
             raise InvalidRequest(str(error).removeprefix("job."), code=error.code) from None
         return {**done, "notes": [*done["notes"], *advise(job)]}
@@ -76,7 +79,7 @@ class JobOperations:
     async def _change(self, verb: Verb) -> JobChanged:
         record = ServiceOperations(self.core, self.actor, self.name, self.dry_run, self.if_revision, force=self.force)
         done = await record.change(verb)
-        return {
+        changed: JobChanged = {
             "name": done["name"],
             "revision": done["revision"],
             "version": done["version"],
@@ -87,6 +90,7 @@ class JobOperations:
             "notes": done["notes"],
             "partial": done.get("partial", []),
         }
+        return {**changed, "up_to_date": True} if done.get("up_to_date") else changed
 
 
 async def read_job(

@@ -6,8 +6,14 @@ from dataclasses import dataclass
 
 from zlayer_native._bridge.calls import Administers
 from zlayer_native._bridge.generated.services import Change, ServiceChanged, Verb
+from zlayer_native._bridge.generated.spec import Spec, VersionNote
 from zlayer_native.services import Service, to_spec
 from zlayer_native.services.advice import advise
+
+
+def noted(spec: Spec, note: VersionNote | None) -> Spec:
+    """Return a spec with the note of its version, unless that is empty."""
+    return {**spec, "note": note} if note and any(note.values()) else spec
 
 
 @dataclass(frozen=True)
@@ -26,10 +32,10 @@ class ServiceOperations:
     if_revision: int | None = None
     force: bool = False
 
-    async def apply(self, service: Service) -> ServiceChanged:
+    async def apply(self, service: Service, note: VersionNote | None = None) -> ServiceChanged:
         """Create or update the service; the result's notes include advice on the declaration."""
         done = await self.change(
-            {"apply": {"replicas": service.replicas, "spec": to_spec(service)}}
+            {"apply": {"replicas": service.replicas, "spec": noted(to_spec(service), note)}}
         )
         return {**done, "notes": [*done["notes"], *advise(service)]}
 

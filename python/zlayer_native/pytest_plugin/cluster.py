@@ -230,23 +230,40 @@ class TemporaryCluster:
         return name
 
     def apply(
-        self, service: Service | Mapping[str, Any] | str | os.PathLike[str], *, wait: bool = True
-    ) -> ServiceView:
+        self,
+        service: Service | Mapping[str, Any] | str | os.PathLike[str],
+        *,
+        wait: bool = True,
+        vars: Mapping[str, str | float | bool] | None = None,
+        var_files: Sequence[str | os.PathLike[str]] = (),
+    ) -> ServiceView | Any:
         """Create or update a service, upload its artifact, wait for its rollout, and return it.
 
         Args:
             service: a `Service`, its equivalent as plain data, or the path of a service file or a
                 folder of them. Several services are applied in order, and the last is returned.
-            wait: whether to wait until every replica is ready.
+                With jobs or `needs`, files are applied as by `zlayerd apply`; if there are only
+                jobs, the last one's `JobView` is returned.
+            wait: whether to wait until every replica is ready, and every job has succeeded.
+            vars: values of the files' `vars`.
+            var_files: files with such values.
 
         Raises:
             ConfigError: the declaration can't be used.
             ApiError: the cluster refused it.
             RolloutFailed: the update was rolled back, or is held.
+            JobFailed: a run failed or was cancelled.
             RolloutTimeout: it takes too long, or there is no worker.
         """
         from zlayer_native.pytest_plugin import services
 
+        if not isinstance(service, str | os.PathLike):
+            if vars or var_files:
+                raise TypeError("vars and var_files need the path of a file or folder")
+        elif vars or var_files or services.is_application(service):
+            return services.deploy(
+                self._daemons, service, wait=wait, vars=vars, var_files=var_files
+            )
         return services.apply(self._daemons, service, wait=wait)
 
     def service(self, name: str, *, wait: bool = True) -> ServiceView:

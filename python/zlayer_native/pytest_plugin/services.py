@@ -7,9 +7,12 @@ from collections.abc import Mapping
 from typing import Any
 
 from zlayer_native.api_client.client import Api
+from zlayer_native.applications.sources import Sources
 from zlayer_native.blocking.remote import RemoteConnection
+from zlayer_native.cluster.application import Applied
+from zlayer_native.cluster.jobs.model import JobView
 from zlayer_native.cluster.service_model import ServiceChange, ServiceView
-from zlayer_native.errors import RolloutTimeout
+from zlayer_native.errors import ConfigError, RolloutTimeout
 from zlayer_native.pytest_plugin.daemons import Daemons
 from zlayer_native.remote import connection
 from zlayer_native.services import Service, read_services
@@ -32,14 +35,47 @@ def apply(
     return found
 
 
-def show(daemons: Daemons, service: str | ServiceChange, *, wait: bool) -> ServiceView:
+def is_application(path: str | os.PathLike[str]) -> bool:
+    """Whether a path has more than plain services, of which each waits for the one before it."""
+    try:
+        sources = Sources([os.fspath(path)], {}, [])
+    except ConfigError:
+        return False
+    found = (one.data for one in sources.documents)
+    return bool(sources.skipped) or any(one.get("kind") == "job" or "needs" in one for one in found)
+
+
+def deploy(
+    daemons: Daemons, path: str | os.PathLike[str], *, wait: bool, **how: Any
+) -> ServiceView | JobView:
+    """Apply an application; return its last service, or without any its last job."""
+    with connected(daemons.api()) as cluster:
+        done = cluster.apply(path, **how)
+        for one in done if wait else ():
+            if one.kind == "service":
+                show(daemons, one, wait=True)
+            elif one.run is not None:
+                _check_workers(cluster, one.name)
+                cluster.jobs.wait(one, daemons.timeout)
+        if services := [one.name for one in done if one.kind == "service"]:
+            return cluster.services.get(services[-1])
+        return cluster.jobs.get(done[-1].name)
+
+
+def _check_workers(cluster: RemoteConnection, name: str) -> None:
+    if not cluster.nodes():
+        raise RolloutTimeout(
+            f"{name} has nowhere to run: call add_worker() first, or pass wait=False"
+        )
+
+
+def show(daemons: Daemons, service: str | ServiceChange | Applied, *, wait: bool) -> ServiceView:
     """Return a service, with `wait` once its rollout is done."""
     name = service if isinstance(service, str) else service.name
     with connected(daemons.api()) as cluster:
         found = cluster.services.get(name)
-        if wait and found.pending and not cluster.nodes():
-            why = f"{name} has nowhere to run: call add_worker() first, or pass wait=False"
-            raise RolloutTimeout(why)
+        if wait and found.pending:
+            _check_workers(cluster, name)
         return cluster.services.wait(service, daemons.timeout) if wait else found
 
 

@@ -23,6 +23,7 @@ from zlayer_native.config.labels import NAME_EXPECTED, is_name
 from zlayer_native.following.backend import Document, Kind
 
 if TYPE_CHECKING:
+    from zlayer_native._bridge.generated.spec import VersionNote
     from zlayer_native.api_client.socket import Socket
     from zlayer_native.services.packing import Packed
     from zlayer_native.services.workload import Workload
@@ -100,10 +101,16 @@ class RemoteBackend(HttpBackend):
     def now(self) -> float:
         return time.time()
 
-    async def apply(self, declared: Workload, dry_run: bool, if_revision: int | None) -> Any:
+    async def apply(
+        self,
+        declared: Workload,
+        dry_run: bool,
+        if_revision: int | None,
+        note: VersionNote | None = None,
+    ) -> Any:
         # What is not set is left to the server, which may be of another version.
         body = declared.model_dump(mode="json", exclude_unset=True)
-        query = query_of({"dry_run": dry_run, "if_revision": if_revision})
+        query = query_of({"dry_run": dry_run, "if_revision": if_revision, **(note or {})})
         return await self.call(
             self.api.put, workload_path(f"{declared.noun}s", declared.name), body, query
         )

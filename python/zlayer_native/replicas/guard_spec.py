@@ -17,6 +17,7 @@ from zlayer_native.replicas.account import account_of
 from zlayer_native.replicas.additions import NOTHING, Additions
 from zlayer_native.replicas.assigned import name_of, slot_of, variables_of
 from zlayer_native.replicas.cause import Unsupported
+from zlayer_native.replicas.lanes import INPUTS_FILE, filled_command
 from zlayer_native.replicas.status import NODE_FAULT
 from zlayer_native.replicas.volumes import prepare_volumes
 from zlayer_native.replicas.workdir import make_workdir
@@ -70,6 +71,8 @@ def guard_spec(
         env |= {"VIRTUAL_ENV": str(venv), "PATH": f"{venv}/bin:{env.get('PATH', os.defpath)}"}
     if (packages := additions.packages) is not None:
         env |= {"REPLICA_PACKAGES": str(packages), "PATH": f"{packages}/bin:{env['PATH']}"}
+    if (spec.get("job") or {}).get("each"):
+        fields["tasks"]["inputs"] = env.pop(INPUTS_FILE)
     probe = (fields["health"] or {}).get("probe", {})
     # What the guard's errors call the programs: without the values of variables.
     names = {
@@ -93,7 +96,7 @@ def guard_spec(
         **fields,
         "replica": name_of(replica),
         "fence": replica["fence"],
-        "argv": [fill(word, env) for word in words],
+        "argv": filled_command(words, env),
         "env": env,
         "workdir": spec["workdir"] or str(additions.folder or own_folder),
         "user": None if account.ids is None else dataclasses.asdict(account.ids),

@@ -10,12 +10,17 @@ import asyncio
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
+from zlayer_native.services.variables import fill, script_positions
+
 if TYPE_CHECKING:
     from zlayer_native._bridge.generated.session import AssignedLane, NewReplica, TaskOutcome
     from zlayer_native.replicas.guard import GuardClient
 
 #: What the guard replaces for each task. Users' texts have no NUL byte, so they can't clash.
 _INDEX_MARK, _ATTEMPT_MARK = "\0index\0", "\0attempt\0"
+_INPUT_MARK = "\0input\0"
+#: Among the variables of providers, the guard's file of inputs. Tasks don't get it.
+INPUTS_FILE = "ZLAYER_INPUTS_FILE"
 
 
 def task_variables(replica: NewReplica) -> dict[str, str]:
@@ -30,6 +35,8 @@ def task_variables(replica: NewReplica) -> dict[str, str]:
         "TASK_COUNT": str(job["count"]),
         "TASK_ATTEMPT": _ATTEMPT_MARK,
     }
+    if job.get("each"):
+        variables["TASK_INPUT"] = _INPUT_MARK
     if gang := lane.get("gang"):
         variables |= {
             "RANK": str(gang["rank"]),
@@ -42,6 +49,13 @@ def task_variables(replica: NewReplica) -> dict[str, str]:
             "MASTER_PORT": str(gang["master_port"]),
         }
     return variables
+
+
+def filled_command(words: Sequence[str], env: Mapping[str, str]) -> list[str]:
+    """Put variables into a command. A script reads an input itself, or that would become code."""
+    safe = {name: value for name, value in env.items() if _INPUT_MARK not in value}
+    scripts = script_positions(words)
+    return [fill(word, safe if at in scripts else env) for at, word in enumerate(words)]
 
 
 def is_any_awaited(assigned: Sequence[AssignedLane], outcomes: Sequence[TaskOutcome]) -> bool:

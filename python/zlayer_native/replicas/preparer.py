@@ -21,6 +21,7 @@ from zlayer_native.replicas.additions import NOTHING, Additions, Provider
 from zlayer_native.replicas.cause import Unsupported
 from zlayer_native.replicas.driver import CannotStart
 from zlayer_native.replicas.guard_driver import GuardDriver
+from zlayer_native.replicas.needs import reads_stored_files
 from zlayer_native.replicas.progress import Progress
 from zlayer_native.replicas.status import NODE_FAULT
 from zlayer_native.replicas.workdir import cache_folder
@@ -192,6 +193,7 @@ class Preparer:
     def _progress(self, replica: NewReplica, prefix: str = "") -> Progress:
         write = functools.partial(self._driver.write_log, replica)
         progress = Progress(self._driver.changed, write, prefix)
+        self._has_cache |= reads_stored_files(replica)
         if _has_program(replica):
             self._has_cache = True
             progress.state = "fetching" if replica["spec"].get("artifact") else "installing"

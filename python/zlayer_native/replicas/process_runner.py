@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -9,6 +10,7 @@ from zlayer_native.machine.gpus import Gpus
 from zlayer_native.replicas.additions import Provider
 from zlayer_native.replicas.guard_driver import GuardDriver
 from zlayer_native.replicas.identities import IdentityProvider
+from zlayer_native.replicas.needs import NeedsProvider
 from zlayer_native.replicas.preparer import Preparer
 from zlayer_native.replicas.runner import ServiceRunner
 from zlayer_native.replicas.secrets import SecretsProvider
@@ -50,6 +52,7 @@ def process_runner(
     )
     secrets = SecretsProvider(session, folder, data_dir)
 
+    @functools.cache
     def programs() -> Programs:
         # A node without artifacts and requirements does not load their code.
         from zlayer_native.replicas.preparing.programs import Programs
@@ -59,6 +62,7 @@ def process_runner(
     providers: list[Provider] = [
         secrets,
         IdentityProvider(session, folder, data_dir),
+        NeedsProvider(session, programs),
     ]
     preparer = Preparer(driver, folder, programs, providers, user=user)
     return ServiceRunner(session, driver, preparer, services.refuse if services else ())

@@ -14,10 +14,10 @@ from zlayer_native.config.reporting.field_errors import field_error, field_error
 from zlayer_native.config.reporting.problems import shown
 from zlayer_native.errors import ConfigError
 from zlayer_native.services.blocks import Block
+from zlayer_native.services.file_names import is_file_name
 
 SHA256 = re.compile(r"[0-9a-f]{64}")
-#: These two limits are the core's, too.
-_NAME_BYTES_MAX = 255
+#: This limit is the core's, too.
 _TEXT_BYTES_MAX = 4096
 _FORMS = "a path such as ./app, or {url: …, sha256: …}"
 LOCAL_PATH = (
@@ -59,12 +59,6 @@ def _sha256(value: object) -> str:
     if not SHA256.fullmatch(text):
         raise field_error(f"got {shown(value)}", expected)
     return text
-
-
-def is_file_name(text: str) -> bool:
-    """Whether an artifact may have this name."""
-    is_plain = text.isprintable() and "/" not in text and text not in ("", ".", "..")
-    return is_plain and len(text.encode()) <= _NAME_BYTES_MAX
 
 
 def _name(value: object) -> str:

@@ -28,6 +28,7 @@ _OF_PROCESSES = (
     ("user",),
     ("workdir",),
     ("umask",),
+    ("needs",),
     ("resources", "limit"),
     ("health",),
     ("stop", "signal"),

@@ -13,6 +13,7 @@ from zlayer_native.config.reporting import origins
 from zlayer_native.config.reporting.problems import ConfigProblem, report
 from zlayer_native.services.artifact import Artifact
 from zlayer_native.services.files import CONTENT_BYTES_MAX, TOO_LARGE, content_bytes, source_of
+from zlayer_native.services.inputs import pack_inputs, read_inputs
 from zlayer_native.services.workload import W
 
 if TYPE_CHECKING:
@@ -29,7 +30,7 @@ class Resolved(NamedTuple, Generic[W]):
 def anchored(
     service: W, folder: Path, places: Mapping[origins.Path, origins.Origin]
 ) -> W | ConfigProblem:
-    """Make the artifact's path absolute and read the `files`, or report the first bad path.
+    """Make the artifact's path absolute and read `files` and `each`, or report the first fault.
 
     Args:
         service: as it was read.
@@ -46,6 +47,11 @@ def anchored(
             return ConfigProblem(("artifact",), told, expected, origin=places.get(("artifact",)))
         artifact = service.artifact.model_copy(update={"path": str(path)})
         service = service.model_copy(update={"artifact": artifact})
+    if isinstance(each := getattr(service, "each", None), str):
+        try:
+            service = service.model_copy(update={"each": read_inputs(folder / each)})
+        except ValueError as error:
+            return ConfigProblem(("each",), str(error), origin=places.get(("each",)))
     return _with_contents(service, folder, places)
 
 
@@ -71,12 +77,30 @@ def _with_contents(
     return service if files == service.files else service.model_copy(update={"files": files})
 
 
-def resolve(service: W, admit: Callable[[Contents], None] | None = None) -> Resolved[W]:
+def resolve_inputs(job: W) -> Resolved[W]:
+    """Replace the `each` of a job by the file that the servers store; raises as `resolve`."""
+    if not isinstance(each := getattr(job, "each", None), str | tuple):
+        return Resolved(job)
+    try:
+        keys, upload = pack_inputs(read_inputs(Path(each)) if isinstance(each, str) else each)
+    except ValueError as error:
+        raise report(
+            [ConfigProblem(("each",), str(error))], origins.Layer(), what=job.name
+        ) from None
+    return Resolved(job.model_copy(update=keys), upload)
+
+
+def resolve(
+    service: W,
+    admit: Callable[[Contents], None] | None = None,
+    packer: Callable[..., Packed] | None = None,
+) -> Resolved[W]:
     """Read the local files of a service. A relative path starts at the working directory.
 
     Args:
         service: a service or job.
         admit: checks the artifact's size, as for `pack`.
+        packer: is called in place of `pack`.
 
     Raises:
         ConfigError: a file can't be read or packed.
@@ -89,7 +113,7 @@ def resolve(service: W, admit: Callable[[Contents], None] | None = None) -> Reso
     if service.artifact is not None and service.artifact.path is not None:
         from zlayer_native.services.packing import pack  # Most commands pack nothing.
 
-        upload = pack(Path(service.artifact.path), admit)
+        upload = (packer or pack)(Path(service.artifact.path), admit)
         artifact = Artifact(sha256=upload.sha256, size=upload.size, name=upload.name)
         service = service.model_copy(update={"artifact": artifact})
     return Resolved(service, upload)

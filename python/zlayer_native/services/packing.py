@@ -14,14 +14,14 @@ import hashlib
 import os
 import stat
 import tarfile
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Container, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import NamedTuple
 
 from zlayer_native.errors import ConfigError
-from zlayer_native.services.artifact import is_file_name
 from zlayer_native.services.credentials import looks_like_credential
+from zlayer_native.services.file_names import is_file_name
 from zlayer_native.services.selection import select
 
 #: Name of every packed folder, so that renaming the folder doesn't make a new version.
@@ -85,12 +85,15 @@ class Packed(Contents):
     warnings: Sequence[str]
 
 
-def pack(source: Path, admit: Callable[[Contents], None] | None = None) -> Packed:
+def pack(
+    source: Path, admit: Callable[[Contents], None] | None = None, without: Container[str] = ()
+) -> Packed:
     """Hash a file as it is, or a folder as an archive.
 
     Args:
         source: the file or folder.
         admit: is called before any file is read, and raises if the artifact is too large.
+        without: real paths of files that are left out of a folder.
 
     Raises:
         ConfigError: a file can't be read or packed, or changes meanwhile. `chunks` raises it, too.
@@ -100,6 +103,7 @@ def pack(source: Path, admit: Callable[[Contents], None] | None = None) -> Packe
         if source.is_dir():
             root = source.resolve()
             name, entries = FOLDER_NAME, _entries(root, warnings.setdefault)
+            entries = [one for one in entries if f"{root}/{one.name}" not in without] or entries
             size = sum(map(_archived_size, entries)) + len(_END)
             chunks = functools.partial(_archive, root, entries)
         elif source.is_file() and is_file_name(source.name):

@@ -70,6 +70,23 @@ def read_repository(top: str, part: str, warn: Callable[[str], None]) -> Reposit
     return Repository(known, untracked, submodules, _ignore_files(top, settings), ignores_case)
 
 
+def commit_of(folder: Path) -> str:
+    """Return the commit of a folder's work tree, with `-dirty` if it differs; empty without one."""
+    folder = folder.resolve()
+    with contextlib.suppress(OSError, subprocess.SubprocessError, StopIteration):
+        top = str(next(one for one in (folder, *folder.parents) if (one / ".git").exists()))
+        # Comparing files would run the repository's filters.
+        keys = _git(top, "config", "-z", "--list", "--name-only")
+        off = [word for key in keys if key.startswith("filter.") for word in ("-c", f"{key}=")]
+        if all(word.count("=") <= 1 for word in off):
+            how = ("-z", "--porcelain=v2", "--branch", "--ignore-submodules=dirty")
+            lines = _git(top, *off, "--no-optional-locks", "status", *how)
+            commit = next(one.split()[-1] for one in lines if one.startswith("# branch.oid "))
+            is_dirty = not all(one.startswith("# ") for one in lines)
+            return "" if commit == "(initial)" else commit + "-dirty" * is_dirty
+    return ""
+
+
 def _without_git(top: str, why: str, knows_tracked: bool) -> str:
     loss = "" if knows_tracked else ", also to tracked files"
     return f"git did not list {top} ({why}); its ignore files are applied without it{loss}"

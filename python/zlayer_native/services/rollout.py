@@ -22,7 +22,15 @@ QUIET_SECS = 2.0
 
 def is_done(service: Mapping[str, Any], version: int | None = None) -> bool:
     """Whether the core calls the rollout done, and it has not ended in another version."""
-    return _done_in_ms(service) == 0 and not failure(service, version)
+    return _done_in_ms(service) == 0 and not (
+        failure(service, version) or waiting(service, version)
+    )
+
+
+def waiting(service: Mapping[str, Any], version: int | None = None) -> Mapping[str, Any] | None:
+    """Return what the core says of this version, or of any, if it waits for its needs."""
+    found = service.get("waiting") if service["intent"] == "run" else None
+    return found if found and version in (None, found["version"]) else None
 
 
 def _done_in_ms(service: Mapping[str, Any]) -> int | None:
@@ -49,6 +57,10 @@ def pause(service: Mapping[str, Any] | None) -> tuple[float, float]:
 
 def failure(service: Mapping[str, Any], version: int | None = None) -> str | None:
     """Say how a rollout failed; None unless it did."""
+    if found := waiting(service, version):
+        return f"{service['name']}: {found['text']}" if found["failed"] else None
+    if version is not None and service["version"] < version and service["phase"] == "done":
+        return f"{service['name']} was changed meanwhile: it stays at version {service['version']}"
     phase = service["phase"]
     if service["intent"] != "run" or phase not in _FAILED:
         return None

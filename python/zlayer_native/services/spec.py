@@ -146,6 +146,8 @@ def shared_spec(workload: Workload, declared: Mapping[str, Any]) -> dict[str, An
         spec["build"] = list(workload.build)
     for name, volume in sorted(workload.volumes.items()):
         spec.setdefault("volumes", {})[name] = volume.model_dump(exclude_defaults=True)
+    if workload.needs:
+        spec["needs"] = sorted(set(workload.needs))
     if workload.allow:
         spec["allow"] = list(workload.allow)
     if workload.files:
@@ -223,6 +225,7 @@ def _private_material(spec: Spec) -> dict[str, Any]:
         "env_from_secret": dict(sorted(spec.get("env_from_secret", {}).items())),
         "files": files_from_spec(spec.get("files", {})),
         "volumes": dict(sorted(spec.get("volumes", {}).items())),
+        "needs": list(spec.get("needs", ())),
         "allow": list(spec.get("allow", ())),
     }
     return {key: value for key, value in keys.items() if value}

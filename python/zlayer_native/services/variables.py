@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
@@ -15,6 +15,10 @@ _REFERENCE = re.compile(r"(?P<escape>\$?)\$\{(?P<name>[A-Za-z_][A-Za-z0-9_]*)\}"
 _BARE = re.compile(r"\$((?:PORT|ZLAYER|TASK|VOLUME)_[A-Z0-9_]+|REPLICA_ADDRESS\b)")
 #: Options after which a shell or an interpreter takes a script, with variables of its own.
 _SCRIPT_OPTION = re.compile(r"-[a-z]*[ce]")
+_INTERPRETER = re.compile(
+    r"(a|ba|da|k|z|fi|t?c)?sh|(python|pypy|perl|ruby|lua)[\d.]*|node|julia|Rscript"
+)
+_CODE_OPTION = re.compile(r"-[A-Za-z]*[ceE][a-z]*|--eval")
 
 #: Beginnings of the variables that the cluster gives a replica.
 GIVEN_PREFIXES = ("PORT_", "ZLAYER_")
@@ -81,6 +85,7 @@ def variable_warnings(service: Workload) -> Iterator[str]:
         *map(device_variable, service.resources.devices),
         *([GPU_INDICES] if "gpu" in service.resources.devices else []),
     }
+    given |= _of_needs(service)
     for name, value in service.env.items():
         if left := _left(value, {*given, name}.__contains__):
             yield (
@@ -95,6 +100,32 @@ def variable_warnings(service: Workload) -> Iterator[str]:
                 f"{key}: {left} is passed on as written; write ${{NAME}} with the name of one of"
                 f" this {service.noun}'s ports or variables"
             )
+
+
+def _of_needs(service: Workload) -> set[str]:
+    """Return the variables in its texts that a needed service may give."""
+    starts = tuple(f"{_upper(name)}_{what}" for name in service.needs for what in ("HOST", "PORT_"))
+    texts = (*service.env.values(), *(word for _, words in service._commands() for word in words))
+    names = (found["name"] for text in texts for found in _REFERENCE.finditer(text))
+    return {name for name in names if name.startswith(starts)}
+
+
+def script_positions(words: Sequence[str]) -> set[int]:
+    """Return where a command has code for a shell or an interpreter, as after `sh -c`."""
+    found, has_interpreter, is_next = set(), False, False
+    for at, word in enumerate(words):
+        if is_next and not word.startswith("-"):
+            found.add(at)
+            is_next = words[at - 1].endswith("o")  # As in `bash -e -o pipefail`.
+        is_next |= has_interpreter and bool(_CODE_OPTION.fullmatch(word))
+        # After its script, the options are the script's own.
+        has_interpreter &= (
+            word.startswith(("-", "+"))
+            or words[at - 1] in ("-W", "-X")
+            or (words[at - 1][:1] + words[at - 1][-1:]).lower() == "-o"
+        )
+        has_interpreter |= bool(_INTERPRETER.fullmatch(word.rpartition("/")[2]))
+    return found
 
 
 def _left_in_command(words: tuple[str, ...], known: set[str]) -> str:

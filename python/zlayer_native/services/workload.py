@@ -40,6 +40,11 @@ from zlayer_native.services.volumes import Volumes
 Errors: TypeAlias = Iterator[tuple[Path, PydanticCustomError]]
 
 
+def as_list(value: object) -> object:
+    """Read one text as a list of one."""
+    return [value] if isinstance(value, str) else value
+
+
 class Workload(Block):
     """Base of `Service` and `Job`.
 
@@ -59,6 +64,7 @@ class Workload(Block):
             worker's own.
         workdir: working directory, as an absolute path; by default a folder for each slot.
         umask: octal digits such as `027`.
+        needs: services that must be healthy, and jobs that must have succeeded, before it starts.
         env: environment variables.
         env_from_secret: variables whose values are secrets: `{DB_PASSWORD: db}`.
         files: files in `$REPLICA_FILES`, by name: `{from: PATH}`, `{secret: NAME}`, `{text: …}` or
@@ -88,6 +94,7 @@ class Workload(Block):
     user: Name | None = None
     workdir: AbsolutePath | None = None
     umask: Mode | None = None
+    needs: Annotated[tuple[Name, ...], BeforeValidator(as_list)] = ()
     env: dict[Variable, Text] = Field(default_factory=dict)
     env_from_secret: dict[SecretVariable, SecretName] = Field(default_factory=dict)
     files: dict[FileName, FileSource] = Field(default_factory=dict)

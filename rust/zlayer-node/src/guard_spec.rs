@@ -5,7 +5,8 @@ use serde_json::{Map, Value, json};
 use zlayer_core::service::{Health, Limit, Probe, Restart, Scheme, Spec};
 
 /// Keys of a job that the cluster or the worker carries out. Every other one goes to the guard, which refuses what it does not know.
-const NOT_FOR_THE_GUARD: [&str; 10] = [
+const NOT_FOR_THE_GUARD: &[&str] = &[
+    "each",
     "count",
     "parallel",
     "retries",
@@ -47,6 +48,8 @@ pub fn guard_spec(
         kind: _,
         route: _,
         singleton: _,
+        needs: _,
+        note: _,
         // Python's.
         run: _,
         env: _,

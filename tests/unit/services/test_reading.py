@@ -203,8 +203,8 @@ def test_too_many_documents_are_refused_before_one_is_read(file: Path) -> None:
 
 def test_reading_ends_when_the_report_is_full(file: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     file.write_text("---\nname: a\n" * 10_000)
-    checked, check = [], reading._checked
-    monkeypatch.setattr(reading, "_checked", lambda *args: checked.append(args) or check(*args))
+    checked, check = [], reading.checked
+    monkeypatch.setattr(reading, "checked", lambda *args: checked.append(args) or check(*args))
     assert problems(file)[-1] == "… and more"
     assert len(checked) < 200
 

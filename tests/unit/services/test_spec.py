@@ -12,6 +12,7 @@ from hypothesis import given, settings
 from tests.unit.services.declared import DECLARED
 from zlayer_native.jobs.declaration import Job
 from zlayer_native.jobs.spec import job_to_spec
+from zlayer_native.operations.services import noted
 from zlayer_native.services import declaration_of, normalized, parse_service, to_spec
 
 RUST = Path(__file__).parents[3] / "rust/zlayer-core/src"
@@ -125,14 +126,14 @@ def test_the_spec_has_every_field_of_the_core() -> None:
     later = {"artifact": {"sha256": "a" * 64, "size": 1, "name": "app.tar"}}
     later |= {"requirements": ["fastapi"]}
     later |= {"place": {"node": 7}}
-    later |= {"allow": ["nodes:read"]}
+    later |= {"allow": ["nodes:read"], "needs": ["db"]}
     later |= {"stop": {"unready_first": "5s"}}
     later |= {"env_from_secret": {"A": "db"}, "files": {"a": {"secret": "db"}}}
     spec = to_spec(parse_service({"name": "web", "exec": ["web"], **later}))
     of_job = job_to_spec(Job(name="batch", exec=["batch"]))
     assert of_job.keys() - spec.keys() == {"job"}
     for path, struct, fields in (
-        ("service/spec.rs", "Spec", {**spec, **of_job}),
+        ("service/spec.rs", "Spec", {**noted(spec, {"message": "why"}), **of_job}),
         ("service/spec.rs", "Disconnect", spec["disconnect"]),
         ("service/process.rs", "Restart", spec["restart"]),
         ("service/process.rs", "Logs", spec["logs"]),

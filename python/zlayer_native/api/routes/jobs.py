@@ -19,7 +19,7 @@ from zlayer_native.api.dashboard.search import JobSearch, SearchedCopy, next_lin
 from zlayer_native.api.fields import DocumentedAs
 from zlayer_native.api.links import next_page
 from zlayer_native.api.problem import Problem
-from zlayer_native.api.workloads import read_workload
+from zlayer_native.api.workloads import NoteParameters, read_workload
 from zlayer_native.config.labels import NAME_EXPECTED, is_name
 from zlayer_native.jobs.declaration import COUNT_MAX, Job
 from zlayer_native.jobs.output import read_run_output
@@ -94,7 +94,7 @@ class Forcing(parsing.Parameters):
     force: fields.Switch = False
 
 
-class JobApplyParameters(Forcing):
+class JobApplyParameters(Forcing, NoteParameters):
     """How to declare a job."""
 
     #: Change nothing; only report what would happen.
@@ -181,7 +181,7 @@ class Jobs:
         change = JobOperations(
             access.core(request), actor.name(request), name, query.dry_run, query.if_revision, force=access.may_force(request, query.force)
         )
-        done = await change.apply(job)
+        done = await change.apply(job, query.note())
         return Created(done) if done["is_new"] and not query.dry_run else Json(done)
 
     async def trigger(self, request: Request) -> Json[JobChanged]:

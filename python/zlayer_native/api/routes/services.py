@@ -32,7 +32,7 @@ from zlayer_native.api.fields import DocumentedAs
 from zlayer_native.api.links import next_page
 from zlayer_native.api.problem import Problem
 from zlayer_native.api.routes.events import Events, EventStream, accepts_stream, frame, send_chunk
-from zlayer_native.api.workloads import read_workload
+from zlayer_native.api.workloads import NoteParameters, read_workload
 from zlayer_native.cluster.service_watch import follow_services, services_of_core
 from zlayer_native.config.labels import NAME_EXPECTED, is_name
 from zlayer_native.errors import VersionNotFound
@@ -63,7 +63,7 @@ class ServiceParameters(parsing.Parameters):
     why: fields.Switch = False
 
 
-class ApplyParameters(parsing.Parameters):
+class ApplyParameters(NoteParameters):
     """How to declare a service."""
 
     #: Change nothing; only report what would happen.
@@ -236,7 +236,7 @@ class Services:
         change = ServiceOperations(
             access.core(request), actor.name(request), name, query.dry_run, query.if_revision
         )
-        done = await change.apply(service)
+        done = await change.apply(service, query.note())
         return Created(done) if done["is_new"] and not query.dry_run else Json(done)
 
     async def scale(self, request: Request, body: NewScale) -> Json[ServiceChanged]:

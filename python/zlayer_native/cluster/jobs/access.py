@@ -9,6 +9,7 @@ from typing import Any
 
 from zlayer_native._process_bound import ProcessBound
 from zlayer_native._public import public
+from zlayer_native.cluster.application import Applied
 from zlayer_native.cluster.backend import ClusterBackend
 from zlayer_native.cluster.jobs.model import JobChange, JobSummary, JobView
 from zlayer_native.cluster.service_output import OutputLine, read_task_lines
@@ -95,7 +96,7 @@ class ClusterJobs(ProcessBound):
         return JobView.of(await self._backend.show("jobs", name, run=run, max_lanes=0))
 
     async def wait(
-        self, job: str | JobChange, timeout: float | None = None, *, check: bool = True
+        self, job: str | JobChange | Applied, timeout: float | None = None, *, check: bool = True
     ) -> JobView:
         """Wait until a run has ended; return the job. Survives a change of leader.
 
@@ -174,5 +175,5 @@ class ClusterJobs(ProcessBound):
         return (await fetch(self._backend, name, Path(to), task, run))[1]
 
 
-def _run_of(job: str | JobChange, run: int | None) -> tuple[str, int | None]:
+def _run_of(job: str | JobChange | Applied, run: int | None) -> tuple[str, int | None]:
     return (job, run) if isinstance(job, str) else (job.name, run or job.run)

@@ -23,6 +23,8 @@ _STEPS = {
     "copy": ("trees", "copying the artifact"),
     "clone": ("trees", "copying the artifact"),
     "collect": ("outputs", "packing the outputs"),
+    "lay_out": ("task_files", "unpacking the needed outputs"),
+    "index": ("task_files", "saving the inputs"),
     "measure": ("trees", "measuring the cache"),
     "sweep": ("trees", "cleaning the cache"),
     "install": ("install", "installing the requirements"),

@@ -15,7 +15,7 @@ from typing import Any
 
 from zlayer_native._bridge.generated.session import NewReplica
 from zlayer_native.errors import ArtifactError
-from zlayer_native.replicas.account import Account
+from zlayer_native.replicas.account import Account, Ids
 from zlayer_native.replicas.additions import Additions
 from zlayer_native.replicas.driver import CannotStart
 from zlayer_native.replicas.preparing import environments
@@ -26,10 +26,12 @@ from zlayer_native.replicas.preparing.environments import Packages, Wanted
 from zlayer_native.replicas.preparing.failure import Failure, of_os_error
 from zlayer_native.replicas.preparing.formats import KEPT_TARS
 from zlayer_native.replicas.preparing.helper import run_step
+from zlayer_native.replicas.preparing.recipe import hash_of
 from zlayer_native.replicas.progress import Progress
 from zlayer_native.replicas.settings import CacheSettings
 from zlayer_native.replicas.status import NODE_FAULT
 from zlayer_native.replicas.workdir import cache_folder, let_users_through
+from zlayer_native.supervision import all_of
 
 #: Helper processes that work on the disk at once. Chosen.
 _LOCAL_STEPS_MAX = 4
@@ -138,6 +140,49 @@ class Programs:
         async with self._sorting_failures(), self._lock(build.key):
             self._cache.claim(fence, build.key)
             return self._cache.find(build.key) or await build.run(self._cache, secret, progress)
+
+    async def stored(
+        self,
+        lane: NewReplica,
+        ids: Ids | None,
+        step: str,
+        places: Mapping[str, Any],
+        more: Mapping[str, Any],
+    ) -> Path:
+        """Return the folder that a step of `task_files` makes, once for all lanes of a run.
+
+        Args:
+            lane: the assignment.
+            ids: its user, if that is not this process's.
+            step: name of the step.
+            places: the hash and the size of a stored file, for each place in the folder.
+            more: further arguments of the step.
+
+        Raises:
+            CannotStart: with what is to blame.
+        """
+        cache, tasks = self._cache, lane.get("lane")
+        key = hash_of(lane["service"], tasks and tasks["run"], step, places, more)
+        async with self._sorting_failures(), self._lock(key):
+            cache.make_folders()
+            if ids is not None:
+                let_users_through(self._folder, self._data_dir, always=True)
+            self._collector.add(lane["fence"])
+            cache.claim(lane["fence"], key)
+            if (found := cache.find(key)) is not None:
+                return found
+            with cache.new_folder(key, 0o700) as downloads, cache.new_folder(key, 0o755) as target:
+                wanted = iter({one["sha256"]: one["size"] for one in places.values()}.items())
+
+                async def download() -> None:
+                    for sha256, size in wanted:
+                        await self._fetch(sha256, size, downloads / sha256)
+
+                await all_of(download(), download())  # Half of what a server allows a worker.
+                files = {place: downloads / one["sha256"] for place, one in places.items()}
+                arguments = {"target": target, "files": files, **more}
+                cache.publish(key, target, await run_step(step, arguments) if files else 0)
+            return target
 
     def keep_only(self, fences: AbstractSet[int]) -> None:
         """Release what other replicas than these have used."""

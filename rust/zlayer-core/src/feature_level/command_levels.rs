@@ -115,6 +115,7 @@ impl Command {
             Self::NoteInventory { .. } => ("note_inventory", 2),
             Self::ChangeService { verb, step, .. } => {
                 let of_job = step.job.iter().map(JobStep::min_level);
+                let of_job = of_job.chain(step.needs.first().map(|_| crate::needs::NEEDS_LEVEL));
                 ("change_service", highest(verb.iter().map(ServiceVerb::min_level).chain(of_job)))
             }
             Self::RemoveVolume { .. } => ("remove_volume", 5),

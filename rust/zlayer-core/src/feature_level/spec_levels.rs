@@ -23,6 +23,7 @@
 use crate::desired::{DesiredItem, DesiredState};
 use crate::job::{HISTORY_LEVEL, JobSpec, JobVerb};
 use crate::level_range::FeatureLevel;
+use crate::needs::NEEDS_LEVEL;
 use crate::placement::{Affinity, Demand, DeviceDemand, PortDemand};
 use crate::rollout::{OnFailure, Order, UpdatePolicy};
 use crate::selector::ValueRule;
@@ -64,6 +65,8 @@ impl Spec {
             artifact,
             requirements,
             exact_requirements,
+            needs,
+            note,
             env_from_secret,
             files,
             build,
@@ -94,6 +97,7 @@ impl Spec {
             highest(volumes.values().map(|Volume { host: _, read_only: _, at: _ }| 5)),
             route.as_deref().map_or(FIRST, |Route { hosts: _, path: _, port: _ }| 5),
             if allow.is_empty() { FIRST } else { 4 },
+            if needs.is_empty() && note.is_none() { FIRST } else { NEEDS_LEVEL },
             restart_level(restart),
             demand_level(place),
             update_level(update),
@@ -225,12 +229,14 @@ impl DesiredState {
             | DesiredItem::Secret { name: _, record: _ } => return 4,
         };
         let versions = record.into_iter().flat_map(|record| record.versions.values());
+        let has_addresses = record.is_some_and(|record| !record.addresses.is_empty());
+        let is_new = has_addresses || versions.clone().any(|version| version.note.is_some());
         let superseded = superseded.iter().filter_map(|superseded| superseded.spec.as_ref());
         let specs = versions.map(|version| &version.spec).chain(superseded);
         let mut runs =
             record.iter().flat_map(|record| &record.job).flat_map(|job| job.runs.values());
         let of_runs = runs.any(|run| run.history.is_some()).then_some(HISTORY_LEVEL);
-        highest(specs.map(Spec::min_level).chain(of_runs))
+        highest(specs.map(Spec::min_level).chain(of_runs).chain(is_new.then_some(NEEDS_LEVEL)))
     }
 }
 

@@ -69,12 +69,14 @@ impl JobRecord {
     }
 
     /// Return the runs whose turn it is: all unfinished ones if they may overlap, else the one that has begun, or the oldest.
+    /// One that waits for its needs has no turn.
     pub fn current(&self, spec: &JobSpec) -> Vec<u64> {
         let has_begun = self.unfinished().any(|(_, run)| run.started_ms.is_some());
         let has_turn = |(at, (_, run)): &(usize, (u64, &RunRecord))| {
             spec.allows_overlap() || run.started_ms.is_some() || !has_begun && *at == 0
         };
-        self.unfinished().enumerate().filter(has_turn).map(|(_, (number, _))| number).collect()
+        let free = self.unfinished().filter(|(_, run)| !run.waits_for_needs());
+        free.enumerate().filter(has_turn).map(|(_, (number, _))| number).collect()
     }
 
     /// Return a run in order to change it.

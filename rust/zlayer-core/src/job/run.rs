@@ -1,14 +1,17 @@
 //! One run of a job: where each of its tasks is.
 
+use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
 use super::failures::{self, FailedAttempt, FailureGroup};
 use super::history::History;
-use super::outcome::TaskEnd;
+use super::outcome::{Output, TaskEnd};
 use super::pending::{Pending, Tasks};
 use super::retry::RetryPolicy;
+use crate::needs::{Needs, NeedsState};
 use crate::record::NodeId;
 use crate::time::UnixMs;
 
@@ -66,6 +69,12 @@ pub struct RunRecord {
     /// Where its attempts have failed and succeeded; none below [`super::HISTORY_LEVEL`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history: Option<History>,
+    /// How its needs stand; none if its version has none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub needs: Option<Box<Needs>>,
+    /// The outputs of the needed runs that have succeeded, by job and task, while tasks may still read them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub needed_outputs: BTreeMap<String, Arc<BTreeMap<u32, Arc<Output>>>>,
 }
 
 /// The lane that an outcome comes from.
@@ -174,6 +183,8 @@ impl RunRecord {
             gang: None,
             traces: Vec::new(),
             history: None,
+            needs: None,
+            needed_outputs: BTreeMap::new(),
         }
     }
 
@@ -190,6 +201,24 @@ impl RunRecord {
             (Some(_), None) => RunState::Running,
             (None, None) => RunState::Queued,
         }
+    }
+
+    /// Whether it may not begin until its needs are met.
+    pub fn waits_for_needs(&self) -> bool {
+        self.halt.is_none() && self.needs.as_ref().is_some_and(|one| one.state != NeedsState::Met)
+    }
+
+    /// Say which need has failed, if that is why it was cancelled.
+    pub fn failed_need(&self) -> Option<&str> {
+        self.needs.as_ref()?.failure()
+    }
+
+    /// Record how its needs stand. A failed one cancels it.
+    pub fn set_needs(&mut self, needs: Needs) {
+        if needs.failure().is_some() {
+            self.halt = Some(Halt::Cancelled);
+        }
+        self.needs = Some(Box::new(needs));
     }
 
     /// Return the number of tasks that failed for good.
@@ -362,6 +391,10 @@ impl RunRecord {
         }
         if self.is_over() {
             self.ended_ms = Some(at_ms);
+            // A retry reads what the tasks before it have read. Without any success, it begins with the newest runs.
+            if self.succeeded == 0 || self.succeeded == self.count {
+                self.needed_outputs.clear();
+            }
         }
         if let Some(history) = self.history.as_mut().filter(|_| self.succeeded == self.count) {
             history.succeeded_on.clear();
@@ -388,6 +421,10 @@ impl RunRecord {
         }
         (self.created_ms, self.started_ms, self.ended_ms) = (at_ms, None, None);
         (self.halt, self.unstarted) = (None, 0);
+        if let Some(needs) = &mut self.needs {
+            needs.bound.retain(|name, _| self.needed_outputs.contains_key(name));
+            needs.state = NeedsState::New;
+        }
     }
 
     /// Remember that a lane was handed tasks.

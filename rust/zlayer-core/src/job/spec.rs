@@ -7,6 +7,7 @@ use std::ops::{Not, RangeInclusive};
 
 use serde::{Deserialize, Serialize};
 
+use super::outcome::Output;
 use crate::level_range::FeatureLevel;
 use crate::schedule::{Overlap, Schedule};
 
@@ -57,6 +58,9 @@ pub struct JobSpec {
     /// A task waits for the caller that follows its output, as in a pipe. The leader unsets it while a node is too old for it.
     #[serde(skip_serializing_if = "Not::not")]
     pub wait_for_reader: bool,
+    /// A stored file with one line for each task, which gets it as `TASK_INPUT`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub each: Option<Output>,
     /// The one task is started once a caller has attached to it, and has that caller's input and output.
     #[serde(skip_serializing_if = "Not::not")]
     pub interactive: bool,
@@ -80,6 +84,7 @@ impl Default for JobSpec {
             keep_for_ms: 7 * 86_400_000,
             temporary: false,
             wait_for_reader: false,
+            each: None,
             interactive: false,
             outputs: Vec::new(),
         }
@@ -120,10 +125,11 @@ impl JobSpec {
             keep_for_ms: _,
             temporary: _,
             wait_for_reader,
+            each,
             interactive,
             outputs,
         } = self;
-        if *preemptible || *wait_for_reader || *interactive || !outputs.is_empty() {
+        if *preemptible || *wait_for_reader || each.is_some() || *interactive || !outputs.is_empty() {
             return 5;
         }
         schedule.as_ref().map_or(4, |Schedule { cron: _, zone: _, overlap, catch_up_ms: _ }| {

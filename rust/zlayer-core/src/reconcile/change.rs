@@ -128,6 +128,7 @@ impl Change {
     pub fn to_step(&self, service: &ServiceRecord) -> ServiceStep {
         let is_changed = !self.rollout.is_same_record(&service.rollout);
         ServiceStep {
+            needs: Vec::new(),
             lost: self.lost.clone(),
             forget: self.give_up.clone(),
             stop: self.stop.clone(),

@@ -52,6 +52,9 @@ fn decide(
     is_known: bool,
 ) -> Change {
     let mut change = Change::none(service);
+    if service.waits_to_begin() {
+        return change;
+    }
     let Some(version) = service.versions.get(&service.rollout.target()) else { return change };
     let plan = Plan { service, spec: &version.spec, view, now };
     if let Some(wait) = wait_after_restore(&plan) {

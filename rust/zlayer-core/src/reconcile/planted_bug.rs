@@ -34,6 +34,8 @@ pub enum PlanBug {
     BackupTrusted,
     /// A job is not looked at when a back-off ends.
     BackOffUnwatched,
+    /// Runs and versions start without waiting for their needs.
+    NeedsIgnored,
     /// As many members of a gang start as fit.
     GangStartedInPart,
     /// A gang that has lost a member goes on.

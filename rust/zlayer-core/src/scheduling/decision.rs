@@ -5,6 +5,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::command::{Command, Refusal};
+use crate::needs::NeedsStep;
 use crate::reconcile::Change;
 use crate::service::{ServiceRecord, ServiceVerb};
 
@@ -39,6 +40,8 @@ pub struct Draft {
     pub(super) if_revision: u64,
     /// None when nobody asks for a change.
     pub(super) request: Option<ServiceRequest>,
+    /// What its needs have changed in `service`.
+    pub(super) needs: Vec<NeedsStep>,
 }
 
 /// A decision about one service, to be committed.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::needs::NeedsStep;
 use crate::placement::{Avoid, Failures};
 use crate::record::NodeId;
 use crate::rollout::{Rollout, Wait};
@@ -19,6 +20,8 @@ pub struct ServiceMemory {
     pub last_failure: Option<String>,
     /// A decision is on its way into the log.
     pub in_flight: bool,
+    /// What its needs add to the entry that is being decided.
+    pub(super) needs: Vec<NeedsStep>,
     /// Starts that are placed, and wait for the next entries.
     pub(super) later: Vec<NewReplica>,
     /// A replica has failed since these were placed, so they may not be wanted any more.

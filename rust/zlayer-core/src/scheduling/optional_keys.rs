@@ -19,9 +19,10 @@ pub(super) fn decided(state: &State, mut request: ServiceRequest) -> ServiceRequ
     if let Some(job) = &mut spec.job {
         job.wait_for_reader = job.wait_for_reader && are_all_new();
     }
+    let note = spec.note.take();
     if spec.installs_packages() {
         let known = state.service(&request.name);
-        let current = known.and_then(|known| known.spec(known.rollout.target()).ok());
+        let current = known.and_then(|known| known.spec(known.declared()).ok());
         spec.exact_requirements = current.is_some_and(|current| current.exact_requirements);
         // As it is stored. An unchanged file must not become a new version.
         spec.complete_job();
@@ -29,6 +30,10 @@ pub(super) fn decided(state: &State, mut request: ServiceRequest) -> ServiceRequ
             spec.exact_requirements |= are_all_new();
         }
     }
+    // A commit alone is no reason to refuse a version. Workers never get it, but in mode `static` all nodes do.
+    let is_readable =
+        || state.feature_level() >= LEVEL && state.lineages().is_empty() || are_all_new();
+    spec.note = note.filter(|note| !note.message.is_empty() || is_readable());
     request
 }
 

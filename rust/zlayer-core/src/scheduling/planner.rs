@@ -8,8 +8,10 @@ use std::sync::Arc;
 
 use super::cause::may_be_versions;
 use super::decision::{Decision, Draft, ServiceRequest, Undecided};
+use super::dependants::Dependants;
 use super::fleet_state::{Failed, FleetState};
 use super::memory::ServiceMemory;
+use super::needs::{NeedsLook, watched};
 use super::next_look::next_look;
 use super::queue::Queue;
 use super::report::NodeReport;
@@ -20,7 +22,7 @@ use crate::placement::Failures;
 use crate::reconcile::{Change, PlanBug, QueuePosition, rebalance, reconcile, reconcile_unheard, release};
 use crate::record::NodeId;
 use crate::rollout::{Cause, Phase, Preparation, WaitFor};
-use crate::service::{Intent, Kind, ReplicaRecord, ServiceRecord, ServiceVerb};
+use crate::service::{Intent, Kind, ReplicaRecord, ServiceRecord, ServiceStep, ServiceVerb};
 use crate::state::{State, service_refusal};
 use crate::time::{MonoMs, UnixMs};
 
@@ -43,6 +45,7 @@ pub struct Planner {
     projects_revision: u64,
     /// All jobs have been looked at once.
     has_passed: bool,
+    dependants: Dependants,
     /// Services to look at.
     due: BTreeSet<String>,
     /// Services that may look different from outside since [`Planner::take_changed`].
@@ -71,6 +74,7 @@ impl Default for Planner {
             queue: Queue::default(),
             projects_revision: 0,
             has_passed: false,
+            dependants: Dependants::default(),
             due: BTreeSet::new(),
             changed: BTreeSet::new(),
             must_load: true,
@@ -217,6 +221,7 @@ impl Planner {
             return drafts;
         }
         self.has_passed = true;
+        self.dependants.wake(state, &mut self.due, now);
         for name in std::mem::take(&mut self.due) {
             if self.is_in_flight(&name) {
                 self.due.insert(name);
@@ -225,8 +230,9 @@ impl Planner {
                     self.due.insert(name);
                     continue;
                 }
-                let (service, if_revision) = (Arc::clone(service), service.revision);
-                drafts.push(Draft { service, if_revision, request: None });
+                watched(service).for_each(|needed| self.dependants.add(state, needed, &name));
+                // Only a request can be refused.
+                drafts.extend(self.with_needs(state, Arc::clone(service), None, now));
             } else {
                 self.services.remove(&name);
                 self.active.remove(&name);
@@ -292,7 +298,24 @@ impl Planner {
         if let Some(why) = self.fleet.view.quotas.refusal(&service, wanted_before, verb) {
             return Err(Undecided::Refused(Refusal::Invalid { field: "resources".into(), why }));
         }
-        Ok(Draft { service, if_revision, request: Some(request) })
+        self.with_needs(state, service, Some(request), now).map_err(Undecided::Refused)
+    }
+
+    /// Make the draft of a service, with what follows from its needs.
+    fn with_needs(
+        &self,
+        state: &State,
+        mut service: Arc<ServiceRecord>,
+        request: Option<ServiceRequest>,
+        now: MonoMs,
+    ) -> Result<Draft, Refusal> {
+        let applied = request.as_ref().filter(|one| matches!(one.verb, ServiceVerb::Apply { .. }));
+        applied.map_or(Ok(()), |request| state.check_needs(&service, request.dry_run))?;
+        let (time, applied_by) =
+            (state.stamp().max(self.time(now)), applied.map(|one| &*one.actor));
+        let look = NeedsLook { state, fleet: &self.fleet, now, time, applied_by };
+        let needs = look.decide(&mut service).map_err(|e| service_refusal(&service.name, e))?;
+        Ok(Draft { if_revision: service.revision, service, request, needs })
     }
 
     /// Decide on a service; nothing if it is as it should be.
@@ -300,7 +323,10 @@ impl Planner {
     /// Until it is told what became of the decision ([`Planner::committed`], [`Planner::undone`] or [`Planner::lost`]), the
     /// planner decides nothing else about the service.
     pub fn decide(&mut self, draft: Draft, now: MonoMs) -> Option<Decision> {
-        let Draft { service, if_revision, request } = draft;
+        let Draft { service, if_revision, request, needs } = draft;
+        if !needs.is_empty() {
+            self.services.entry(service.name.clone()).or_default().needs = needs;
+        }
         let mut service = Arc::unwrap_or_clone(service);
         if service.job.is_some() {
             return self.decide_job(service, if_revision, request, now);
@@ -402,7 +428,8 @@ impl Planner {
         let is_counted = !self.fleet.view.planted.is(PlanBug::ProposalsNotCounted);
         self.fleet.view.quotas.set(&service, change.starts().filter(|_| is_counted));
         let is_gone = service.intent == Intent::Remove && service.slots.is_empty();
-        if request.is_none() && change.is_empty(&service) && !is_gone {
+        let needs = std::mem::take(&mut memory.needs);
+        if request.is_none() && needs.is_empty() && change.is_empty(&service) && !is_gone {
             memory.rollout = Some(change.rollout);
             return None;
         }
@@ -410,7 +437,7 @@ impl Planner {
         let (verb, actor) =
             request.map_or((None, String::new()), |asked| (Some(asked.verb), asked.actor));
         let name = service.name.clone();
-        let step = Box::new(change.to_step(&service));
+        let step = Box::new(ServiceStep { needs, ..change.to_step(&service) });
         let command = Command::ChangeService { name, if_revision, verb, step };
         let command = match actor.as_str() {
             "" => command,

@@ -8,6 +8,7 @@ mod error;
 mod fencing;
 mod files;
 mod image;
+mod note;
 mod process;
 mod record;
 mod requirements;
@@ -19,12 +20,14 @@ mod step;
 mod verb;
 mod versions;
 mod volumes;
+mod waiting;
 
 pub use artifact::{Artifact, is_sha256};
 pub use error::ServiceError;
 pub use fencing::Fencing;
 pub use files::{ReplicaFile, SecretUse};
 pub use image::Image;
+pub use note::VersionNote;
 pub use process::{Health, Limit, Logs, Probe, Restart, RestartOn, Scheme};
 pub use record::{
     FORMER_KEPT, FormerReplica, Intent, REPLICAS_MAX, ReplicaRecord, ServiceRecord, SlotRecord,

@@ -6,12 +6,14 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::job::{JobRecord, Lane};
+use crate::needs::{Address, WaitingVersion};
 use crate::placement::{Allocation, ServiceId};
 use crate::record::NodeId;
 use crate::rollout::{Phase, Rollout};
 use crate::time::UnixMs;
 
 use super::error::ServiceError;
+use super::note::VersionNote;
 use super::spec::{Kind, Spec};
 
 /// Versions that are kept beside those that run. Chosen.
@@ -48,6 +50,12 @@ pub struct ServiceRecord {
     pub versions: BTreeMap<u64, Arc<VersionRecord>>,
     /// The way to the newest version.
     pub rollout: Rollout,
+    /// The version that waits for its needs. The rollout stays with the one before it, if there is any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub waiting: Option<Box<WaitingVersion>>,
+    /// Addresses of needed services. They are no part of a version, so a rollback does not return to an old one.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub addresses: BTreeMap<String, Address>,
     /// Slots that have replicas.
     pub slots: BTreeMap<u32, SlotRecord>,
     /// Highest fence of any replica so far; of a singleton, since the last restore.
@@ -87,6 +95,9 @@ pub struct VersionRecord {
     /// For each secret that it names, the id of the value that its replicas get. Empty while it can't have replicas.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub secrets: BTreeMap<String, String>,
+    /// Why it was made, and from what.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub note: Option<Box<VersionNote>>,
 }
 
 /// A slot: what its replicas have in common from one to the next.
@@ -133,8 +144,8 @@ pub struct FormerReplica {
 
 impl VersionRecord {
     /// Make a version. The control state chooses the values of its secrets.
-    pub fn new(spec: Spec, at_ms: UnixMs, by: &str) -> Self {
-        Self { spec, at_ms, by: by.to_owned(), secrets: BTreeMap::new() }
+    pub fn new(mut spec: Spec, at_ms: UnixMs, by: &str) -> Self {
+        Self { note: spec.note.take(), spec, at_ms, by: by.to_owned(), secrets: BTreeMap::new() }
     }
 }
 
@@ -155,14 +166,15 @@ impl ServiceRecord {
         })
     }
 
-    /// Return the declarations that replicas may run: the target's, and both of an unfinished rollout.
+    /// Return the declarations that replicas may run: the target's, both of an unfinished rollout, and one that waits.
     pub fn current_specs(&self) -> impl Iterator<Item = &Spec> {
         let rollout = &self.rollout;
         let versions = match rollout.phase {
             Phase::Done | Phase::RolledBack => [Some(rollout.target()), None],
             _ => [Some(rollout.to), rollout.from],
         };
-        versions.into_iter().flatten().filter_map(|version| self.spec(version).ok())
+        let waiting = self.waiting.as_ref().map(|waiting| waiting.version);
+        versions.into_iter().flatten().chain(waiting).filter_map(|version| self.spec(version).ok())
     }
 
     /// All replicas, by slot.
@@ -222,6 +234,7 @@ impl ServiceRecord {
         let in_use = |version: u64| {
             Some(version) == self.rollout.from
                 || version == self.rollout.to
+                || version == self.declared()
                 || self.job.iter().flat_map(|job| job.runs.values()).any(|r| r.version == version)
                 || self.slots.values().flat_map(|slot| &slot.replicas).any(|r| r.version == version)
         };
@@ -258,7 +271,7 @@ impl ServiceRecord {
         if !fences.is_sorted_by(|a, b| a < b) || fences.last() > Some(&self.highest_fence) {
             return Err(format!("fences {fences:?}, highest {}", self.highest_fence));
         }
-        for version in self.rollout.from.iter().chain([&self.rollout.to]) {
+        for version in self.rollout.from.iter().chain([&self.rollout.to, &self.declared()]) {
             if !self.versions.contains_key(version) {
                 return Err(format!("version {version} of the rollout is unknown"));
             }

@@ -1,6 +1,7 @@
 //! The changes of a service that is a job: verbs, outcomes, and tasks for its lanes.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use crate::job::{
     Firing, GangAttempt, Halt, JobRecord, JobSpec, JobStep, JobVerb, LANE_TASKS_MAX, Lane,
@@ -41,9 +42,26 @@ impl ServiceRecord {
 
     /// Return the hash and the size of what the servers store for it: the artifacts of its versions, and the outputs of its runs.
     pub fn stored(&self) -> impl Iterator<Item = (&str, u64)> {
-        let named = self.versions.values().filter_map(|version| version.spec.artifact.as_ref());
-        let artifacts = named.filter(|one| one.is_stored()).map(|one| (&*one.sha256, one.size));
-        artifacts.chain(self.outputs().map(|one| (&*one.sha256, one.size)))
+        let named = self.versions.values().flat_map(|version| version.spec.stored());
+        let outputs = self.outputs().chain(self.needed_outputs());
+        named.chain(outputs.map(|one| (&*one.sha256, one.size)))
+    }
+
+    /// Return the outputs of other jobs that its runs read.
+    pub fn needed_outputs(&self) -> impl Iterator<Item = &Output> {
+        let runs = self.job.iter().flat_map(|job| job.runs.values());
+        let of_jobs = runs.flat_map(|run| run.needed_outputs.values());
+        of_jobs.flat_map(|outputs| outputs.values().map(AsRef::as_ref))
+    }
+
+    /// Have a run that was just added wait for the needs of its version.
+    fn hold_new_run(&mut self) {
+        if let Some(run) = self.job.as_mut().and_then(|job| job.runs.values_mut().next_back())
+            && run.needs.is_none()
+            && self.versions.get(&run.version).is_some_and(|one| !one.spec.needs.is_empty())
+        {
+            Arc::make_mut(run).needs = Some(Box::default());
+        }
     }
 
     /// Return the outputs of all its runs.
@@ -121,6 +139,7 @@ impl ServiceRecord {
                 self.intent = Intent::Remove;
             }
         }
+        self.hold_new_run();
         Ok(())
     }
 
@@ -198,6 +217,7 @@ impl ServiceRecord {
         if let (Some(job), Some(spec)) = (&mut self.job, spec) {
             job.fire(firing, version, spec, at_ms);
         }
+        self.hold_new_run();
         // A run that was replaced before it began.
         self.conclude_runs(at_ms);
     }

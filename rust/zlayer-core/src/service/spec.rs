@@ -7,13 +7,15 @@ use serde::{Deserialize, Serialize};
 use crate::grant::{GRANTS_MAX, Grant};
 use crate::job::{JobSpec, MASTER_PORT, RetryPolicy};
 use crate::labels::{NAME_RULE, is_name};
+use crate::needs::{NEEDS_MAX, variable_name};
 use crate::placement::{Affinity, Demand, PortDemand};
 use crate::rollout::{Order, UpdatePolicy};
 
-use super::artifact::Artifact;
+use super::artifact::{Artifact, is_sha256};
 use super::error::{ServiceError, invalid};
 use super::files::{self, ReplicaFile, SecretUse};
 use super::image::Image;
+use super::note::VersionNote;
 use super::process::{Health, Limit, Logs, Restart, check_signal, is_command};
 use super::requirements::Requirements;
 use super::route::Route;
@@ -98,6 +100,12 @@ pub struct Spec {
     /// enough; without it, they are installed as at feature level 4.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub exact_requirements: bool,
+    /// Services that have to be healthy, and jobs that have to have succeeded, before it starts.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub needs: Vec<String>,
+    /// Only in a request: the note of the version, if the request makes one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub note: Option<Box<VersionNote>>,
     /// Variables whose values are secrets: the name of the secret for each.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub env_from_secret: BTreeMap<String, String>,
@@ -197,6 +205,8 @@ impl Spec {
             artifact: None,
             requirements: None,
             exact_requirements: false,
+            needs: Vec::new(),
+            note: None,
             env_from_secret: BTreeMap::new(),
             files: BTreeMap::new(),
             build: Vec::new(),
@@ -244,6 +254,7 @@ impl Spec {
         self.check_image()?;
         self.check_process()?;
         self.check_job()?;
+        self.check_needs()?;
         if self.update.parallel == 0 {
             return invalid("update.parallel", "at least 1");
         }
@@ -300,6 +311,31 @@ impl Spec {
         RetryPolicy { retries, delay_ms, factor_thousandths, max_delay_ms }
     }
 
+    fn check_needs(&self) -> Result<(), ServiceError> {
+        if self.needs.len() > NEEDS_MAX || !self.needs.iter().all(|name| is_name(name)) {
+            return invalid("needs", format!("at most {NEEDS_MAX} names: {NAME_RULE}"));
+        }
+        let mut seen = BTreeMap::new();
+        for name in &self.needs {
+            if let Some(other) = seen.insert(variable_name(name), name) {
+                let why = format!("{other} and {name} would have the same variables: rename one");
+                return invalid("needs", why);
+            }
+        }
+        let inputs = self.job.as_ref().and_then(|job| job.each.as_ref());
+        if inputs.is_some_and(|inputs| !is_sha256(&inputs.sha256)) {
+            return invalid("job.each.sha256", "64 lower-case hexadecimal digits");
+        }
+        Ok(())
+    }
+
+    /// Return the hash and the size of each file that the servers store for it: its artifact, and the inputs of a job.
+    pub fn stored(&self) -> impl Iterator<Item = (&str, u64)> {
+        let artifact = self.artifact.iter().filter(|one| one.is_stored());
+        let inputs = self.job.iter().flat_map(|job| &job.each).map(|one| (&*one.sha256, one.size));
+        artifact.map(|one| (&*one.sha256, one.size)).chain(inputs)
+    }
+
     /// Refuse what has no meaning for work that finishes.
     fn check_job(&self) -> Result<(), ServiceError> {
         let of_services = [
@@ -328,6 +364,7 @@ impl Spec {
             ("volumes", !self.volumes.is_empty()),
             ("allow", !self.allow.is_empty()),
             ("workdir", self.workdir.is_some()),
+            ("needs", !self.needs.is_empty()),
             ("umask", self.umask.is_some()),
             ("user", self.user.is_some()),
             ("limit", self.limit != Limit::None),

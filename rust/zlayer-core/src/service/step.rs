@@ -6,6 +6,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::job::JobStep;
+use crate::needs::NeedsStep;
 use crate::placement::Allocation;
 use crate::record::NodeId;
 use crate::rollout::Rollout;
@@ -14,6 +15,9 @@ use crate::rollout::Rollout;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct ServiceStep {
+    /// What its needs change, before all else.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub needs: Vec<NeedsStep>,
     /// Lost nodes whose replicas are forgotten, with [`crate::record::NodeRecord::epoch`]. A worker that is back runs what is
     /// assigned: the step is refused then.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]

@@ -4,12 +4,14 @@ use std::collections::BTreeMap;
 
 use crate::job::JobVerb;
 use crate::labels::NAME_RULE;
+use crate::needs::{Needs, WaitingVersion};
 use crate::placement::ServiceId;
 use crate::qualified_name::is_qualified;
 use crate::rollout::{Phase, Rollout};
 use crate::time::UnixMs;
 
 use super::error::{ServiceError, invalid};
+use super::note::VersionNote;
 use super::record::{Intent, REPLICAS_MAX, ServiceRecord, VersionRecord};
 use super::spec::{Kind, Run, Spec};
 use super::verb::ServiceVerb;
@@ -19,6 +21,7 @@ impl VersionRecord {
     fn of(mut self, service: &str) -> Result<Self, ServiceError> {
         self.spec.complete_job();
         self.spec.check()?;
+        self.note.as_deref().map_or(Ok(()), VersionNote::check)?;
         self.spec.place.attached = match self.spec.run {
             Run::Attached => service.to_owned(),
             Run::Exec(_) | Run::Python(_) => String::new(),
@@ -51,11 +54,14 @@ impl ServiceRecord {
             wanted: 0,
             versions: BTreeMap::from([(1, version.into())]),
             rollout: Rollout::new(None, 1),
+            waiting: None,
+            addresses: BTreeMap::new(),
             slots: BTreeMap::new(),
             highest_fence: 0,
             former: Vec::new(),
             job: None,
         };
+        service.wait_for_needs(1);
         service.scale(wanted)?;
         service.skip_rollout_of_job();
         service.follow_declaration(None, at_ms, &by)?;
@@ -96,14 +102,23 @@ impl ServiceRecord {
                 return self.scale(wanted);
             }
             ServiceVerb::Restart => {
-                let spec = self.spec(self.rollout.target())?.clone();
-                self.roll_out(VersionRecord::new(spec, at_ms, by));
+                let target = self.rollout.target();
+                let version = VersionRecord::new(self.spec(target)?.clone(), at_ms, by);
+                let note = self.versions.get(&target).and_then(|same| same.note.clone());
+                let number = self.add_version(VersionRecord { note, ..version });
+                if let Some(first) = self.waiting.as_mut().filter(|one| one.version == target) {
+                    first.version = number;
+                }
+                self.roll_out(number);
             }
             ServiceVerb::Stop => self.intent = Intent::Stop,
             ServiceVerb::Start => self.intent = Intent::Run,
             ServiceVerb::Pause => self.rollout.pause(),
             ServiceVerb::Resume => self.rollout.resume(),
             ServiceVerb::RollBack { to: Some(to) } => return self.return_to(*to),
+            ServiceVerb::RollBack { to: None } if self.declared() != self.rollout.target() => {
+                self.waiting = None;
+            }
             ServiceVerb::RollBack { to: None } => {
                 if !self.rollout.roll_back() {
                     return invalid("to", "there is no earlier version to roll back to");
@@ -123,9 +138,15 @@ impl ServiceRecord {
     /// [`ServiceError::Invalid`] that names the field.
     pub fn update(&mut self, version: VersionRecord) -> Result<u64, ServiceError> {
         let version = version.of(&self.name)?;
-        let target = self.rollout.target();
+        let (target, declared) = (self.rollout.target(), self.declared());
+        if self.waiting.is_some() && self.spec(declared) == Ok(&version.spec) {
+            // It now waits for the newest runs.
+            self.wait_for_needs(declared);
+            return Ok(declared);
+        }
         if let Some(current) = self.versions.get(&target) {
             if current.spec == version.spec {
+                self.waiting = None;
                 return Ok(target);
             }
             if current.spec.kind != version.spec.kind {
@@ -133,16 +154,32 @@ impl ServiceRecord {
                 return invalid("kind", why);
             }
         }
-        Ok(self.roll_out(version))
+        let (is_first, number) = (self.waits_to_begin(), self.add_version(version));
+        self.wait_for_needs(number);
+        if self.waiting.is_none() || is_first {
+            self.roll_out(number);
+        } else {
+            self.forget_versions();
+        }
+        Ok(number)
     }
 
-    fn roll_out(&mut self, version: VersionRecord) -> u64 {
+    /// Have this version of a service wait if it has needs, in place of any that did.
+    fn wait_for_needs(&mut self, version: u64) {
+        let waits = self.spec(version).is_ok_and(|spec| !spec.is_job() && !spec.needs.is_empty());
+        self.waiting = waits.then(|| Box::new(WaitingVersion { version, needs: Needs::default() }));
+    }
+
+    fn add_version(&mut self, version: VersionRecord) -> u64 {
         let number = self.newest() + 1;
         self.versions.insert(number, version.into());
+        number
+    }
+
+    fn roll_out(&mut self, number: u64) {
         self.rollout = Rollout::new(self.proven(), number);
         self.skip_rollout_of_job();
         self.forget_versions();
-        number
     }
 
     /// A job's version is not rolled out: each run keeps the one that it was made with.
@@ -162,7 +199,7 @@ impl ServiceRecord {
             return Err(ServiceError::NoVersion { version, known: known.join(", ") });
         }
         let from = self.proven().filter(|from| *from != version);
-        self.rollout = Rollout::new(from, version);
+        (self.rollout, self.waiting) = (Rollout::new(from, version), None);
         Ok(())
     }
 
@@ -183,7 +220,9 @@ impl ServiceRecord {
             return invalid("replicas", format!("must be at most {REPLICAS_MAX}, got {wanted}"));
         }
         let spec = self.versions.values().next_back().map(|version| &version.spec);
-        if spec.is_some_and(|spec| spec.singleton) && wanted > 1 {
+        let is_one_waiting =
+            self.waiting.is_some() && self.current_specs().any(|one| one.singleton);
+        if (is_one_waiting || spec.is_some_and(|spec| spec.singleton)) && wanted > 1 {
             return invalid("replicas", format!("must be 0 or 1 for a singleton, got {wanted}"));
         }
         if spec.is_some_and(|spec| spec.kind == Kind::PerNode) && wanted != 0 {

@@ -8,6 +8,7 @@ pub(super) mod desired;
 pub(super) mod feature_level;
 pub(super) mod identity;
 pub(super) mod locks;
+mod needs;
 pub(super) mod nodes;
 pub(super) mod projects;
 mod routes;

@@ -102,12 +102,15 @@ impl JobFacts {
             matches!(run.state(), RunState::Succeeded | RunState::Failed)
         };
         let worst = job.unfinished().map(facts).min_by_key(|run| run.verdict().health);
+        let last_ended = job.runs.values().rfind(|run| run.ended_ms.is_some());
         let lapse = spec.schedule.as_ref().and_then(|schedule| {
             let is_overdue = |due: u64| planner.time(now).0 > due.saturating_add(OVERDUE_MS);
             if job.next_run_ms.is_some_and(|due| is_overdue(due.0)) {
                 Some("a scheduled run is overdue")
             } else if job.last_missed_ms > job.last_success_ms {
                 Some("a scheduled run was missed or skipped, and none has succeeded since")
+            } else if last_ended.is_some_and(|run| run.failed_need().is_some()) {
+                Some("its last run was cancelled, because a need had failed")
             } else {
                 (schedule.overlap == Overlap::Replace && keeps_being_cancelled(job))
                     .then_some("its last runs were cancelled before they could finish")

@@ -2,6 +2,7 @@
 
 use super::health::HealthState::{Degraded, Down, Failed, Stopped, Unknown, Updating};
 use super::health::{HealthState, Verdict};
+use crate::needs::WaitingVersion;
 use crate::record::NodeId;
 use crate::rollout::{Phase, Stage};
 use crate::scheduling::{FleetState, Planner};
@@ -37,6 +38,8 @@ pub struct ServiceFacts {
     pub paused: bool,
     /// Version that its rollout has turned back from.
     pub abandoned: Option<u64>,
+    /// The version that waits for its needs, and whether it is the first.
+    pub waiting: Option<(Box<WaitingVersion>, bool)>,
     /// Slots that an update may take away at a time.
     pub parallel: usize,
     /// Slots that it shall have.
@@ -89,6 +92,7 @@ impl ServiceFacts {
             phase: rollout.phase,
             paused: rollout.paused,
             abandoned: rollout.goes_back.then_some(rollout.to),
+            waiting: service.waiting.clone().map(|one| (one, service.waits_to_begin())),
             parallel: spec.map_or(1, |spec| spec.update.parallel.max(1) as usize),
             wanted,
             serving: 0,
@@ -215,7 +219,14 @@ impl ServiceFacts {
             Intent::Stop => return Verdict::notice(Stopped, "it was stopped"),
             Intent::Run => {}
         }
-        let (health, alarm) = self.health();
+        let waiting = self.waiting.as_ref().map(|(one, first)| (one.needs.failure(), *first));
+        let (health, alarm) = match (self.health(), waiting) {
+            (_, Some((Some(_), true))) => (Down, true),
+            // As after a rollback, the version before it serves in full.
+            ((_, false), Some((Some(_), false))) => (Failed, false),
+            ((_, false), Some((None, _))) | (_, Some((None, true))) => (Updating, false),
+            (own, _) => own,
+        };
         if health == HealthState::Ok {
             return Verdict::ok();
         }
@@ -227,7 +238,9 @@ impl ServiceFacts {
             _ => None,
         };
         let fit = self.never_fits.then(|| "it can never fit on the present nodes".to_owned());
-        Verdict { health, reason: self.figures(), alarm }.with_detail(rollout).with_detail(fit)
+        let waiting = self.waiting.as_ref().map(|(one, _)| one.to_string());
+        let verdict = Verdict { health, reason: self.figures(), alarm };
+        verdict.with_detail(rollout).with_detail(waiting).with_detail(fit)
     }
 
     /// Return the health of a service that is to run, and whether it is an alarm.

@@ -21,6 +21,7 @@ fn service(phase: Phase, serving: usize) -> ServiceFacts {
         phase,
         paused: false,
         abandoned: matches!(phase, Phase::RollingBack | Phase::RolledBack).then_some(2),
+        waiting: None,
         parallel: 1,
         wanted: 3,
         serving,

@@ -40,7 +40,8 @@ impl Guard {
         }
         let (spec, task) =
             (&entry.replica.spec, entry.replica.lane.as_deref().and_then(Lane::running));
-        let spec = task.map_or_else(|| spec.clone(), |task| spec.of_task(task));
+        let spec =
+            super::inputs::spec_for(spec, task).map_err(|why| Refusal::new("not_running", why))?;
         let mut start = Start::of(&spec, argv, &instance, files);
         if let Some(Tree::Cgroup(group)) = &entry.tree {
             start.cgroup = Some(

@@ -77,8 +77,10 @@ impl Guard {
         let task = entry.replica.lane.as_deref().and_then(Lane::running);
         entry.log.tag(task.map(|task| task.index));
         entry.save_start();
-        let spec = &entry.replica.spec;
-        let spec = task.map_or_else(|| spec.clone(), |task| spec.of_task(task));
+        let spec = match super::inputs::spec_for(&entry.replica.spec, task) {
+            Ok(spec) => spec,
+            Err(detail) => return ReplicaEvent::NotSpawned { reason: Reason::Spawn { detail } },
+        };
         if let Some(reason) = taken_port(&spec) {
             return ReplicaEvent::NotSpawned { reason };
         }

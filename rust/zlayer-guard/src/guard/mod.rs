@@ -7,6 +7,7 @@ pub(crate) mod connection;
 mod containers;
 pub(crate) mod directory;
 mod entry;
+mod inputs;
 mod journal;
 mod lane_changes;
 mod lanes;

@@ -121,7 +121,7 @@ impl Spec {
         match (&self.tasks, &self.health) {
             (None, _) => self.check_strings()?,
             (Some(_), None) => {
-                self.of_task(Task { seq: 0, index: 0, attempt: 1 }).check_strings()?;
+                self.of_task(Task { seq: 0, index: 0, attempt: 1 }, "").check_strings()?;
             }
             (Some(_), Some(_)) => {
                 return Err("health: the tasks of a job can't have a health check".into());
@@ -150,14 +150,14 @@ impl Spec {
     }
 
     /// Return what a lane runs for one of its tasks.
-    pub(crate) fn of_task(&self, task: Task) -> Self {
+    pub(crate) fn of_task(&self, task: Task, input: &str) -> Self {
         let mut spec = self.clone();
         let mut env = self.env.to_map();
-        spec.argv.iter_mut().chain(env.values_mut()).for_each(|text| task.fill(text));
+        spec.argv.iter_mut().chain(env.values_mut()).for_each(|text| task.fill(text, input));
         env.extend(self.tmp_of(task).map(|path| ("TMPDIR".into(), path)));
         spec.env = env.into();
         for (mut name, shown) in std::mem::take(&mut spec.written) {
-            task.fill(&mut name);
+            task.fill(&mut name, input);
             spec.written.insert(name, shown);
         }
         spec

@@ -10,6 +10,9 @@ const INDEX_MARK: &str = "\0index\0";
 /// Stands for the number of the attempt.
 const ATTEMPT_MARK: &str = "\0attempt\0";
 
+/// Stands for the task's input.
+const INPUT_MARK: &str = "\0input\0";
+
 /// Most characters of the reason why a task did not start.
 const DETAIL_MAX: usize = 200;
 
@@ -35,6 +38,9 @@ pub(crate) struct TaskPolicy {
     /// A task starts only with the descriptors of a request `attach`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) interactive: bool,
+    /// The file with the input of each task.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) inputs: Option<String>,
     /// A path that, with a task's position appended, is its `TMPDIR`. The guard makes and removes that folder.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) tmp_prefix: Option<String>,
@@ -60,12 +66,13 @@ pub(crate) struct Task {
 }
 
 impl Task {
-    /// Put the task's numbers into an argument or the value of a variable.
-    pub(crate) fn fill(self, text: &mut String) {
+    /// Put the task's numbers and input into an argument or the value of a variable.
+    pub(crate) fn fill(self, text: &mut String, input: &str) {
         if text.contains('\0') {
             *text = text
                 .replace(INDEX_MARK, &self.index.to_string())
-                .replace(ATTEMPT_MARK, &self.attempt.to_string());
+                .replace(ATTEMPT_MARK, &self.attempt.to_string())
+                .replace(INPUT_MARK, input);
         }
     }
 }

@@ -8,7 +8,7 @@ use zlayer_core::job::{Output, RunState, RunTotals, TaskEnd, Usage};
 use zlayer_core::placement::Amounts;
 use zlayer_core::record::NodeId;
 use zlayer_core::schedule::Schedule;
-use zlayer_core::service::Spec;
+use zlayer_core::service::{Spec, VersionNote};
 use zlayer_core::time::UnixMs;
 use zlayer_core::verdict::Verdict;
 
@@ -60,6 +60,9 @@ pub(crate) struct RunSummary {
     pub(crate) run: u64,
     pub(crate) version: u64,
     pub(crate) state: RunState,
+    /// The note of that version.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) note: Option<Box<VersionNote>>,
     /// Who started the run; empty for a scheduled run.
     pub(crate) by: String,
     /// The time for which the run was scheduled.

@@ -6,7 +6,7 @@ use serde::Serialize;
 use zlayer_core::desired::Superseded;
 use zlayer_core::placement::ReasonKind;
 use zlayer_core::record::NodeId;
-use zlayer_core::service::{Intent, Kind, Spec};
+use zlayer_core::service::{Intent, Kind, Spec, VersionNote};
 use zlayer_core::time::UnixMs;
 use zlayer_core::verdict::Verdict;
 
@@ -91,6 +91,10 @@ pub(crate) struct ServiceChanged {
     pub(crate) version: u64,
     pub(crate) wanted: usize,
     pub(crate) is_new: bool,
+    /// In a dry run of a declaration: it is there already, and no version waits, no update is held, and its last run has not
+    /// failed or been cancelled.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) up_to_date: bool,
     /// Number of replicas to start; `stop` counts those to stop, and `pending` those that cannot be placed.
     pub(crate) start: usize,
     pub(crate) stop: usize,
@@ -136,6 +140,9 @@ pub(crate) struct ServiceOverview {
     /// Health of the service. Absent while the leader runs a release before 0.2.0.
     #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
     pub(crate) verdict: Verdict,
+    /// The version that waits for its needs, if one does.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) waiting: Option<WaitingView>,
     /// Version that the last update has turned back from; null if there is none.
     #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
     pub(crate) abandoned_version: Option<u64>,
@@ -143,6 +150,17 @@ pub(crate) struct ServiceOverview {
     /// for more than time. A stopped service is done when no replica is left.
     #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
     pub(crate) done_in_ms: Option<u64>,
+}
+
+/// A version that is not rolled out until its needs are met.
+#[derive(Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub(crate) struct WaitingView {
+    pub(crate) version: u64,
+    /// Whether a need has failed.
+    pub(crate) failed: bool,
+    /// What it waits for, or what has failed.
+    pub(crate) text: String,
 }
 
 /// A page of services, sorted by name.
@@ -160,6 +178,8 @@ pub(crate) struct VersionView {
     pub(crate) version: u64,
     pub(crate) at_ms: UnixMs,
     pub(crate) by: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) note: Option<Box<VersionNote>>,
 }
 
 /// A replica.

@@ -68,6 +68,8 @@ pub enum WantedMaterial {
     SuccessorSecret(String),
     /// A new identity for the replica.
     Identity,
+    /// What it gets from its needs, without this many outputs at the start.
+    Needs(u32),
 }
 
 impl Calls {
@@ -100,6 +102,7 @@ impl Calls {
                 let wanted = Some(match wanted {
                     WantedMaterial::Secret(name) => Wanted::Secret(name),
                     WantedMaterial::SuccessorSecret(name) => Wanted::SuccessorSecret(name),
+                    WantedMaterial::Needs(skipped) => Wanted::Needs(skipped),
                     WantedMaterial::Identity => Wanted::Identity(true),
                 });
                 let read = self.call(Repeat::Idempotent, |mut client| {

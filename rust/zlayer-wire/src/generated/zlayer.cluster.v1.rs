@@ -1763,7 +1763,7 @@ pub struct GetReplicaMaterialRequest {
     #[prost(uint64, tag = "1")]
     pub fence: u64,
     /// The requested item.
-    #[prost(oneof = "get_replica_material_request::Wanted", tags = "2, 3, 4")]
+    #[prost(oneof = "get_replica_material_request::Wanted", tags = "2, 3, 4, 5")]
     pub wanted: ::core::option::Option<get_replica_material_request::Wanted>,
 }
 /// Nested message and enum types in `GetReplicaMaterialRequest`.
@@ -1782,6 +1782,10 @@ pub mod get_replica_material_request {
         /// that matches that version's selector gets it.
         #[prost(string, tag = "4")]
         SuccessorSecret(::prost::alloc::string::String),
+        /// What the replica gets from its `needs`; the value is the number of outputs to skip. The content is a JSON object with
+        /// `variables`, `outputs` (each a list of job, index and stored file) and `more`.
+        #[prost(uint32, tag = "5")]
+        Needs(u32),
     }
 }
 /// A replica's secret or identity. The worker must not log it or write it to disk.

@@ -10,7 +10,12 @@ from zlayer_native.cli import output
 from zlayer_native.cli.output import Cell, Format, resources
 from zlayer_native.cli.output.health import health_cell, reason_cell, verdict_cell
 from zlayer_native.cli.output.listing import Listing
-from zlayer_native.cli.verbs.service.display import draw_node_reasons, draw_notes, draw_reasons
+from zlayer_native.cli.verbs.service.display import (
+    draw_node_reasons,
+    draw_notes,
+    draw_reasons,
+    version_note,
+)
 from zlayer_native.jobs import runs
 from zlayer_native.process import text
 
@@ -107,6 +112,9 @@ def draw_run(job: Mapping[str, Any], wide: bool) -> None:
     if run and (used := run.get("usage")):
         output.plain_line()
         output.plain_line(_usage_text(run, used))
+    if run and (note := version_note(run)):
+        output.plain_line()
+        output.plain_line(f"version {run['version']}{note}")
     if task := job["task"]:
         facts = (task["state"], task["attempt"] and f"attempt {task['attempt']}", task["text"])
         output.plain_line()

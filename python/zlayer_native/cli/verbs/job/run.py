@@ -63,6 +63,13 @@ def run(
     count: Annotated[
         int, _option("N", "Number of tasks; each gets its index in TASK_INDEX.", "--count", "-n")
     ] = 1,
+    each: Annotated[
+        Path | None, _option("FILE", "Run one task for each line, which it gets in TASK_INPUT.")
+    ] = None,
+    needs: Annotated[
+        list[str] | None,
+        _option("NAME", "Wait for this job's success, or this service's health; repeatable."),
+    ] = None,
     parallel: Annotated[
         int | None,
         _option("N", "Maximum number of tasks that run at once; by default as many as fit."),
@@ -177,6 +184,8 @@ def run(
     """
     if name is not None and not is_name(name):
         raise typer.BadParameter(f"expected {NAME_EXPECTED}", param_hint="--name")
+    of_inputs, inputs = _inputs(each, count)
+    count = of_inputs["count"]
     has_caller = interactive or terminal
     if has_caller and (count != 1 or detach or label or retries):
         raise typer.BadParameter(
@@ -184,7 +193,8 @@ def run(
         )
     job: dict[str, Any] = {
         "exec": command,
-        "count": count,
+        **of_inputs,
+        **({"needs": needs} if needs else {}),
         "parallel": parallel,
         "retries": retries,
         "timeout": timeout,
@@ -222,6 +232,10 @@ def run(
             _submit(api, chosen, job, is_generated=False, dry_run=True)
             output.plain_line(f"{chosen}: would run {count} task{'s' * (count != 1)}")
             return
+        if inputs is not None:
+            from zlayer_native.api_client.artifacts import upload
+
+            upload(api, inputs, lambda _: None)
         if detach:
             _submit(api, chosen, job, is_generated=name is None)
             output.plain_line(chosen)
@@ -251,7 +265,33 @@ def _look_up(api: Api, job: dict[str, Any], node: str | None, like: str | None) 
         for key in ("env", "env_from_secret"):
             job[key] |= {name: one for name, one in service.get(key, {}).items() if name not in own}
         job |= {key: service[key] for key in _OF_SERVICE if service.get(key) and not job.get(key)}
+        # For their addresses. Not its jobs: a failed migration is a reason to open a shell.
+        if needed := [name for name in service.get("needs", ()) if _is_service(api, name)]:
+            job["needs"] = [*job.get("needs", ()), *needed]
         job["ports"] = dict.fromkeys(service["ports"], "auto")  # Its variables may name them.
+
+
+def _inputs(file: Path | None, count: int) -> tuple[dict[str, Any], Any]:
+    """Return the keys that say which tasks there are, and the file to upload for `--each`."""
+    if file is None:
+        return {"count": count}, None
+    from zlayer_native.services.inputs import pack_inputs, read_inputs
+
+    if count != 1:
+        raise typer.BadParameter("--each can't be combined with --count")
+    try:
+        return pack_inputs(read_inputs(Path("/dev/stdin") if str(file) == "-" else file))
+    except ValueError as error:
+        raise typer.BadParameter(str(error), param_hint="--each") from None
+
+
+def _is_service(api: Api, name: str) -> bool:
+    try:
+        return bool(api.get(workload_path("services", name)))
+    except ApiError as error:
+        if error.code != "service_not_found":
+            raise
+        return False
 
 
 def _fetch(api: Api, name: str, count: int, *, has_failed: bool) -> None:

@@ -86,7 +86,9 @@ def _show(form: Format, found: dict[str, Any]) -> None:
 
 def _print(found: dict[str, Any]) -> None:
     versions = [
-        f"{one['version']} ({text.since(one['at_ms'])} by {one['by']})" for one in found["versions"]
+        f"{one['version']} ({text.since(one['at_ms'])} by {one['by']}"
+        f"{service_output.version_note(one)})"
+        for one in found["versions"]
     ]
     spec = found["spec"]
     if "exec" in spec:

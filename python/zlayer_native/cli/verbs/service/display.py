@@ -160,6 +160,15 @@ def draw_reasons(items: Sequence[Mapping[str, Any]]) -> None:
         )
 
 
+def version_note(version: Mapping[str, Any]) -> str:
+    """Return the commit and the message of a version or a run, to follow other facts."""
+    note = version.get("note") or {"commit": "", "message": ""}
+    commit, dash, dirty = note["commit"].partition("-")
+    return (commit and f", commit {commit[:12]}{dash}{dirty}") + (
+        note["message"] and f": {note['message']}"
+    ) or ""
+
+
 def superseded(lost: Mapping[str, Any] | None) -> str | None:
     """Say what a part of a cut network had declared, if that does not count."""
     if lost is None:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import difflib
 import functools
 import os
 from collections.abc import Callable
@@ -120,7 +119,7 @@ def apply_each(
         dry_run: change nothing.
         form: the format; a document with all answers is printed at the end.
     """
-    from zlayer_native.services.local_files import resolve
+    from zlayer_native.services.local_files import resolve, resolve_inputs
 
     resolved = [resolve(one.service, functools.partial(artifacts.admit, api)) for one in read]
     names = [one.service.name for one in read]
@@ -128,7 +127,10 @@ def apply_each(
     query = {"dry_run": "true"} if dry_run else {}
     _check_secrets(api, read)
     try:
-        for workload, packed in resolved:
+        for with_artifact, packed in resolved:
+            workload, inputs = resolve_inputs(with_artifact)
+            if inputs is not None and not dry_run:
+                uploading.upload(api, workload.name, inputs)
             if packed is not None:
                 uploading.warn(workload.name, packed)
                 if not dry_run:
@@ -182,6 +184,7 @@ def diff(remote: ChangingRemote, file: _Files) -> None:
 
 def _print_differences(files: list[str], remote: Remote) -> list[str]:
     """Print how the file and the cluster differ; return the names of the services that do."""
+    from zlayer_native.applications.diff import difference
     from zlayer_native.services import Service, normalized
     from zlayer_native.services.local_files import resolve
     from zlayer_native.services.reading import read_declared
@@ -198,14 +201,9 @@ def _print_differences(files: list[str], remote: Remote) -> list[str]:
             resolved, packed = resolve(service, functools.partial(artifacts.admit, api))
             if packed is not None:
                 uploading.warn(service.name, packed)
-            lines = list(
-                difflib.unified_diff(
-                    _lines(there),
-                    _lines(normalized(resolved)),
-                    f"{service.name} (cluster, version {found['version']})",
-                    f"{service.name} ({origin.name})",
-                    lineterm="",
-                )
+            old = f"{service.name} (cluster, version {found['version']})"
+            lines = difference(
+                there, normalized(resolved), (old, f"{service.name} ({origin.name})")
             )
             for line in lines:
                 output.plain_line(line)
@@ -220,9 +218,3 @@ def _find(api: Api, name: str) -> dict[str, Any]:
         if error.code != "service_not_found":
             raise
         return {"spec": {}, "version": "none"}
-
-
-def _lines(declared: dict[str, Any]) -> list[str]:
-    import yaml
-
-    return yaml.safe_dump(declared, sort_keys=False).splitlines() if declared else []

@@ -73,7 +73,7 @@ def wait_until_done(api: Api, changed: dict[str, Any], timeout: float, verb: str
             if failed := rollout.failure(found, version):
                 causes.show_last(found)
                 output.note(failed)
-                if found["former"]:
+                if found["former"] and not rollout.waiting(found, version):
                     output.note(
                         f"`zlayerd service logs {name} --previous` shows the output of replicas "
                         "that ended"
@@ -125,15 +125,26 @@ def _overruled(service: dict[str, Any], version: int, verb: str) -> str | None:
     if intent == "run" and verb == "stop":
         return f"{name} was started again meanwhile"
     is_replaced = service["version"] != version and service["phase"] in ("rolling", "done")
+    if rollout.waiting(service, version) or _has_only_moved(service, version):
+        return None
     if is_replaced and verb in ("apply", "rollback"):
         return f"{name} was changed meanwhile: version {service['version']} replaces {version}"
     return None
+
+
+def _has_only_moved(service: dict[str, Any], version: int) -> bool:
+    """Whether all later versions are restarts of this one for a new address of a needed service."""
+    later = [one for one in service.get("versions", ()) if one["version"] > version]
+    messages = [one.get("note", {}).get("message", "") for one in later]
+    return bool(later) and all(one.startswith("the address of ") for one in messages)
 
 
 def _progress(service: dict[str, Any]) -> str:
     """Describe a service that is not done."""
     if service["intent"] != "run":
         return f"{service['name']}: stopping, {service['running']} left"
+    if (waiting := rollout.waiting(service)) and not waiting["failed"]:
+        return f"{service['name']}: {waiting['text']}"
     phase = "waiting" if service["phase"] == "done" else service["phase"]
     told = f"{service['name']}: {phase}, {service['ready']} of {service['wanted']} ready"
     if service["pending"] and service["reasons"]:

@@ -7,6 +7,7 @@ mod gangs;
 mod histories;
 mod interruptions;
 mod projects;
+mod needs;
 mod queue;
 mod reasons;
 mod requirements;

@@ -47,7 +47,7 @@ impl State {
                 format!(", {} failed (task {}: {})", run.failed(), first.task, first.end)
             }
             Some(group) => format!(", {} failed ({})", run.failed(), group.first.end),
-            None => String::new(),
+            None => run.failed_need().map(|why| format!(", because {why}")).unwrap_or_default(),
         };
         let detail = format!("run {number}: {succeeded} of {count} succeeded{failed}");
         self.record_service_event(kind, name, &detail.replace(char::is_control, " "));

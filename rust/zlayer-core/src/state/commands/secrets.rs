@@ -138,7 +138,8 @@ impl State {
         ) {
             return Ok(());
         }
-        for used in target(service).into_iter().flat_map(|version| version.spec.secret_uses()) {
+        let declared = service.versions.get(&service.declared());
+        for used in declared.into_iter().flat_map(|version| version.spec.secret_uses()) {
             let name = used.secret;
             let why = match self.secret(&sibling(&service.name, name)) {
                 None => format!("there is no secret {name}: run `zlayerd secret put {name}` first"),

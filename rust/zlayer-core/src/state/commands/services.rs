@@ -8,6 +8,7 @@ use crate::command::{Outcome, Refusal};
 use crate::event_record::EventKind;
 use crate::job::JobRecord;
 use crate::labels::{NAME_RULE, is_name};
+use crate::needs::NeedsStep;
 use crate::placement::ServiceId;
 use crate::project::project_of;
 use crate::record::{Inventory, Liveness, NodeId};
@@ -139,6 +140,12 @@ impl State {
             None => self.new_service(name, verb.as_ref(), actor)?,
         };
         verb.iter().try_for_each(|verb| self.check_secrets_of(&service, verb))?;
+        for one in &step.needs {
+            service.follow_needs(one, self.now, actor).map_err(|e| refusal(name, e))?;
+            if let NeedsStep::Run(number, needs) = one {
+                self.take_over_outputs(&mut service, *number, needs)?;
+            }
+        }
         if let Some(verb) = verb {
             self.check_routes_of(&service, verb)?;
         }
@@ -217,13 +224,14 @@ impl State {
     ) {
         let name = &service.name;
         if let Some(verb) = verb {
-            let detail = format!("{verb}, version {}", service.rollout.target());
+            let detail = format!("{verb}, version {}", service.version_after(verb));
             self.record_service_event(EventKind::ServiceChanged, name, &detail);
         }
         // The runs of a job have events of their own.
         if service.job.is_some() {
             return;
         }
+        self.record_needs_events(service, &step.needs);
         if !step.moves_nothing() {
             self.record_service_event(EventKind::ReplicasChanged, name, &step.to_string());
         }

@@ -8,7 +8,7 @@ use zlayer_core::record::NodeId;
 use zlayer_core::service::ServiceVerb;
 use zlayer_core::state::State;
 
-use super::state::{Artifacts, SPARE_BYTES, in_use, stored};
+use super::state::{Artifacts, SPARE_BYTES, in_use};
 use crate::answers::artifacts::{ArtifactFile, ArtifactInUse, ArtifactsInUse};
 use crate::artifacts::error::{ArtifactError, Reason};
 use crate::artifacts::partial::{check_room, reserve};
@@ -41,12 +41,12 @@ impl Artifacts {
                 dry_run: false,
                 ..
             }) => {
-                if let Some(artifact) = stored(spec).cloned() {
-                    self.on_thread(move |this| {
-                        this.replicate(&artifact.sha256, artifact.size, None)
-                    })
-                    .await
-                    .map_err(|error| self.with_level(error))?;
+                let files: Vec<_> =
+                    spec.stored().map(|(hash, size)| (hash.to_owned(), size)).collect();
+                for (sha256, size) in files {
+                    self.on_thread(move |this| this.replicate(&sha256, size, None))
+                        .await
+                        .map_err(|error| self.with_level(error))?;
                 }
             }
             &AdminRequest::Remove { id, even_without_quorum: false, .. } => {

@@ -5,7 +5,7 @@ use std::sync::{Arc, PoisonError};
 use zlayer_core::record::NodeId;
 use zlayer_core::state::State;
 
-use super::state::{Artifacts, SPARE_BYTES, spawn, stored};
+use super::state::{Artifacts, SPARE_BYTES, spawn};
 use crate::artifacts::error::{ArtifactError, Reason};
 use crate::artifacts::link::{Accepted, Answer, Link, Request, Verb};
 use crate::artifacts::partial::{Partial, is_arriving};
@@ -157,19 +157,15 @@ impl Artifacts {
     }
 }
 
-/// Whether a replica on this node runs a version with this artifact, or is about to be replaced by one.
+/// Whether a replica on this node runs a version with this file, is about to be replaced by one, or needs this output.
 fn is_assigned(state: &State, node: NodeId, sha256: &str) -> bool {
-    let assigned = state.assignments(node).into_iter().flat_map(|all| all.items());
-    assigned
-        .flat_map(|item| {
-            [Some(item.version), item.successor]
-                .into_iter()
-                .flatten()
-                .map(move |at| (item.service, at))
-        })
-        .filter_map(|(service, version)| state.service_by_id(service)?.versions.get(&version))
-        .filter_map(|version| stored(&version.spec))
-        .any(|artifact| artifact.sha256 == sha256)
+    state.assignments(node).into_iter().flat_map(|all| all.items()).any(|item| {
+        let Some(service) = state.service_by_id(item.service) else { return false };
+        let versions = [Some(item.version), item.successor].into_iter().flatten();
+        let mut specs = versions.filter_map(|version| service.spec(version).ok());
+        specs.any(|spec| spec.stored().any(|(hash, _)| hash == sha256))
+            || service.needed_outputs().any(|output| output.sha256 == sha256)
+    })
 }
 
 fn not_assigned() -> ArtifactError {

@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime};
 
 use tokio::sync::{Notify, oneshot};
 use zlayer_core::record::NodeId;
-use zlayer_core::service::{Artifact, Spec, is_sha256};
+use zlayer_core::service::is_sha256;
 use zlayer_core::state::State;
 use zlayer_raft::{Replicated, Target};
 
@@ -162,11 +162,6 @@ pub(super) fn spawn(work: impl FnOnce() + Send + 'static) {
     if let Err(error) = std::thread::Builder::new().name(THREAD_NAME.into()).spawn(work) {
         tracing::warn!(%error, "can't start a thread to transfer an artifact");
     }
-}
-
-/// The artifact of a spec, if the servers store it.
-pub(super) fn stored(spec: &Spec) -> Option<&Artifact> {
-    spec.artifact.as_ref().filter(|artifact| artifact.is_stored())
 }
 
 pub(super) fn in_use(state: &State) -> InUse {

@@ -1,5 +1,6 @@
 //! Decides which private material a worker gets: that of its own replicas, and only what their versions name.
 
+use serde_json::json;
 use tonic::Status;
 use zlayer_core::command::Refusal;
 use zlayer_core::project::sibling;
@@ -12,6 +13,9 @@ use zlayer_wire::v1::get_replica_material_request::Wanted;
 use super::caller::Caller;
 use crate::answers::material::MaterialOrder;
 use crate::call_refusal::{of_error, of_refusal};
+
+/// Outputs in one answer. Derived: with the longest names, it stays below 100 KiB.
+const OUTPUTS_PER_PAGE: usize = 500;
 
 /// Answer a worker's request.
 ///
@@ -27,16 +31,39 @@ pub(super) async fn answer(
     }
     let unavailable = |why| of_refusal(&Refusal::Invalid { field: "request".into(), why });
     let wanted = wanted.ok_or_else(|| unavailable("names nothing that this server has".into()))?;
-    let look = || sessions.common.state.with_state(|state| order(state, node_id, fence, &wanted));
-    let order = if let Ok(order) = look() {
-        order
-    } else {
-        // The worker may have its assignment from a server that is ahead of this one.
-        caller.fresh().await?;
-        look().map_err(|refusal| of_refusal(&refusal))?
-    };
+    if let Wanted::Needs(skipped) = wanted {
+        let refused = || Refusal::NotAssigned { node_id, fence };
+        return read(caller, |state| needs(state, node_id, fence, skipped).ok_or_else(refused))
+            .await;
+    }
+    let order = read(caller, |state| order(state, node_id, fence, &wanted)).await?;
     let produced = caller.until_end(sessions.material_requests.ask(node_id, fence, order)).await?;
     produced.ok_or_else(|| of_error(&ProposeError::Overloaded.into()))?.map_err(unavailable)
+}
+
+async fn read<T>(
+    caller: &Caller,
+    look: impl Fn(&State) -> Result<T, Refusal>,
+) -> Result<T, Status> {
+    if let Ok(found) = caller.sessions.common.state.with_state(&look) {
+        return Ok(found);
+    }
+    // The worker may have its assignment from a server that is ahead of this one.
+    caller.fresh().await?;
+    caller.sessions.common.state.with_state(&look).map_err(|refusal| of_refusal(&refusal))
+}
+
+/// Return the addresses that a node's replica gets, and a page of the outputs that it reads.
+fn needs(state: &State, node_id: NodeId, fence: u64, skipped: u32) -> Option<Vec<u8>> {
+    let item = state.assignments(node_id)?.items().find(|item| item.fence == fence)?;
+    let service = state.service_by_id(item.service)?;
+    let run = item.lane.as_ref().and_then(|lane| service.job.as_ref()?.runs.get(&lane.run));
+    let jobs = run.into_iter().flat_map(|run| &run.needed_outputs);
+    let all = jobs.flat_map(|(job, all)| all.iter().map(move |(index, one)| (job, index, one)));
+    let mut rest = all.skip(skipped as usize);
+    let outputs: Vec<_> = rest.by_ref().take(OUTPUTS_PER_PAGE).collect();
+    let (variables, more) = (service.address_variables(item.version), rest.next().is_some());
+    serde_json::to_vec(&json!({"variables": variables, "outputs": outputs, "more": more})).ok()
 }
 
 /// Return what the embedding program has to produce, if the node is entitled to it.
@@ -54,8 +81,8 @@ fn order(
     };
     let version = version.ok_or_else(refused)?;
     match wanted {
-        Wanted::Identity(_) if version.spec.allow.is_empty() => Err(refused()),
-        Wanted::Identity(_) => Ok(MaterialOrder::Identity),
+        Wanted::Identity(_) if !version.spec.allow.is_empty() => Ok(MaterialOrder::Identity),
+        Wanted::Identity(_) | Wanted::Needs(_) => Err(refused()),
         Wanted::Secret(name) | Wanted::SuccessorSecret(name) => {
             let name = &sibling(&service.name, name);
             let id = version.secrets.get(name).ok_or_else(refused)?;

@@ -38,7 +38,7 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(15);
 const TOKENS_AND_SECRETS_FROM: FeatureLevel = 4;
 
 /// Outputs in the kept runs of a job: nodes copy its whole record, with their hashes, in one message.
-const OUTPUTS_MAX: u32 = 2_000;
+const OUTPUTS_MAX: u32 = zlayer_core::scheduling::STATIC_OUTPUTS_MAX;
 
 /// Carry out a request of this node's operator or workers, here or on the leader.
 pub(crate) async fn submit(

@@ -7,7 +7,7 @@ use zlayer_core::reconcile::Change;
 use zlayer_core::record::NodeId;
 use zlayer_core::rollout::{HoldReason, OnFailure, Order, Phase, Stage, WaitFor};
 use zlayer_core::scheduling::{Decision, FleetState, ReplicaState, ServiceMemory, Wanted};
-use zlayer_core::service::{Intent, Kind, ReplicaRecord, ServiceRecord, Spec};
+use zlayer_core::service::{Intent, Kind, ReplicaRecord, ServiceRecord, ServiceVerb, Spec};
 use zlayer_core::time::MonoMs;
 use zlayer_core::verdict::Verdict;
 
@@ -15,13 +15,17 @@ use super::reasons;
 use super::table::{Item, ReplicaSummary, ServiceItems, ServiceSummary};
 use crate::answers::services::{
     FormerView, ReplicaView, ServiceChanged, ServiceDetails, ServiceOverview, ServiceView,
-    ShownPhase, ShownState, VersionView,
+    ShownPhase, ShownState, VersionView, WaitingView,
 };
 
 /// What a change does, or would do; without the service's new revision.
-pub(super) fn change(fleet: &FleetState, decision: &Decision) -> ServiceChanged {
+pub(super) fn change(
+    fleet: &FleetState,
+    decision: &Decision,
+    verb: &ServiceVerb,
+) -> ServiceChanged {
     let Decision { service, change, is_new, .. } = decision;
-    let version = service.rollout.target();
+    let version = service.version_after(verb);
     let spec = service.spec(version).ok();
     let room = wanted_room(service, &change.pending, &fleet.view.avoid);
     let lacking = room.filter(|_| !change.pending.is_empty());
@@ -29,12 +33,14 @@ pub(super) fn change(fleet: &FleetState, decision: &Decision) -> ServiceChanged 
     let mut notes = spec.map(|spec| notes(fleet, decision, spec)).unwrap_or_default();
     let shortage = lacking.and_then(|room| fleet.shortage(&room));
     notes.extend(shortage.map(|shortage| format!("waiting for room: {shortage}")));
+    notes.extend(service.waiting.as_ref().map(ToString::to_string));
     ServiceChanged {
         name: service.name.clone(),
         revision: service.revision,
         version,
         wanted: wanted(service, change),
         is_new: *is_new,
+        up_to_date: false,
         start: change.starts().count(),
         stop: change.stop.len(),
         r#move: change.leave.len(),
@@ -121,7 +127,13 @@ pub(super) fn summary(
 ) -> ServiceOverview {
     let version = service.rollout.target();
     let spec = service.spec(version).ok();
-    let message = message(fleet, service, memory, now);
+    let waiting = service.waiting.as_ref().map(|one| WaitingView {
+        version: one.version,
+        failed: one.needs.failure().is_some(),
+        text: one.to_string(),
+    });
+    let message =
+        message(fleet, service, memory, now).or_else(|| Some(waiting.as_ref()?.text.clone()));
     let (mut running, mut moving) = (0, 0);
     for (_, replica) in service.replicas() {
         running += usize::from(!fleet.view.ended.contains(&replica.fence));
@@ -139,7 +151,10 @@ pub(super) fn summary(
         version,
         phase: phase(service.rollout.phase),
         paused: service.rollout.paused,
-        rollback_to: service.rollout.former(),
+        rollback_to: (service.declared() != version)
+            .then_some(version)
+            .or(service.rollout.former()),
+        waiting,
         revision: service.revision,
         message,
         verdict,
@@ -293,6 +308,7 @@ pub(super) fn service(
         version: *version,
         at_ms: record.at_ms,
         by: record.by.clone(),
+        note: record.note.clone(),
     });
     let endpoints = fleet.reachability.endpoints(service, &fleet.view);
     let replicas = service.replicas().map(|(slot, record)| {

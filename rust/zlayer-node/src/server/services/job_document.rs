@@ -166,6 +166,8 @@ impl<'a> JobDocument<'a> {
         answer.run = run.map(|_| number);
         (answer.cancelled, answer.notes) = run_ends::replaced_runs(state, self.service, request);
         answer.notes.extend(self.gang_warning(decision.change.starts().map(|new| new.grant.node)));
+        let unmet = run.filter(|run| run.waits_for_needs() || run.failed_need().is_some());
+        answer.notes.extend(unmet.and_then(|run| self.message(number, run, 0)));
         let missing = decision.change.job.iter().flat_map(|job| &job.missing);
         answer.pending = missing.filter(|(of, _)| *of == number).map(|(_, n)| *n as usize).sum();
         if let Some(run) = run.filter(|_| answer.pending > 0) {
@@ -194,6 +196,7 @@ impl<'a> JobDocument<'a> {
             run: number,
             version: run.version,
             state: run.state(),
+            note: self.service.versions.get(&run.version).and_then(|one| one.note.clone()),
             by: run.by.clone(),
             scheduled_ms: run.scheduled_ms,
             created_ms: run.created_ms,
@@ -245,6 +248,9 @@ impl<'a> JobDocument<'a> {
     fn message(&self, number: u64, run: &RunRecord, running: u32) -> Option<String> {
         if let Some(halt) = run.halt.as_ref().filter(|halt| **halt != Halt::Cancelled) {
             return Some(halt.to_string());
+        }
+        if run.waits_for_needs() || run.failed_need().is_some() {
+            return run.needs.as_ref()?.reason().map(str::to_owned);
         }
         if run.ended_ms.is_some() {
             return run_ends::describe(self.service, run);

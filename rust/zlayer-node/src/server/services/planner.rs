@@ -8,7 +8,7 @@ use zlayer_core::record::NodeId;
 use zlayer_core::scheduling::{
     Decision, NodeReport, Planner, ServiceMemory, ServiceRequest, Undecided,
 };
-use zlayer_core::service::ServiceRecord;
+use zlayer_core::service::{ServiceRecord, ServiceVerb};
 use zlayer_core::state::State;
 use zlayer_core::time::MonoMs;
 use zlayer_core::verdict::{ClusterFacts, ClusterHealth, Survey};
@@ -157,7 +157,11 @@ impl SharedPlanner {
             let draft = state.with_state(|state| planner.draft(state, request, now))?;
             // What is asked for is an entry in any case.
             let decision = planner.decide(draft, now).ok_or(Undecided::Busy)?;
-            let mut document = document::change(planner.fleet(), &decision);
+            let mut document = document::change(planner.fleet(), &decision, &request.verb);
+            if request.dry_run && matches!(request.verb, ServiceVerb::Apply { .. }) {
+                let known = state.with_state(|state| state.service(&request.name).cloned());
+                document.up_to_date = known.is_some_and(|one| one.is_up_to_date(&decision.service));
+            }
             if let Some(job) = JobDocument::of(planner, &decision.service, now) {
                 state.with_state(|state| {
                     job.describe_change(state, request, &decision, &mut document);

@@ -1,0 +1,1 @@
+"""Services and jobs that are applied together: their files, and their order."""

@@ -1,0 +1,19 @@
+"""The difference between two declarations."""
+
+from __future__ import annotations
+
+import difflib
+from collections.abc import Mapping
+from typing import Any
+
+
+def difference(
+    old: Mapping[str, Any], new: Mapping[str, Any], labels: tuple[str, str]
+) -> list[str]:
+    """Return the lines of a unified diff of both as YAML; none if they are equal."""
+    import yaml
+
+    before, after = (
+        yaml.safe_dump(one, sort_keys=False).splitlines() if one else [] for one in (old, new)
+    )
+    return [*difflib.unified_diff(before, after, *labels, lineterm="")]

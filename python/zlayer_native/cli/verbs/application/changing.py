@@ -1,0 +1,33 @@
+"""The library's `apply`, with the errors and the progress bar of the command line."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterator
+from typing import Any
+
+from zlayer_native.api_client.client import Api
+from zlayer_native.applications.sources import Sources
+from zlayer_native.cli.following import each
+from zlayer_native.cli.verbs.service import uploading
+from zlayer_native.cluster.application import apply_all
+from zlayer_native.remote.backend import RemoteBackend
+from zlayer_native.services.packing import Packed
+
+
+class _Backend(RemoteBackend):
+    @contextlib.contextmanager
+    def errors(self) -> Iterator[None]:
+        yield  # Exit codes and hints go by the API's own errors.
+
+    async def admit(self, size: int) -> None:
+        await RemoteBackend(self.api).admit(size)
+
+    async def store(self, packed: Packed) -> None:
+        uploading.upload(self.api, "apply", packed)
+
+
+def changes(api: Api, sources: Sources, message: str, *, dry_run: bool) -> Iterator[dict[str, Any]]:
+    """Yield the fields of each `Applied`."""
+    for one in each(apply_all(_Backend(api), sources, message, dry_run=dry_run)):
+        yield {**vars(one), "notes": [*one.notes]}

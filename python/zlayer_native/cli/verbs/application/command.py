@@ -1,0 +1,138 @@
+"""`zlayerd apply`: the services and jobs of an application, together."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable
+from typing import TYPE_CHECKING, Annotated, Any
+
+import typer
+
+from zlayer_native.api_client.client import Api
+from zlayer_native.cli import options, output
+from zlayer_native.cli.connection_options import ChangingRemote
+from zlayer_native.cli.output import Format
+
+if TYPE_CHECKING:
+    from zlayer_native.applications.sources import Sources
+
+app = options.new_app()
+
+#: Seconds that `--wait` gives a service by default, as `zlayerd service apply` does.
+_SERVICE_SECS = 300
+
+
+@app.command()
+def command(
+    remote: ChangingRemote,
+    file: Annotated[
+        list[str],
+        typer.Option(
+            "--file",
+            "-f",
+            metavar="FILE",
+            help="YAML file with services and jobs, or a directory of such files; - for standard"
+            " input; repeatable.",
+        ),
+    ],
+    var: Annotated[
+        list[str] | None,
+        typer.Option("--var", metavar="NAME=VALUE", help="Set one of the files' vars; repeatable."),
+    ] = None,
+    var_file: Annotated[
+        list[str] | None,
+        typer.Option(metavar="FILE", help="YAML or JSON file with values of vars; repeatable."),
+    ] = None,
+    message: Annotated[
+        str, typer.Option("--message", "-m", metavar="TEXT", help="Record this on new versions.")
+    ] = "",
+    dry_run: Annotated[
+        bool, typer.Option("--dry-run", help="Check everything and show a diff; change nothing.")
+    ] = False,
+    wait: Annotated[
+        bool, typer.Option("--wait", help="Wait until services are ready and jobs have succeeded.")
+    ] = False,
+    timeout: Annotated[
+        str | None,
+        typer.Option(
+            "--timeout",
+            metavar="DURATION",
+            help="Time limit for --wait, per service or job; by default 5m for a service, and none"
+            " for a job.",
+        ),
+    ] = None,
+    form: options.Output = Format.TABLE,
+) -> None:
+    """Create or update the services and jobs of an application, in the order of their needs.
+
+    Everything is checked before anything is changed. The cluster keeps the order, with or without
+    --wait. An unchanged job runs again if its last run did not succeed, or if a job that it needs
+    has run since. New versions record the git commit of their files.
+
+    With --wait, the exit code is 0 when all is done, 3 if a run or an update failed, and 1 on
+    timeout.
+
+    Examples:
+        zlayerd apply -f shop/ --wait -m "Fix the cart"
+        zlayerd apply -f shop/ --var-file staging.yaml --dry-run
+    """
+    from zlayer_native.applications.sources import Sources
+
+    limit = None if timeout is None else options.seconds(timeout, "--timeout")
+    if dry_run and wait:
+        raise typer.BadParameter("--dry-run can't be combined with --wait")
+    sources = Sources(file, options.labels(var, "--var"), var_file or [])
+    for warning in sources.warnings:
+        output.note(f"warning: {warning}")
+    if sources.skipped:
+        output.note(f"skipped, with no service or job: {', '.join(sources.skipped)}")
+    done = []
+    with remote.connect() as api:
+        try:
+            for one in _applied(api, sources, message, dry_run):
+                done.append(one)
+                _show(form, one, dry_run)
+        finally:
+            if output.is_document(form) and done:
+                output.document(form, {"items": done})
+        if wait:
+            _wait(api, done, limit)
+
+
+def _applied(api: Api, sources: Sources, message: str, dry_run: bool) -> Iterable[dict[str, Any]]:
+    from zlayer_native.cli.verbs.application.unchanged import if_unchanged
+
+    if unchanged := if_unchanged(api, sources):
+        return unchanged
+    from zlayer_native.cli.verbs.application.changing import changes
+
+    return changes(api, sources, message, dry_run=dry_run)
+
+
+def _show(form: Format, one: dict[str, Any], dry_run: bool) -> None:
+    if output.is_document(form):
+        return
+    would = "would be " * (dry_run and one["action"] != "unchanged")
+    run = "" if one["run"] is None else f", run {one['run']}"
+    told = f"{one['name']}: {would}{one['action']}, version {one['version']}{run}"
+    for line in [one["name"]] if form is Format.NAME else [told, *one["diff"].splitlines()]:
+        output.plain_line(line)
+    for note in one["notes"]:
+        output.note(f"{one['name']}: {note}")
+
+
+def _wait(api: Api, done: list[dict[str, Any]], limit: float | None) -> None:
+    """Wait for each in turn, until one fails."""
+    from zlayer_native.cli.verbs.job.waiting import wait_for_success
+    from zlayer_native.cli.verbs.service.lookup import wait_until_done
+
+    for at, one in enumerate(done, 1):
+        try:
+            if one["kind"] == "service":
+                wait_until_done(api, one, _SERVICE_SECS if limit is None else limit, "apply")
+            elif one["run"] is not None:
+                wait_for_success(api, one["name"], one["run"], math.inf if limit is None else limit)
+        except typer.Exit:
+            if left := ", ".join(other["name"] for other in done[at:]):
+                output.note(f"not waited for: {left}; nothing new starts that needs {one['name']}")
+            raise

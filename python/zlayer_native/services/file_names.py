@@ -1,0 +1,10 @@
+"""The names that an artifact may have. Packing needs them without the models of the file."""
+
+#: This limit is the core's, too.
+_NAME_BYTES_MAX = 255
+
+
+def is_file_name(text: str) -> bool:
+    """Whether an artifact may have this name."""
+    is_plain = text.isprintable() and "/" not in text and text not in ("", ".", "..")
+    return is_plain and len(text.encode()) <= _NAME_BYTES_MAX

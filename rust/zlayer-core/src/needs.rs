@@ -1,0 +1,127 @@
+//! What a run, or a new version of a service, waits for.
+//!
+//! The leader binds each name in `needs` to a run or a version, and records how these stand (`scheduling/needs`). So the order
+//! holds without the caller and across elections, and applying an entry decides nothing.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::level_range::FeatureLevel;
+use crate::placement::ServiceId;
+
+/// Level that brought needs.
+pub const NEEDS_LEVEL: FeatureLevel = 5;
+
+/// Most needs of a service or job. Chosen: each of its runs records them all.
+pub const NEEDS_MAX: usize = 64;
+
+/// The needs of one run or version.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Needs {
+    /// What each name stands for. A job that has yet to get its run is missing.
+    pub bound: BTreeMap<String, Bound>,
+    /// How they stand together.
+    pub state: NeedsState,
+}
+
+/// The run of a job, or the version of a service, that is needed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Bound {
+    /// Id of the job or service: a later one of the same name counts from 1 again.
+    pub id: ServiceId,
+    /// Number of the run or the version; 0 for any version.
+    pub number: u64,
+    /// The run has succeeded. That stays true when it expires.
+    pub is_met: bool,
+}
+
+/// How needs stand.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum NeedsState {
+    /// The leader has yet to look.
+    #[default]
+    New,
+    /// One is still to come, as the text says.
+    Waiting(String),
+    /// One has failed, as the text says. A run is cancelled; a version goes on if a retry succeeds.
+    Failed(String),
+    /// All are met.
+    Met,
+}
+
+impl Needs {
+    /// Say why they are not met.
+    pub fn reason(&self) -> Option<&str> {
+        match &self.state {
+            NeedsState::New => Some("waiting for its needs"),
+            NeedsState::Waiting(text) | NeedsState::Failed(text) => Some(text),
+            NeedsState::Met => None,
+        }
+    }
+
+    /// Say which one has failed, if any has.
+    pub fn failure(&self) -> Option<&str> {
+        self.reason().filter(|_| matches!(self.state, NeedsState::Failed(_)))
+    }
+}
+
+/// A version of a service that is not rolled out until its needs are met.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct WaitingVersion {
+    /// Number of the version.
+    pub version: u64,
+    /// What it waits for.
+    pub needs: Needs,
+}
+
+impl std::fmt::Display for WaitingVersion {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let verb = if self.needs.failure().is_some() { "was not started:" } else { "is" };
+        write!(f, "version {} {verb} {}", self.version, self.needs.reason().unwrap_or("starting"))
+    }
+}
+
+/// Where the replica of a needed service listens.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Address {
+    /// IP address of its node.
+    pub host: String,
+    /// Its ports, by name.
+    pub ports: BTreeMap<String, u16>,
+}
+
+impl Address {
+    /// Return `<SERVICE>_HOST` and each `<SERVICE>_PORT_<NAME>`.
+    pub fn variables(&self, service: &str) -> Vec<(String, String)> {
+        let ports = self.ports.iter().map(|(name, at)| (format!("PORT_{name}"), at.to_string()));
+        let all = ports.chain([("HOST".to_owned(), self.host.clone())]);
+        all.map(|(name, value)| (variable_name(&format!("{service}_{name}")), value)).collect()
+    }
+}
+
+/// Return a name as it is written in variables.
+pub fn variable_name(name: &str) -> String {
+    name.to_ascii_uppercase().replace(['-', '.'], "_")
+}
+
+/// One change that needs make to a record. These follow the entry's verb, and precede the rest of its step.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum NeedsStep {
+    /// An unchanged job gets a run, since a job that it needs has run again.
+    RunAgain,
+    /// The needs of the run with this number stand like this now.
+    Run(u64, Needs),
+    /// Those of the waiting version do.
+    Version(Needs),
+    /// The needed service with this name has this address now.
+    Address(String, Address),
+    /// Replicas are replaced, since the needed service with this name has moved.
+    Restart(String),
+}

@@ -1,0 +1,57 @@
+//! Who has to be looked at when a needed service or job changes.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::job::RunTotals;
+use crate::placement::ServiceId;
+use crate::service::Intent;
+use crate::state::State;
+use crate::time::{MonoMs, UnixMs};
+
+/// Time between two looks at all that is needed, milliseconds: health also changes with time alone. Chosen.
+const SWEEP_MS: u64 = 10_000;
+
+/// What matters of a needed job. A large array changes all the time, and thousands of runs may wait for it.
+type Progress = (ServiceId, Intent, u64, RunTotals, usize, Option<UnixMs>);
+
+/// The dependants of each needed name. One that is woken is forgotten, and is added again by its next look.
+#[derive(Debug, Default)]
+pub(super) struct Dependants {
+    by_need: BTreeMap<String, (Option<Progress>, BTreeSet<String>)>,
+    sweep_at: MonoMs,
+}
+
+impl Dependants {
+    /// Have `dependant` looked at when `needed` is no longer as it is in this state.
+    pub(super) fn add(&mut self, state: &State, needed: String, dependant: &str) {
+        let new = |name: &String| (progress(state, name), BTreeSet::new());
+        self.by_need.entry(needed).or_insert_with_key(new).1.insert(dependant.to_owned());
+    }
+
+    /// Add the dependants of what is due to it.
+    pub(super) fn wake(&mut self, state: &State, due: &mut BTreeSet<String>, now: MonoMs) {
+        let names: Vec<String> = if now >= self.sweep_at {
+            self.sweep_at = now.plus(SWEEP_MS);
+            self.by_need.retain(|_, (_, names)| {
+                names.retain(|name| state.service(name).is_some());
+                !names.is_empty()
+            });
+            self.by_need.keys().cloned().collect()
+        } else {
+            due.iter().filter(|name| self.by_need.contains_key(*name)).cloned().collect()
+        };
+        for name in names {
+            let seen = self.by_need.get(&name).and_then(|(seen, _)| *seen);
+            if seen.is_none() || seen != progress(state, &name) {
+                due.extend(self.by_need.remove(&name).into_iter().flat_map(|(_, names)| names));
+            }
+        }
+    }
+}
+
+fn progress(state: &State, name: &str) -> Option<Progress> {
+    let service = state.service(name)?;
+    let job = service.job.as_ref()?;
+    let unfinished = job.unfinished().count();
+    Some((service.id, service.intent, job.last_run, job.totals, unfinished, job.next_run_ms))
+}

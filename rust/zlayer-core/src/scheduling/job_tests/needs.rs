@@ -1,0 +1,212 @@
+//! Runs and versions that wait for their needs, and the addresses of needed services.
+
+use super::rig::{Rig, array, job};
+use crate::job::{JobSpec, JobVerb, RunState, TaskEnd};
+use crate::placement::PortDemand;
+use crate::schedule::Schedule;
+use crate::service::{Run, ServiceRecord, ServiceVerb, Spec};
+use crate::time::MonoMs;
+use crate::verdict::{HealthState, ServiceFacts};
+
+fn needing(needs: &[&str], release: u32, mut spec: Spec) -> Spec {
+    spec.needs = needs.iter().map(|name| (*name).to_owned()).collect();
+    spec.env.insert("RELEASE".into(), release.to_string());
+    spec
+}
+
+fn step(needs: &[&str], release: u32) -> Spec {
+    needing(needs, release, job(1, array(1)))
+}
+
+fn server(needs: &[&str], release: u32) -> Spec {
+    let mut spec = Spec::new(Run::Exec(vec!["serve".into()]));
+    spec.update.healthy_for_ms = 100;
+    spec.place.ports.push(PortDemand { name: "sql".into(), port: 0 });
+    needing(needs, release, spec)
+}
+
+fn cluster() -> Rig {
+    let mut rig = Rig::new(&[4, 4], 200);
+    rig.tick();
+    rig
+}
+
+fn end_tasks_with(rig: &mut Rig, end: TaskEnd) {
+    rig.program = Box::new(move |_| (200, end.clone()));
+}
+
+fn web(rig: &Rig) -> &ServiceRecord {
+    rig.state.service("web").unwrap()
+}
+
+fn running(rig: &Rig) -> Vec<u64> {
+    web(rig).replicas().map(|(_, replica)| replica.version).collect()
+}
+
+fn release(rig: &mut Rig, number: u32) {
+    rig.apply("db", server(&[], 1));
+    rig.apply("migrate", step(&["db"], number));
+    rig.apply("web", server(&["db", "migrate"], number));
+}
+
+/// Make a cluster whose second release has a migration that fails.
+fn half_released() -> Rig {
+    let mut rig = cluster();
+    release(&mut rig, 1);
+    rig.pass(2_000);
+    end_tasks_with(&mut rig, TaskEnd::Exit(1));
+    release(&mut rig, 2);
+    rig.pass(2_000);
+    end_tasks_with(&mut rig, TaskEnd::Succeeded);
+    assert_eq!(running(&rig), [1]);
+    rig
+}
+
+#[test]
+fn the_order_holds_through_an_election_at_any_moment() {
+    for election in 0..40 {
+        let mut rig = cluster();
+        release(&mut rig, 1);
+        for tick in 0..100 {
+            if tick == election {
+                rig.fail_over(election % 2 == 0);
+            }
+            rig.tick();
+            let (db, migration) = (rig.state.service("db").unwrap(), rig.run("migrate").state());
+            assert!(migration == RunState::Queued || !db.rollout.is_updating());
+            assert!(migration == RunState::Succeeded || running(&rig).is_empty());
+        }
+        assert_eq!(running(&rig), [1], "election at tick {election}");
+    }
+}
+
+#[test]
+fn a_failure_cancels_the_whole_chain_even_if_it_came_first() {
+    for head_start in [0, 1_000] {
+        let mut rig = cluster();
+        end_tasks_with(&mut rig, TaskEnd::Exit(1));
+        rig.apply("a", step(&[], 1));
+        rig.pass(head_start);
+        rig.apply("b", step(&["a"], 1));
+        rig.apply("c", step(&["b"], 1));
+        assert_eq!(rig.finish("c", 1_000).failed_need(), Some("run 1 of b was cancelled"));
+        assert_eq!(rig.run("b").failed_need(), Some("run 1 of a failed"));
+        assert_eq!((rig.run("c").state(), rig.starts.len()), (RunState::Cancelled, 1));
+
+        end_tasks_with(&mut rig, TaskEnd::Succeeded);
+        rig.pass(100);
+        rig.tell("a", JobVerb::Retry { run: None }).unwrap();
+        rig.apply("b", step(&["a"], 1));
+        rig.tell("c", JobVerb::Retry { run: None }).unwrap();
+        assert_eq!(rig.finish("c", 2_000).state(), RunState::Succeeded);
+    }
+}
+
+#[test]
+fn an_unchanged_job_runs_again_only_if_a_needed_job_has() {
+    let mut rig = cluster();
+    for (release, runs) in [(1, 1), (1, 1), (2, 2), (2, 2)] {
+        rig.apply("prep", step(&[], release));
+        rig.apply("report", step(&["prep"], 1));
+        assert_eq!(rig.finish("report", 2_000).needs.unwrap().bound["prep"].number, runs);
+        assert_eq!(rig.job("report").last_run, runs);
+    }
+}
+
+#[test]
+fn a_success_outlives_its_job_and_a_removal_before_it_cancels() {
+    let mut rig = cluster();
+    rig.apply("prep", step(&[], 1));
+    rig.apply("huge", job(100, array(1)));
+    rig.apply("report", step(&["prep", "huge"], 1));
+    rig.pass(1_000);
+    rig.tell("prep", JobVerb::Remove).unwrap();
+    rig.pass(100);
+    assert!(rig.run("report").waits_for_needs());
+    rig.tell("huge", JobVerb::Remove).unwrap();
+    assert_eq!(rig.finish("report", 100).failed_need(), Some("huge was removed"));
+}
+
+#[test]
+fn jobs_with_one_schedule_run_in_order_each_time() {
+    let mut rig = cluster();
+    let scheduled = job(1, JobSpec { schedule: Some(Schedule::new("* * * * *")), ..array(1) });
+    rig.apply("z", scheduled.clone());
+    rig.apply("a", needing(&["z"], 1, scheduled));
+    rig.pass(122_000);
+    assert_eq!(rig.starts.iter().map(|start| &*start.job).collect::<String>(), "zaza");
+    assert_eq!(rig.run("a").needs.as_ref().unwrap().bound["z"].number, 2);
+}
+
+#[test]
+fn cycles_and_unknown_names_are_refused() {
+    let mut rig = cluster();
+    for (name, needs) in [("a", &[][..]), ("b", &["a"]), ("c", &["b"])] {
+        rig.apply(name, step(needs, 1));
+    }
+    let cases = [("c", ": a needs c needs b needs a;"), ("a", ": a needs a;"), ("x", "or job x")];
+    for (need, told) in cases {
+        let verb = ServiceVerb::Apply { replicas: None, spec: Box::new(step(&[need], 1)) };
+        let error = rig.ask("a", verb).unwrap_err();
+        assert!(error.contains(told), "{error}");
+    }
+}
+
+#[test]
+fn after_a_failed_migration_the_old_version_is_looked_after_until_a_retry_succeeds() {
+    let mut rig = half_released();
+    let verdict = ServiceFacts::of(&rig.planner, web(&rig), MonoMs(rig.now)).verdict();
+    assert_eq!((verdict.health, verdict.alarm), (HealthState::Failed, false));
+    assert_eq!(verdict.reason, "1 of 1 ready; version 2 was not started: run 2 of migrate failed");
+    rig.ask("web", ServiceVerb::Scale { replicas: 2 }).unwrap();
+    assert_eq!(running(&rig), [1, 1]);
+    rig.ask("web", ServiceVerb::Restart).unwrap();
+    rig.pass(2_000);
+    assert_eq!((running(&rig), web(&rig).spec(3)), (vec![3, 3], web(&rig).spec(1)));
+    rig.tell("migrate", JobVerb::Retry { run: None }).unwrap();
+    rig.pass(2_000);
+    assert_eq!(running(&rig), [2, 2]);
+}
+
+#[test]
+fn going_back_never_starts_the_version_whose_migration_failed() {
+    let again =
+        ServiceVerb::Apply { replicas: None, spec: Box::new(server(&["db", "migrate"], 1)) };
+    for verb in [again, ServiceVerb::RollBack { to: None }] {
+        let mut rig = half_released();
+        rig.apply("migrate", step(&["db"], 1));
+        rig.pass(2_000);
+        rig.ask("web", verb).unwrap();
+        rig.pass(2_000);
+        assert_eq!((running(&rig), web(&rig).declared()), (vec![1], 1));
+    }
+}
+
+#[test]
+fn a_failed_release_stops_its_own_jobs_but_no_single_command() {
+    let mut rig = half_released();
+    rig.apply("smoke", step(&["web"], 1));
+    assert_eq!(rig.finish("smoke", 100).failed_need(), Some("version 2 of web was not started"));
+    rig.apply("shell", needing(&["web"], 1, job(1, JobSpec { temporary: true, ..array(1) })));
+    assert_eq!(rig.finish("shell", 1_000).state(), RunState::Succeeded);
+}
+
+#[test]
+fn a_move_restarts_those_that_use_the_address_once() {
+    let mut rig = cluster();
+    release(&mut rig, 1);
+    let mut own = server(&["db"], 1);
+    own.env.extend(["DB_HOST", "DB_PORT_SQL"].map(|name| (name.to_owned(), "own".to_owned())));
+    rig.apply("own", own);
+    rig.pass(2_000);
+    let place = |rig: &Rig| rig.state.service("db").unwrap().slots[&0].replicas[0].grant.clone();
+    rig.drain(place(&rig).node, true, false);
+    rig.pass(2_000);
+    rig.fail_over(true);
+    rig.pass(2_000);
+    let (variables, place) = (web(&rig).address_variables(2), place(&rig));
+    assert_eq!(Some(&*variables["DB_HOST"]), rig.state.node(place.node).unwrap().address());
+    assert_eq!(variables["DB_PORT_SQL"], place.ports[0].to_string());
+    assert_eq!((running(&rig), rig.state.service("own").unwrap().newest()), (vec![2], 1));
+    assert_eq!(rig.job("migrate").last_run, 1);
+}

@@ -1,0 +1,255 @@
+//! Decides how the needs of a service or job stand, and which addresses it gets.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::fleet_state::FleetState;
+use crate::job::{JobRecord, RunRecord, RunState};
+use crate::needs::NeedsState::{Failed, Met, Waiting};
+use crate::needs::{Address, Bound, Needs, NeedsState, NeedsStep};
+use crate::qualified_name::sibling;
+use crate::reconcile::PlanBug;
+use crate::rollout::Phase;
+use crate::service::{Intent, Kind, ReplicaRecord, ServiceError, ServiceRecord, ServiceVerb};
+use crate::state::State;
+use crate::time::{MonoMs, UnixMs};
+
+/// Outputs that the record of a job has in mode `static`, its own and needed ones: nodes copy it in one message.
+pub const STATIC_OUTPUTS_MAX: u32 = 2_000;
+
+/// One look at the needs of a service or job.
+pub(super) struct NeedsLook<'a> {
+    pub(super) state: &'a State,
+    pub(super) fleet: &'a FleetState,
+    pub(super) now: MonoMs,
+    pub(super) time: UnixMs,
+    /// Who has just applied it, if anybody has.
+    pub(super) applied_by: Option<&'a str>,
+}
+
+impl NeedsLook<'_> {
+    /// Decide the steps, and take them on `service`.
+    pub(super) fn decide(
+        &self,
+        service: &mut Arc<ServiceRecord>,
+    ) -> Result<Vec<NeedsStep>, ServiceError> {
+        let mut steps = Vec::new();
+        if service.intent == Intent::Remove
+            || service.versions.values().all(|one| one.spec.needs.is_empty())
+        {
+            return Ok(steps);
+        }
+        let mut take = |service: &mut Arc<ServiceRecord>, new: Vec<NeedsStep>| {
+            new.into_iter().try_for_each(|step| {
+                let by = self.applied_by.unwrap_or_default();
+                Arc::make_mut(service).follow_needs(&step, self.time, by).map(|()| steps.push(step))
+            })
+        };
+        if self.applied_by.is_some() && self.is_stale(service) {
+            take(service, vec![NeedsStep::RunAgain])?;
+        }
+        let judged = self.judge_all(service);
+        take(service, judged)?;
+        let (target, mut moved) = (service.rollout.target(), None);
+        for name in names_in_use(service) {
+            if let Some(address) = self.new_address(service, &name) {
+                let before = service.address_variables(target);
+                take(service, vec![NeedsStep::Address(name.clone(), address)])?;
+                moved = moved.or((before != service.address_variables(target)).then_some(name));
+            }
+        }
+        if let Some(name) = moved
+            && service.job.is_none()
+            && service.replicas().any(|(_, one)| one.version == target && !one.stopping)
+            // A rollback can close a cycle, whose members would restart each other for ever.
+            && self.state.cycle(service, |one| one.rollout.target()).is_none()
+        {
+            take(service, vec![NeedsStep::Restart(name)])?;
+        }
+        Ok(steps)
+    }
+
+    /// Whether a needed job has run since the newest run of this one was made.
+    fn is_stale(&self, service: &ServiceRecord) -> bool {
+        let is_manual = service.job_spec().is_some_and(|spec| spec.schedule.is_none());
+        let last = service.job.as_ref().and_then(|job| job.runs.get(&job.last_run));
+        let Some(needs) = last.and_then(|run| run.needs.as_ref()).filter(|_| is_manual) else {
+            return false;
+        };
+        needs.bound.iter().any(|(name, bound)| {
+            let Some(needed) = self.state.needed(service, name) else { return false };
+            let Some(job) = &needed.job else { return false };
+            let reopened = job.runs.get(&bound.number).map(|run| run.created_ms);
+            (needed.id, job.last_run) != (bound.id, bound.number)
+                || needs.failure().is_some() && reopened > last.and_then(|run| run.ended_ms)
+        })
+    }
+
+    /// Return a step for the waiting version and each waiting run, as far as they stand otherwise than recorded.
+    fn judge_all(&self, service: &ServiceRecord) -> Vec<NeedsStep> {
+        let of_version = service.waiting.as_ref().and_then(|waiting| {
+            let mut new = self.judge(service, waiting.version, &waiting.needs, None);
+            if let Err(refusal) = self.state.check_secrets_of(service, &ServiceVerb::Restart) {
+                new.state = Failed(refusal.to_string());
+            }
+            (new != waiting.needs).then_some(NeedsStep::Version(new))
+        });
+        let runs = service.job.iter().flat_map(JobRecord::unfinished);
+        let of_runs = runs.filter(|(_, run)| run.waits_for_needs()).filter_map(|(number, run)| {
+            let old = run.needs.as_deref()?;
+            let mut new = self.judge(service, run.version, old, Some(run));
+            if new != *old && self.overfills(service, run, &new) {
+                let why = format!(
+                    "in mode static, a job keeps at most {STATIC_OUTPUTS_MAX} outputs, those that it needs included"
+                );
+                new = Needs { state: Failed(why), ..old.clone() };
+            }
+            (new != *old).then_some(NeedsStep::Run(number, new))
+        });
+        of_runs.chain(of_version).collect()
+    }
+
+    fn overfills(&self, service: &ServiceRecord, run: &RunRecord, needs: &Needs) -> bool {
+        let new = needs.bound.iter().filter(|(name, _)| !run.needed_outputs.contains_key(*name));
+        let counts = new.filter(|(_, bound)| bound.is_met).filter_map(|(_, bound)| {
+            let job = self.state.service_by_id(bound.id)?.job.as_ref()?;
+            Some(job.runs.get(&bound.number)?.history.as_ref()?.outputs.len())
+        });
+        let held = || service.outputs().chain(service.needed_outputs()).count();
+        !self.state.lineages().is_empty()
+            && counts.sum::<usize>() + held() > STATIC_OUTPUTS_MAX as usize
+    }
+
+    /// Bind what is not bound yet, and find out how all stand. A failure counts before a wait.
+    fn judge(
+        &self,
+        service: &ServiceRecord,
+        version: u64,
+        old: &Needs,
+        run: Option<&RunRecord>,
+    ) -> Needs {
+        let mut new = Needs { bound: old.bound.clone(), state: Met };
+        for name in service.needs_of(version) {
+            let (needed, known) = (self.state.needed(service, name), old.bound.get(name).copied());
+            let state = match (needed, known.or_else(|| bind(service, run, needed?))) {
+                (_, Some(Bound { is_met: true, .. })) => Met,
+                (None, None) => Failed(format!("there is no service or job {name}")),
+                (Some(_), None) => Waiting(format!("waiting for the next run of {name}")),
+                (Some(needed), Some(bound)) if needed.id == bound.id => {
+                    let state = match &needed.job {
+                        Some(job) => of_run(name, job, bound.number),
+                        None => self.of_service(name, needed, bound.number),
+                    };
+                    let is_met = state == Met && needed.job.is_some();
+                    new.bound.insert(name.clone(), Bound { is_met, ..bound });
+                    state
+                }
+                (_, Some(_)) => Failed(format!("{name} was removed")),
+            };
+            if matches!((&new.state, &state), (Met, _) | (Waiting(_), Failed(_))) {
+                new.state = state;
+            }
+        }
+        if self.fleet.view.planted.is(PlanBug::NeedsIgnored) {
+            new.state = Met;
+        }
+        new
+    }
+
+    /// A needed service has to have rolled out `version` or a later one, and to serve.
+    fn of_service(&self, name: &str, needed: &ServiceRecord, version: u64) -> NeedsState {
+        let (rollout, target) = (&needed.rollout, needed.rollout.target());
+        let waiting = needed.waiting.as_ref().filter(|waiting| {
+            waiting.version == version || target < version || needed.waits_to_begin()
+        });
+        let is_rolled_out = matches!(rollout.phase, Phase::Done | Phase::RolledBack)
+            || version == 0 && rollout.from.is_some();
+        let is_abandoned = target < version || rollout.goes_back && rollout.to == version;
+        match waiting {
+            Some(one) if one.needs.failure().is_some() => {
+                Failed(format!("version {} of {name} was not started", one.version))
+            }
+            None if is_abandoned => Failed(format!("version {version} of {name} was rolled back")),
+            _ if needed.intent == Intent::Stop => {
+                Waiting(format!("waiting for {name}, which is stopped"))
+            }
+            None if is_rolled_out && !self.serving(needed).is_empty() => Met,
+            None if version > 0 && !rollout.is_active() => {
+                Failed(format!("the update of {name} is held"))
+            }
+            _ => Waiting(format!("waiting for {name} to be healthy")),
+        }
+    }
+
+    /// Return the endpoints of a service that do not keep crashing; none while a new leader waits for its reports.
+    fn serving<'s>(&self, needed: &'s ServiceRecord) -> Vec<(u32, &'s ReplicaRecord)> {
+        let FleetState { reachability, view, crashes, .. } = self.fleet;
+        if !self.fleet.knows(needed, self.now) {
+            return Vec::new();
+        }
+        let endpoints =
+            needed.replicas_among(&reachability.endpoints(needed, view)).collect::<Vec<_>>();
+        endpoints.into_iter().filter(|(_, one)| !crashes.is_looping(one.fence, self.now)).collect()
+    }
+
+    /// Return the address of a needed service, unless the recorded one still serves. A dependant that has one goes on following
+    /// slot 0 when the service grows: losing its variables would break it.
+    fn new_address(&self, service: &ServiceRecord, name: &str) -> Option<Address> {
+        let (needed, known) = (self.state.needed(service, name)?, service.addresses.get(name));
+        let is_counted = needed.spec(needed.rollout.target()).ok()?.kind == Kind::Service;
+        if !is_counted || needed.wanted != 1 && known.is_none() {
+            return None;
+        }
+        let first = self.serving(needed).into_iter().filter(|(slot, _)| *slot == 0);
+        let addresses = first.filter_map(|(_, replica)| {
+            let names = needed.spec(replica.version).ok()?.place.ports.iter();
+            let ports =
+                names.map(|port| port.name.clone()).zip(replica.grant.ports.iter().copied());
+            let host = self.fleet.reachability.address(replica.grant.node).to_owned();
+            Some(Address { host, ports: ports.collect() })
+        });
+        let mut addresses: Vec<Address> = addresses.collect();
+        let still_serves = known.is_some_and(|known| addresses.contains(known));
+        addresses.pop().filter(|_| !still_serves)
+    }
+}
+
+/// Return the qualified names of those whose changes concern a service or job.
+pub(super) fn watched(service: &ServiceRecord) -> impl Iterator<Item = String> {
+    names_in_use(service).into_iter().map(|name| sibling(&service.name, &name))
+}
+
+/// Return the needs of the versions that may get replicas.
+fn names_in_use(service: &ServiceRecord) -> BTreeSet<String> {
+    let of_runs = service.job.iter().flat_map(JobRecord::unfinished).map(|(_, run)| run.version);
+    let own = [service.rollout.target(), service.declared()];
+    let versions = own.into_iter().filter(|_| service.job.is_none()).chain(of_runs);
+    versions.flat_map(|version| service.needs_of(version)).cloned().collect()
+}
+
+/// Choose the run or the version that is needed; none if a job has yet to get that run.
+fn bind(service: &ServiceRecord, run: Option<&RunRecord>, needed: &ServiceRecord) -> Option<Bound> {
+    let scheduled = run.and_then(|run| run.scheduled_ms);
+    let number = match &needed.job {
+        // Both are scheduled for the same instant, and this one was first.
+        Some(job) if job.next_run_ms.is_some() && job.next_run_ms <= scheduled => return None,
+        Some(job) => *job.runs.keys().next_back()?,
+        // These are no part of a release, so a failed one does not stop them.
+        None if scheduled.is_some() || service.job_spec().is_some_and(|job| job.temporary) => 0,
+        None => needed.declared(),
+    };
+    Some(Bound { id: needed.id, number, is_met: false })
+}
+
+fn of_run(name: &str, job: &JobRecord, number: u64) -> NeedsState {
+    let failed = |how: &str| Failed(format!("run {number} of {name} {how}"));
+    match job.runs.get(&number).map(|run| run.state()) {
+        Some(RunState::Succeeded) => Met,
+        Some(RunState::Queued | RunState::Running) => {
+            Waiting(format!("waiting for run {number} of {name}"))
+        }
+        Some(RunState::Failed) => failed("failed"),
+        Some(RunState::Cancelled | RunState::Cancelling) => failed("was cancelled"),
+        None => failed("is no longer kept"),
+    }
+}

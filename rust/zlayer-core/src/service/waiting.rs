@@ -1,0 +1,114 @@
+//! The changes that its needs make to a service or job.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use crate::job::{JobVerb, RunState};
+use crate::needs::{NeedsState, NeedsStep};
+use crate::time::UnixMs;
+
+use super::error::{ServiceError, invalid};
+use super::note::VersionNote;
+use super::record::ServiceRecord;
+use super::verb::ServiceVerb;
+
+impl ServiceRecord {
+    /// Return the version that was asked for last: the one that waits for its needs, or else the rollout's target.
+    pub fn declared(&self) -> u64 {
+        self.waiting.as_ref().map_or(self.rollout.target(), |waiting| waiting.version)
+    }
+
+    /// Return the version that a verb was about, once it is carried out.
+    pub fn version_after(&self, verb: &ServiceVerb) -> u64 {
+        if matches!(verb, ServiceVerb::Apply { .. }) {
+            self.declared()
+        } else {
+            self.rollout.target()
+        }
+    }
+
+    /// Whether a declaration that leads to `after` changes nothing, and leaves nothing to try again.
+    pub fn is_up_to_date(&self, after: &Self) -> bool {
+        let outline = |one: &Self| {
+            (one.declared(), one.intent, one.wanted, one.job.as_ref().map(|job| job.last_run))
+        };
+        let last = self.job.as_ref().and_then(|job| job.runs.get(&job.last_run));
+        let has_failed = self.job_spec().is_some_and(|job| job.schedule.is_none())
+            && last
+                .is_some_and(|run| matches!(run.state(), RunState::Failed | RunState::Cancelled));
+        let is_stuck = has_failed || self.waiting.is_some() || self.rollout.is_held();
+        outline(self) == outline(after) && !is_stuck
+    }
+
+    /// Whether its first version waits for its needs, so that it has no replicas.
+    pub fn waits_to_begin(&self) -> bool {
+        self.waiting.as_ref().is_some_and(|waiting| waiting.version == self.rollout.target())
+    }
+
+    /// Return the names that a version needs.
+    pub fn needs_of(&self, version: u64) -> &[String] {
+        self.versions.get(&version).map_or(&[], |known| &known.spec.needs)
+    }
+
+    /// Return the addresses that a version gets as variables, without those that it sets itself.
+    pub fn address_variables(&self, version: u64) -> BTreeMap<String, String> {
+        let Ok(spec) = self.spec(version) else { return BTreeMap::new() };
+        let known = spec.needs.iter().filter_map(|name| self.addresses.get_key_value(name));
+        let is_own =
+            |name: &str| spec.env.contains_key(name) || spec.env_from_secret.contains_key(name);
+        let all = known.flat_map(|(name, address)| address.variables(name));
+        all.filter(|(name, _)| !is_own(name)).collect()
+    }
+
+    /// Make a change that the leader has decided.
+    ///
+    /// # Errors
+    /// [`ServiceError`]; the service may be changed in part, so work on a copy.
+    pub fn follow_needs(
+        &mut self,
+        step: &NeedsStep,
+        at_ms: UnixMs,
+        by: &str,
+    ) -> Result<(), ServiceError> {
+        match step {
+            NeedsStep::RunAgain => self.carry_out_on_job(JobVerb::Trigger, at_ms, by)?,
+            NeedsStep::Run(number, needs) => {
+                let Some(run) = self.job.as_mut().and_then(|job| job.run_mut(*number)) else {
+                    return invalid("step", format!("there is no run {number}"));
+                };
+                run.set_needs(needs.clone());
+            }
+            NeedsStep::Version(needs) => {
+                let Some(waiting) = &mut self.waiting else {
+                    return invalid("step", "no version waits for its needs");
+                };
+                waiting.needs = needs.clone();
+                if needs.state == NeedsState::Met {
+                    self.return_to(self.declared())?;
+                }
+            }
+            NeedsStep::Address(name, address) => {
+                let versions = &self.versions;
+                self.addresses
+                    .retain(|name, _| versions.values().any(|v| v.spec.needs.contains(name)));
+                self.addresses.insert(name.clone(), address.clone());
+            }
+            NeedsStep::Restart(name) => {
+                let paused = self.rollout.paused;
+                self.carry_out(&ServiceVerb::Restart, at_ms, &self.target_owner())?;
+                // The version that an operator has stopped must not spread.
+                self.rollout.paused = paused;
+                if let Some(version) = self.versions.values_mut().next_back() {
+                    let note: &mut VersionNote =
+                        Arc::make_mut(version).note.get_or_insert_default();
+                    note.message = format!("the address of {name} changed");
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn target_owner(&self) -> String {
+        self.versions.get(&self.rollout.target()).map(|one| one.by.clone()).unwrap_or_default()
+    }
+}

@@ -1,0 +1,99 @@
+//! Rules of needs that look at several services: names, cycles, and the outputs that a run takes over.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use crate::command::Refusal;
+use crate::event_record::EventKind;
+use crate::needs::{Needs, NeedsStep};
+use crate::qualified_name::{local_name, sibling};
+use crate::service::{Intent, ServiceRecord};
+use crate::state::control_state::State;
+use crate::state::rules;
+
+impl State {
+    /// Return the service or job that a name in `needs` stands for, unless it is being removed.
+    pub fn needed(&self, by: &ServiceRecord, name: &str) -> Option<&ServiceRecord> {
+        let found = self.service(&sibling(&by.name, name)).map(Arc::as_ref);
+        found.filter(|one| one.intent != Intent::Remove)
+    }
+
+    /// Check the needs of a declaration. A dry run may name what an earlier file of the same command would make.
+    ///
+    /// # Errors
+    /// [`Refusal::Invalid`] that names the cycle, or the unknown need.
+    pub fn check_needs(&self, service: &ServiceRecord, is_dry: bool) -> Result<(), Refusal> {
+        if let Some(cycle) = self.cycle(service, ServiceRecord::declared) {
+            return Err(rules::invalid("needs", format!("a cycle: {cycle}; remove one of these")));
+        }
+        let mut names = service.needs_of(service.declared()).iter();
+        names.find(|name| !is_dry && self.needed(service, name).is_none()).map_or(Ok(()), |name| {
+            let why = format!(
+                "there is no service or job {name}: apply it first, or both with `zlayerd apply`"
+            );
+            Err(rules::invalid("needs", why))
+        })
+    }
+
+    /// Describe the shortest chain of needs that leads from a service back to it, going by one version of each.
+    pub fn cycle(
+        &self,
+        start: &ServiceRecord,
+        version: fn(&ServiceRecord) -> u64,
+    ) -> Option<String> {
+        let own = local_name(&start.name);
+        let mut needed_by: BTreeMap<&str, &str> = BTreeMap::new();
+        let mut queue = VecDeque::from([start]);
+        while !needed_by.contains_key(own) {
+            let one = queue.pop_front()?;
+            for name in one.needs_of(version(one)) {
+                needed_by.entry(name).or_insert_with(|| {
+                    queue.extend(self.needed(start, name));
+                    local_name(&one.name)
+                });
+            }
+        }
+        let before = |name: &&str| needed_by.get(*name).copied().filter(|name| *name != own);
+        let mut chain: Vec<&str> = std::iter::successors(Some(own), before).chain([own]).collect();
+        chain.reverse();
+        Some(chain.join(" needs "))
+    }
+
+    /// Give a run the outputs of the needed runs that have just succeeded. They then stay, whatever becomes of those runs.
+    pub(super) fn take_over_outputs(
+        &self,
+        service: &mut ServiceRecord,
+        number: u64,
+        needs: &Needs,
+    ) -> Result<(), Refusal> {
+        let Some(run) = service.job.as_mut().and_then(|job| job.run_mut(number)) else {
+            return Ok(());
+        };
+        for (name, bound) in needs.bound.iter().filter(|(_, bound)| bound.is_met) {
+            if !run.needed_outputs.contains_key(name) {
+                let job = self.service_by_id(bound.id).and_then(|one| one.job.as_ref());
+                // It went between the decision and its entry.
+                let gone = || Refusal::ServiceBusy { name: service.name.clone() };
+                let needed = job.and_then(|job| job.runs.get(&bound.number)).ok_or_else(gone)?;
+                let outputs = needed.history.as_ref().map(|history| history.outputs.clone());
+                run.needed_outputs.insert(name.clone(), Arc::new(outputs.unwrap_or_default()));
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn record_needs_events(&mut self, service: &ServiceRecord, steps: &[NeedsStep]) {
+        let version = service.rollout.target();
+        for step in steps {
+            let detail = match (step, &service.waiting) {
+                (NeedsStep::Version(_), Some(waiting)) => waiting.to_string(),
+                (NeedsStep::Version(_), None) => format!("version {version}: its needs are met"),
+                (NeedsStep::Restart(name), _) => {
+                    format!("version {version}: the address of {name} changed")
+                }
+                _ => continue,
+            };
+            self.record_service_event(EventKind::RolloutChanged, &service.name, &detail);
+        }
+    }
+}
