@@ -66,8 +66,8 @@ pub use options::{
     StaticPeerOptions,
 };
 pub use requests::{
-    AccountingQuery, QueueQuery, AdminError, AdminRequest, AdminResponse, JobQuery, JobsQuery, LogsQuery, NodesQuery,
-    ServiceQuery, ServiceRequest, ServicesQuery, StreamQuery, TokensQuery,
+    AccountingQuery, AdminError, AdminRequest, AdminResponse, JobQuery, JobsQuery, LogsQuery,
+    NodesQuery, QueueQuery, ServiceQuery, ServiceRequest, ServicesQuery, StreamQuery, TokensQuery,
 };
 pub use requests::{ChangedValue, SignInCode, StoredValue, ValueAnswer, ValueWrite};
 pub use requests::{admin_request_from_json, command_from_json};

@@ -8,7 +8,9 @@ use std::io::Write;
 use std::process::ExitCode;
 
 use args::{Args, Kind, USAGE};
-use zlayer_sim::{FleetWorld, ServiceWorld, SharedWorld, StaticWorld, TightWorld, UnevenWorld, World};
+use zlayer_sim::{
+    FleetWorld, ServiceWorld, SharedWorld, StaticWorld, TightWorld, UnevenWorld, World,
+};
 
 fn main() -> ExitCode {
     let args = match Args::read(std::env::args().skip(1)) {

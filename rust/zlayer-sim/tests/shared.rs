@@ -25,7 +25,8 @@ fn every_planted_bug_is_detected_on_shared_clusters() {
         // (PlanBug::NeedsIgnored, "needs"),
     ];
     let is_missed = |(bug, invariant): &(PlanBug, &str)| {
-        let mut failures = (1..=40).filter_map(|seed| SharedWorld::with_bug(seed, *bug).run().err());
+        let mut failures =
+            (1..=40).filter_map(|seed| SharedWorld::with_bug(seed, *bug).run().err());
         !failures.any(|failure| failure.invariant == *invariant)
     };
     assert_eq!(planted.into_iter().filter(is_missed).collect::<Vec<_>>(), []);

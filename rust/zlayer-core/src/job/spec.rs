@@ -129,7 +129,8 @@ impl JobSpec {
             interactive,
             outputs,
         } = self;
-        if *preemptible || *wait_for_reader || each.is_some() || *interactive || !outputs.is_empty() {
+        if *preemptible || *wait_for_reader || each.is_some() || *interactive || !outputs.is_empty()
+        {
             return 5;
         }
         schedule.as_ref().map_or(4, |Schedule { cron: _, zone: _, overlap, catch_up_ms: _ }| {

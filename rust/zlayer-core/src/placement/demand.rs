@@ -230,7 +230,8 @@ impl Demand {
             && self.feature_level >= *feature_level
             && (ports.is_empty() || self.ports == *ports)
             && (node.is_none() || self.node == *node)
-            && (&self.attached, &self.os, &self.arch, &self.selector) == (attached, os, arch, selector)
+            && (&self.attached, &self.os, &self.arch, &self.selector)
+                == (attached, os, arch, selector)
     }
 
     /// Number of ports that come from the node's range.

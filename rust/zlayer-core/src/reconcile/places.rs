@@ -331,7 +331,9 @@ pub(super) fn set_aside_vacant(
         let quota = plan.view.quotas.beside(service, &[]);
         let room = |spec: &Spec| {
             let allowed = ending.saturating_add(quota.places(&service.name, &spec.place) as usize);
-            fleet.room_after(service.id, &spec.demand(), most as u32, &BTreeMap::new(), &outgoing).min(allowed)
+            fleet
+                .room_after(service.id, &spec.demand(), most as u32, &BTreeMap::new(), &outgoing)
+                .min(allowed)
         };
         let room = specs.chain([plan.spec]).map(room).max().unwrap_or(0);
         if room < most {

@@ -81,7 +81,8 @@ impl Reservations {
 
     /// Return how many lanes a run may start on each node that is reserved for somebody ahead of it.
     pub(crate) fn shares(&self, position: QueuePosition) -> BTreeMap<NodeId, u32> {
-        let mut shares: BTreeMap<_, _> = self.ahead_of(position).map(|(node, _)| (node, 0)).collect();
+        let mut shares: BTreeMap<_, _> =
+            self.ahead_of(position).map(|(node, _)| (node, 0)).collect();
         for node in self.claim(position).into_iter().flat_map(|claim| &claim.nodes) {
             shares.entry(*node).and_modify(|share| *share += 1);
         }
@@ -94,7 +95,8 @@ impl Reservations {
 
     /// Return a position with the turn that it had, if it had one.
     pub(crate) fn with_turn(&self, position: QueuePosition) -> QueuePosition {
-        self.claim(position).map_or(position, |claim| QueuePosition { turn: claim.turn, ..position })
+        self.claim(position)
+            .map_or(position, |claim| QueuePosition { turn: claim.turn, ..position })
     }
 
     /// Give a position the next turn.

@@ -106,7 +106,8 @@ impl FleetState {
         let mut held: BTreeMap<NodeId, BTreeMap<_, u64>> = BTreeMap::new();
         let mut add = |holder: &'a ServiceRecord, node, amount: u64| {
             let kind = if holder.job.is_some() { "job" } else { "service" };
-            let named = foreign_project(wanted, &holder.name).map_or((&*holder.name, kind), |project| (project, "project"));
+            let named = foreign_project(wanted, &holder.name)
+                .map_or((&*holder.name, kind), |project| (project, "project"));
             if amount.max(least) > 0 {
                 *held.entry(node).or_default().entry(named).or_default() += amount;
             }
@@ -151,9 +152,9 @@ impl FleetState {
         let mut misses = self.misses(wanted);
         let ahead =
             self.ahead_of(wanted, &misses).map(|name| match foreign_project(wanted, name) {
-Some(project) => format!("project {project} is ahead in the queue"),
-None => format!("{name} is ahead in the queue"),
-});
+                Some(project) => format!("project {project} is ahead in the queue"),
+                None => format!("{name} is ahead in the queue"),
+            });
         let has_room = |miss: &Miss| miss.reason == PlacementReason::NotChosen;
         let mut start = String::new();
         match wanted.spec.job.as_ref().filter(|job| job.gang) {
@@ -213,7 +214,8 @@ None => format!("{name} is ahead in the queue"),
         };
         let (position, own) = (QueuePosition::of(wanted.service, run), &wanted.service.name);
         let is_limited = self.view.quotas.left.places(own, &wanted.spec.place) < u32::MAX;
-        let for_quota = self.view.reservations.ahead_for_quota(own, position).filter(|_| is_limited);
+        let for_quota =
+            self.view.reservations.ahead_for_quota(own, position).filter(|_| is_limited);
         let mut ahead = self.view.reservations.ahead_of(position);
         ahead.find(|(node, _)| could_fit(node)).map(|(_, name)| name).or(for_quota)
     }

@@ -19,7 +19,9 @@ use super::resting::RestingJobs;
 use super::{optional_keys, project_rules};
 use crate::command::{Command, Refusal};
 use crate::placement::Failures;
-use crate::reconcile::{Change, PlanBug, QueuePosition, rebalance, reconcile, reconcile_unheard, release};
+use crate::reconcile::{
+    Change, PlanBug, QueuePosition, rebalance, reconcile, reconcile_unheard, release,
+};
 use crate::record::NodeId;
 use crate::rollout::{Cause, Phase, Preparation, WaitFor};
 use crate::service::{Intent, Kind, ReplicaRecord, ServiceRecord, ServiceStep, ServiceVerb};

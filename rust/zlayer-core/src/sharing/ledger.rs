@@ -176,7 +176,7 @@ impl Ledger {
         now: UnixMs,
     ) {
         let mut change = |service: Option<&ServiceRecord>, how: fn(&mut Amounts, &Amounts)| {
-let Some(service) = service else { return };
+            let Some(service) = service else { return };
             for (account, held) in holdings(service) {
                 let record = self.record(account, now);
                 if record.at_ms < now {
@@ -185,8 +185,8 @@ let Some(service) = service else { return };
                 record.change(service, &held, how);
             }
         };
-change(before, Amounts::subtract);
-change(after, Amounts::add);
+        change(before, Amounts::subtract);
+        change(after, Amounts::add);
         if self.accounts.len() > ACCOUNTS_MAX {
             let idle = self.records().filter(|(_, record)| record.held.is_empty());
             if let Some((oldest, _)) = idle.min_by_key(|(_, record)| record.at_ms) {
@@ -222,7 +222,11 @@ change(after, Amounts::add);
     }
 
     /// Return what each account has used up to `now`. That is exact if `since` is a [`period_start`].
-    pub fn used(&self, since: UnixMs, now: UnixMs) -> impl Iterator<Item = (&Account, ResourceTime)> {
+    pub fn used(
+        &self,
+        since: UnixMs,
+        now: UnixMs,
+    ) -> impl Iterator<Item = (&Account, ResourceTime)> {
         self.records().filter_map(move |(account, record)| {
             let mut used = Amounts::default();
             for period in record.periods.iter().chain(&record.open_period(now)) {

@@ -29,7 +29,10 @@ impl State {
         self.check_events();
         self.check_services();
         let counted = Ledger::restored(Vec::new(), self.services.values(), self.now);
-        assert!(self.ledger.held().eq(counted.held()), "the ledger has other amounts than the services");
+        assert!(
+            self.ledger.held().eq(counted.held()),
+            "the ledger has other amounts than the services"
+        );
         self.check_feature_level();
     }
 

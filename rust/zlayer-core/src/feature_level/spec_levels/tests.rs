@@ -21,7 +21,8 @@ use crate::time::UnixMs;
 const RELEASED: [(FeatureLevel, usize); 3] = [(2, 79), (3, 0), (4, 40)];
 
 /// Maps whose keys are the user's own.
-const FREE_MAPS: [&str; 6] = ["/image/digests", "/env", "/env_from_secret", "/files", "/volumes", "/health/headers"];
+const FREE_MAPS: [&str; 6] =
+    ["/image/digests", "/env", "/env_from_secret", "/files", "/volumes", "/health/headers"];
 
 /// Keys and values by path, such as `/restart/on` and `/restart/on/never`; `*` stands for an item of a list.
 type Names = BTreeSet<String>;

@@ -89,7 +89,8 @@ impl<'a> RunPlan<'a> {
         let (View { quotas, reservations, .. }, name) = (self.around.view, &self.service.name);
         let allowed = quotas.beside(self.service, &self.change.start).places(name, self.demand);
         let claimed = reservations.claim(position).map_or(0, |claim| claim.lanes);
-        let is_behind = allowed < u32::MAX && reservations.ahead_for_quota(name, position).is_some();
+        let is_behind =
+            allowed < u32::MAX && reservations.ahead_for_quota(name, position).is_some();
         if !is_bound || claimed == 0 && !is_behind {
             return allowed;
         }
@@ -116,6 +117,7 @@ impl<'a> RunPlan<'a> {
 
     /// Whether a lane is preempted, or its node is drained by force.
     pub(super) fn is_forced(&self, replica: &ReplicaRecord) -> bool {
-        self.around.view.forced.contains(&replica.grant.node) || self.around.view.reservations.preempted.contains(&replica.fence)
+        self.around.view.forced.contains(&replica.grant.node)
+            || self.around.view.reservations.preempted.contains(&replica.fence)
     }
 }

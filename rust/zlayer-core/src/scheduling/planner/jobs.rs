@@ -60,7 +60,12 @@ impl Planner {
             let (Some(lane), Some(job)) = (&item.lane, state.service_by_id(item.service)) else {
                 continue;
             };
-            remark(self.services.entry(job.name.clone()).or_default(), lane.run, node, &status.detail);
+            remark(
+                self.services.entry(job.name.clone()).or_default(),
+                lane.run,
+                node,
+                &status.detail,
+            );
         }
     }
 
@@ -97,7 +102,8 @@ impl Planner {
             self.reserve_at = Some(now);
         }
         if !request.as_ref().is_some_and(|request| request.dry_run) {
-            let preempted = change.stop.iter().filter(|one| view.reservations.preempted.contains(one));
+            let preempted =
+                change.stop.iter().filter(|one| view.reservations.preempted.contains(one));
             for (_, replica) in service.replicas_among(preempted) {
                 let run = replica.lane.as_ref().map_or(0, |lane| lane.run);
                 remark(memory, run, replica.grant.node, PREEMPTED);

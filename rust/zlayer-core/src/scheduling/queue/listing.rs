@@ -87,7 +87,9 @@ impl<'a> Round<'a> {
                         turns.charge(owner, &queued.demand, charged);
                     }
                     match claim {
-                        Some(claim) => _ = reserved.insert((claim.turn, &queued.name), (account, queued)),
+                        Some(claim) => {
+                            _ = reserved.insert((claim.turn, &queued.name), (account, queued))
+                        }
                         None if queued.missing > 0 => rest.push_back(queued),
                         None => {}
                     }
@@ -117,7 +119,8 @@ impl<'a> Round<'a> {
         let mut totals = BTreeMap::new();
         for one in self.state.projects() {
             let (project, weight, quota) = (one.name.clone(), one.weight, one.quota.clone());
-            totals.insert(&one.name, ProjectTotals { project, weight, quota, ..Default::default() });
+            totals
+                .insert(&one.name, ProjectTotals { project, weight, quota, ..Default::default() });
         }
         for (account, held) in self.state.ledger().held() {
             totals.entry(&account.project).and_modify(|total| total.held.add(held));

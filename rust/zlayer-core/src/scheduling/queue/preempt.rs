@@ -53,7 +53,8 @@ impl Round<'_> {
             let is_lax = self.view.planted.is(PlanBug::EqualsPreempted);
             waiter.position.priority().is_some_and(|own| own > *low || is_lax && own == *low)
         };
-        let last = victims.first().and_then(|low| waiters.iter().rposition(|one| is_above(one, low)));
+        let last =
+            victims.first().and_then(|low| waiters.iter().rposition(|one| is_above(one, low)));
         let Some(last) = last else { return concerned };
         let mut trial = Trial { fleet: self.fleet.clone(), quotas: self.view.quotas.left.clone() };
         lanes.iter().filter(|lane| lane.stopping).for_each(|lane| trial.release(&[lane]));

@@ -257,7 +257,8 @@ impl<'a> Filling<'a> {
     }
 
     fn note_hopeless(&mut self, queued: &'a Queued) {
-        self.hopeless.retain(|one| one.needed < queued.needed || !one.demand.implies(&queued.demand));
+        self.hopeless
+            .retain(|one| one.needed < queued.needed || !one.demand.implies(&queued.demand));
         self.hopeless.insert(0, queued);
         self.hopeless.truncate(COMPARED_MAX);
     }

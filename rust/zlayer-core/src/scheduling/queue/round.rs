@@ -73,7 +73,8 @@ impl<'a> Round<'a> {
         let jobs = self.jobs_with_lanes().filter_map(|(service, _)| service.job.as_ref());
         let means = jobs.flat_map(JobRecord::unfinished).filter_map(|(_, run)| run.mean_micros());
         let advance_ms = (means.max().unwrap_or(0) / 1_000).clamp(ADVANCE_MS.0, ADVANCE_MS.1);
-        let (mut turns, planted) = (Turns::new(self.fleet.capacity(), advance_ms), self.view.planted);
+        let (mut turns, planted) =
+            (Turns::new(self.fleet.capacity(), advance_ms), self.view.planted);
         for project in self.state.projects().filter(|_| !planted.is(PlanBug::WeightsIgnored)) {
             turns.set_weight(&project.name, project.weight);
         }
@@ -98,6 +99,7 @@ pub(super) fn held_lanes<'a>(
         lane(own.run, one.version, &one.grant, Some(one.fence), one.stopping)
     });
     let proposed = memory.unsettled.iter().flat_map(|unsettled| &unsettled.start);
-    recorded
-        .chain(proposed.filter_map(move |(run, new)| lane(*run, new.version, &new.grant, None, false)))
+    recorded.chain(
+        proposed.filter_map(move |(run, new)| lane(*run, new.version, &new.grant, None, false)),
+    )
 }

@@ -85,7 +85,7 @@ impl EventCursor {
         for event in page.events.iter().filter(|event| all || event.kind.is_of_nodes()) {
             let mut event = message(state, event, all);
             if own != DEFAULT {
-                event.service = local_name(&event.service).to_owned();
+                event.service = local_name(&event.service).into();
             }
             if !room.takes(&event) {
                 // The next response begins with it.

@@ -230,7 +230,11 @@ impl Forwarder {
         self.admin.common.state.with_state(|state| match request {
             ControlRequest::Command(command) => state.check_level(command).err(),
             ControlRequest::Admin(
-                AdminRequest::Jobs(_) | AdminRequest::Job(_) | AdminRequest::Queue(_) | AdminRequest::Usage(_) | AdminRequest::ChangeService(_),
+                AdminRequest::Jobs(_)
+                | AdminRequest::Job(_)
+                | AdminRequest::Queue(_)
+                | AdminRequest::Usage(_)
+                | AdminRequest::ChangeService(_),
             ) if state.feature_level() < MAX => Some(Refusal::FeatureLevelTooLow {
                 command: "this request".into(),
                 needed: (state.feature_level() + 1).max(JOBS_FROM),

@@ -102,7 +102,11 @@ impl<'a> Judge<'a> {
     }
 
     /// Say why replicas have no node; nothing once this answer has explained many.
-    pub(super) fn lack_of_room(&self, service: &ServiceRecord, memory: &ServiceMemory) -> Option<String> {
+    pub(super) fn lack_of_room(
+        &self,
+        service: &ServiceRecord,
+        memory: &ServiceMemory,
+    ) -> Option<String> {
         let fleet = self.planner.fleet();
         if self.explained.replace(self.explained.get() + fleet.fleet.len()) > EXPLAINED_MAX {
             return None;

@@ -81,7 +81,8 @@ impl Cluster {
 
     pub(super) fn add_project(&mut self, name: &str, weight: u64, cores: Option<u64>) {
         let quota = Quota { cpu_millicores: cores.map(|cores| cores * 1_000), ..Quota::default() };
-        let project = Box::new(ProjectRecord { weight: weight as u32, quota, ..ProjectRecord::new(name) });
+        let project =
+            Box::new(ProjectRecord { weight: weight as u32, quota, ..ProjectRecord::new(name) });
         self.journal.apply(0, Command::PutProject { project, if_revision: None });
         self.facts.push((0, format!("project {name}: weight {weight}, quota {cores:?}")));
     }
@@ -133,7 +134,8 @@ impl Cluster {
 
     /// Let another server lead, which has only the log. Some of the last leader's own decisions are lost.
     fn elect(&mut self) -> Checked {
-        self.proposed.retain(|one| matches!(one.command, Command::By { .. }) || self.rng.once_in(2));
+        self.proposed
+            .retain(|one| matches!(one.command, Command::By { .. }) || self.rng.once_in(2));
         self.commit()?;
         self.planner = Planner::default();
         self.workers.values_mut().for_each(|worker| worker.heard = None);

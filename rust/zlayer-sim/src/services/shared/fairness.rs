@@ -22,7 +22,8 @@ pub(super) fn shares(cluster: &mut Cluster) -> Checked<u64> {
     for (project, weight) in [("a", 1), ("b", 1), ("c", weight)] {
         cluster.add_project(project, weight, None);
     }
-    let owners = [("ada", "a..x", 2), ("bob", "b..x", 2), ("cy", "c..x", weight), ("di", "c..y", weight)];
+    let owners =
+        [("ada", "a..x", 2), ("bob", "b..x", 2), ("cy", "c..x", weight), ("di", "c..y", weight)];
     for (owner, name, _) in owners {
         let longest_ms = cluster.rng.between(2_000, 12_000);
         cluster.submit(owner, name, endless(longest_ms))?;
@@ -30,9 +31,10 @@ pub(super) fn shares(cluster: &mut Cluster) -> Checked<u64> {
     cluster.pass(15 * MINUTE)?;
     let used = owners.map(|(_, name, _)| cluster.truth.of(name).used);
     let (all, parts) = (used.iter().sum::<u64>(), 4 + 2 * weight);
-    let errors = owners.iter().zip(used).map(|((.., part), used)| {
-        (used * parts * 1_000 / (all * part).max(1)).abs_diff(1_000)
-    });
+    let errors = owners
+        .iter()
+        .zip(used)
+        .map(|((.., part), used)| (used * parts * 1_000 / (all * part).max(1)).abs_diff(1_000));
     let error = errors.max().unwrap_or(0);
     // A step is 100 ms, so a busy core counts 10 for each millisecond.
     let percent_busy = all * 10 / (nodes * cores * 15 * MINUTE);
@@ -81,7 +83,8 @@ pub(super) fn slow_lanes(cluster: &mut Cluster) -> Checked {
 }
 
 fn all_succeed(cluster: &mut Cluster, names: &[&str], within: Ms) -> Checked {
-    let starved = |cluster: &Cluster| names.iter().find(|name| cluster.truth.of(name).succeeded == 0);
+    let starved =
+        |cluster: &Cluster| names.iter().find(|name| cluster.truth.of(name).succeeded == 0);
     cluster.until(within, |cluster| starved(cluster).is_none())?;
     starved(cluster).map_or(Ok(()), |name| Err(("starvation", format!("{name} gets nothing done"))))
 }

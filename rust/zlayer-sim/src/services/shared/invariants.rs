@@ -87,7 +87,8 @@ impl Truth {
         facts.iter().try_for_each(|fact| self.note(state, now, *fact))?;
         for (at, priority, name) in self.open.extract_if(.., |(at, ..)| *at + HAND_OVER_MS <= now) {
             // The decision came up to two steps earlier.
-            let mut causes = self.starts.range(priority + 1..).map(|(_, at)| *at).chain([self.disturbed]);
+            let mut causes =
+                self.starts.range(priority + 1..).map(|(_, at)| *at).chain([self.disturbed]);
             if !causes.any(|since| since + 200 >= at) {
                 return Err(("preemption", format!("{name} was preempted for nothing")));
             }

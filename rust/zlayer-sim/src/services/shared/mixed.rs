@@ -35,7 +35,8 @@ pub(super) fn run(cluster: &mut Cluster) -> Checked<u64> {
         let beside_web = quotas[project].map_or(u64::MAX, |all| all - u64::from(project == 0));
         let most = if gang { beside_web.min(nodes * CORES - 1) / cores } else { 6 };
         let (count, priority) = (rng.between(1, most) as u32, rng.below(3) as i32);
-        let tasks = JobSpec { count, gang, priority, preemptible: !rng.once_in(3), ..JobSpec::default() };
+        let tasks =
+            JobSpec { count, gang, priority, preemptible: !rng.once_in(3), ..JobSpec::default() };
         let mut spec = job(cores, rng.between(5_000, 60_000), tasks);
         let before = newest[project].replace(format!("j{at}"));
         let needs = Vec::from_iter(before.filter(|_| rng.once_in(4)));
@@ -58,5 +59,8 @@ pub(super) fn run(cluster: &mut Cluster) -> Checked<u64> {
 
 /// The jobs have no retries, so a preemption that cost one would fail them.
 fn is_done(service: &ServiceRecord) -> bool {
-    service.job.as_ref().map_or(service.rollout.phase == Phase::Done, |job| job.totals.succeeded == 1)
+    service
+        .job
+        .as_ref()
+        .map_or(service.rollout.phase == Phase::Done, |job| job.totals.succeeded == 1)
 }

@@ -85,7 +85,10 @@ impl SharedWorld {
         })
     }
 
-    fn part<T>(&self, run: impl FnOnce(&mut Cluster) -> Checked<T>) -> Result<T, Box<ServiceFailure>> {
+    fn part<T>(
+        &self,
+        run: impl FnOnce(&mut Cluster) -> Checked<T>,
+    ) -> Result<T, Box<ServiceFailure>> {
         let mut cluster = Cluster::new(SimRng::new(self.seed, Stream::Scenario));
         #[cfg(feature = "planted-bugs")]
         cluster.bug.clone_from(&self.bug);

@@ -76,7 +76,14 @@ impl Worker {
                 report.outcomes.extend(lane.outcomes());
             }
             let (detail, cause, successor) = (String::new(), None, None);
-            report.replicas.push(ReplicaStatus { fence, state, restarts: 0, detail, cause, successor });
+            report.replicas.push(ReplicaStatus {
+                fence,
+                state,
+                restarts: 0,
+                detail,
+                cause,
+                successor,
+            });
         }
         (self.heard.as_ref() != Some(&report)).then(|| self.heard.insert(report).clone())
     }
