@@ -176,6 +176,11 @@ impl ServiceRecord {
         self.remember(slot, &replica);
         if let (Some(job), Some(lane)) = (&mut self.job, &replica.lane) {
             job.take_back(lane, fence);
+            // Another start of an interactive task would have no caller.
+            let spec = self.versions.get(&replica.version).and_then(|one| one.spec.job.as_ref());
+            if spec.is_some_and(|spec| spec.interactive) && !lane.tasks.is_empty() {
+                job.cancel(|number, _| number == lane.run);
+            }
         }
         Ok(replica)
     }

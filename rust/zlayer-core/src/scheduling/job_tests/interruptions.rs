@@ -119,6 +119,24 @@ fn an_interactive_task_that_is_interrupted_is_cancelled() {
 }
 
 #[test]
+fn an_interactive_task_is_cancelled_with_the_loss_of_its_node() {
+    for is_removed in [false, true] {
+        let mut rig = Rig::new(&[1, 1], 60_000);
+        rig.apply("shell", job(1, JobSpec { interactive: true, ..array(1) }));
+        rig.pass(100);
+        let node_id = rig.starts[0].node;
+        if is_removed {
+            rig.workers.remove(&node_id);
+            rig.commit(Command::RemoveNode { node_id, force: true });
+        } else {
+            rig.lose(node_id);
+        }
+        let state = rig.finish("shell", 5_000).state();
+        assert_eq!((state, rig.starts.len()), (RunState::Cancelled, 1));
+    }
+}
+
+#[test]
 fn the_task_of_a_lost_lane_does_not_wait_for_the_end_of_an_older_one() {
     let mut rig = Rig::new(&[1, 1], 500);
     rig.apply("work", job(1, array(1_000)));
