@@ -3,7 +3,8 @@
 //! `replicate` copies an artifact to a majority before an entry may name it. `upkeep` fetches what this server lacks, and
 //! deletes what no kept version names. `serve` answers workers and other servers.
 
-pub(super) mod replicate;
+pub(super) mod outputs;
+mod replicate;
 pub(super) mod requests;
 pub(super) mod serve;
 pub(super) mod state;

@@ -1,8 +1,9 @@
 //! Carries out requests about artifacts, and prepares those requests that depend on one.
 
 use std::hash::{BuildHasher, RandomState};
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError};
 
+use tokio::time::Instant;
 use zlayer_core::feature_level::FeatureLevel;
 use zlayer_core::record::NodeId;
 use zlayer_core::service::ServiceVerb;
@@ -33,6 +34,7 @@ impl Artifacts {
                 return Ok(Some(AdminResponse::document(&file)));
             }
             AdminRequest::Artifacts {} => {
+                *self.listed.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
                 let listed = self.on_thread(|this| Ok(this.list())).await?;
                 return Ok(Some(AdminResponse::document(&listed)));
             }

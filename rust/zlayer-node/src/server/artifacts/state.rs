@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::{Duration, SystemTime};
 
 use tokio::sync::{Notify, oneshot};
+use tokio::time::Instant;
 use zlayer_core::record::NodeId;
 use zlayer_core::service::is_sha256;
 use zlayer_core::state::State;
@@ -28,13 +29,15 @@ pub(crate) struct Artifacts {
     pub(super) common: Common,
     pub(super) folder: PathBuf,
     pub(super) options: ArtifactOptions,
-    static_cluster: Option<StaticOptions>,
+    pub(super) static_cluster: Option<StaticOptions>,
     /// How to reach the other servers, and the log that lists them; unset on a single server.
     others: OnceLock<(Weak<PeerTransport>, Weak<Replicated>)>,
     /// Number of open incoming transfers, by caller.
     pub(super) transfers: Mutex<BTreeMap<NodeId, usize>>,
     /// Signalled when an artifact turns out to be missing.
     pub(super) missed: Notify,
+    /// When the artifacts were last listed, as a backup does before it downloads them.
+    pub(super) listed: Mutex<Option<Instant>>,
 }
 
 /// The servers that store artifacts.
@@ -66,6 +69,7 @@ impl Artifacts {
             others: OnceLock::new(),
             transfers: Mutex::default(),
             missed: Notify::new(),
+            listed: Mutex::default(),
         }
     }
 

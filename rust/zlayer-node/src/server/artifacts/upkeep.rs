@@ -2,13 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use tokio::time::{Instant, timeout_at};
 use zlayer_core::service::is_sha256;
 use zlayer_core::state::State;
 
+use super::outputs::OpenLanes;
 use super::state::{Artifacts, InUse, in_use};
 
 /// Time between two looks at the control state. Chosen: a new server has its copies soon, and a look costs little.
@@ -23,6 +24,9 @@ const ROUND_INTERVAL: Duration = Duration::from_secs(60);
 /// Time between two rounds while an artifact is missing. Chosen: a server that has it may be back by then.
 const RETRY_INTERVAL: Duration = Duration::from_secs(3);
 
+/// Time for which outputs outlive their run. Chosen: a download that has just been asked for has begun by then.
+const OUTPUTS_GRACE: Duration = Duration::from_secs(5);
+
 /// What one round leaves for the next.
 #[derive(Default)]
 struct Memory {
@@ -30,6 +34,8 @@ struct Memory {
     unused: BTreeMap<String, Instant>,
     /// Artifacts that could not be fetched, and have been logged.
     missing: BTreeSet<String>,
+    /// Some outputs are about to be deleted.
+    is_deleting: bool,
 }
 
 impl Artifacts {
@@ -42,7 +48,7 @@ impl Artifacts {
         let keep_unused = Duration::from_millis(self.options.keep_unused_ms);
         let (mut memory, mut used, mut index) = (Memory::default(), Arc::new(InUse::new()), 0);
         let mut due = Instant::now() + ROUND_INTERVAL.min(keep_unused);
-        let mut next_scan = Instant::now();
+        let (mut next_scan, mut lanes) = (Instant::now(), Arc::new(OpenLanes::default()));
         loop {
             let look = self.common.checks.next(LOOK_INTERVAL);
             let mut is_due = timeout_at(look, self.missed.notified()).await.is_ok();
@@ -50,22 +56,24 @@ impl Artifacts {
             let begin = Instant::now();
             is_due |= begin >= due;
             if (is_due || begin >= next_scan) && std::mem::replace(&mut index, applied) != applied {
-                let newest = self.common.state.with_state(in_use);
+                let (newest, open) =
+                    self.common.state.with_state(|state| (in_use(state), OpenLanes::of(state)));
                 next_scan = begin + begin.elapsed() * SCAN_SHARE;
                 is_due |= newest != *used;
-                used = Arc::new(newest);
+                (used, lanes) = (Arc::new(newest), Arc::new(open));
             }
             if !is_due {
                 continue;
             }
-            let used = Arc::clone(&used);
+            let (used, lanes) = (Arc::clone(&used), Arc::clone(&lanes));
             let round = self.on_thread(move |this| {
-                this.collect(&used, &mut memory, keep_unused);
+                this.collect(&used, &lanes, &mut memory, keep_unused);
                 this.fetch_missing(&used, &mut memory);
                 Ok(memory)
             });
             memory = round.await.unwrap_or_default();
-            let interval = if memory.missing.is_empty() { ROUND_INTERVAL } else { RETRY_INTERVAL };
+            let is_settled = memory.missing.is_empty() && !memory.is_deleting;
+            let interval = if is_settled { ROUND_INTERVAL } else { RETRY_INTERVAL };
             due = Instant::now() + interval.min(keep_unused);
         }
     }
@@ -89,24 +97,31 @@ impl Artifacts {
         }
     }
 
-    /// Delete the artifacts and unfinished transfers that nothing has named or touched for `keep_unused`.
-    fn collect(&self, used: &InUse, memory: &mut Memory, keep_unused: Duration) {
+    /// Delete the artifacts and unfinished transfers that nothing has named or touched for `keep_unused`; outputs sooner.
+    fn collect(&self, used: &InUse, lanes: &OpenLanes, memory: &mut Memory, keep_unused: Duration) {
         let before = std::mem::take(&mut memory.unused);
         // Without a leader, this server may not know of the entry that names a file.
         if self.common.log.leadership().borrow().leader.is_none() {
             return;
         }
+        let listed = *self.listed.lock().unwrap_or_else(PoisonError::into_inner);
+        // In mode `static`, a fence does not tell what this node has heard of.
+        let may_hurry =
+            self.static_cluster.is_none() && listed.is_none_or(|at| at.elapsed() >= keep_unused);
+        memory.is_deleting = false;
         for entry in fs::read_dir(&self.folder).into_iter().flatten().flatten() {
             let name = entry.file_name().to_string_lossy().into_owned();
             if used.contains_key(&name) || !name.split('.').next().is_some_and(is_sha256) {
                 continue;
             }
+            let is_left = may_hurry && is_sha256(&name) && lanes.have_left(&entry.path());
+            let keep = if is_left { keep_unused.min(OUTPUTS_GRACE) } else { keep_unused };
             let since = before.get(&name).copied().unwrap_or_else(Instant::now);
             let modified = entry.metadata().and_then(|found| found.modified());
             // A time in the future comes from a clock that was set back.
-            let is_touched =
-                modified.is_ok_and(|at| at.elapsed().is_ok_and(|age| age < keep_unused));
-            if since.elapsed() < keep_unused || is_touched {
+            let is_touched = modified.is_ok_and(|at| at.elapsed().is_ok_and(|age| age < keep));
+            if since.elapsed() < keep || is_touched {
+                memory.is_deleting |= is_left;
                 memory.unused.insert(name, since);
             } else if fs::remove_file(entry.path()).is_ok() {
                 tracing::info!(file = name, "deleted an artifact that no kept version uses");

@@ -1,0 +1,45 @@
+//! Tells the outputs that no run can name any more, so that they need not wait for `keep_unused`.
+//!
+//! An archive of outputs ends with the fence of its lane (`replicas/preparing/outputs.py`). So no other lane has the same hash,
+//! and once that lane is gone, no outcome with this hash is on its way.
+
+use std::collections::BTreeSet;
+use std::fs::File;
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+
+use zlayer_core::state::State;
+
+/// Size of the block after the end of the archive.
+const MARK_BYTES: usize = 512;
+
+/// The lanes that may still report an outcome.
+#[derive(Default)]
+pub(super) struct OpenLanes {
+    present: BTreeSet<u64>,
+    /// This server may not have heard of a lane above this fence yet.
+    last_fence: u64,
+}
+
+impl OpenLanes {
+    pub(super) fn of(state: &State) -> Self {
+        let mut present = BTreeSet::new();
+        for job in state.services_after("").filter(|service| service.job.is_some()) {
+            present.extend(job.lanes().map(|(_, replica, _)| replica.fence));
+        }
+        Self { present, last_fence: state.last_fence() }
+    }
+
+    /// Whether a file has the outputs of a lane that is gone.
+    pub(super) fn have_left(&self, path: &Path) -> bool {
+        fence_of(path).is_some_and(|at| at <= self.last_fence && !self.present.contains(&at))
+    }
+}
+
+fn fence_of(path: &Path) -> Option<u64> {
+    let (file, mut mark) = (File::open(path).ok()?, [0; MARK_BYTES]);
+    let at = file.metadata().ok()?.len().checked_sub(MARK_BYTES as u64)?;
+    file.read_exact_at(&mut mark, at).ok()?;
+    let text = std::str::from_utf8(&mark).ok()?.trim_end_matches('\0');
+    text.strip_prefix("zlayer outputs of lane ")?.parse().ok()
+}
