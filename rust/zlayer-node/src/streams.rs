@@ -33,6 +33,9 @@ pub(crate) const OPEN_LIMIT: Duration = Duration::from_secs(10);
 /// Bytes that are copied at once in each direction: at this size, system calls cost little.
 const CHUNK_BYTES: usize = 128 << 10;
 
+/// Largest buffer that the heap should use again: above a part of a log.
+const REUSED_BYTES: usize = 6 << 20;
+
 /// Time between two probes of a silent connection; the third without an answer ends it.
 const PROBE_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -77,6 +80,9 @@ impl Carrier {
     /// Run a stream. If it fails or can't start, its connections are closed, which both ends notice.
     pub(crate) fn spawn(&self, stream: impl Future<Output = io::Result<()>> + Send + 'static) {
         let start = || {
+            // glibc raises its thresholds to the largest block that was freed. Without that, the buffers of each piece go
+            // back to the kernel, here and in Python, and a stream spends more time on page faults than on its bytes.
+            drop(std::hint::black_box(Vec::<u8>::with_capacity(REUSED_BYTES)));
             let mut builder = Builder::new_multi_thread();
             builder.worker_threads(1).thread_name("zlayer-streams").enable_all().build()
         };

@@ -117,6 +117,10 @@ impl Guard {
         let (next, skipped, paused) = (chunk.next, chunk.skipped, chunk.is_paused());
         let ended = ended && chunk.records.is_empty() && !paused;
         let head = Logs { fence, next, skipped, records, tasks, paused, ended };
+        if chunk.data.len() > MAX_DATA / 2 {
+            // After this, glibc uses blocks of such a size again, instead of asking the kernel for new pages each time.
+            drop(std::hint::black_box(Vec::<u8>::with_capacity(2 * MAX_DATA)));
+        }
         if let Some(connection) = self.connections.get_mut(&token) {
             connection.answer(id, head, &chunk.data);
         }

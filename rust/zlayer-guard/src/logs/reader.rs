@@ -91,7 +91,8 @@ pub(crate) fn read(dir: &Path, query: Query) -> io::Result<Chunk> {
 
 /// Reads one file; false when the chunk is full before its end.
 fn read_file(file: &LogFile, query: Query, chunk: &mut Chunk) -> io::Result<bool> {
-    let mut input = io::BufReader::with_capacity(MAX_RECORD, File::open(&file.path)?);
+    // A small buffer, so that long records are read past it.
+    let mut input = io::BufReader::new(File::open(&file.path)?);
     let mut magic = [0; MAGIC.len()];
     input.read_exact(&mut magic)?;
     if magic != MAGIC {
@@ -143,9 +144,12 @@ fn read_file(file: &LogFile, query: Query, chunk: &mut Chunk) -> io::Result<bool
                 // The task began after what was rotated away.
                 chunk.skipped = 0;
             }
-            let from = chunk.data.len();
-            chunk.data.resize(from + length, 0);
-            input.read_exact(&mut chunk.data[from..])?;
+            if chunk.data.is_empty() {
+                chunk.data.reserve(query.max.min((file.length - position) as usize));
+            }
+            if input.by_ref().take(length as u64).read_to_end(&mut chunk.data)? < length {
+                return Err(io::ErrorKind::UnexpectedEof.into());
+            }
             chunk.records.push(Record { unix_ms, stream, length, task });
         }
         position += (HEAD + length) as u64;
