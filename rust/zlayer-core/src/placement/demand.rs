@@ -212,6 +212,7 @@ impl Demand {
         let Self {
             attached,
             feature_level,
+            container,
             os,
             arch,
             selector,
@@ -228,6 +229,7 @@ impl Demand {
         self.covers(other)
             && (*max_per_node, *max_per_zone) == (0, 0)
             && self.feature_level >= *feature_level
+            && self.container == *container
             && (ports.is_empty() || self.ports == *ports)
             && (node.is_none() || self.node == *node)
             && (&self.attached, &self.os, &self.arch, &self.selector)
