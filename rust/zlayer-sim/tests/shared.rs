@@ -22,7 +22,7 @@ fn every_planted_bug_is_detected_on_shared_clusters() {
         (PlanBug::EqualsPreempted, "preemption"),
         (PlanBug::PreemptedInVain, "preemption"),
         (PlanBug::PreemptedAtOnce, "preemption"),
-        // (PlanBug::NeedsIgnored, "needs"),
+        (PlanBug::NeedsIgnored, "needs"),
     ];
     let is_missed = |(bug, invariant): &(PlanBug, &str)| {
         let mut failures =

@@ -107,7 +107,7 @@ impl Truth {
         }
         tally.started += 1;
         self.starts.extend(job.job_spec().map(|spec| (spec.priority, now)));
-        for need in job.current_specs().flat_map(|spec| spec.files.keys()) {
+        for need in job.current_specs().flat_map(|spec| &spec.needs) {
             let need = sibling(&job.name, need);
             let count = state.service(&need).and_then(|one| one.job_spec()).map(|one| one.count);
             if count.is_none_or(|count| self.of(&need).succeeded < count) {

@@ -39,9 +39,9 @@ pub(super) fn run(cluster: &mut Cluster) -> Checked<u64> {
             JobSpec { count, gang, priority, preemptible: !rng.once_in(3), ..JobSpec::default() };
         let mut spec = job(cores, rng.between(5_000, 60_000), tasks);
         let before = newest[project].replace(format!("j{at}"));
-        let needs = Vec::from_iter(before.filter(|_| rng.once_in(4)));
+        spec.needs.extend(before.filter(|_| rng.once_in(4)));
         let (owner, pause) = (format!("o{}", rng.below(2)), rng.below(2) * rng.below(40_000));
-        if !needs.is_empty() {
+        if !spec.needs.is_empty() {
             // What it needs has to be in the log.
             cluster.pass(200)?;
         }
