@@ -10,6 +10,7 @@
 #![allow(unsafe_code)]
 
 use std::alloc::{GlobalAlloc, Layout, System};
+use std::cell::Cell;
 use std::ptr::null_mut;
 use std::sync::atomic::{AtomicPtr, AtomicU32, AtomicU64, Ordering};
 
@@ -83,9 +84,19 @@ pub(crate) fn trim_heap() {
     }
 }
 
+thread_local! {
+    static TAKES_SLOTS: Cell<bool> = const { Cell::new(true) };
+}
+
+/// Keep this thread's buffers in the heap. A full TLS record has a slot's size, and would get new pages each time.
+pub(crate) fn avoid_slots() {
+    TAKES_SLOTS.set(false);
+}
+
 /// Take a slot for a buffer of exactly one of the two sizes; null when there is none.
 fn take(layout: Layout) -> *mut u8 {
     match layout.size() {
+        READ_BYTES | WRITE_BYTES if !TAKES_SLOTS.get() => null_mut(),
         READ_BYTES if layout.align() <= SLOT_ALIGN => READ_SLOTS.take(),
         WRITE_BYTES if layout.align() <= SLOT_ALIGN => WRITE_SLOTS.take(),
         _ => null_mut(),
