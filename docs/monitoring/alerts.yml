@@ -80,7 +80,7 @@ groups:
 
       - alert: ZlayerServiceDown
         # Without the instance: another leader is no new alert.
-        expr: max by (job, service) (zlayer_service_health{health="down"})
+        expr: max by (job, project, service) (zlayer_service_health{health="down"})
         for: 2m
         labels: {severity: page}
         annotations:
@@ -88,7 +88,7 @@ groups:
           runbook: docs/guides/monitoring.md#zlayerservicedown
 
       - alert: ZlayerServiceShort
-        expr: max by (job, service) (zlayer_service_health{health=~"down|degraded|unknown"})
+        expr: max by (job, project, service) (zlayer_service_health{health=~"down|degraded|unknown"})
         for: 10m
         labels: {severity: page}
         annotations:
@@ -96,7 +96,7 @@ groups:
           runbook: docs/guides/monitoring.md#zlayerserviceshort
 
       - alert: ZlayerJobNeverFits
-        expr: max by (job, job_name) (zlayer_job_health{health="down"})
+        expr: max by (job, project, job_name) (zlayer_job_health{health="down"})
         for: 15m
         labels: {severity: ticket}
         annotations:
@@ -104,21 +104,21 @@ groups:
           runbook: docs/guides/monitoring.md#zlayerjobneverfits
 
       - alert: ZlayerScheduledJobFailed
-        expr: max by (job, job_name) (zlayer_job_health{health="failed", alarm="true"})
+        expr: max by (job, project, job_name) (zlayer_job_health{health="failed", alarm="true"})
         labels: {severity: ticket}
         annotations:
           summary: "{{ $labels.job }}: the last run of {{ $labels.job_name }} has failed"
           runbook: docs/guides/monitoring.md#zlayerscheduledjobfailed
 
       - alert: ZlayerScheduleMissed
-        expr: max by (job, job_name) (zlayer_job_health{health="degraded", alarm="true"})
+        expr: max by (job, project, job_name) (zlayer_job_health{health="degraded", alarm="true"})
         labels: {severity: ticket}
         annotations:
           summary: "{{ $labels.job }}: {{ $labels.job_name }} does not keep its schedule"
           runbook: docs/guides/monitoring.md#zlayerschedulemissed
 
       - alert: ZlayerUpdateHeld
-        expr: max by (job, service) (zlayer_service_health{health="failed", alarm="true"})
+        expr: max by (job, project, service) (zlayer_service_health{health="failed", alarm="true"})
         for: 5m
         labels: {severity: ticket}
         annotations:

@@ -138,7 +138,7 @@ Name = Annotated[
     Field(json_schema_extra={"pattern": f"^{labels.NAME_PATTERN}$"}),
     Expected(labels.NAME_EXPECTED),
 ]
-ProjectName: TypeAlias = Annotated[
+ProjectName = Annotated[
     str,
     _only(projects.is_project_name),
     Field(json_schema_extra={"pattern": f"^{projects.PROJECT_PATTERN}$"}),

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from collections import Counter
 from collections.abc import Iterable
 from typing import Any, cast
 
@@ -90,12 +91,22 @@ class ProjectCore:
         self._name_holders([node := json.loads(document)])
         return Document(to_json(node))
 
+    def status(self) -> Document[Any]:
+        """As in `Server`, with holders as in `nodes`."""
+        status = json.loads(self._core.status())
+        if gpus := status.get("gpus"):
+            held: Counter[str] = Counter()
+            for name, share in gpus["held"].items():
+                held[self._holder(name)] += share
+            gpus["held"] = held
+        return Document(to_json(status))
+
     def _name_holders(self, nodes: Iterable[Any]) -> None:
         for use in (use for node in nodes for use in node.get("devices_in_use", ())):
-            name = use["holder"]
-            use["holder"] = (
-                local_name(name) if self._is_own(name) else f"project {project_of(name)}"
-            )
+            use["holder"] = self._holder(use["holder"])
+
+    def _holder(self, name: str) -> str:
+        return local_name(name) if self._is_own(name) else f"project {project_of(name)}"
 
     async def _check_artifact(self, asked: dict[str, Any]) -> None:
         """Let another project's artifact look like one that nobody has."""

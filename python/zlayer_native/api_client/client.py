@@ -65,7 +65,10 @@ class Api:
         *,
         ca: Path | None = None,
         timeout: float = 10.0,
+        project: str = "",
     ) -> None:
+        #: The parameter by which each request names its project; empty for none.
+        self.project_query = {"project": project} if project else {}
         self._secret = secret
         self._timeout = timeout
         self._ca = ca
@@ -270,6 +273,8 @@ class Api:
         """Send a request to one server after another, while it can't be done twice by that."""
         options.setdefault("timeout", self._timeout)
         refusal = None
+        if self.project_query:
+            options["params"] = self.project_query | options.get("params", {})
         with ExitStack() as stack:
             for others in reversed(range(len(self._addresses))):
                 client = self._client(address := self._address)

@@ -13,6 +13,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TypeVar
 
+from zlayer_native.config.projects import PROJECT_EXPECTED, PROJECT_VARIABLE, is_project_name
+from zlayer_native.errors import ConfigError
 from zlayer_native.api_client import context_file
 from zlayer_native.api_client.client import Api
 from zlayer_native.api_client.context_file import LOCAL, LOCAL_ADDR
@@ -33,6 +35,13 @@ SERVICE_CHANGE_SECS = 120.0
 _T = TypeVar("_T")
 
 
+def checked_project(name: str, source: str) -> str:
+    """Return the name of a project; raise `ConfigError` if none can have it."""
+    if not is_project_name(name):
+        raise ConfigError(f"{source}: expected {PROJECT_EXPECTED}, got {name[:64]!r}")
+    return name
+
+
 @dataclass(frozen=True)
 class Remote:
     """The connection options of a command, as they were given.
@@ -45,6 +54,7 @@ class Remote:
         context: `--context`.
         typed: names of the options that were typed, and do not come from a variable.
         token: a secret that a program has given; it wins over all others.
+        project: `--project`; it wins over ZLAYERD_PROJECT, and that over the context's.
     """
 
     addr: str | None = None
@@ -54,6 +64,7 @@ class Remote:
     context: str | None = None
     typed: frozenset[str] = frozenset()
     token: str | None = field(default=None, repr=False)
+    project: str | None = None
 
     def connect(self, timeout: float | None = None) -> Api:
         """Make a client of the API, with another timeout if one is given. Nothing is sent yet.
@@ -63,13 +74,23 @@ class Remote:
             ApiError: there is no secret, or it may not be sent there.
         """
         addresses, secret, ca = self._resolve()
-        return Api(addresses, secret, ca=ca, timeout=timeout or self.timeout)
+        return Api(addresses, secret, ca=ca, timeout=timeout or self.timeout, project=self._project())
+
+    def _context_name(self) -> str | None:
+        if self.context is None and self.addr is None:
+            return os.environ.get(CONTEXT_VARIABLE) or context_file.load().current
+        return self.context
+
+    def _project(self) -> str:
+        if self.project is not None:  # An empty one must not stand for `default`.
+            return checked_project(self.project, "project")
+        if found := os.environ.get(PROJECT_VARIABLE):
+            return checked_project(found, PROJECT_VARIABLE)
+        name = self._context_name()
+        return context_file.load().get(name).project if name else ""
 
     def _resolve(self) -> tuple[tuple[Address, ...], Secret, Path | None]:
-        name = self.context
-        if name is None and self.addr is None:
-            name = os.environ.get(CONTEXT_VARIABLE) or context_file.load().current
-        if not name:
+        if not (name := self._context_name()):
             addresses = parse_addresses(LOCAL_ADDR if self.addr is None else self.addr)
             return (
                 addresses,

@@ -36,6 +36,8 @@ class Context:
     token: str = field(default="", repr=False)
     #: CA of the servers' https certificates, PEM.
     ca_file: str = ""
+    #: The project that commands act in.
+    project: str = ""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -117,6 +119,11 @@ def _context(document: dict[str, Any]) -> Context:
     return Context(**{**document, "addresses": tuple(document["addresses"])})
 
 
+def _document(context: Context) -> dict[str, Any]:
+    # Earlier releases can't read a file with a project.
+    return {key: value for key, value in asdict(context).items() if value or key != "project"}
+
+
 def names() -> list[str]:
     """Return the names of all contexts, for shells to complete; none if the file is unusable."""
     try:
@@ -133,7 +140,7 @@ def save(contexts: Contexts) -> None:
     """
     document = {
         "current": contexts.current,
-        "contexts": {name: asdict(context) for name, context in contexts.named.items()},
+        "contexts": {name: _document(context) for name, context in contexts.named.items()},
     }
     write(path(), json.dumps(document, indent=2) + "\n")
 

@@ -45,6 +45,7 @@ class Socket(Stream):
             ApiError: it was refused.
         """
         address, headers, tls, proxy = api.way_to()
+        query = {**api.project_query, **query}
         try:
             connection = await _Connect(
                 f"ws{address.url.removeprefix('http')}{path}?{urlencode(query, doseq=True)}",

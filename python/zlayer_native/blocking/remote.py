@@ -44,6 +44,7 @@ def connect(
     addr: str | None = None,
     *,
     context: str | None = None,
+    project: str | None = None,
     token: str | None = None,
     token_file: str | os.PathLike[str] | None = None,
     ca: str | os.PathLike[str] | None = None,
@@ -55,6 +56,6 @@ def connect(
     """
     return RemoteConnection(
         connection.connect(
-            addr, context=context, token=token, token_file=token_file, ca=ca, timeout=timeout
+            addr, context=context, project=project, token=token, token_file=token_file, ca=ca, timeout=timeout
         )
     )

@@ -88,6 +88,15 @@ _Context = Annotated[
         " then to the current context.",
     ),
 ]
+_Project = Annotated[
+    str | None,
+    typer.Option(
+        "--project",
+        metavar="NAME",
+        help="Project to act in. Defaults to ZLAYERD_PROJECT, then to that of the context, then to"
+        " that of the token.",
+    ),
+]
 
 
 @dataclass(frozen=True)
@@ -109,7 +118,7 @@ def remote_of(command: typer.Context, timeout: float) -> Remote:
     )
     sources = {name: command.get_parameter_source(name) for name in given}
     typed = frozenset(name for name, by in sources.items() if by and by.name == "COMMANDLINE")
-    return Remote(given.get("addr"), token_file, ca, timeout, given.get("context_name"), typed)
+    return Remote(given.get("addr"), token_file, ca, timeout, given.get("context_name"), typed, project=given.get("project"))
 
 
 def with_connection_options(function: Callable[..., Any]) -> Callable[..., Any]:
@@ -128,6 +137,7 @@ def with_connection_options(function: Callable[..., Any]) -> Callable[..., Any]:
         "ca": (_Ca, None),
         "timeout": (_Timeout, default.seconds),
         "context_name": (_Context, None),
+        "project": (_Project, None),
         "context": (typer.Context, None),
     }
     parameters = [*own.values()] + [

@@ -52,6 +52,7 @@ def connect(
     addr: str | None = None,
     *,
     context: str | None = None,
+    project: str | None = None,
     token: str | None = None,
     token_file: str | os.PathLike[str] | None = None,
     ca: str | os.PathLike[str] | None = None,
@@ -70,6 +71,8 @@ def connect(
     Args:
         addr: address of a server, or several separated by commas.
         context: name of a context of `zlayerd context`.
+        project: the project to act in; by default `ZLAYERD_PROJECT`, or that of the context or of
+            the token.
         token: secret of an API token.
         token_file: file with that secret.
         ca: file with the only CA certificate to trust.
@@ -78,6 +81,7 @@ def connect(
     Raises:
         ConfigError: an address, the context or the CA file can't be used.
         ApiError: there is no secret, or it may not be sent to that address.
+        ProjectNotFound: there is no such project.
     """
     if token:  # The HTTP client's own error would quote it.
         checked_secret(token.strip(), "the argument `token`")
@@ -90,6 +94,6 @@ def connect(
     typed = frozenset(name for name, value in given.items() if value)
     address = found["addr"] and str(found["addr"])
     remote = Remote(
-        address or None, file or None, authority or None, timeout, context, typed, token
+        address or None, file or None, authority or None, timeout, context, typed, token, project
     )
     return RemoteConnection(remote.connect())

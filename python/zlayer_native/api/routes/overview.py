@@ -88,7 +88,7 @@ class Overview(Handlers):
     async def status(self, request: Request, query: Consistency) -> Json[Status]:
         """Get the cluster status, as seen by this server."""
         headers = await wait_until_fresh(query, self._core)
-        return Json(shown_status(self._core), headers)
+        return Json(shown_status(access.core(request)), headers)
 
     async def cluster_health(self, request: Request) -> Json[ClusterHealth]:
         """Get the cluster's health, and what needs attention.

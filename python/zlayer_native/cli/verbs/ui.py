@@ -46,7 +46,8 @@ def ui(
     }
     with remote.connect() as api:
         made = api.post("/api/v1/sign-in/codes", wanted)
-        link = f"{api.url}/ui/#code={made['code']}"
+        query = "".join(f"?{key}={name}" for key, name in api.project_query.items())
+        link = f"{api.url}/ui/{query}#code={made['code']}"
     output.outcome(form, {"url": link, "expires_ms": made["expires_ms"]}, link, link)
     if not no_open and not _open(link):
         print("no browser was started: open the link within five minutes", file=sys.stderr)

@@ -76,9 +76,12 @@ def create(
     The secret is shown only once, and is valid on every server. If the API is open to other
     machines, the command that sets up a context on them is printed to standard error.
 
+    With --project, the token has its scope only within that project.
+
     Examples:
         zlayerd api-token create grafana --scope monitor --out grafana.token
         zlayerd api-token create --name app --allow kv:rw:app/ --ttl 90d
+        zlayerd api-token create ada --scope operate --project vision
     """
     source = context.get_parameter_source("name_option")
     if name and source is not None and source.name == "COMMANDLINE":  # A variable gives way.
@@ -94,6 +97,8 @@ def create(
     with secret_sink(out) as sink, remote.connect() as api:
         made = api.post(API_TOKENS, wanted)
         _hand_over(made, sink, form, is_printed=out is None)
+    if api.project_query and remote.project is None:
+        output.note(f"{name} is limited to the project {api.project_query['project']}")
     if access := made.get("access"):
         # Not wrapped or shortened: it is copied.
         print(_context_command(name, access, out), file=sys.stderr)
@@ -136,11 +141,12 @@ def _row(item: dict[str, Any], _wide: bool) -> list[Cell]:
         Cell("" if item["server_id"] is None else item["server_id"]),
         Cell(expires),
         Cell(text.since(item["created_ms"])),
+        Cell(item.get("project")),
     ]
 
 
 _LISTING = Listing(
-    headers=("NAME", "SCOPE", "GRANTS", "SERVER", "EXPIRES", "MADE"),
+    headers=("NAME", "SCOPE", "GRANTS", "SERVER", "EXPIRES", "MADE", "PROJECT"),
     row=_row,
     name="name",
     empty="no API tokens; make one with `zlayerd api-token create`",

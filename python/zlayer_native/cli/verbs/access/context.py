@@ -12,7 +12,7 @@ from typing import Annotated, Any
 import typer
 
 from zlayer_native.api_client import context_file
-from zlayer_native.api_client.connection import CONTEXT_VARIABLE
+from zlayer_native.api_client.connection import CONTEXT_VARIABLE, checked_project
 from zlayer_native.api_client.context_file import LOCAL, Context, Contexts
 from zlayer_native.cli import options, output
 from zlayer_native.cli.output import Cell, Format
@@ -53,6 +53,9 @@ def add(
             help="Alternative to --ca: the certificate itself, as `api-token create` prints it.",
         ),
     ] = None,
+    project: Annotated[
+        str | None, typer.Option(metavar="NAME", help="Project that commands act in by default.")
+    ] = None,
     is_used: Annotated[bool, typer.Option("--use", help="Make it the default context.")] = False,
     form: options.Output = Format.TABLE,
 ) -> None:
@@ -81,6 +84,7 @@ def add(
         raise ConfigError(
             f"context {name} already exists: remove it first with `zlayerd context rm {name}`"
         )
+    project = "" if project is None else checked_project(project, "--project")
     addresses = parse_addresses(",".join(servers))
     if ca is not None:
         tls_context(ca)
@@ -100,6 +104,7 @@ def add(
         token_file="" if token_file is None or is_kept else str(token_file.absolute()),
         token=secret.value if secret is not None and is_kept else "",
         ca_file="" if ca is None else str(ca.absolute()),
+        project=project,
     )
     changed = contexts.with_context(name, context)
     if is_used:
@@ -164,6 +169,8 @@ def show(
         ("secret", Cell(found["secret"])),
         ("ca", Cell(found["ca_file"])),
     ]
+    if "project" in found:
+        facts.append(("project", Cell(found["project"])))
     output.show(form, found, [found["name"]], lambda _: output.facts(facts))
 
 
@@ -196,6 +203,7 @@ def _view(contexts: Contexts, name: str) -> dict[str, Any]:
         "addresses": list(context.addresses),
         "secret": "kept here" if context.token else context.token_file,
         "ca_file": context.ca_file,
+        **({"project": context.project} if context.project else {}),
     }
 
 
@@ -206,11 +214,12 @@ def _row(item: dict[str, Any], _wide: bool) -> list[Cell]:
         Cell(", ".join(item["addresses"])),
         Cell(item["secret"]),
         Cell(item["ca_file"]),
+        Cell(item.get("project")),
     ]
 
 
 _LISTING = Listing(
-    headers=("USED", "NAME", "SERVERS", "SECRET", "CA"),
+    headers=("USED", "NAME", "SERVERS", "SECRET", "CA", "PROJECT"),
     row=_row,
     name="name",
     empty="",

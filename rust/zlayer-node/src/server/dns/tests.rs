@@ -56,6 +56,20 @@ fn data(records: &[Record]) -> Vec<String> {
 }
 
 #[test]
+fn a_service_of_a_project_has_names_below_that_project_only() {
+    let zone = zone("red..web", ["10.0.0.5"]);
+    let found = |name, kind| ask(&zone, &format!("{name}.zlayer.internal."), kind);
+    assert_eq!(data(&found("web.service.red.project", RecordType::A).answers), ["10.0.0.5"]);
+    assert_eq!(found("_http._tcp.web.service.red.project", RecordType::SRV).answers.len(), 1);
+    for name in ["web.service", "web.service.blue.project", "web.red.project"] {
+        assert_eq!(found(name, RecordType::A).response_code, ResponseCode::NXDomain, "{name}");
+    }
+    for name in ["project", "red.project", "service.red.project"] {
+        assert_eq!(found(name, RecordType::A).response_code, ResponseCode::NoError, "{name}");
+    }
+}
+
+#[test]
 fn endpoints_are_found_by_either_name_and_the_targets_resolve() {
     let zone = zone("Web", ["10.0.0.5", "10.0.0.5", "fd00::7", "!10.0.0.6"]);
     let found = |name, kind| data(&ask(&zone, name, kind).answers);

@@ -1,6 +1,6 @@
 // Requests to the HTTP API, and the session that they are made with.
 
-import { queryString } from "./route.js";
+import { project, queryString } from "./route.js";
 import { Store, keptStore } from "./store.js";
 
 /** A server that takes longer than this has most likely gone. */
@@ -27,7 +27,7 @@ export class Problem extends Error {
 }
 
 /** Without an origin the URL is relative to the page, so that a proxy may put the whole server below a prefix. */
-export const apiUrl = (path, query, origin) => `${origin || ".."}/api/v1/${path}${queryString(query)}`;
+export const apiUrl = (path, query, origin) => `${origin || ".."}/api/v1/${path}${queryString({ ...query, project })}`;
 
 /** Send a request to `/api/v1/PATH`, and return the response if it is a success; otherwise throw a `Problem`. */
 export async function send(path, { method = "GET", query, body, signal, accept = "application/json", origin = server.value, token = secret.value } = {}) {

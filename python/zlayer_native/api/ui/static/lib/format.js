@@ -1,5 +1,6 @@
 // Numbers, times and commands as text.
 
+import { project } from "./route.js";
 import { usesUtc } from "./settings.js";
 
 const NUMBER = new Intl.NumberFormat("en", { maximumFractionDigits: 1 });
@@ -52,6 +53,6 @@ function quoted(word) {
 
 /** Return a `zlayerd` command that a shell reads as these words. Lists are flattened; `false`, null and "" are left out. */
 export function command(...parts) {
-  const kept = parts.flat(Infinity).filter((part) => part || part === 0);
+  const kept = [parts, project && ["--project", project]].flat(Infinity).filter((part) => part || part === 0);
   return ["zlayerd", ...kept.map((part) => quoted(String(part)))].join(" ");
 }

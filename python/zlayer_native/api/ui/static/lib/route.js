@@ -2,6 +2,9 @@
 
 import { Store } from "./store.js";
 
+/** The project that the page's own query names, as in `/ui/?project=vision`; null for none. */
+export const project = new URLSearchParams(location.search).get("project") || null;
+
 function decoded(part) {
   try {
     return decodeURIComponent(part);
@@ -29,14 +32,18 @@ export function queryString(query = {}) {
   return text && `?${text}`;
 }
 
-/** Return the link to a page, such as `link(["services", "web"], {tab: "logs"})`. */
-export const link = (path, query) => `#/${path.map(encodeURIComponent).join("/")}${queryString(query)}`;
+/** Return the link to a page, such as `link(["services", "web"], {tab: "logs"})`. `PROJECT..NAME` leads into that project. */
+export function link(path, query) {
+  const [, other, name] = String(path[1]).match(/^([a-z0-9-]+)\.\.(.+)$/) ?? [];
+  const parts = other ? [path[0], name] : path;
+  return `${queryString({ project: other })}#/${parts.map(encodeURIComponent).join("/")}${queryString(query)}`;
+}
 
 /** Return the link to this page with some filters changed, from its first row on. */
 export const linkWith = (changes) => link(route.value.path, { ...route.value.query, offset: null, ...changes });
 
 export function go(href) {
-  location.hash = href;
+  location.assign(href);
 }
 
 /** Go there without a new entry in the browser's history. */

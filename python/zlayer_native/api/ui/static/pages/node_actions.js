@@ -2,6 +2,7 @@
 
 import { path, request } from "../lib/api.js";
 import { command, counted } from "../lib/format.js";
+import { canOperateCluster } from "../parts/action.js";
 
 /** Return an action that puts `body(values)` to `part` of each node; the first failure stops it. */
 function change(nodes, { verb, done, part, body, options = () => [], fields = [], ...rest }) {
@@ -69,4 +70,4 @@ export const nodeActions = (nodes) => [
   nodes.some((node) => node.cordoned) && uncordon(nodes),
   nodes.some((node) => !node.draining) && drain(nodes),
   nodes.some((node) => node.draining) && undrain(nodes),
-].filter(Boolean);
+].filter((action) => action && canOperateCluster());

@@ -5,7 +5,7 @@ import { fleet } from "../lib/live.js";
 import { nodesChanged, sorting, useResource } from "../lib/resource.js";
 import { link } from "../lib/route.js";
 import { html, useState } from "../lib/view.js";
-import { ActionButton, canOperate } from "../parts/action.js";
+import { ActionButton, canOperateCluster } from "../parts/action.js";
 import { Card, Heading, Health, Loaded, Meter, SameInCli, State, When, nodeLink, verdictOf } from "../parts/basics.js";
 import { FleetMap, NoNodes, NodeState } from "../parts/fleet.js";
 import { NodeGpus, gpuCount } from "../parts/gpus.js";
@@ -97,7 +97,7 @@ export function NodesPage({ query: { q, state, selector, sort = "state" } }) {
       </div>`}
     </div>
     <${Card}><${Loaded} resource=${nodes}>${({ total, next_offset }) => html`
-      <${Table} label="Nodes" columns=${[canOperate() && selection(items, chosen, setIds), ...columns(items)]} rows=${items}
+      <${Table} label="Nodes" columns=${[canOperateCluster() && selection(items, chosen, setIds), ...columns(items)]} rows=${items}
         rowKey=${(node) => node.id} order=${sort}>${q || state || selector ? "No node matches these filters." : html`<${NoNodes} />`}<//>
       <${Pager} total=${total} next=${next_offset} />`}
     <//><//>

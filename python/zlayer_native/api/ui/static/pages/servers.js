@@ -5,7 +5,7 @@ import { bytes, capital, command, counted, micros, number } from "../lib/format.
 import { summary } from "../lib/live.js";
 import { useResource } from "../lib/resource.js";
 import { html, useMemo, useRef } from "../lib/view.js";
-import { ActionButton, canOperate } from "../parts/action.js";
+import { ActionButton, canOperateCluster } from "../parts/action.js";
 import { Card, Heading, Health, Loaded, Notice, Reason, SameInCli, Sentence, State, Tile, verdictOf } from "../parts/basics.js";
 import { Chart } from "../parts/chart.js";
 import { Table } from "../parts/table.js";
@@ -51,7 +51,7 @@ function Members({ members: { items }, status, isStatic }) {
     !isStatic && { name: "Clock skew", kind: "number wide", cell: ({ id }) => (skews.get(id) == null ? "–" : `${number(skews.get(id))} ms`) },
     { name: "API", kind: "muted wide", cell: ({ api_addr }) => api_addr },
     !isStatic && { name: "Raft", kind: "muted wide", cell: ({ raft_addr }) => raft_addr },
-    !isStatic && canOperate() && items.length > 1 &&
+    !isStatic && canOperateCluster() && items.length > 1 &&
       { name: "Action", kind: "tight", cell: (member) => member.can_lead && html`<${ActionButton} action=${transfer(member)} />` },
   ];
   return html`<${Table} label="Servers" columns=${columns} rows=${items} rowKey=${({ id }) => id}>No servers are known.<//>`;

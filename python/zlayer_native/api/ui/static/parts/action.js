@@ -13,6 +13,8 @@ const asked = new Store(null);
 const outcome = new Store(null);
 
 export const canOperate = () => Boolean(caller.value?.can_operate);
+/** Nodes and servers are beyond a project's token. */
+export const canOperateCluster = () => canOperate() && !caller.value.project;
 
 /**
  * A button that asks before it acts; nothing for a caller who may not operate.

@@ -4,7 +4,8 @@ import { server, signOut } from "../lib/api.js";
 import { dateTime, timeOfDay } from "../lib/format.js";
 import { SECTIONS, listenToKeys } from "../lib/keys.js";
 import { isPaused, lost, summary } from "../lib/live.js";
-import { link, route } from "../lib/route.js";
+import { useResource } from "../lib/resource.js";
+import { link, project, queryString, route } from "../lib/route.js";
 import { theme, usesShortcuts, usesUtc } from "../lib/settings.js";
 import { useStore } from "../lib/store.js";
 import { html, useEffect, useState } from "../lib/view.js";
@@ -56,6 +57,19 @@ function Connection() {
   return summary.value ? html`<${State} tone="ok">Live<//>` : html`<${State} tone="idle">Connecting<//>`;
 }
 
+/** The project whose services and jobs are shown; nothing in a cluster that has only `default`. */
+function ProjectChoice() {
+  const changed = ({ reset, events }) => reset || events.some(({ kind }) => kind === "project_changed");
+  const names = useResource("projects", { changed }).data?.items.map(({ name }) => name) ?? [];
+  if (!project && names.every((name) => name === "default")) return null;
+  const shown = project ?? names[0];
+  const choose = ({ target: { value } }) =>
+    location.assign(`./${queryString({ project: value === "default" ? null : value })}${link(route.value.path.slice(0, 1))}`);
+  return html`<select aria-label="Project" title="Project" onChange=${choose}>
+    ${[...new Set([...names, shown])].map((name) => html`<option selected=${name === shown}>${name}</option>`)}
+  </select>`;
+}
+
 export function TopBar() {
   const [hasSettings, setHasSettings] = useState(false);
   useEffect(() => listenToKeys({ "?": () => setHasSettings(true), p: togglePause }), []);
@@ -69,6 +83,7 @@ export function TopBar() {
         <a href=${link(path)} aria-current=${path[0] === route.value.path[0] ? "page" : undefined}>${name}<${Count} count=${counts[path[0]?.slice(0, -1)]} tone="bad" /></a>`)}
     </nav>
     <div class="tools row end">
+      <${ProjectChoice} />
       <${Connection} />
       <button type="button" class="quiet" aria-label="${isPaused.value ? "Resume" : "Pause"} live updates" onClick=${togglePause}>${isPaused.value ? "Resume" : "Pause"}</button>
       <button type="button" class="quiet" onClick=${() => setHasSettings(true)}>Settings</button>

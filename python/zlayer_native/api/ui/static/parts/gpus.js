@@ -10,9 +10,12 @@ const isGpu = ({ kind }) => kind === "gpu";
 /** `held` is a list of `[name, thousandths of a GPU]`. */
 const inUse = (held) => sum(held.map(([, share]) => share)) / 1000;
 
+/** Another project's work comes as `project NAME`, and has no page. */
+const holder = (name) => (name.includes(" ") ? name : serviceLink(name));
+
 function Holders({ held, most = HOLDERS_SHOWN }) {
   const shown = held.toSorted((a, b) => b[1] - a[1]).slice(0, most);
-  return html`${shown.map(([name, share], index) => html`${index > 0 && ", "}${serviceLink(name)}${`\u00a0${share / 1000}`}`)}${held.length > most && ` and ${held.length - most} more`}`;
+  return html`${shown.map(([name, share], index) => html`${index > 0 && ", "}${holder(name)}${`\u00a0${share / 1000}`}`)}${held.length > most && ` and ${held.length - most} more`}`;
 }
 
 export const gpuCount = (node) => node.inventory?.devices?.filter(isGpu).length ?? 0;
