@@ -84,7 +84,7 @@ groups:
         for: 2m
         labels: {severity: page}
         annotations:
-          summary: "{{ $labels.job }}: {{ $labels.service }} has no ready replica"
+          summary: "{{ $labels.job }}: {{ with $labels.project }}{{ . }}..{{ end }}{{ $labels.service }} has no ready replica"
           runbook: docs/guides/monitoring.md#zlayerservicedown
 
       - alert: ZlayerServiceShort
@@ -92,7 +92,7 @@ groups:
         for: 10m
         labels: {severity: page}
         annotations:
-          summary: "{{ $labels.job }}: {{ $labels.service }} lacks ready replicas"
+          summary: "{{ $labels.job }}: {{ with $labels.project }}{{ . }}..{{ end }}{{ $labels.service }} lacks ready replicas"
           runbook: docs/guides/monitoring.md#zlayerserviceshort
 
       - alert: ZlayerJobNeverFits
@@ -100,21 +100,21 @@ groups:
         for: 15m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.job }}: {{ $labels.job_name }} can never fit on the present nodes"
+          summary: "{{ $labels.job }}: {{ with $labels.project }}{{ . }}..{{ end }}{{ $labels.job_name }} can never fit on the present nodes"
           runbook: docs/guides/monitoring.md#zlayerjobneverfits
 
       - alert: ZlayerScheduledJobFailed
         expr: max by (job, project, job_name) (zlayer_job_health{health="failed", alarm="true"})
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.job }}: the last run of {{ $labels.job_name }} has failed"
+          summary: "{{ $labels.job }}: the last run of {{ with $labels.project }}{{ . }}..{{ end }}{{ $labels.job_name }} has failed"
           runbook: docs/guides/monitoring.md#zlayerscheduledjobfailed
 
       - alert: ZlayerScheduleMissed
         expr: max by (job, project, job_name) (zlayer_job_health{health="degraded", alarm="true"})
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.job }}: {{ $labels.job_name }} does not keep its schedule"
+          summary: "{{ $labels.job }}: {{ with $labels.project }}{{ . }}..{{ end }}{{ $labels.job_name }} does not keep its schedule"
           runbook: docs/guides/monitoring.md#zlayerschedulemissed
 
       - alert: ZlayerUpdateHeld
@@ -122,7 +122,7 @@ groups:
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.job }}: an update of {{ $labels.service }} has failed and waits for you"
+          summary: "{{ $labels.job }}: an update of {{ with $labels.project }}{{ . }}..{{ end }}{{ $labels.service }} has failed and waits for you"
           runbook: docs/guides/monitoring.md#zlayerupdateheld
 
       - alert: ZlayerLogFull

@@ -77,6 +77,15 @@ def test_servers_have_their_state_from_a_snapshot_and_the_entries_after_it(opene
             assert opened.site.send(name, "POST", f"locks/{name}", lock)["fence"] > written["fence"]
 
 
+def test_all_work_is_in_the_project_default_and_no_token_is_limited(opened: Opened) -> None:
+    (project,) = opened.site.get("first", "projects")["items"]
+    assert project["name"] == "default"
+    for kind in ("services", "jobs"):
+        assert project[kind] == len(opened.site.get("first", kind)["items"])
+    tokens = opened.site.get("first", "cluster/api-tokens")["items"]
+    assert not any("project" in token for token in tokens)
+
+
 def test_a_worker_is_the_same_node_without_a_token(opened: Opened) -> None:
     identity = opened.site.root / "worker/worker/identity"
     # Nothing listens there: a worker that has stored the list of servers finds them by that.

@@ -157,3 +157,20 @@ def test_the_queue_shows_the_order_and_the_reasons(fleet, tab):
     expect(names).to_have_text(["urgent", "patient"])
     names.first.click()
     expect(tab.page).to_have_url(re.compile("#/jobs/urgent"))
+
+
+def test_each_project_has_its_own_pages(fleet, tab):
+    fleet.change("POST", "projects", {"name": "vision"})
+    fleet.change("PUT", "jobs/look?project=vision", {"exec": ["echo", "seen"]})
+    tab.sign_in(sign_in_link(fleet.leader))
+    tab.show("events?q=vision")
+    tab.main.get_by_role("link", name="vision..look").first.click()
+    expect(tab.page.get_by_role("heading", name="look")).to_be_visible()
+    expect(tab.page.get_by_label("Project")).to_have_value("vision")
+    tab.show("jobs/look?tab=logs")
+    expect(tab.main).to_contain_text("seen")
+    assert tab.violations() == []
+    with tab.page.expect_navigation():
+        tab.page.get_by_label("Project").select_option("default")
+    expect(tab.page.get_by_role("heading", name="Jobs")).to_be_visible()
+    expect(tab.main.get_by_role("link", name="look")).to_have_count(0)

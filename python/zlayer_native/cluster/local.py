@@ -78,6 +78,7 @@ class LocalBackend:
 
     async def change(self, kind: Kind, name: str, verb: str, **body: Any) -> Any:
         if kind == "jobs":
+            body.pop("force", None)  # The project `default` needs none.
             return await getattr(JobOperations(self._core, owner(), name), verb)(**body)
         service = ServiceOperations(self._core, owner(), name)
         if not body:

@@ -117,10 +117,11 @@ class RemoteBackend(HttpBackend):
 
     async def change(self, kind: Kind, name: str, verb: str, **body: Any) -> Any:
         with self.errors():
+            query = query_of({"force": body.pop("force", False)})
             if verb == "remove":
-                return await self.call(self.api.delete, workload_path(kind, name))
+                return await self.call(self.api.delete, workload_path(kind, name), query)
             given = {key: value for key, value in body.items() if value is not None}
-            return await self.call(self.api.post, f"{workload_path(kind, name)}/{verb}", given)
+            return await self.call(self.api.post, f"{workload_path(kind, name)}/{verb}", given, query)
 
     async def admit(self, size: int) -> None:
         from zlayer_native.services.packing import NO_SHA256

@@ -19,6 +19,8 @@ from zlayer_native.errors import CoreStopped, Refused
 class FakeCore(FakeValues):
     """Follows `zlayer_native._bridge.server.Server`. Make it in a running loop."""
 
+    project = "default"
+
     def __init__(self) -> None:
         super().__init__()
         self.failed: asyncio.Future[CoreStopped] = asyncio.get_running_loop().create_future()
@@ -129,6 +131,9 @@ class FakeCore(FakeValues):
     def node(self, node_id: int) -> bytes | None:
         view = self.node_views.get(node_id)
         return None if view is None else _bytes(view)
+
+    def has_project(self, name: str) -> bool:
+        return False
 
     def api_tokens(self) -> bytes:
         return _bytes({"items": [], "revision": self.revision})

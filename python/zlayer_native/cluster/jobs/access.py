@@ -75,17 +75,20 @@ class ClusterJobs(ProcessBound):
         """Start another run of a job."""
         return JobChange.of(await self._backend.change("jobs", name, "trigger"))
 
-    async def cancel(self, name: str, run: int | None = None) -> JobChange:
-        """Cancel a run, or by default all unfinished runs, and stop their tasks."""
-        return JobChange.of(await self._backend.change("jobs", name, "cancel", run=run))
+    async def cancel(self, name: str, run: int | None = None, *, force: bool = False) -> JobChange:
+        """Cancel a run, or by default all unfinished runs, and stop their tasks.
+
+        Outside the project `default`, another owner's run raises `NotOwner` unless `force` is set.
+        """
+        return JobChange.of(await self._backend.change("jobs", name, "cancel", run=run, force=force))
 
     async def retry(self, name: str, run: int | None = None) -> JobChange:
         """Retry the tasks that did not succeed in a run, by default the newest run."""
         return JobChange.of(await self._backend.change("jobs", name, "retry", run=run))
 
-    async def remove(self, name: str) -> JobChange:
-        """Stop all tasks of a job, then delete it and its runs."""
-        return JobChange.of(await self._backend.change("jobs", name, "remove"))
+    async def remove(self, name: str, *, force: bool = False) -> JobChange:
+        """Stop all tasks of a job, then delete it and its runs. `force` is as for `cancel`."""
+        return JobChange.of(await self._backend.change("jobs", name, "remove", force=force))
 
     async def list(self) -> Sequence[JobSummary]:
         """Return all jobs, sorted by name."""

@@ -29,6 +29,8 @@ if TYPE_CHECKING:
     from zlayer_native.jobs.declaration import Job
     from zlayer_native.services.reading import Declared
 
+_Force = Annotated[bool, typer.Option("--force", help="Also cancel the runs of other owners.")]
+
 
 def apply(
     remote: ChangingRemote,
@@ -123,6 +125,10 @@ def _applied(api: Api, job: Job, answer: dict[str, Any], dry_run: bool) -> str:
     return f"{told}, next run at {text.local_time(next_ms)} ({text.until(next_ms)})"
 
 
+def _forced(force: bool) -> dict[str, str]:
+    return {"force": "true"} if force else {}
+
+
 def trigger(
     remote: ChangingRemote,
     name: Name,
@@ -174,6 +180,7 @@ def cancel(
     wait: Annotated[
         bool, typer.Option("--wait", help="Wait until the tasks have stopped.")
     ] = False,
+    force: _Force = False,
     timeout: WaitTimeout = None,
     form: options.Output = Format.TABLE,
 ) -> None:
@@ -184,7 +191,7 @@ def cancel(
     """
     limit = time_limit(timeout)
     with remote.connect() as api:
-        answer = api.post(f"{path_of(name)}/cancel", given(run=run))
+        answer = api.post(f"{path_of(name)}/cancel", given(run=run), _forced(force))
         kept = api.get(path_of(name), {"max_lanes": 0})["runs"]
         state = next((one["state"] for one in kept if one["run"] == answer["run"]), None)
         said = f"run {answer['run']} {state}" if state else "no run to cancel"
@@ -203,6 +210,7 @@ def remove(
     wait: Annotated[
         bool, typer.Option("--wait", help="Wait until the tasks have stopped and the job is gone.")
     ] = False,
+    force: _Force = False,
     timeout: WaitTimeout = None,
     form: options.Output = Format.TABLE,
 ) -> None:
@@ -217,7 +225,7 @@ def remove(
         if not yes:
             active = api.get(path_of(name), {"max_lanes": 0})["active_runs"]
             confirm(f"Remove job {name}{f' and cancel {active} of its runs' * bool(active)}?")
-        display.change(form, api.delete(path_of(name)), f"{name}: being removed")
+        display.change(form, api.delete(path_of(name), _forced(force)), f"{name}: being removed")
         if wait:
             waiting.wait_until_gone(api, name, limit)
             output.note(f"{name}: removed")

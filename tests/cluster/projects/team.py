@@ -1,0 +1,71 @@
+"""A cluster with projects, and the people who use it."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import subprocess
+from collections.abc import Iterator
+from typing import Any
+
+import httpx
+
+from tests.harness import ZLAYERD
+from tests.patience import LONG_PATIENCE
+from zlayer_native import blocking
+from zlayer_native.pytest_plugin.cluster import TemporaryCluster
+
+
+class Person:
+    """Somebody with a token: at the command line, over HTTP and in Python."""
+
+    def __init__(self, stack: contextlib.ExitStack, url: str, secret: str) -> None:
+        self._stack, self.url, self.secret = stack, url, secret
+        self.headers = {"authorization": f"Bearer {secret}"}
+        client = httpx.Client(base_url=url, headers=self.headers, timeout=LONG_PATIENCE)
+        self.http = stack.enter_context(client)
+        self.api = stack.enter_context(blocking.connect(url, token=secret))
+
+    def ask(self, method: str, path: str, body: object = None) -> Any:
+        """The answer to a request that succeeds."""
+        answer = self.http.request(method, f"/api/v1/{path}", json=body)
+        assert answer.is_success, answer.text
+        return answer.json()
+
+    def cli(self, *words: str, **env: str) -> tuple[int, str]:
+        """The exit code of a verb, and all that it printed."""
+        done = subprocess.run(
+            [*ZLAYERD, *words],
+            env=os.environ | {"ZLAYER_ADDR": self.url, "ZLAYER_TOKEN": self.secret} | env,
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            text=True,
+            timeout=LONG_PATIENCE,
+            check=False,
+        )
+        return done.returncode, " ".join((done.stdout + done.stderr).split())
+
+    def invite(self, name: str, project: str, scope: str = "operate") -> Person:
+        wanted = {"name": name, "scope": scope, "project": project}
+        made = self.ask("POST", "cluster/api-tokens", wanted)
+        return Person(self._stack, self.url, made["secret"])
+
+    def serve(self, name: str, script: str = "true", **keys: Any) -> None:
+        """Runs a service that sleeps after its script."""
+        command = ["sh", "-ec", f"{script}; exec sleep 3600"]
+        declared = {"name": name, "exec": command, "update": {"healthy_for": "0s"}, **keys}
+        self.api.services.wait(self.api.services.apply(declared), LONG_PATIENCE)
+
+    def run(self, name: str, script: str, **keys: Any) -> list[str]:
+        """The output of a job that succeeds."""
+        change = self.api.jobs.apply({"name": name, "exec": ["sh", "-ec", script], **keys})
+        self.api.jobs.wait(change, LONG_PATIENCE)
+        return [line.text for line in self.api.jobs.logs(name) if line.stream == "stdout"]
+
+
+@contextlib.contextmanager
+def team() -> Iterator[tuple[TemporaryCluster, Person]]:
+    """A server and a worker, and their admin."""
+    with TemporaryCluster(workers=1, timeout=180) as cluster, contextlib.ExitStack() as stack:
+        secret = (cluster.folder / "server/admin.token").read_text().strip()
+        yield cluster, Person(stack, cluster.env["ZLAYER_ADDR"], secret)

@@ -1,0 +1,135 @@
+"""Creating, changing, choosing and removing projects; owners; backups."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+
+from tests.cluster.projects.team import team
+from zlayer_native import InvalidRequest, NotOwner, ProjectNotFound, blocking
+
+pytestmark = [pytest.mark.cluster, pytest.mark.timeout(600)]
+
+WAITING = {"name": "train", "exec": ["true"], "resources": {"cpu": 999}}
+
+
+@pytest.fixture(scope="module")
+def site():
+    with team() as made:
+        yield made
+
+
+@pytest.fixture
+def admin(site):
+    return site[1]
+
+
+def test_an_update_changes_only_what_it_names(admin):
+    options = "--quota gpu=4,cpu=0.5,memory=1GiB --weight 2 --max-priority 10 --allow-path /data"
+    code, told = admin.cli("project", "create", "vision", *options.split())
+    assert (code, "not kept apart" in told) == (0, True), told
+    ada = admin.invite("vision", "vision")
+    ada.serve("web")
+    code, told = admin.cli(*"project update vision --quota gpu=8,cpu=none --select a=b".split())
+    assert (code, told.endswith("applied again: web")) == (0, True), told
+    shown = json.loads(ada.cli("project", "inspect", "vision", "-o", "json")[1])
+    assert shown["quota"] == {"gpu": 8, "memory": 1 << 30}
+    assert (shown["weight"], shown["max_priority"], shown["allow_paths"]) == (2, 10, ["/data"])
+    assert "vision - gpu=8,memory=1GiB 2 a=b 1 0" in ada.cli("project", "ls")[1]
+    with pytest.raises(InvalidRequest, match="apply its file again"):
+        ada.api.services.restart("web")
+
+
+@pytest.mark.parametrize(
+    ("body", "field"),
+    [
+        ({"name": "Big"}, "name"),
+        ({"name": "default"}, "name"),
+        ({"name": "session"}, "name"),
+        ({"quota": {"gpus": 4}}, "quota"),
+        ({"quota": {"gpu": -1}}, "quota.gpu"),
+        ({"quota": {"memory": "lots"}}, "quota.memory"),
+        ({"weight": 0}, "weight"),
+        ({"allow_paths": ["data"]}, "allow_paths"),
+        ({"allow_paths": ["/data/../etc"]}, "allow_paths"),
+        ({"select": "a in"}, "select"),
+        ({"user": "a b"}, "user"),
+    ],
+)
+def test_bad_settings_are_named_and_change_nothing(admin, body, field):
+    before = admin.ask("GET", "projects")
+    answer = admin.http.post("/api/v1/projects", json={"name": "bad", **body})
+    assert (answer.status_code, answer.json()["detail"][: len(field)]) == (400, field), answer.text
+    assert admin.ask("GET", "projects") == before
+
+
+def test_an_unknown_project_is_an_error_and_not_an_empty_list(admin):
+    for words in ("job ls", "api-token create lost --scope read"):
+        code, told = admin.cli(*words.split(), "--project", "typo")
+        assert (code, "there is no project typo" in told) == (4, True), told
+    with pytest.raises(ProjectNotFound):
+        blocking.connect(admin.url, token=admin.secret, project="typo")
+
+
+def test_only_an_empty_project_is_removed(admin):
+    admin.ask("POST", "projects", {"name": "old"})
+    assert admin.http.post("/api/v1/projects", json={"name": "old"}).status_code == 409
+    admin.invite("old", "old").api.jobs.apply(WAITING)
+    code, told = admin.cli("project", "rm", "old")
+    assert (code, "still has jobs (train), API tokens (old)" in told) == (1, True), told
+    admin.ask("DELETE", "jobs/train?project=old")
+    admin.ask("DELETE", "cluster/api-tokens/old")
+    assert admin.cli("project", "rm", "old") == (0, "removed old")
+
+
+def test_the_option_wins_over_the_variable_and_that_over_the_context(admin, tmp_path):
+    for name in ("one", "two", "three"):
+        admin.ask("POST", "projects", {"name": name})
+        with blocking.connect(admin.url, token=admin.secret, project=name) as within:
+            within.secrets.put(name, b"x")
+    env = {"XDG_CONFIG_HOME": str(tmp_path)}
+    assert admin.cli("context", "add", "lab", admin.url, "--project", "one", **env)[0] == 0
+    listing = ("secret", "ls", "-o", "name", "--context", "lab")
+    assert admin.cli(*listing, **env) == (0, "one")
+    assert admin.cli(*listing, **env, ZLAYERD_PROJECT="two") == (0, "two")
+    assert admin.cli(*listing, "--project", "three", **env, ZLAYERD_PROJECT="two") == (0, "three")
+
+
+def test_another_owners_run_is_cancelled_only_by_force(admin):
+    admin.ask("POST", "projects", {"name": "lab"})
+    ada, bob = admin.invite("ada", "lab"), admin.invite("bob", "lab")
+    ada.api.jobs.apply(WAITING)
+    jobs = bob.api.jobs
+    for change in (jobs.cancel, jobs.remove, lambda _: jobs.apply({**WAITING, "count": 2})):
+        with pytest.raises(NotOwner, match="run 1 of train, which belongs to ada"):
+            change("train")
+    assert bob.cli("job", "cancel", "train", "--force")[0] == 0
+    ada.api.jobs.trigger("train")
+    admin.ask("DELETE", "cluster/api-tokens/ada")
+    heir = admin.invite("ada", "lab")
+    assert heir.api.jobs.cancel("train").run == 2
+    heir.api.jobs.trigger("train")
+    jobs.remove("train", force=True)
+    assert jobs.list() == []
+
+
+def test_a_project_is_whole_after_a_restore(site, tmp_path):
+    cluster, admin = site
+    admin.ask("POST", "projects", {"name": "kept", "weight": 3})
+    kim = admin.invite("kim", "kept")
+    kim.api.secrets.put("db", b"plum")
+    script, keys = "echo $ZLAYERD_PROJECT $JOB_NAME $DB", {"env_from_secret": {"DB": "db"}}
+    assert kim.run("job", script, **keys) == ["kept job plum"]
+    before, backup = kim.ask("GET", "projects"), str(tmp_path / "backup")
+    cluster.zlayerd("raft", "snapshot", "save", backup)
+    kim.api.secrets.put("db", b"pear")
+    cluster.kill("server")
+    folder = cluster.folder / "server"
+    code, told = admin.cli(
+        "raft", "snapshot", "restore", backup, "--data-dir", str(folder), "--same-cluster"
+    )
+    assert code == 0, told
+    cluster.restart("server")
+    assert kim.ask("GET", "projects") == before
+    assert kim.run("later", script, **keys) == ["kept later plum"]
