@@ -133,6 +133,9 @@ def test_the_same_routes_do_show_red_its_own_by_local_names(site):
         assert NAMED in shown, path
         assert "red.." not in shown or path.endswith("traefik"), shown
         assert NAMED not in json.dumps(site.blue.ask("GET", path)), path
+    port = site.replica["ports"]["http"]
+    for path in ("discovery/prometheus?port=http", "discovery/traefik"):
+        assert f':{port}"' in json.dumps(site.admin.ask("GET", path)), path
     metrics = site.admin.http.get("/metrics").text
     assert f'zlayer_service_replicas_ready{{project="red",service="{NAMED}"}} 1' in metrics
     assert f'zlayer_service_replicas_ready{{service="{NAMED}"}} 1' in metrics
@@ -221,7 +224,7 @@ def test_a_replicas_identity_sees_only_its_project(site):
     green.serve("web")
     program = (
         "from zlayer_native import blocking\n"
-        "with blocking.Client.from_replica() as own: print(next(own.services.watch()).name)"
+        "with blocking.Client() as own: print(next(own.watch_services()).name)"
     )
     seen = green.run("look", f"{sys.executable} -c '{program}'", allow=["services:read"])
     assert seen == ["web"], "services come by name, and those of the others would be first"

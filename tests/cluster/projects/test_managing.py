@@ -126,9 +126,12 @@ def test_a_project_is_whole_after_a_restore(site, tmp_path):
     kim.api.secrets.put("db", b"pear")
     cluster.kill("server")
     folder = cluster.folder / "server"
-    code, told = admin.cli(
-        "raft", "snapshot", "restore", backup, "--data-dir", str(folder), "--same-cluster"
-    )
+    lost = folder.rename(cluster.folder / "lost")
+    folder.mkdir(0o700)
+    for name in ("cluster", "admin.token", "api-tokens.json"):
+        (lost / name).rename(folder / name)
+    restore = "raft snapshot restore --same-cluster --even-if-reachable --data-dir"
+    code, told = admin.cli(*restore.split(), str(folder), backup)
     assert code == 0, told
     cluster.restart("server")
     assert kim.ask("GET", "projects") == before

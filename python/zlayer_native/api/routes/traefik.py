@@ -99,7 +99,7 @@ class Traefik:
             self._services = {}
 
     async def _parts(self) -> AsyncIterator[ServicesNews]:
-        async for part in services_of_core(self._core, ()):
+        async for part in services_of_core(self._core, (), all_projects=True):
             if time.monotonic() - self._polled > _FOLLOW_SECS:
                 return
             yield part

@@ -7,6 +7,7 @@ import contextlib
 import dataclasses
 import functools
 import hashlib
+import os
 import weakref
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from collections.abc import Set as AbstractSet
@@ -110,6 +111,9 @@ class Programs:
             self._collector.add(fence)
             artifact, project = spec.get("artifact"), spec.get("project", "")
             tree = await self._tree(artifact, project, fence, progress) if artifact else None
+            if tree and project and spec.get("user") and account.ids:
+                os.chown(tree, -1, account.ids.gid)  # Other projects may come to know its path.
+                tree.chmod(0o750)
             if not environments.is_wanted(spec):
                 return tree, None
             wanted = await asyncio.to_thread(Wanted, spec, tree, account.ids)
