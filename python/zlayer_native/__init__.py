@@ -38,8 +38,6 @@ if TYPE_CHECKING:
     from zlayer_native.cluster import JobRun as JobRun
     from zlayer_native.cluster import JobSummary as JobSummary
     from zlayer_native.cluster import JobView as JobView
-    from zlayer_native.cluster import OwnerUsage as OwnerUsage
-    from zlayer_native.cluster import QueueEntry as QueueEntry
     from zlayer_native.cluster import KeyValue as KeyValue
     from zlayer_native.cluster import LeaderInfo as LeaderInfo
     from zlayer_native.cluster import Leadership as Leadership
@@ -54,7 +52,9 @@ if TYPE_CHECKING:
     from zlayer_native.cluster import NodeSuspect as NodeSuspect
     from zlayer_native.cluster import NodeUnreachable as NodeUnreachable
     from zlayer_native.cluster import OutputLine as OutputLine
+    from zlayer_native.cluster import OwnerUsage as OwnerUsage
     from zlayer_native.cluster import PlacementReason as PlacementReason
+    from zlayer_native.cluster import QueueEntry as QueueEntry
     from zlayer_native.cluster import Replica as Replica
     from zlayer_native.cluster import Secret as Secret
     from zlayer_native.cluster import SecretChange as SecretChange
@@ -126,18 +126,18 @@ if TYPE_CHECKING:
     from zlayer_native.errors import NotAssigned as NotAssigned
     from zlayer_native.errors import NotGranted as NotGranted
     from zlayer_native.errors import NotLeader as NotLeader
+    from zlayer_native.errors import NotOwner as NotOwner
     from zlayer_native.errors import NotSupported as NotSupported
     from zlayer_native.errors import OutcomeUnknown as OutcomeUnknown
     from zlayer_native.errors import Overloaded as Overloaded
+    from zlayer_native.errors import ProjectInUse as ProjectInUse
+    from zlayer_native.errors import ProjectNotFound as ProjectNotFound
     from zlayer_native.errors import ProofRefused as ProofRefused
     from zlayer_native.errors import Refused as Refused
     from zlayer_native.errors import RemovedFromCluster as RemovedFromCluster
     from zlayer_native.errors import RevisionMismatch as RevisionMismatch
     from zlayer_native.errors import RolloutFailed as RolloutFailed
     from zlayer_native.errors import RolloutTimeout as RolloutTimeout
-    from zlayer_native.errors import NotOwner as NotOwner
-    from zlayer_native.errors import ProjectInUse as ProjectInUse
-    from zlayer_native.errors import ProjectNotFound as ProjectNotFound
     from zlayer_native.errors import SecretInUse as SecretInUse
     from zlayer_native.errors import SecretNotFound as SecretNotFound
     from zlayer_native.errors import ServerIdTaken as ServerIdTaken

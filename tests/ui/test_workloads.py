@@ -15,7 +15,6 @@ from tests.ui.scene import scene
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300)]
 
 
-
 @pytest.fixture(scope="module")
 def fleet(tmp_path_factory):
     with scene(tmp_path_factory.mktemp("workloads"), heartbeat_grace=600) as made:

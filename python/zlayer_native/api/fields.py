@@ -20,8 +20,7 @@ from pydantic import (
 )
 from pydantic_core import PydanticCustomError, core_schema
 
-from zlayer_native.config import projects
-from zlayer_native.config import addresses, grants, labels
+from zlayer_native.config import addresses, grants, labels, projects
 
 if TYPE_CHECKING:  # Loading it takes a start of the server 20 ms.
     from pydantic.json_schema import JsonSchemaValue

@@ -14,15 +14,13 @@ from starlette.routing import Route
 
 from zlayer_native.api import access
 from zlayer_native.api.access import Reach
-from zlayer_native._bridge.grants import grants_allow
 from zlayer_native.api.answers import Json
-from zlayer_native.api.auth import ApiToken, Scope
+from zlayer_native.api.auth import Scope
 from zlayer_native.api.etag import unless_known
 from zlayer_native.api.middleware import OPEN_PATHS, SIGN_IN_PATH
 from zlayer_native.api.needed_grants import NeededGrant
 from zlayer_native.api.parsing import Body, Parameters, read_body, read_object, read_query
 from zlayer_native.api.problem import Problem, problem_of, unexpected_problem
-from zlayer_native.config.grants import is_grant
 from zlayer_native.errors import ZLayerError
 from zlayer_native.log import get_logger
 

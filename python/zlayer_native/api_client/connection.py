@@ -13,8 +13,6 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TypeVar
 
-from zlayer_native.config.projects import PROJECT_EXPECTED, PROJECT_VARIABLE, is_project_name
-from zlayer_native.errors import ConfigError
 from zlayer_native.api_client import context_file
 from zlayer_native.api_client.client import Api
 from zlayer_native.api_client.context_file import LOCAL, LOCAL_ADDR
@@ -25,6 +23,8 @@ from zlayer_native.api_client.target import (
     find_secret,
     parse_addresses,
 )
+from zlayer_native.config.projects import PROJECT_EXPECTED, PROJECT_VARIABLE, is_project_name
+from zlayer_native.errors import ConfigError
 
 CONTEXT_VARIABLE = "ZLAYER_CONTEXT"
 #: Default of `--timeout`, in seconds. A server waits up to 5 for a leader, and 15 for its answer.
@@ -74,7 +74,9 @@ class Remote:
             ApiError: there is no secret, or it may not be sent there.
         """
         addresses, secret, ca = self._resolve()
-        return Api(addresses, secret, ca=ca, timeout=timeout or self.timeout, project=self._project())
+        return Api(
+            addresses, secret, ca=ca, timeout=timeout or self.timeout, project=self._project()
+        )
 
     def _context_name(self) -> str | None:
         if self.context is None and self.addr is None:

@@ -56,6 +56,12 @@ def connect(
     """
     return RemoteConnection(
         connection.connect(
-            addr, context=context, project=project, token=token, token_file=token_file, ca=ca, timeout=timeout
+            addr,
+            context=context,
+            project=project,
+            token=token,
+            token_file=token_file,
+            ca=ca,
+            timeout=timeout,
         )
     )

@@ -118,7 +118,15 @@ def remote_of(command: typer.Context, timeout: float) -> Remote:
     )
     sources = {name: command.get_parameter_source(name) for name in given}
     typed = frozenset(name for name, by in sources.items() if by and by.name == "COMMANDLINE")
-    return Remote(given.get("addr"), token_file, ca, timeout, given.get("context_name"), typed, project=given.get("project"))
+    return Remote(
+        given.get("addr"),
+        token_file,
+        ca,
+        timeout,
+        given.get("context_name"),
+        typed,
+        project=given.get("project"),
+    )
 
 
 def with_connection_options(function: Callable[..., Any]) -> Callable[..., Any]:

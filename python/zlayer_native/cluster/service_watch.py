@@ -7,7 +7,6 @@ from collections.abc import AsyncGenerator, AsyncIterator, Sequence
 from dataclasses import dataclass
 from typing import cast
 
-from zlayer_native.config.projects import SEPARATOR
 from zlayer_native._bridge.calls import Administers
 from zlayer_native._bridge.generated.services import (
     ItemOfService,
@@ -18,6 +17,7 @@ from zlayer_native._bridge.generated.services import (
 )
 from zlayer_native._public import public
 from zlayer_native.cluster.replica import Replica
+from zlayer_native.config.projects import SEPARATOR
 from zlayer_native.errors import PASSING
 
 #: Seconds until the leader is asked again where none answered. Chosen.
@@ -106,7 +106,9 @@ def _state(name: str, items: dict[int, ItemOfService]) -> ServiceState:
     )
 
 
-async def services_of_core(core: Administers, names: Sequence[str], *, all_projects: bool = False) -> AsyncGenerator[ServicesNews]:
+async def services_of_core(
+    core: Administers, names: Sequence[str], *, all_projects: bool = False
+) -> AsyncGenerator[ServicesNews]:
     """Yield what the leader has of these services, or of all, for as long as the core runs.
 
     With `all_projects`, also those of other projects that the core shows, by qualified names.

@@ -77,7 +77,9 @@ class JobOperations:
         return await self._change({"job": "remove"})
 
     async def _change(self, verb: Verb) -> JobChanged:
-        record = ServiceOperations(self.core, self.actor, self.name, self.dry_run, self.if_revision, force=self.force)
+        record = ServiceOperations(
+            self.core, self.actor, self.name, self.dry_run, self.if_revision, force=self.force
+        )
         done = await record.change(verb)
         changed: JobChanged = {
             "name": done["name"],

@@ -5,12 +5,12 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TypedDict, cast
 
-from zlayer_native.config.projects import local_name, project_of, qualify
 from zlayer_native._bridge.documents import parse
 from zlayer_native._bridge.generated.commands import Command, SecretWritten
 from zlayer_native._bridge.limits import VALUE_BYTES_MAX
 from zlayer_native._bridge.server import Server
 from zlayer_native.config import labels
+from zlayer_native.config.projects import local_name, project_of, qualify
 from zlayer_native.errors import InvalidRequest
 from zlayer_native.identity.secret_key import SecretKey
 

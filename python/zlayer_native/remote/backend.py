@@ -121,7 +121,9 @@ class RemoteBackend(HttpBackend):
             if verb == "remove":
                 return await self.call(self.api.delete, workload_path(kind, name), query)
             given = {key: value for key, value in body.items() if value is not None}
-            return await self.call(self.api.post, f"{workload_path(kind, name)}/{verb}", given, query)
+            return await self.call(
+                self.api.post, f"{workload_path(kind, name)}/{verb}", given, query
+            )
 
     async def admit(self, size: int) -> None:
         from zlayer_native.services.packing import NO_SHA256

@@ -5,8 +5,8 @@ from __future__ import annotations
 import os
 from collections.abc import Iterable, Mapping
 
-from zlayer_native.config.projects import PROJECT_VARIABLE, local_name
 from zlayer_native._bridge.generated.session import NewReplica
+from zlayer_native.config.projects import PROJECT_VARIABLE, local_name
 from zlayer_native.machine.gpus import Gpus
 from zlayer_native.replicas.lanes import task_variables
 from zlayer_native.replicas.visible_gpus import visible_gpus

@@ -5,11 +5,11 @@ Nothing here runs once per task. The guard is handed ranges, and reports ranges.
 
 from __future__ import annotations
 
-from zlayer_native.config.projects import local_name
 import asyncio
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
+from zlayer_native.config.projects import local_name
 from zlayer_native.services.variables import fill, script_positions
 
 if TYPE_CHECKING:

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 
 import pytest
 
 from tests.cluster.projects.team import team
+from tests.cluster.support.static_nodes import StaticNodes
 from zlayer_native import InvalidRequest, NotOwner, ProjectNotFound, blocking
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(600)]
@@ -31,7 +33,9 @@ def test_an_update_changes_only_what_it_names(admin):
     assert (code, "not kept apart" in told) == (0, True), told
     ada = admin.invite("vision", "vision")
     ada.serve("web")
-    code, told = admin.cli(*"project update vision --quota gpu=8,cpu=none --select a=b".split())
+    code, told = admin.cli(
+        *["project", "update", "vision", "--quota", "gpu=8,cpu=none", "--select", "a=b"]
+    )
     assert (code, told.endswith("applied again: web")) == (0, True), told
     shown = json.loads(ada.cli("project", "inspect", "vision", "-o", "json")[1])
     assert shown["quota"] == {"gpu": 8, "memory": 1 << 30}
@@ -136,3 +140,10 @@ def test_a_project_is_whole_after_a_restore(site, tmp_path):
     cluster.restart("server")
     assert kim.ask("GET", "projects") == before
     assert kim.run("later", script, **keys) == ["kept later plum"]
+
+
+def test_mode_static_has_only_the_project_default(tmp_path):
+    with contextlib.closing(StaticNodes(tmp_path, 1)) as nodes:
+        nodes.form()
+        assert "mode static has no projects" in nodes[1].cli("project", "create", "red").stderr
+        assert [one["name"] for one in nodes[1].get("/api/v1/projects")["items"]] == ["default"]

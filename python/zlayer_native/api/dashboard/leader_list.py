@@ -140,7 +140,9 @@ class JobList(LeaderList[JobSummary]):
         return await super()._read() if self._level >= _JOBS_LEVEL else []
 
 
-async def pages_of(core: Server, kind: Kind, most: float = math.inf, *, all_projects: bool = False) -> AsyncIterator[Any]:
+async def pages_of(
+    core: Server, kind: Kind, most: float = math.inf, *, all_projects: bool = False
+) -> AsyncIterator[Any]:
     """Yield the leader's pages of services or jobs, until they have more than `most` items.
 
     Raises:

@@ -30,12 +30,12 @@ from zlayer_native.api.routes.dashboard_events import DashboardEvents
 from zlayer_native.api.routes.discovery import Discovery
 from zlayer_native.api.routes.events import Events
 from zlayer_native.api.routes.jobs import Jobs
-from zlayer_native.api.routes.queue import accounting, queue
 from zlayer_native.api.routes.locks import Locks
 from zlayer_native.api.routes.log_level import LogLevels
 from zlayer_native.api.routes.nodes import Nodes
 from zlayer_native.api.routes.overview import Overview
 from zlayer_native.api.routes.projects import Projects
+from zlayer_native.api.routes.queue import accounting, queue
 from zlayer_native.api.routes.secrets import Secrets
 from zlayer_native.api.routes.servers import Servers
 from zlayer_native.api.routes.service_logs import ServiceLogs

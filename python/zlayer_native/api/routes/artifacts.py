@@ -8,13 +8,11 @@ from typing import Annotated, TypedDict
 from starlette.requests import Request
 from starlette.responses import FileResponse
 
-from zlayer_native.config.projects import DEFAULT
-from zlayer_native.api import access
 from zlayer_native._bridge.generated.admin import ArtifactsInUse
-from zlayer_native._bridge.server import Server
-from zlayer_native.api import fields, parsing
+from zlayer_native.api import access, fields, parsing
 from zlayer_native.api.answers import Json
 from zlayer_native.api.problem import Problem
+from zlayer_native.config.projects import DEFAULT
 from zlayer_native.operations.artifacts import ArtifactOperations
 from zlayer_native.services.artifact import SHA256
 

@@ -8,11 +8,10 @@ from typing import Annotated, TypedDict
 from pydantic import Field
 from starlette.requests import Request
 
-from zlayer_native.api import access
 from zlayer_native._bridge.documents import parse
 from zlayer_native._bridge.generated.views import Event, EventClass, EventKind
 from zlayer_native._bridge.server import Server
-from zlayer_native.api import fields, parsing
+from zlayer_native.api import access, fields, parsing
 from zlayer_native.api.answers import Json
 from zlayer_native.api.dashboard import paging
 from zlayer_native.api.routes.events import CLASSES
@@ -97,7 +96,9 @@ class DashboardEvents:
             await asyncio.sleep(0)
         return _page(query, found, before)
 
-    def _read(self, core: Server, query: EventSearch, after: int, before: int, count: int) -> list[Event]:
+    def _read(
+        self, core: Server, query: EventSearch, after: int, before: int, count: int
+    ) -> list[Event]:
         """Return the newest events of the wanted classes between two revisions, newest first."""
         classes = [name for name in CLASSES if name in query.classes]
         return parse(core.events(after, count, classes, before=before))["items"][::-1]

@@ -9,15 +9,13 @@ from typing import NotRequired, TypedDict
 from starlette.requests import Request
 from starlette.types import Send
 
-from zlayer_native.config.projects import DEFAULT, local_name, project_of, qualify
-from zlayer_native.api import access
-from zlayer_native._bridge.server import Server
-from zlayer_native.api import fields, parsing
+from zlayer_native.api import access, fields, parsing
 from zlayer_native.api.answers import Json, narrowed
 from zlayer_native.api.routes.events import Events, EventStream, accepts_stream, frame, send_chunk
 from zlayer_native.api.routes.services import service_name
 from zlayer_native.cluster import endpoints
 from zlayer_native.cluster.service_watch import services_of_core
+from zlayer_native.config.projects import DEFAULT, local_name, project_of, qualify
 from zlayer_native.errors import InvalidRequest
 
 
@@ -121,7 +119,10 @@ class Discovery:
         names = [query.service] if query.service else []
         parts = services_of_core(access.core(request), names, all_projects=True)
         groups: list[TargetGroup] = [
-            {"targets": [str(one)], "labels": _labels(qualify(access.project(request), service.name), query.port, one)}
+            {
+                "targets": [str(one)],
+                "labels": _labels(qualify(access.project(request), service.name), query.port, one),
+            }
             for service in await endpoints.read_services(parts)
             for one in endpoints.endpoints_of(service, query.port)
         ]

@@ -18,16 +18,15 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
 
-from zlayer_native.api.project_core import core_of
-from zlayer_native.api import access
 from zlayer_native._bridge.documents import parse
 from zlayer_native._bridge.generated.views import EventClass, EventsPage
 from zlayer_native._bridge.server import Server
-from zlayer_native.api import fields, parsing
+from zlayer_native.api import access, fields, parsing
 from zlayer_native.api.answers import Json
 from zlayer_native.api.consistency import Consistency, wait_until_fresh
 from zlayer_native.api.links import next_page
 from zlayer_native.api.problem import Problem
+from zlayer_native.api.project_core import core_of
 from zlayer_native.api.resuming import Marks, Resumption
 from zlayer_native.errors import PASSING
 from zlayer_native.supervision import start
@@ -113,7 +112,9 @@ class Events:
                 raise parsing.invalid_field("before", "can't be used with a stream: leave it out")
             reader = Resumption.of(request, query, after)
             await self._catch_up(query, reader.revision)
-            return self.new_stream(lambda send: self.run_stream(reader, classes, send, access.named(request)))
+            return self.new_stream(
+                lambda send: self.run_stream(reader, classes, send, access.named(request))
+            )
         headers = await self._catch_up(query, after)
         page = parse(access.core(request).events(after, query.limit, classes, before=query.before))
         revisions = [event["revision"] for event in page["items"]]
@@ -221,7 +222,11 @@ class Events:
         return after, own
 
     async def run_stream(
-        self, reader: Resumption, classes: Sequence[EventClass], send: Send, project: str | None = None
+        self,
+        reader: Resumption,
+        classes: Sequence[EventClass],
+        send: Send,
+        project: str | None = None,
     ) -> None:
         """Send events until the server stops; cancelled by its caller when the client is gone."""
         after, mark = await self._begin(reader, send)

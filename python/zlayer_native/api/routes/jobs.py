@@ -10,10 +10,8 @@ from typing import Annotated, Any, TypeAlias, cast
 from pydantic import Field
 from starlette.requests import Request
 
-from zlayer_native.api import access
 from zlayer_native._bridge.generated.jobs import JobDetails, JobsPage
-from zlayer_native._bridge.server import Server
-from zlayer_native.api import actor, fields, parsing
+from zlayer_native.api import access, actor, fields, parsing
 from zlayer_native.api.answers import Created, Json
 from zlayer_native.api.dashboard.search import JobSearch, SearchedCopy, next_link
 from zlayer_native.api.fields import DocumentedAs
@@ -144,7 +142,9 @@ class Jobs:
         `ended_ms`.
         """
         name = job_name(request)
-        found = await read_job(access.core(request), name, **query.model_dump(exclude={"max_lanes"}))
+        found = await read_job(
+            access.core(request), name, **query.model_dump(exclude={"max_lanes"})
+        )
         lanes = sorted(found["lanes"], key=lambda lane: lane["state"] is None)
         return Json(
             {
@@ -179,7 +179,12 @@ class Jobs:
         name = job_name(request)
         job = read_workload(Job, name, body)
         change = JobOperations(
-            access.core(request), actor.name(request), name, query.dry_run, query.if_revision, force=access.may_force(request, query.force)
+            access.core(request),
+            actor.name(request),
+            name,
+            query.dry_run,
+            query.if_revision,
+            force=access.may_force(request, query.force),
         )
         done = await change.apply(job, query.note())
         return Created(done) if done["is_new"] and not query.dry_run else Json(done)
@@ -203,7 +208,12 @@ class Jobs:
         return Json(await self._as_caller(request, query.force).remove())
 
     def _as_caller(self, request: Request, force: bool = False) -> JobOperations:
-        return JobOperations(access.core(request), actor.name(request), job_name(request), force=access.may_force(request, force))
+        return JobOperations(
+            access.core(request),
+            actor.name(request),
+            job_name(request),
+            force=access.may_force(request, force),
+        )
 
 
 async def _check_no_body(request: Request, verb: str) -> None:

@@ -8,11 +8,10 @@ from typing import Annotated, TypedDict, cast
 from pydantic import Field
 from starlette.requests import Request
 
-from zlayer_native.api import access
 from zlayer_native._bridge.documents import parse
 from zlayer_native._bridge.generated.views import ClientsPage, Node, NodesQuery
 from zlayer_native._bridge.selector import Selector
-from zlayer_native.api import actor, fields, parsing
+from zlayer_native.api import access, actor, fields, parsing
 from zlayer_native.api.answers import Json
 from zlayer_native.api.consistency import Consistency, wait_until_fresh
 from zlayer_native.api.dashboard.search import NodeSearch, NodesListed, next_link

@@ -10,13 +10,12 @@ from typing import Literal, TypedDict
 from starlette.requests import Request
 from starlette.responses import Response
 
-from zlayer_native.api import access
 from zlayer_native._bridge.documents import parse
 from zlayer_native._bridge.generated.admin import ClusterHealth
 from zlayer_native._bridge.generated.services import ServiceSummary
 from zlayer_native._bridge.generated.views import Status
 from zlayer_native._bridge.server import Server
-from zlayer_native.api import compat, prometheus
+from zlayer_native.api import access, compat, prometheus
 from zlayer_native.api.answers import Json, Unavailable
 from zlayer_native.api.auth import Scope
 from zlayer_native.api.consistency import Consistency, wait_until_fresh
@@ -146,9 +145,13 @@ class Overview(Handlers):
 
 async def _of_project(core: Server) -> Metrics:
     of_services, of_jobs, of_queue = await asyncio.gather(
-        _of_services(core, is_leader=True), read_job_metrics(core, is_leader=True), read_queue_metrics(core, is_leader=True)
+        _of_services(core, is_leader=True),
+        read_job_metrics(core, is_leader=True),
+        read_queue_metrics(core, is_leader=True),
     )
-    return Metrics(await asyncio.to_thread(prometheus.exposition, [*of_services, *of_jobs, *of_queue]))
+    return Metrics(
+        await asyncio.to_thread(prometheus.exposition, [*of_services, *of_jobs, *of_queue])
+    )
 
 
 async def _of_services(core: Server, *, is_leader: bool) -> Iterable[prometheus.Metric]:

@@ -7,9 +7,7 @@ from typing import Annotated
 from pydantic import Field
 from starlette.requests import Request
 
-from zlayer_native.api import access
-from zlayer_native._bridge.server import Server
-from zlayer_native.api import fields, parsing
+from zlayer_native.api import access, fields, parsing
 from zlayer_native.api.answers import Json
 from zlayer_native.api.routes.services import service_name
 from zlayer_native.services.cursors import PATTERN

@@ -12,7 +12,6 @@ from pydantic import ConfigDict
 from starlette.requests import Request
 from starlette.types import Send
 
-from zlayer_native.api import access
 from zlayer_native._bridge.documents import parse
 from zlayer_native._bridge.generated.services import (
     PlainVerb,
@@ -23,8 +22,7 @@ from zlayer_native._bridge.generated.services import (
     ServicesPage,
     ServicesQuery,
 )
-from zlayer_native._bridge.server import Server
-from zlayer_native.api import actor, fields, parsing
+from zlayer_native.api import access, actor, fields, parsing
 from zlayer_native.api.answers import Created, Json
 from zlayer_native.api.auth import Scope
 from zlayer_native.api.dashboard.search import SearchedCopy, ServiceSearch, next_link
@@ -250,7 +248,9 @@ class Services:
 
         For clients that already use this path; equivalent to `POST /api/v1/services/{name}/scale`.
         """
-        change = ServiceOperations(access.core(request), actor.name(request), _checked(body.service))
+        change = ServiceOperations(
+            access.core(request), actor.name(request), _checked(body.service)
+        )
         return Json(await change.scale(body.replicas))
 
     async def roll_back(self, request: Request, body: Target) -> Json[ServiceChanged]:
@@ -296,7 +296,9 @@ class Services:
         return Json(await self._as_caller(request).change(verb))
 
     def _as_caller(self, request: Request, dry_run: bool = False) -> ServiceOperations:
-        return ServiceOperations(access.core(request), actor.name(request), service_name(request), dry_run)
+        return ServiceOperations(
+            access.core(request), actor.name(request), service_name(request), dry_run
+        )
 
 
 async def _with_listing_marked(

@@ -6,7 +6,6 @@ from typing import Annotated, Literal, NotRequired, TypedDict, cast
 
 from starlette.requests import Request
 
-from zlayer_native.api import access
 from zlayer_native._bridge.generated.admin import KeptCode
 from zlayer_native._bridge.generated.commands import ApiScope
 from zlayer_native._bridge.server import Server

@@ -7,8 +7,7 @@ from typing import TypedDict
 from pydantic import Field
 from starlette.requests import Request
 
-from zlayer_native.api import access
-from zlayer_native.api import fields, parsing
+from zlayer_native.api import access, fields, parsing
 from zlayer_native.api.answers import Json
 from zlayer_native.api.handlers import Handlers
 from zlayer_native.cluster.local import LocalBackend

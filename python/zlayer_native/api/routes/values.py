@@ -12,12 +12,11 @@ from pydantic import Field
 from starlette.requests import Request
 from starlette.types import Send
 
-from zlayer_native.api import access
 from zlayer_native._bridge.coordination import watch_numbers
 from zlayer_native._bridge.generated.coordination import ValueDocument, ValuesNews
 from zlayer_native._bridge.limits import VALUE_BYTES_MAX
 from zlayer_native._bridge.server import Server
-from zlayer_native.api import compat, fields, parsing
+from zlayer_native.api import access, compat, fields, parsing
 from zlayer_native.api.answers import Json
 from zlayer_native.api.links import next_page
 from zlayer_native.api.problem import Problem

@@ -80,7 +80,9 @@ class ClusterJobs(ProcessBound):
 
         Outside the project `default`, another owner's run raises `NotOwner` unless `force` is set.
         """
-        return JobChange.of(await self._backend.change("jobs", name, "cancel", run=run, force=force))
+        return JobChange.of(
+            await self._backend.change("jobs", name, "cancel", run=run, force=force)
+        )
 
     async def retry(self, name: str, run: int | None = None) -> JobChange:
         """Retry the tasks that did not succeed in a run, by default the newest run."""

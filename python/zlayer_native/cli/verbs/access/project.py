@@ -22,7 +22,9 @@ _NONE = "none"
 
 _Name = Annotated[
     str,
-    typer.Argument(metavar="NAME", autocompletion=suggestions.projects, help="Name of the project."),
+    typer.Argument(
+        metavar="NAME", autocompletion=suggestions.projects, help="Name of the project."
+    ),
 ]
 _User = Annotated[
     str | None,
