@@ -31,6 +31,7 @@ mod damping;
 mod error;
 mod event;
 mod expiry;
+mod handover;
 pub mod host_probe;
 mod invariants;
 mod limits;
@@ -51,6 +52,7 @@ pub use beat::{Ack, BeatPath, SessionLease};
 pub use connection_end::ConnectionEnd;
 pub use error::LivenessError;
 pub use event::{CloseReason, Effect, Event, ExpiryHeld, Granted, SessionId};
+pub use handover::Handover;
 pub use limits::{BrakeLimits, LivenessLimits};
 #[cfg(feature = "planted-bugs")]
 pub use planted_bug::LivenessBug;

@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use serde::{Deserialize, Serialize};
 
 use super::event::SessionId;
+use super::handover::Handover;
 use super::limits::LivenessLimits;
 use super::planted_bug::{ActiveBug, LivenessBug};
 use crate::lease::{LeaseError, LeaseHandle, LeaseSlots};
@@ -135,6 +136,8 @@ pub struct BeatPath {
     slots: Arc<LeaseSlots>,
     pacer: Mutex<Pacer>,
     pace: Pace,
+    /// Servers that share the handshakes of workers that reconnect.
+    servers: AtomicU64,
     config: AdaptiveTtlConfig,
     limits: LivenessLimits,
     bug: ActiveBug,
@@ -151,12 +154,25 @@ impl BeatPath {
             slots,
             pacer: Mutex::new(Pacer::new(config)),
             pace: Pace(AtomicU64::new(0)),
+            servers: AtomicU64::new(1),
             config,
             limits,
             bug,
         };
         path.set_workers(0);
         path
+    }
+
+    /// Set the number of servers that can take workers. The more there are, the sooner the workers of a lost one dial.
+    pub fn set_servers(&self, servers: u64) {
+        self.servers.store(servers.max(1), Ordering::Relaxed);
+    }
+
+    /// Return for how long a worker whose session has ended is expected back, and is not Suspect, milliseconds.
+    pub fn return_ms(&self, handover: Handover) -> u64 {
+        let (ttl_ms, n_workers) = self.pace.load();
+        // As for one server: a worker has the spread of its last answer, when fewer servers may have been up.
+        handover.return_ms(self.limits.reconnect_spread_ms(n_workers, ttl_ms))
     }
 
     /// Renew the lease for a beat that was received at `now`.
@@ -205,11 +221,12 @@ impl BeatPath {
             pacer.next_beat(now, previous, ttl_ms, n_workers, fresh)
         };
         last_beat.slot.store(slot.0, Ordering::Relaxed);
+        let share = n_workers / self.servers.load(Ordering::Relaxed);
         Ack {
             ttl_ms,
             grace_ms: self.config.grace_ms(),
             next_beat_in_ms: slot.since(now).clamp(1, ttl_ms.max(1)),
-            reconnect_spread_ms: self.limits.reconnect_spread_ms(n_workers, ttl_ms),
+            reconnect_spread_ms: self.limits.reconnect_spread_ms(share, ttl_ms),
         }
     }
 

@@ -23,7 +23,7 @@ pub struct LivenessLimits {
     /// that was longer than the grace, every lease lasts at least this long, as does a node's first lease, which begins
     /// when it enrols. Twice a worker's longest wait.
     pub reconnect_window_ms: u64,
-    /// Rate of first dials that the reconnect spread aims at when every worker lost its connection. A TLS
+    /// Rate of first dials, for each server, that the reconnect spread aims at when every worker lost its connection. A TLS
     /// handshake costs a server about 1 ms of a core, so this is half a core.
     pub reconnects_per_second: u32,
     /// A node's changes are proposed at most once in this time, in the long run. An expiry waits for nothing: it is as rare
@@ -61,7 +61,7 @@ impl LivenessLimits {
         self.change_interval_ms.saturating_mul(u64::from(self.changes_burst.saturating_sub(1)))
     }
 
-    /// How long workers that all lost their connection are asked to spread their first dials over:
+    /// How long the workers of one server that all lost their connection are asked to spread their first dials over:
     /// `n_workers / reconnects_per_second`, never more than `ttl_ms`. A rate of 0 gives `ttl_ms`.
     pub fn reconnect_spread_ms(&self, n_workers: u64, ttl_ms: u64) -> u64 {
         n_workers

@@ -245,7 +245,7 @@ async fn a_lease_expires_after_its_ttl_and_grace_and_not_before() {
     let leases = &shared.sessions.leases;
     leases.engine.handle(Event::Enrolled { node, liveness: Liveness::Suspect, epoch: 0 });
     leases.open_session(node, SessionId(1), 7).unwrap();
-    leases.session_ended(node, SessionId(1), ConnectionEnd::Reset, false);
+    leases.session_ended(node, SessionId(1), ConnectionEnd::Reset, None);
     while leases.engine.stats().expiries == 0 && shared.common.clock.now().0 < 2_000_000 {
         sleep(Duration::from_millis(100)).await;
         ticker.tick();
@@ -266,7 +266,7 @@ async fn a_tick_goes_on_until_all_that_is_due_is_decided() {
         shared.sessions.leases.engine.handle(Event::Enrolled { node, liveness, epoch });
         shared.sessions.leases.open_session(node, SessionId(node), 7).unwrap();
         // A lost connection: the expiry brake does not apply.
-        shared.sessions.leases.session_ended(node, SessionId(node), ConnectionEnd::Reset, false);
+        shared.sessions.leases.session_ended(node, SessionId(node), ConnectionEnd::Reset, None);
     }
     let (mut before, mut most) = (0, 0);
     while before < NODES {

@@ -1,6 +1,7 @@
 //! What has to hold in a large fleet.
 //!
 //! * `false_expiry`: no running worker is recorded Unreachable.
+//! * `false_suspect`: no running worker is recorded Suspect, unless the servers have no room for it.
 //! * `late_expiry`: a machine that is off is recorded Unreachable in time, counted from then or from the last election.
 //!   If the leader has heard of its session, that is its ordinary lease, and not the failover window.
 //! * `early_expiry`: no lease ends at the leader before it has ended for the worker.
@@ -26,10 +27,13 @@ impl FleetWorld {
     pub(super) fn check_recorded(&mut self, item: &Transition, elected: Ms) -> Result<(), Broken> {
         let node = item.node_id;
         self.summary.suspects += u64::from(item.to == Liveness::Suspect);
+        let worker = &self.workers[index(node)];
+        if item.to == Liveness::Suspect && worker.off_at.is_none() && worker.failed_dials == 0 {
+            return Err(("false_suspect", format!("node {node} runs, and is Suspect")));
+        }
         if item.to != Liveness::Unreachable {
             return Ok(());
         }
-        let worker = &self.workers[index(node)];
         let Some(off_at) = worker.off_at else {
             return Err(("false_expiry", format!("node {node} runs, and is Unreachable")));
         };

@@ -1,6 +1,6 @@
 //! The sessions of workers: dials, beats, and what the loss of a server or a machine does to them.
 
-use zlayer_core::liveness::{ConnectionEnd, Event, Granted};
+use zlayer_core::liveness::{ConnectionEnd, Event, Granted, Handover};
 use zlayer_core::record::NodeId;
 use zlayer_core::time::MonoMs;
 
@@ -13,11 +13,9 @@ use crate::Ms;
 
 /// Handshakes of one server in a step: one a millisecond.
 const HANDSHAKES_MAX: u32 = 100;
-// The next three as in `zlayer-node`.
+// The next two as in `zlayer-node`.
 /// First and longest wait after a failed dial.
 const BACKOFF_MS: (Ms, Ms) = (250, 15_000);
-/// Time that the workers of a lost follower have to reconnect before they are Suspect.
-const HANDOVER_MS: Ms = 3_000;
 /// Time until the probes of a large fleet find that a host is gone.
 const PROBES_MS: Ms = 9_000;
 /// No worker's process starts a second time.
@@ -26,6 +24,9 @@ const INCARNATION: u64 = 1;
 impl FleetWorld {
     /// Let every worker whose time has come dial or beat.
     pub(super) fn wake_workers(&mut self) -> Result<(), Broken> {
+        if let Some(leader) = &self.leader {
+            leader.beats.set_servers(self.servers.iter().filter(|one| one.is_up).count() as u64);
+        }
         while let Some((at, node)) = self.timers.pop_until(self.now) {
             let worker = &self.workers[index(node)];
             if worker.wake_at != at || worker.off_at.is_some() {
@@ -136,8 +137,10 @@ impl FleetWorld {
         self.summary.servers_killed += 1;
         self.servers[at].is_up = false;
         self.servers[at].unsent.clear();
+        let return_ms =
+            self.leader.as_ref().map_or(0, |leader| leader.beats.return_ms(Handover::ServerEnded));
         for node in std::mem::take(&mut self.servers[at].sessions) {
-            self.end_session(node, ConnectionEnd::ServerLost, HANDOVER_MS);
+            self.end_session(node, ConnectionEnd::ServerLost, return_ms);
             let worker = &mut self.workers[index(node)];
             worker.lost_at = Some(self.now);
             let longest = worker.spread_ms.min(worker.wake_at.saturating_sub(self.now));

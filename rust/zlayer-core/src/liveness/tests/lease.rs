@@ -225,3 +225,12 @@ fn a_node_costs_little_memory() {
     assert!(node_state <= 112, "{node_state} bytes");
     assert!(size_of::<super::super::beat::LastBeat>() <= 24);
 }
+
+#[test]
+fn more_servers_take_workers_back_sooner_and_all_have_the_time_that_they_were_given() {
+    let (server, leases) = Server::with_workers(3_000);
+    assert_eq!(server.beat(&leases[0]).reconnect_spread_ms, 6_000);
+    server.beats.set_servers(3);
+    assert_eq!(server.beat(&leases[1]).reconnect_spread_ms, 2_000);
+    assert_eq!(server.beats.return_ms(crate::liveness::Handover::ServerEnded), 12_000);
+}

@@ -18,7 +18,7 @@ use zlayer_raft::{ControlLog, LeaderId, Leadership, ProposeError};
 use super::clocks;
 use super::event_follower::EventFollower;
 use super::leadership::{LeadershipState, adopt_session, load_events, server_nodes};
-use super::session_counts::next_moves;
+use super::session_counts::{able_servers, next_moves};
 use crate::refusal::SessionRefusal;
 use crate::server::leases::engine::EngineEffect;
 use crate::server::leases::silence::{self, AwaitedServers};
@@ -168,7 +168,9 @@ impl Ticker {
             self.correct_stamp();
             let leads = matches!(self.state, LeadershipState::Leader(_));
             let is_settled = leads && self.ticks >= self.settled_at;
-            let moves = if is_settled { next_moves(&self.sessions) } else { None };
+            let able = able_servers(&self.sessions);
+            self.sessions.leases.engine.beats().set_servers(able.len() as u64);
+            let moves = if is_settled { next_moves(&self.sessions, &able) } else { None };
             self.sessions.leases.session_mover.plan(moves);
             if let Some(error) = self.sessions.common.log.health().stopped {
                 self.sessions.common.fail(error);

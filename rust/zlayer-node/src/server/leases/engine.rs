@@ -82,6 +82,11 @@ impl SharedLiveness {
         (engine, carried_out)
     }
 
+    /// The present engine's path of beats.
+    pub(crate) fn beats(&self) -> Arc<BeatPath> {
+        Arc::clone(&self.current.load().beats)
+    }
+
     /// The shortest lease that a leader gives.
     pub(crate) fn shortest_lease(&self) -> Ack {
         let ttl_ms = u64::from(self.ttl.min_ttl_secs) * 1000;

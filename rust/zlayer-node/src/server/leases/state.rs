@@ -1,10 +1,12 @@
 //! The leases of a server, and how sessions get and lose theirs.
 
-use std::collections::VecDeque;
+use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use zlayer_core::liveness::{Ack, ConnectionEnd, Event, Granted, LivenessError, SessionId};
+use zlayer_core::liveness::{
+    Ack, ConnectionEnd, Event, Granted, Handover, LivenessError, SessionId,
+};
 use zlayer_core::record::NodeId;
 use zlayer_core::time::MonoMs;
 use zlayer_raft::StateView;
@@ -19,10 +21,6 @@ use crate::options::ServerOptions;
 use crate::refusal::SessionRefusal;
 use crate::server::common::Common;
 
-/// Time for a worker to connect again after it was asked to, milliseconds. Chosen: a handshake under load, and still
-/// well below the time in which a dead host is noticed.
-const HANDOVER_MS: u64 = 3_000;
-
 /// The leases of nodes and locks. Only a leader grants any.
 pub(crate) struct Leases {
     clock: Clock,
@@ -36,8 +34,8 @@ pub(crate) struct Leases {
     pub(crate) max_heartbeats_per_second: u32,
     /// Beats of the last full second.
     pub(crate) beats_per_second: AtomicU64,
-    /// Sessions whose workers were asked to connect again, and the time from which each counts as lost.
-    handovers: Mutex<VecDeque<(MonoMs, Event)>>,
+    /// Sessions whose workers are expected to connect again, by the time from which each counts as lost.
+    handovers: Mutex<BTreeMap<MonoMs, Vec<Event>>>,
 }
 
 impl Leases {
@@ -129,32 +127,29 @@ impl Leases {
         }
     }
 
-    /// Tell the engine that a session has ended: at once, or after [`HANDOVER_MS`] if this server asked its worker to
-    /// connect again.
+    /// Tell the engine that a session has ended: at once, or after the time that a handover takes.
     pub(crate) fn session_ended(
         &self,
         node: NodeId,
         session: SessionId,
         end: ConnectionEnd,
-        hand_over: bool,
+        handover: Option<Handover>,
     ) {
-        if hand_over {
-            let due = self.clock.now().plus(HANDOVER_MS);
-            self.handovers().push_back((due, Event::Disconnected { node, session, end }));
-        } else {
-            self.engine.handle(Event::Disconnected { node, session, end });
-        }
+        let ended = Event::Disconnected { node, session, end };
+        let Some(handover) = handover else { return self.engine.handle(ended) };
+        let due = self.clock.now().plus(self.engine.beats().return_ms(handover));
+        self.handovers().entry(due).or_default().push(ended);
     }
 
     /// Take the sessions whose workers have not connected again in time.
     pub(crate) fn take_handovers(&self) -> Vec<Event> {
         let now = self.clock.now();
         let mut handovers = self.handovers();
-        let due = handovers.iter().take_while(|(at, _)| *at <= now).count();
-        handovers.drain(..due).map(|(_, ended)| ended).collect()
+        let later = handovers.split_off(&now.plus(1));
+        std::mem::replace(&mut *handovers, later).into_values().flatten().collect()
     }
 
-    fn handovers(&self) -> MutexGuard<'_, VecDeque<(MonoMs, Event)>> {
+    fn handovers(&self) -> MutexGuard<'_, BTreeMap<MonoMs, Vec<Event>>> {
         self.handovers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -8,7 +8,7 @@ use futures_util::stream;
 use tokio::sync::mpsc::unbounded_channel;
 use tokio::time::{MissedTickBehavior, interval, sleep};
 use tonic::{Status, Streaming};
-use zlayer_core::liveness::{Ack, ConnectionEnd, Event, Granted, SessionId};
+use zlayer_core::liveness::{Ack, ConnectionEnd, Event, Granted, Handover, SessionId};
 use zlayer_core::record::NodeId;
 use zlayer_core::time::MonoMs;
 use zlayer_wire::raft::{OpenSession, RelaySessionsRequest, RelaySessionsResponse, SessionAck};
@@ -176,7 +176,11 @@ impl FollowerStream {
         }
         for gone in updates.gone {
             if let Some(served) = self.served.remove(&gone.session) {
-                self.end(&served, ConnectionEnd::numbered(gone.end), gone.returns);
+                self.end(
+                    &served,
+                    ConnectionEnd::numbered(gone.end),
+                    gone.returns.then_some(Handover::Asked),
+                );
             }
         }
         for reported in updates.resources {
@@ -227,7 +231,7 @@ impl FollowerStream {
         let served_session = RemoteSession { server: self.from, node, remote_id, address, answers };
         self.sessions.remote.insert(session, served_session);
         if let Some(before) = self.served.insert(remote_id, served) {
-            self.end(&before, ConnectionEnd::Unknown, true);
+            self.end(&before, ConnectionEnd::Unknown, Some(Handover::Asked));
         }
         Ok(())
     }
@@ -281,19 +285,25 @@ impl FollowerStream {
         self.served.values().any(|served| served.node == self.from)
     }
 
-    /// End a session. `returns`: its worker was asked to connect again.
-    fn end(&self, served: &FollowerSession, end: ConnectionEnd, returns: bool) {
+    /// End a session.
+    fn end(&self, served: &FollowerSession, end: ConnectionEnd, handover: Option<Handover>) {
         self.sessions.remote.remove(served.session);
-        self.sessions.leases.session_ended(served.node, served.session, end, returns);
+        self.sessions.leases.session_ended(served.node, served.session, end, handover);
     }
 }
 
 impl Drop for FollowerStream {
-    /// Ends every session as if its worker had been asked to connect again: the follower, or only the stream, is gone.
+    /// Ends every session, and gives its worker time to connect again: the follower, or only the stream, is gone.
     /// The follower's own session is lost: no other server can serve it.
     fn drop(&mut self) {
+        let handover =
+            if self.stall.is_some() { Handover::ServerSilent } else { Handover::ServerEnded };
         for served in self.served.values() {
-            self.end(served, ConnectionEnd::ServerLost, served.node != self.from);
+            self.end(
+                served,
+                ConnectionEnd::ServerLost,
+                (served.node != self.from).then_some(handover),
+            );
         }
     }
 }
@@ -351,6 +361,29 @@ mod tests {
         assert!(follower.beat(1_000, &mut RelaySessionsResponse::default()).is_err());
         drop(follower);
         assert_eq!(bench.shared.sessions.remote.len(), 0);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_workers_of_a_lost_follower_have_the_time_that_their_fleet_needs() {
+        for (is_silent, seconds) in [(false, 9), (true, 24)] {
+            let (bench, _effects) = Bench::new();
+            let leases = &bench.shared.sessions.leases;
+            let mut follower = follower(&bench);
+            for node in 2_000..4_000 {
+                leases.engine.handle(Event::Enrolled {
+                    node,
+                    liveness: Liveness::Suspect,
+                    epoch: 0,
+                });
+                leases.open_session(node, SessionId(node), 7).unwrap();
+            }
+            follower.note_silence(is_silent);
+            drop(follower);
+            sleep(Duration::from_secs(seconds - 1)).await;
+            assert!(leases.take_handovers().is_empty());
+            sleep(Duration::from_secs(2)).await;
+            assert_eq!(leases.take_handovers().len(), 1);
+        }
     }
 
     #[tokio::test]

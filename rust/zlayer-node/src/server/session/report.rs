@@ -13,7 +13,7 @@ use std::time::Duration;
 use futures_core::Stream;
 use tokio::time::{Sleep, sleep};
 use tonic::{Status, Streaming};
-use zlayer_core::liveness::{Ack, ConnectionEnd, Event, SessionId};
+use zlayer_core::liveness::{Ack, ConnectionEnd, Event, Handover, SessionId};
 use zlayer_core::node_address::Origin;
 use zlayer_core::record::FIRST_WORKER_ID;
 use zlayer_core::scheduling::NodeReport;
@@ -406,11 +406,12 @@ impl<I> ReportStream<I> {
         match phase {
             SessionPhase::Open { .. } => {
                 self.sessions.metrics.sessions_closed.add(1);
-                self.sessions.leases.session_ended(node, self.session, end, hand_over);
+                let handover = hand_over.then_some(Handover::Asked);
+                self.sessions.leases.session_ended(node, self.session, end, handover);
             }
             SessionPhase::Leaving => {
                 self.sessions.metrics.sessions_closed.add(1);
-                self.sessions.leases.session_ended(node, self.session, end, false);
+                self.sessions.leases.session_ended(node, self.session, end, None);
             }
             SessionPhase::Fresh => {}
             SessionPhase::Done => return,

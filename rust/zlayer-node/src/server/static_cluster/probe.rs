@@ -165,7 +165,7 @@ impl PeerProbe {
                         id,
                         session.id,
                         ConnectionEnd::NoAnswer,
-                        false,
+                        None,
                     );
                 }
                 if self.cluster.observations.bad(id, &why) {
@@ -231,7 +231,7 @@ impl PeerProbe {
         let known = self.session.take_if(|session| session.incarnation != incarnation);
         if let Some(ended) = known {
             // Another process answers: the one before has ended.
-            self.sessions.leases.session_ended(id, ended.id, ConnectionEnd::NoAnswer, false);
+            self.sessions.leases.session_ended(id, ended.id, ConnectionEnd::NoAnswer, None);
         }
         if let Some(session) = &self.session
             && self.sessions.leases.engine.beat(&session.lease).is_ok()
