@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use futures_util::future::{join_all, try_join_all};
 use rcgen::KeyPair;
 use rustls::pki_types::CertificateDer;
+use tokio::sync::mpsc::UnboundedSender;
 use tonic::{Code, Status};
 use zlayer_node::session::{H2Client, Identity, Trust, dial};
 use zlayer_wire::v1::enrollment_service_client::EnrollmentServiceClient;
@@ -32,19 +33,21 @@ const RETRY_AFTER_KEY: &str = "zlayer-retry-after-ms";
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(10);
 
 /// One enrolled worker.
+#[derive(Clone)]
 pub(crate) struct Worker {
     pub(crate) node_id: u64,
     pub(crate) identity: Identity,
 }
 
-/// Obtain an identity for each worker, with the token or with the CA key.
+/// Obtain an identity for each worker, with the token or with the CA key. `enrolled` gets each one that used the token.
 pub(crate) async fn identities(
     options: &SwarmOptions,
     addresses: &[String],
     trust: &Trust,
+    enrolled: Option<UnboundedSender<Worker>>,
 ) -> Result<Vec<Worker>, LoadError> {
     match (&options.token, &options.identities) {
-        (Some(token), _) => register_all(options, addresses, trust, token).await,
+        (Some(token), _) => register_all(options, addresses, trust, token, enrolled).await,
         (None, Some(given)) => {
             let ca_key = &given.ca_key_pem;
             let signer = keys::Signer::new(&options.cluster_id, &options.ca_pem, ca_key)?;
@@ -81,6 +84,7 @@ struct Enrolment<'a> {
     workers: usize,
     in_flight: usize,
     until: Instant,
+    enrolled: Option<UnboundedSender<Worker>>,
     state: Mutex<State>,
 }
 
@@ -96,6 +100,7 @@ async fn register_all(
     addresses: &[String],
     trust: &Trust,
     token: &str,
+    enrolled: Option<UnboundedSender<Worker>>,
 ) -> Result<Vec<Worker>, LoadError> {
     let join = Trust::of_join(&options.cluster_id, &options.ca_pem)?;
     let waiting: Vec<_> = (0..options.workers).map(|_| keys::key()).collect::<Result<_, _>>()?;
@@ -109,6 +114,7 @@ async fn register_all(
         workers: options.workers,
         in_flight: options.enroll_in_flight,
         until: Instant::now() + Duration::from_secs_f64(options.timeout_seconds),
+        enrolled,
         state: Mutex::new(State { waiting, done }),
     });
     try_join_all((0..options.enroll_connections).map(|lane| enrolment.work(lane))).await?;
@@ -163,7 +169,13 @@ impl Enrolment<'_> {
         while calls_left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).is_ok() {
             let Some(key) = self.lock().waiting.pop() else { break };
             match self.register(client.clone(), &key).await {
-                Ok(worker) => self.lock().done.push(worker),
+                Ok(worker) => {
+                    if let Some(enrolled) = &self.enrolled {
+                        // Without a receiver the run has failed already.
+                        let _ = enrolled.send(worker.clone());
+                    }
+                    self.lock().done.push(worker);
+                }
                 Err(Refused::Final(error)) => return Err(error),
                 Err(Refused::Retry(why, wait)) => {
                     self.lock().waiting.push(key);

@@ -82,6 +82,10 @@ pub struct SwarmOptions {
     /// Connections that are opened at once. Default 32: below a server's limit on handshakes of one source.
     #[serde(default = "default_connect_in_flight")]
     pub connect_in_flight: usize,
+    /// Each worker connects as soon as it has enrolled, before its first lease can end. Time and memory are then those of
+    /// both steps. Only with a token, in the phase `paced`.
+    #[serde(default)]
+    pub connect_as_enrolled: bool,
     /// Join connections at once. Default 4.
     #[serde(default = "default_enroll_connections")]
     pub enroll_connections: usize,
@@ -158,6 +162,11 @@ impl SwarmOptions {
         }
         if self.replicas && self.phase != Phase::Paced {
             return Err(LoadError::Options("replicas: needs the phase `paced`".into()));
+        }
+        if self.connect_as_enrolled && (self.phase != Phase::Paced || self.token.is_none()) {
+            return Err(LoadError::Options(
+                "connect_as_enrolled: needs a token and the phase `paced`".into(),
+            ));
         }
         match (&self.token, &self.identities) {
             (Some(_), None) => Ok(()),

@@ -29,9 +29,17 @@ pub(crate) const HANDED_OVER_AT_ONCE: usize = 256;
 
 /// Enrol the workers and run the phases.
 pub(crate) async fn enroll_and_run(options: SwarmOptions) -> Result<Report, LoadError> {
-    let (swarm, enroll) = Swarm::enrol(options).await?;
-    let rss_per_watch =
-        if swarm.options.replicas { Some(swarm.rss_per_watch().await?) } else { None };
+    let (swarm, enroll) = if options.connect_as_enrolled {
+        (Swarm::new(options)?, None)
+    } else {
+        let (swarm, stage) = Swarm::enrol(options).await?;
+        (swarm, Some(stage))
+    };
+    let rss_per_watch = if swarm.options.replicas && enroll.is_some() {
+        Some(swarm.rss_per_watch().await?)
+    } else {
+        None
+    };
     let rss_before = settled_rss(&[swarm.process]).await?;
     let mut report = if swarm.options.phase.is_paced() {
         swarm.paced_first(rss_before).await?
@@ -42,7 +50,7 @@ pub(crate) async fn enroll_and_run(options: SwarmOptions) -> Result<Report, Load
         server_rss_bytes_per_watch,
         received: swarm.counts.received(),
     });
-    report.enroll = swarm.options.token.is_some().then_some(enroll);
+    report.enroll = swarm.options.token.is_some().then_some(enroll.unwrap_or(report.connect));
     report.false_suspects = swarm.counts.suspects();
     report.false_expiries = swarm.counts.expiries();
     report.reconnects = swarm.counts.reconnects();
@@ -52,7 +60,11 @@ pub(crate) async fn enroll_and_run(options: SwarmOptions) -> Result<Report, Load
 impl Swarm {
     async fn paced_first(&self, rss_before: u64) -> Result<Report, LoadError> {
         let meter = Meter::start(self.process)?;
-        let sessions = self.connect(&self.workers).await?;
+        let sessions = if self.options.connect_as_enrolled {
+            self.enrol_and_connect().await?
+        } else {
+            self.connect(&self.workers).await?
+        };
         let connect = meter.stage(sessions.len())?;
         let rss_growth = self.rss_growth(rss_before).await?;
 

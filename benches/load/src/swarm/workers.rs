@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::{Semaphore, watch};
+use futures_util::{Stream, StreamExt, stream};
+use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Interval, MissedTickBehavior, interval, timeout};
 use zlayer_node::clock::Clock;
@@ -46,45 +47,67 @@ pub(super) struct Session {
 impl Swarm {
     /// Obtain an identity for each worker.
     pub(super) async fn enrol(options: SwarmOptions) -> Result<(Self, Stage), LoadError> {
+        let mut swarm = Self::new(options)?;
+        let meter = Meter::start(swarm.process)?;
+        let workers = identities(&swarm.options, &swarm.addresses, &swarm.trust, None).await?;
+        let stage = meter.stage(workers.len())?;
+        swarm.workers = Arc::new(workers);
+        Ok((swarm, stage))
+    }
+
+    /// Make a swarm whose workers have not enrolled.
+    pub(super) fn new(options: SwarmOptions) -> Result<Self, LoadError> {
         let process = Process::new(options.server_pid)?;
         let trust = Trust::of_servers(&options.cluster_id, &options.ca_pem)?;
         let servers = options.server.all().iter();
         let addresses =
             servers.map(|server| parse_server(server)).collect::<Result<Vec<_>, _>>()?;
-        let meter = Meter::start(process)?;
-        let workers = identities(&options, &addresses, &trust).await?;
-        let stage = meter.stage(workers.len())?;
-        let swarm = Self {
+        Ok(Self {
             addresses,
             trust,
-            workers: Arc::new(workers),
+            workers: Arc::default(),
             process,
             counts: Arc::default(),
             clock: Clock::new(),
             dialling: Arc::new(Semaphore::new(options.connect_in_flight)),
             options,
-        };
-        Ok((swarm, stage))
+        })
+    }
+
+    /// Enrol the workers, and connect each as soon as it has its certificate.
+    pub(super) async fn enrol_and_connect(&self) -> Result<Vec<Session>, LoadError> {
+        let (enrolled, mut workers) = mpsc::unbounded_channel();
+        let enrolling = identities(&self.options, &self.addresses, &self.trust, Some(enrolled));
+        let workers = stream::poll_fn(|context| workers.poll_recv(context));
+        Ok(tokio::try_join!(enrolling, self.connect_each(workers, self.options.workers))?.1)
     }
 
     /// Start a session for each of these workers, and wait until all stand.
     pub(super) async fn connect(&self, workers: &[Worker]) -> Result<Vec<Session>, LoadError> {
+        self.connect_each(stream::iter(workers.to_vec()), workers.len()).await
+    }
+
+    async fn connect_each(
+        &self,
+        mut workers: impl Stream<Item = Worker> + Unpin,
+        wanted: usize,
+    ) -> Result<Vec<Session>, LoadError> {
         let time = Duration::from_secs_f64(self.options.timeout_seconds);
         let connecting = async {
             let mut pace = self.pace();
-            let mut sessions = Vec::with_capacity(workers.len());
-            for worker in workers {
+            let mut sessions = Vec::with_capacity(wanted);
+            while let Some(worker) = workers.next().await {
                 if let Some(pace) = &mut pace {
                     pace.tick().await;
                 }
-                sessions.extend(self.start_session(worker, worker.node_id).await);
+                sessions.extend(self.start_session(&worker, worker.node_id).await);
             }
-            self.counts.all_connected(workers.len()).await;
+            self.counts.all_connected(wanted).await;
             sessions
         };
         timeout(time, connecting).await.map_err(|_| LoadError::Connect {
             connected: self.counts.connected(),
-            wanted: workers.len(),
+            wanted,
             why: self.counts.last_error(),
         })
     }

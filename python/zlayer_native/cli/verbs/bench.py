@@ -67,7 +67,8 @@ def heartbeats(
 ) -> None:
     """Measure heartbeats between a real server process and many workers.
 
-    The workers enrol, connect, send heartbeats and leave.
+    The workers enrol, connect, send heartbeats and leave. With `--phase paced` each connects as
+    soon as it has enrolled, and the time and memory of the two steps are measured together.
 
     Example:
         zlayerd bench heartbeats
@@ -91,6 +92,7 @@ def heartbeats(
                 "phase": phase,
                 "transport": transport,
                 "in_flight": in_flight,
+                "connect_as_enrolled": phase == "paced",
             }
         )
         report["server"] = _server_view(cluster.get("/api/v1/status"), cluster.metrics())
