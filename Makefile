@@ -276,6 +276,10 @@ bench-bars: build-release ## What needs no other store, five times each; takes t
 bench-growth: build-release ## Commits, beats, memory, failover and snapshots by workers, values and servers; takes 15 minutes
 	$(BIN)/python benches/growth.py
 
+.PHONY: bench-fleet
+bench-fleet: build-release ## 100,000 mTLS workers (or WORKERS) on seven servers, through the death of the leader and of a follower
+	$(BIN)/python -m tests.cluster.long_runs.fleet $(if $(WORKERS),--workers $(WORKERS))
+
 .PHONY: bench-processes-compare
 bench-processes-compare: build-release $(VENV)/.bench-installed ## Many small processes under the guard and under supervisord, in one run
 	$(BIN)/python benches/peers/processes.py

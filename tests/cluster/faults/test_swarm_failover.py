@@ -7,6 +7,7 @@ from pathlib import Path
 import psutil
 import pytest
 
+from tests.cluster.long_runs import fleet
 from tests.cluster.support.ledger import Trail, now
 from tests.cluster.support.servers import OneServer, Servers, servers
 from tests.cluster.support.swarm import Swarm
@@ -162,6 +163,13 @@ def test_a_server_that_is_back_gets_its_share_of_workers_and_no_worker_is_suspec
             assert [e for e in trail.events[before:] if e["node_id"] >= 1000] == []
             report = swarm.end()
     assert (report["false_expiries"], report["reconnects"]["missing"]) == (0, 0), report
+
+
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize("workers", [100, pytest.param(10_000, marks=pytest.mark.slow)])
+def test_a_killed_server_makes_no_worker_suspect_and_takes_no_endpoint(tmp_path, workers):
+    report = fleet.run(tmp_path, workers, 3, hold=1, settle=False)
+    assert fleet.is_unnoticed(report), report
 
 
 def wait_whole(running: Servers, swarm: Swarm, workers: int, *, within: float) -> None:

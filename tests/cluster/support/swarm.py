@@ -32,13 +32,21 @@ class Swarm:
         workers: how many.
         token_line: admits as many.
         before: words before its command, to start it on another host.
+        name: of its files, where there are several swarms.
+        more: further options of the load program.
     """
 
     def __init__(
-        self, running: Servers, workers: int, token_line: str, before: Sequence[str] = ()
+        self,
+        running: Servers,
+        workers: int,
+        token_line: str,
+        before: Sequence[str] = (),
+        name: str = "swarm",
+        **more: Any,
     ) -> None:
-        self._end = running.root / "swarm-ends"
-        self._errors = running.root / "swarm.log"
+        self._end = running.root / f"{name}-ends"
+        self._errors = running.root / f"{name}.log"
         first = running.all[0]
         options = {
             "kind": "enroll_and_run",
@@ -51,8 +59,10 @@ class Swarm:
             "until_file": str(self._end),
             "phase": "paced",
             "timeout_seconds": max(120.0, workers / 10),
+            "connect_as_enrolled": True,
+            **more,
         }
-        path = running.root / "swarm.json"
+        path = running.root / f"{name}.json"
         path.write_text(json.dumps(options))
         with self._errors.open("wb") as errors:
             self._popen = subprocess.Popen(
