@@ -1,0 +1,35 @@
+"""The packages of Dask's processes: pickled objects need the same versions at both ends."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from importlib import metadata
+
+#: What Dask itself compares between a client and its cluster.
+_OF_DASK = ("dask", "distributed", "cloudpickle", "msgpack", "toolz", "tornado")
+#: What it uses at both ends if the client has it.
+_IF_INSTALLED = ("lz4", "numpy", "pandas", "pyarrow", "joblib", "bokeh")
+_NAME = re.compile(r"([\w.-]*)(\[.*\])?")
+
+
+def like_here(requirements: Sequence[str]) -> list[str]:
+    """Add Dask's packages, and give each name without a version the one of this process."""
+    named = {_name(line) for line in requirements}
+    added = [name for name in (*_OF_DASK, *_IF_INSTALLED) if name not in named and _version(name)]
+    return [
+        f"{line}=={version}" if _NAME.fullmatch(line) and (version := _version(line)) else line
+        for line in (*requirements, *added)
+    ]
+
+
+def _name(line: str) -> str:
+    return re.split(r"[^\w.-]", line, maxsplit=1)[0].lower()
+
+
+def _version(line: str) -> str | None:
+    try:
+        # No index has a local version such as 2.6.0+cpu under its name.
+        return metadata.version(_name(line)).partition("+")[0]
+    except (metadata.PackageNotFoundError, ValueError):
+        return None

@@ -1,0 +1,74 @@
+"""The program of Dask's scheduler and workers. It is sent as a file, and imports only Dask."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import importlib.util
+import json
+import os
+import signal
+import sys
+import time
+from pathlib import Path
+from typing import Any
+
+from distributed import Nanny, Scheduler, Security
+
+#: Name of the file with the key and the certificate.
+KEY_FILE = "dask.pem"
+#: The call that a cluster manager keeps open for as long as it wants its scheduler.
+HOLD = "zlayer_hold"
+#: The line that a scheduler prints once it can be reached.
+LISTENING = "the scheduler is listening"
+
+
+def _common() -> dict[str, Any]:
+    pem = str(Path(os.environ["REPLICA_FILES"], KEY_FILE))
+    certificates = {f"tls_{role}_cert": pem for role in ("client", "scheduler", "worker")}
+    security = Security(require_encryption=True, tls_ca_file=pem, **certificates)
+    return {"security": security, "protocol": "tls", "host": os.environ["REPLICA_ADDRESS"]}
+
+
+async def _scheduler(abandon_after: float) -> None:
+    """Run the scheduler until it is closed, or nobody has held it for so many seconds."""
+    holders = set()
+
+    async def hold(comm: Any) -> None:
+        holders.add(comm)
+        with contextlib.suppress(OSError):
+            await comm.read()
+        holders.remove(comm)
+
+    scheduler = Scheduler(
+        port=int(os.environ["PORT_DASK"]),
+        dashboard=importlib.util.find_spec("bokeh") is not None,
+        dashboard_address=f"127.0.0.1:{os.environ['PORT_DASHBOARD']}",
+        **_common(),
+    )
+    scheduler.handlers[HOLD] = hold
+    async with scheduler:
+        print(LISTENING, flush=True)
+        held = time.monotonic()
+        while scheduler.status.name == "running" and time.monotonic() - held < abandon_after:
+            await asyncio.sleep(0.5)
+            if holders:
+                held = time.monotonic()
+
+
+async def _worker(scheduler: str, **options: Any) -> None:
+    """Run a worker. When it is asked to stop, it first hands its results to the others."""
+    stop = asyncio.Event()
+    async with Nanny(scheduler, dashboard_address="127.0.0.1:0", **_common(), **options) as nanny:
+        asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, stop.set)
+        ends = map(asyncio.ensure_future, (stop.wait(), nanny.finished()))
+        await asyncio.wait([*ends], return_when=asyncio.FIRST_COMPLETED)
+        if stop.is_set():
+            with contextlib.suppress(OSError):
+                await nanny.scheduler.retire_workers(names=[nanny.name])
+
+
+if __name__ == "__main__":
+    sys.path[0] = str(Path.cwd())  # The caller's folder.
+    given = json.loads(os.environ.pop("DASK_JOB_OPTIONS"))
+    asyncio.run(_worker(**given) if "scheduler" in given else _scheduler(**given))

@@ -1,0 +1,110 @@
+"""`ZlayerCluster` with the real Dask, from a real notebook kernel."""
+
+import re
+import sys
+from importlib import metadata
+from pathlib import Path
+
+import psutil
+import pytest
+from jupyter_client.manager import start_new_kernel
+
+from tests.harness import eventually
+from zlayer_native import blocking
+from zlayer_native.pytest_plugin import TemporaryCluster
+
+pytestmark = [pytest.mark.cluster, pytest.mark.timeout(400)]
+
+WAIT = 180
+PAGE = (Path(__file__).parents[2] / "docs" / "dask.md").read_text()
+FIRST, SECOND = re.findall(r"```python\n(.*?)```", PAGE, re.DOTALL)
+# Tests reach no index.
+INSTALLED = f"requirements=None, python={sys.executable!r}"
+
+
+@pytest.fixture(scope="module")
+def running():
+    with TemporaryCluster(workers=2) as made:
+        yield made
+
+
+@pytest.fixture
+def api(running, monkeypatch):
+    for name, value in running.env.items():
+        monkeypatch.setenv(name, value)
+    with blocking.connect() as connection:
+        yield connection
+
+
+class Notebook:
+    def __init__(self, folder):
+        self.manager, self.kernel = start_new_kernel(WAIT, cwd=str(folder))
+        self.process = psutil.Process(self.manager.provisioner.pid)
+
+    def __call__(self, cell, status="ok"):
+        seen = []
+        reply = self.kernel.execute_interactive(
+            cell, timeout=WAIT, output_hook=lambda message: seen.append(message["content"])
+        )["content"]
+        assert reply["status"] == status, seen
+        printed = "".join(one["text"] for one in seen if one.get("name") == "stdout")
+        return reply.get("evalue", printed).strip()
+
+
+@pytest.fixture
+def notebook(api, tmp_path, monkeypatch):
+    monkeypatch.setenv("IPYTHONDIR", str(tmp_path / "ipython"))
+    (folder := tmp_path / "work").mkdir()
+    (folder / "mine.py").write_text("def double(n): return 2 * n\n")
+    made = Notebook(folder)
+    try:
+        made("from zlayer_native.dask import ZlayerCluster")
+        yield made
+    finally:
+        made.kernel.stop_channels()
+        made.manager.shutdown_kernel(now=True)
+        eventually(lambda: not left(api), within=WAIT, what=lambda: f"{left(api)} are gone")
+
+
+def left(api):
+    return [one.name for one in (*api.jobs.list(), *api.secrets.list())]
+
+
+def test_the_guide_runs_and_a_killed_kernel_leaves_nothing(notebook, api):
+    notebook(FIRST.replace('requirements=["scikit-learn"]', INSTALLED))
+    assert notebook(SECOND) == "{'C': 1}\n3"
+    notebook("import mine; cluster.wait_for_workers(2); kept = client.scatter([*range(20)])")
+    notebook("cluster.scale(1)")
+    eventually(lambda: len(api.jobs.list()) == 2, within=WAIT, what="one worker is gone")
+    assert notebook("print(sum(client.gather(client.map(mine.double, kept))))") == "380"
+    notebook.process.kill()
+    eventually(lambda: not left(api), within=WAIT, what="the jobs and the key are gone")
+
+
+def test_workers_follow_the_load_and_all_ends_without_its_caller(notebook, api):
+    notebook(f"cluster = ZlayerCluster({INSTALLED}, abandon_after=15)")
+    notebook("cluster.adapt(maximum=1, interval='200ms'); client = cluster.get_client()")
+    assert notebook("print(client.submit(abs, -4).result())") == "4"
+    eventually(lambda: len(api.jobs.list()) == 1, within=WAIT, what="the idle worker is gone")
+    notebook("cluster.scheduler.ports['dask'].close()")
+    assert api.jobs.wait(api.jobs.list()[0].name, WAIT).run.state == "succeeded"
+    notebook("cluster.close()")
+    assert left(api) == []
+
+
+def test_what_can_not_start_says_why_and_leaves_nothing(notebook, api):
+    assert "sets count itself" in notebook("ZlayerCluster(job={'count': 2})", "error")
+    assert "pool" in notebook("ZlayerCluster(job={'pool': 'a'})", "error")
+    broken = f"{INSTALLED}, job={{'env': {{'PYTHONHASHSEED': 'x'}}}}"
+    assert "PYTHONHASHSEED must be" in notebook(f"ZlayerCluster({broken})", "error")
+    cell = f"with ZlayerCluster(1, {broken}, scheduler_job={{'env': {{}}}}) as c: c.wait_for_workers(1)"
+    assert "PYTHONHASHSEED must be" in notebook(cell, "error")
+    assert left(api) == []
+
+
+def test_packages_have_the_callers_versions_unless_they_name_one(notebook):
+    notebook("from zlayer_native.dask.packages import like_here")
+    found = notebook("print(*like_here(['scikit-learn', 'NumPy<9', 'not-here']))").split()
+    pinned = [f"{name}=={metadata.version(name)}" for name in ("scikit-learn", "dask")]
+    assert found[:4] == [pinned[0], "NumPy<9", "not-here", pinned[1]]
+    assert not [one for one in found if one.startswith("numpy")]
