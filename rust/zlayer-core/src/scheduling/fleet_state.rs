@@ -7,6 +7,7 @@ use std::sync::Arc;
 use crate::assignment::Assignment;
 use crate::event_record::{EventKind, EventRecord};
 use crate::job::{HISTORY_LEVEL, Lane, TaskOutcome};
+use crate::liveness::LivenessLimits;
 use crate::node_names::NodeNames;
 use crate::placement::{Fleet, Node, ServiceId};
 use crate::reconcile::{Loss, Observed, Unconfirmed, View};
@@ -25,7 +26,7 @@ use super::stopped_tasks::doubt_last_success;
 /// Events read from the control state at once. Chosen.
 const EVENTS_MAX: usize = 1_000;
 
-/// Time that a leader waits for the report of a worker, milliseconds. Chosen: those of a killed server are back by then.
+/// Time that a leader waits for the report of a worker, beyond the reconnect spread, milliseconds.
 const HEAR_MS: u64 = 10_000;
 
 /// Time that a requested change waits for such a report, milliseconds. Chosen: a new leader has found out by then which
@@ -53,6 +54,8 @@ pub struct FleetState {
     carried_out: BTreeMap<NodeId, u64>,
     /// Nodes whose workers have yet to report, to a new leader or after a loss: since when, and the highest fence then.
     awaited: BTreeMap<NodeId, (MonoMs, u64)>,
+    /// Time over which the workers of the last leader spread their dials, milliseconds.
+    spread_ms: u64,
     /// Nodes whose workers may neither get assignments nor report, though they hold a lease: they are Suspect.
     suspect: BTreeSet<NodeId>,
     /// Nodes of a restored cluster that have reported that they run only what is assigned.
@@ -85,6 +88,10 @@ impl FleetState {
     pub(super) fn load(&mut self, state: &State, now: MonoMs) {
         if self.seen == 0 {
             self.awaited = state.nodes().map(|node| (node.id, (now, state.last_fence()))).collect();
+            // No fewer than a majority of the servers were up.
+            let majority = state.servers().filter(|server| !server.removed).count() / 2 + 1;
+            let share = (self.awaited.len() / majority) as u64;
+            self.spread_ms = LivenessLimits::default().reconnect_spread_ms(share, u64::MAX);
         }
         self.fleet = Fleet::default();
         self.seen = state.revision();
@@ -469,7 +476,9 @@ impl FleetState {
     pub(super) fn knows(&self, service: &ServiceRecord, now: MonoMs) -> bool {
         // Nothing is concluded from the silence of a lane.
         service.job.is_some()
-            || !service.replicas().any(|(_, replica)| self.is_awaited(replica, now, HEAR_MS))
+            || !service
+                .replicas()
+                .any(|(_, replica)| self.is_awaited(replica, now, HEAR_MS + self.spread_ms))
     }
 
     /// Whether a report on a service is likely to come in a moment, so that a requested change should wait for it.
