@@ -313,21 +313,6 @@ class Bench:
         }
         return compared(self.in_turns(tools, delays), "p50_ms")
 
-    def start(self) -> Report:
-        """`exec -- true`, beside `status`."""
-
-        def once(words: list[str]) -> float:
-            began = time.monotonic()
-            subprocess.run(
-                [*ZLAYERD, *words], env=self.env, stdin=DEVNULL, stdout=DEVNULL, check=True
-            )
-            return (time.monotonic() - began) * 1000
-
-        tools = {"exec": ["exec", BOX, "--", "true"], "status": ["status"]}
-        figures = self.in_turns(tools, lambda words: [once(words) for _ in range(self.args.starts)])
-        more = median(figures["exec"]) - median(figures["status"])
-        return {**compared(figures, "p50_ms"), "more_ms": round(more, 1)}
-
     def whole(self) -> Report:
         """More output of `run` than its log keeps, checked by length and CRC."""
         source, size = self.source(self.args.mebibytes), int(self.args.output_megabytes * 1e6)
@@ -413,11 +398,10 @@ class Bench:
         return sum(event.kind in ("suspect", "unreachable") for event in self.library.events())
 
 
-PARTS = ("logs", "start", "echo", "cp", "run", "whole", "busy", "usage")
+PARTS = ("logs", "echo", "cp", "run", "whole", "busy", "usage")
 SIZES = {
     "rounds": (3, "turns of each tool"),
     "lines": (8, "logs: lines in each turn"),
-    "starts": (5, "start: commands in each turn"),
     "keys": (200, "echo: keystrokes in each turn"),
     "mebibytes": (1024, "cp, run: size of the file"),
     "output-megabytes": (2000, "whole: size of the output"),
@@ -425,6 +409,8 @@ SIZES = {
     "seconds": (12, "busy, usage: length of the measurement"),
     "replicas": (1000, "usage: replicas on the worker"),
 }
+#: The sizes of `--short`.
+SHORT = {"lines": 2, "keys": 100, "mebibytes": 512, "output_megabytes": 700}
 
 
 def main() -> None:
@@ -433,8 +419,11 @@ def main() -> None:
     parser.add_argument("--only", nargs="+", choices=PARTS, default=PARTS, help="parts to run")
     for name, (default, text) in SIZES.items():
         parser.add_argument(f"--{name}", type=int, default=default, help=f"{text} ({default})")
+    parser.add_argument("--short", action="store_true", help="smaller sizes: about two minutes")
+    if parser.parse_args().short:
+        parser.set_defaults(**SHORT)
     args = parser.parse_args()
-    sizes = {name: value for name, value in vars(args).items() if name != "only"}
+    sizes = {name: value for name, value in vars(args).items() if name not in ("only", "short")}
     if min(sizes.values()) < 1 or args.keys > 4000:
         parser.error("every size must be at least 1, and --keys at most 4000")
     result: Report = {"sizes": sizes, "is_optimised": build.is_optimised()}
