@@ -11,6 +11,7 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from references.markdown import table
 from zlayer_native.api.compat import DEPRECATED
+from zlayer_native.api.routes.usage import usage_families
 from zlayer_native.cli.verbs.daemons.server import single_server_defaults
 from zlayer_native.daemon.server_process import ServerProcess
 from zlayer_native.daemon.settings import resolved
@@ -27,9 +28,13 @@ def page() -> str:
         name = f"{family.name}_total" if family.type == "counter" else family.name
         labels = sorted({label for sample in family.samples for label in sample.labels})
         rows.append((f"`{name}`", family.type, ", ".join(labels), family.documentation))
+    usage = [(f"`{one.name}`", one.documentation) for one in usage_families([])]
     return (
         "# Metrics\n\n`GET /metrics` answers with them, in Prometheus' text format, to a token of"
-        " scope `monitor`.\n\n" + table(("name", "type", "labels", "meaning"), sorted(rows))
+        " scope `monitor`.\n\n"
+        + table(("name", "type", "labels", "meaning"), sorted(rows))
+        + "\n`GET /metrics/usage` has these gauges of each replica and running task.\n\n"
+        + table(("name", "meaning"), usage)
     )
 
 

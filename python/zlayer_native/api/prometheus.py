@@ -50,10 +50,10 @@ def histogram(name: str, text: str, buckets: Sequence[tuple[str, float]], total:
     return HistogramMetricFamily(f"zlayer_{name}", text, buckets, total)
 
 
-def exposition(families: Iterable[Metric]) -> bytes:
-    """Write the families, and those of this process, in the text format."""
+def exposition(families: Iterable[Metric], *, of_process: bool = True) -> bytes:
+    """Write the families, and maybe those of this process, in the text format."""
     from prometheus_client import ProcessCollector, generate_latest
 
-    of_process = ProcessCollector(registry=None).collect()
-    collector: Any = SimpleNamespace(collect=lambda: [*families, *of_process])
+    own = ProcessCollector(registry=None).collect() if of_process else ()
+    collector: Any = SimpleNamespace(collect=lambda: [*families, *own])
     return generate_latest(collector)

@@ -21,6 +21,7 @@ API_TOKENS, CA = "/api/v1/cluster/api-tokens", "/api/v1/cluster/ca"
 TARGETS = "/api/v1/discovery/prometheus?port=http"
 GUARDED = [
     ("GET", "/metrics", Scope.MONITOR),
+    ("GET", "/metrics/usage", Scope.MONITOR),
     ("GET", "/api/v1/openapi.json", Scope.READ),
     ("GET", "/api/v1/status", Scope.MONITOR),
     ("GET", "/api/v1/cluster/health", Scope.MONITOR),
@@ -253,6 +254,7 @@ async def test_a_route_wants_its_scope_and_no_more(
             assert response.status_code in (200, 201), response.text
             is_of_leader = path in (
                 "/metrics",
+                "/metrics/usage",
                 "/api/v1/usage",
                 TARGETS,
                 f"{RAFT}/peers",

@@ -102,6 +102,7 @@ def create_app(
         ApiRoute("GET", "/health", None, overview.health),
         ApiRoute("GET", "/readyz", None, overview.ready),
         _in_project("GET", "/metrics", Scope.MONITOR, overview.metrics),
+        _in_project("GET", "/metrics/usage", Scope.MONITOR, Usages(core, options).metrics),
         _shared("GET", "/api/v1/openapi.json", Scope.READ, document.openapi),
         _in_project("GET", "/api/v1/status", Scope.MONITOR, overview.status),
         _in_project("GET", f"{cluster}/health", Scope.MONITOR, overview.cluster_health),

@@ -13,7 +13,7 @@ from zlayer_native.api.routes import health_metrics
 from zlayer_native.errors import ZLayerError
 from zlayer_native.operations.jobs import list_jobs
 
-#: Jobs that are read for one scrape. Chosen: each has up to 14 series, and a scrape has 10 s.
+#: Jobs that are read for one scrape. Chosen: each has up to 17 series, and a scrape has 10 s.
 JOBS_MAX = 10_000
 _TASK_STATES = ("pending", "running", "succeeded", "failed")
 #: The times in a job's summary, by their names without the unit.
@@ -21,6 +21,12 @@ _TIMES = {
     "last_success": "when a run of a job last succeeded, Unix time",
     "last_missed": "when a scheduled run of a job was last missed, Unix time",
     "next_run": "when the next scheduled run of a job is due, Unix time",
+}
+#: What attempts have used: the field of each metric, and how many of its units make one.
+_USED = {
+    "cpu_seconds": ("cpu_ms", 1000, "CPU time"),
+    "busy_seconds": ("busy_ms", 1000, "run time"),
+    "peak_memory_bytes": ("peak_bytes", 1, "peak resident memory of the largest process"),
 }
 
 
@@ -50,6 +56,11 @@ def of_jobs(jobs: Sequence[JobSummary], *, is_complete: bool | None) -> Iterator
     tasks = ((name, state, run[state]) for name, run in newest.items() for state in _TASK_STATES)
     text = "tasks of a job's newest run, by state"
     yield prometheus.family("job_tasks", text, ["job_name", "state"], tasks)
+    used = {name: run | run["usage"] for name, run in newest.items() if run.get("usage")}
+    for metric, (key, unit, what) in _USED.items():
+        series = ((name, run[key] / unit) for name, run in used.items())
+        text = f"{what}, of the ended attempts of a job's newest run"
+        yield prometheus.family(f"job_{metric}", text, ["job_name"], series)
     failed = ((job["name"], job["last_result"] == "failed") for job in declared)
     text = "1 if the run of a job that ended last has failed"
     yield prometheus.family("job_last_run_failed", text, ["job_name"], failed)

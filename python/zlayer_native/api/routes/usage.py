@@ -1,17 +1,29 @@
-"""Handler of `/api/v1/usage`."""
+"""Handlers of `/api/v1/usage` and `/metrics/usage`."""
 
 from __future__ import annotations
 
-from typing import TypedDict
+import asyncio
+from collections.abc import Sequence
+from typing import Any, TypedDict
 
 from pydantic import Field
 from starlette.requests import Request
 
-from zlayer_native.api import access, fields, parsing
+from zlayer_native.api import access, fields, parsing, prometheus
 from zlayer_native.api.answers import Json
 from zlayer_native.api.handlers import Handlers
+from zlayer_native.api.routes.overview import Metrics
 from zlayer_native.cluster.local import LocalBackend
 from zlayer_native.inside.usage import ReplicaUsage, measure
+
+#: The field and the meaning of each metric.
+_METRICS = {
+    "cpu_cores": ("cpu", "cores that a replica or task uses"),
+    "memory_bytes": ("memory_bytes", "resident memory of the processes of a replica or task"),
+    "reserved_cpu_cores": ("asked_cpu", "cores that a replica or task has reserved"),
+    "reserved_memory_bytes": ("asked_memory_bytes", "memory that a replica or task has reserved"),
+    "gpus": ("gpus", "GPUs that a replica or task holds"),
+}
 
 
 class UsageParameters(parsing.Parameters):
@@ -33,3 +45,27 @@ class Usages(Handlers):
     async def index(self, request: Request, query: UsageParameters) -> Json[UsageAnswer]:
         """Get the CPU and memory that replicas and tasks use now, as their workers measure it."""
         return Json({"items": await measure(LocalBackend(access.core(request)), query.name)})
+
+    async def metrics(self, request: Request, query: UsageParameters) -> Metrics:
+        """Get the usage of a project's replicas and tasks in the Prometheus text format.
+
+        Each request asks their workers, and every server gives the same series: scrape only one.
+        """
+        rows = await measure(LocalBackend(access.core(request)), query.name)
+        families = usage_families(rows, access.project(request))
+        return Metrics(await asyncio.to_thread(prometheus.exposition, families, of_process=False))
+
+
+def usage_families(rows: Sequence[Any], project: str = "") -> list[prometheus.Metric]:
+    """Convert usage. A slot's old and new replica on one node are added up."""
+    families = []
+    for name, (key, text) in _METRICS.items():
+        sums: dict[tuple[str, ...], float] = {}
+        for row in (one for one in rows if one[key] is not None):
+            labels = (*row["name"].rsplit(".", 1), row["node"], project)
+            sums[labels] = sums.get(labels, 0) + row[key]
+        series = ((*labels, total) for labels, total in sums.items())
+        families.append(
+            prometheus.family(f"replica_{name}", text, ["name", "index", "node", "project"], series)
+        )
+    return families
