@@ -18,10 +18,22 @@ _SPAN_MIN, _SPAN_MAX = 0.5, 30.0
 _PARENT, _SESSION, _TIMES, _RESIDENT = 1, 3, slice(11, 15), 21
 
 
+class _Process(NamedTuple):
+    #: Its CPU clock just before the rest was read, nanoseconds.
+    clock: int
+    #: Until when the rest holds, unless it runs. It can lose pages or its parent while it sleeps.
+    until: float
+    parent: int
+    session: int
+    ticks: int
+    pages: int
+
+
 class _Sample(NamedTuple):
     at: float
     #: Clock ticks and resident pages, by the id of a replica's main process.
     used: dict[int, list[int]]
+    processes: dict[int, _Process]
 
 
 #: The last sample of each driver: a caller that asks again and again costs one pass each time.
@@ -33,9 +45,9 @@ async def serve(stream: Stream, call: Call) -> None:
     pids, before = call.processes.main_pids(), _last.get(call.driver)
     is_usable = before and time.monotonic() - before.at < _SPAN_MAX
     if not (before and is_usable and before.used.keys() >= set(pids.values())):
-        before = await asyncio.to_thread(sample, pids)
+        before = await asyncio.to_thread(sample, pids, before)
     await asyncio.sleep(before.at + _SPAN_MIN - time.monotonic())
-    now = _last[call.driver] = await asyncio.to_thread(sample, pids)
+    now = _last[call.driver] = await asyncio.to_thread(sample, pids, before)
     ticks, page = os.sysconf("SC_CLK_TCK") * (now.at - before.at), os.sysconf("SC_PAGE_SIZE")
     usage = {
         fence: (round(max(used[0] - before.used[pid][0], 0) / ticks, 3), used[1] * page)
@@ -45,28 +57,40 @@ async def serve(stream: Stream, call: Call) -> None:
     await stream.send({"usage": usage})
 
 
-def sample(pids: Mapping[int, int]) -> _Sample:
+def sample(pids: Mapping[int, int], before: _Sample | None = None) -> _Sample:
     """Add up the processes that are in the session of a main process, or descend from those."""
-    processes: dict[int, list[bytes]] = {}
-    for name in filter(str.isdigit, os.listdir("/proc")):  # noqa: PTH208 - the quickest
-        try:
-            descriptor = os.open(f"/proc/{name}/stat", os.O_RDONLY)
-            try:
-                content = os.read(descriptor, 1024)
-            finally:
-                os.close(descriptor)
-        except OSError:
-            continue
-        processes[int(name)] = content.rpartition(b")")[2].split(None, _RESIDENT + 1)
+    processes = _processes(before.processes if before else {})
     used = {pid: [0, 0] for pid in pids.values()}
-    for fields in processes.values():
-        ancestor: list[bytes] | None = fields
+    for process in processes.values():
+        ancestor: _Process | None = process
         for _ in range(64):  # Ids that were reused during the pass could form a circle.
             if not ancestor:
                 break
-            if (own := used.get(int(ancestor[_SESSION]))) is not None:
-                own[0] += sum(map(int, fields[_TIMES]))
-                own[1] += int(fields[_RESIDENT])
+            if (own := used.get(ancestor.session)) is not None:
+                own[0] += process.ticks
+                own[1] += process.pages
                 break
-            ancestor = processes.get(int(ancestor[_PARENT]))
-    return _Sample(time.monotonic(), used)
+            ancestor = processes.get(ancestor.parent)
+    return _Sample(time.monotonic(), used, processes)
+
+
+def _processes(known: Mapping[int, _Process]) -> dict[int, _Process]:
+    """Read only those that have run: a look at a CPU clock costs a fraction of a read."""
+    found, now = {}, time.monotonic()
+    for pid in map(int, filter(str.isdigit, os.listdir("/proc"))):  # noqa: PTH208 - the quickest
+        try:
+            clock = time.clock_gettime_ns(~pid << 3 | 2)  # As from clock_getcpuclockid(3).
+            if (old := known.get(pid)) and old.clock == clock and now < old.until:
+                found[pid] = old
+                continue
+            descriptor = os.open(f"/proc/{pid}/stat", os.O_RDONLY)
+            try:
+                fields = os.read(descriptor, 1024).rpartition(b")")[2].split(None, _RESIDENT + 1)
+            finally:
+                os.close(descriptor)
+            family = int(fields[_PARENT]), int(fields[_SESSION])
+            ticks, pages = sum(map(int, fields[_TIMES])), int(fields[_RESIDENT])
+            found[pid] = _Process(clock, now + _SPAN_MAX, *family, ticks, pages)
+        except (OSError, IndexError):  # It has ended.
+            continue
+    return found
