@@ -2,22 +2,20 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import threading
 from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
-from concurrent.futures import Future
 from typing import TYPE_CHECKING, Any, BinaryIO, TypeVar
 
 from zlayer_native.api_client.client import Api, Query
 from zlayer_native.api_client.connection import TIMEOUT_SECS
 from zlayer_native.api_client.paths import ARTIFACTS, NODES, SERVICES, workload_path
 from zlayer_native.errors import ApiError, Unreachable
-from zlayer_native.following.backend import RETRY_SECS, Document, Kind, is_passing
+from zlayer_native.following.backend import RETRY_SECS, Document, Kind, is_passing, pause
 from zlayer_native.jobs import runs
 
 if TYPE_CHECKING:
-    from zlayer_native.api_client.socket import Socket
+    from zlayer_native.api_client.socket_base import SocketBase
 
 #: Seconds between two reads of a service's output where there is no WebSocket.
 POLL_SECS = 0.5
@@ -52,7 +50,7 @@ class HttpBackend:
     async def call(self, request: Callable[..., _T], *arguments: Any, **options: Any) -> _T:
         """Make a request."""
         with self.errors():
-            return await _in_thread(lambda: request(*arguments, **options))
+            return await self._blocking(lambda: request(*arguments, **options))
 
     async def get(self, path: str, **query: Any) -> Document:
         """Get a document. The API's own timeout may be that of a change, which is long."""
@@ -71,7 +69,7 @@ class HttpBackend:
     async def download(self, sha256: str, file: BinaryIO) -> None:  # noqa: D102 - see Backend
         await self.call(self.api.copy, f"{ARTIFACTS}/{sha256}", file.write)
 
-    async def open_stream(self, node_id: int, kind: str, replica: str) -> Socket:  # noqa: D102 - see Backend
+    async def open_stream(self, node_id: int, kind: str, replica: str) -> SocketBase:  # noqa: D102 - see Backend
         with self.errors():
             return await self._open(
                 f"/api/v1/streams/{kind}", {"node": node_id, "replica": replica}
@@ -95,9 +93,9 @@ class HttpBackend:
                     if not is_lasting:
                         break
                     if kind == "jobs" and not part["more"]:
-                        await asyncio.sleep(runs.pause(part["run"]))
+                        await pause(runs.pause(part["run"]))
                     elif kind == "services" and not part["items"]:
-                        await asyncio.sleep(POLL_SECS)
+                        await pause(POLL_SECS)
             with socket:
                 while True:
                     yield await socket.receive_part()
@@ -133,33 +131,40 @@ class HttpBackend:
                 except ApiError as error:
                     if not is_passing(error):
                         raise
-                    await asyncio.sleep(RETRY_SECS)
+                    await pause(RETRY_SECS)
 
-    async def _open(self, path: str, query: Mapping[str, Any]) -> Socket:
-        from zlayer_native.api_client.socket import Socket
-
+    async def _open(self, path: str, query: Mapping[str, Any]) -> SocketBase:
         self.check()
         with contextlib.suppress(OSError):
-            return await Socket.open(self.api, path, query_of(query))
+            await (socket := self._socket(path, query_of(query))).connect()
+            return socket
         # A request goes on to a server that answers, or says why none does.
-        await _in_thread(self.api.is_ready)
+        await self._blocking(self.api.is_ready)
         try:
-            return await Socket.open(self.api, path, query_of(query))
+            await (socket := self._socket(path, query_of(query))).connect()
+            return socket
         except OSError as error:
             why = f"can't open a WebSocket to {self.api.url}: {error or 'no answer'}"
             raise Unreachable(why, code="stream_broken") from None
 
+    def _socket(self, path: str, query: Query) -> SocketBase:
+        from zlayer_native.api_client.socket import Socket
 
-async def _in_thread(request: Callable[[], _T]) -> _T:
-    """Make a request in a thread, which nobody waits for once the caller is cancelled."""
-    result: Future[_T] = Future()
+        return Socket(self.api, path, query)
 
-    def run() -> None:
-        try:
-            result.set_result(request())
-        except Exception as error:
-            result.set_exception(error)
+    async def _blocking(self, request: Callable[[], _T]) -> _T:
+        """Make a request in a thread, which nobody waits for once the caller is cancelled."""
+        import asyncio
+        from concurrent.futures import Future
 
-    result.set_running_or_notify_cancel()
-    threading.Thread(target=run, name="zlayer-request", daemon=True).start()
-    return await asyncio.wrap_future(result)
+        result: Future[_T] = Future()
+
+        def run() -> None:
+            try:
+                result.set_result(request())
+            except Exception as error:
+                result.set_exception(error)
+
+        result.set_running_or_notify_cancel()
+        threading.Thread(target=run, name="zlayer-request", daemon=True).start()
+        return await asyncio.wrap_future(result)

@@ -47,8 +47,7 @@ class Way(NamedTuple):
 
     address: Address
     headers: dict[str, str]
-    tls: ssl.SSLContext | None
-    proxy: str | None
+    dialler: Dialler
 
 
 class Api:
@@ -102,8 +101,7 @@ class Api:
     def way_to(self, address: Address | None = None) -> Way:
         """Return what a connection to a server needs, by default to the one that is called now."""
         address = address or self._address
-        dialler = self._client(address).dialler
-        return Way(address, self._headers, dialler.tls, dialler.proxy)
+        return Way(address, self._headers, self._client(address).dialler)
 
     def _client(self, address: Address) -> Transport:
         if address not in self._clients:

@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from zlayer_native.errors import ZLayerError
-from zlayer_native.following.backend import RETRY_SECS, Backend, Kind, Trouble
-from zlayer_native.supervision import start
+from zlayer_native.following.backend import RETRY_SECS, Backend, Kind, Trouble, pause
 
 if TYPE_CHECKING:
     from zlayer_native.jobs.output_part import RunOutput
@@ -62,13 +60,16 @@ async def _parts(
             if is_unknown or not (follow or (has_begun and not trouble.text)):
                 raise
             trouble.take(error)
-            await asyncio.sleep(RETRY_SECS)
+            await pause(RETRY_SECS)
 
 
 async def merged(
     flows: Sequence[AsyncGenerator[_T]],
 ) -> AsyncGenerator[tuple[int, _T | ZLayerError]]:
     """Yield the items of several flows as they come, and the error that ends one, by its index."""
+    import asyncio  # `zlayerd run` starts without it.
+
+    from zlayer_native.supervision import start
 
     async def step(flow: AsyncGenerator[_T]) -> _T | ZLayerError | None:
         try:

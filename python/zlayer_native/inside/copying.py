@@ -14,7 +14,7 @@ from typing import IO, Any, TypeAlias, cast
 from zlayer_native.errors import InvalidRequest, Refused
 from zlayer_native.following.backend import Backend
 from zlayer_native.inside import archives, targets
-from zlayer_native.inside.commands import Command, Input, inputs_of
+from zlayer_native.inside.commands import Command, inputs_of
 from zlayer_native.supervision import start
 
 #: Takes the bytes that have been copied, and the whole if that is known.
@@ -90,7 +90,7 @@ async def _send(
             on_progress(min(done := done + len(chunk), whole), whole)
         yield tarfile.TarInfo("complete").tobuf() + archives.END
 
-    async def inputs() -> AsyncGenerator[Input]:
+    async def inputs() -> AsyncGenerator[bytes]:
         async for piece in inputs_of(chunks()):
             yield piece
             await asyncio.sleep(0)  # A fast link never makes it wait.

@@ -24,7 +24,7 @@ from zlayer_native.following.backend import Document, Kind
 
 if TYPE_CHECKING:
     from zlayer_native._bridge.generated.spec import VersionNote
-    from zlayer_native.api_client.socket import Socket
+    from zlayer_native.api_client.socket_base import SocketBase
     from zlayer_native.services.packing import Packed
     from zlayer_native.services.workload import Workload
 
@@ -58,7 +58,7 @@ class RemoteBackend(HttpBackend):
         super().__init__(api)
         self.state = "open"
         self._process = os.getpid()
-        self._sockets: weakref.WeakSet[Socket] = weakref.WeakSet()
+        self._sockets: weakref.WeakSet[SocketBase] = weakref.WeakSet()
 
     def close(self) -> None:
         """Close the connections. Calls raise `Closed`, also those that wait on a WebSocket."""
@@ -90,7 +90,7 @@ class RemoteBackend(HttpBackend):
         if self.state != "open":
             raise errors.Closed(is_meanwhile=True) from None
 
-    async def _open(self, path: str, query: Mapping[str, Any]) -> Socket:
+    async def _open(self, path: str, query: Mapping[str, Any]) -> SocketBase:
         socket = await super()._open(path, query)
         if self.state != "open":
             socket.close()

@@ -15,6 +15,7 @@ from typing import Any
 from zlayer_native.errors import ZLayerError
 from zlayer_native.replicas.guard_program import start_guard
 from zlayer_native.streams import frames
+from zlayer_native.streams.socket_stream import SocketStream
 from zlayer_native.supervision import spawn
 
 #: Version of the protocol.
@@ -68,8 +69,8 @@ class LogChunk:
 class GuardClient:
     """One connection to a guard. Requests may be under way at the same time."""
 
-    def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        self._reader, self._writer = reader, writer
+    def __init__(self, stream: SocketStream) -> None:
+        self._stream = stream
         self._ids = itertools.count(1)
         self._waiting: dict[int, asyncio.Future[tuple[Any, bytes]]] = {}
         #: Changed replicas by name, None for a forgotten one: of each the latest state alone.
@@ -89,7 +90,8 @@ class GuardClient:
             GuardRefused: it speaks another version.
         """
         with socket_path(folder) as path:
-            client = cls(*await asyncio.open_unix_connection(path))
+            _, stream = await asyncio.get_running_loop().create_unix_connection(SocketStream, path)
+        client = cls(stream)
         try:
             await client._greet()
         except BaseException:
@@ -222,11 +224,10 @@ class GuardClient:
     async def close(self) -> None:
         """End the connection. The guard and its replicas go on."""
         self._receiver.cancel()
-        self._writer.close()
+        self._stream.close()
         with contextlib.suppress(asyncio.CancelledError):
             await self._receiver
-        with contextlib.suppress(OSError):
-            await self._writer.wait_closed()
+        await self._stream.discard()
 
     @staticmethod
     def _object(answer: Any) -> dict[str, Any]:
@@ -247,7 +248,7 @@ class GuardClient:
         answer: asyncio.Future[tuple[Any, bytes]] = asyncio.get_running_loop().create_future()
         self._waiting[number] = answer
         try:
-            self._writer.write(frame)
+            self._stream.put(frame)
             return await answer
         finally:
             self._waiting.pop(number, None)
@@ -255,8 +256,8 @@ class GuardClient:
     async def _receive(self) -> None:
         try:
             while True:
-                self._take(*frames.unpack(await frames.read_whole(self._reader)))
-        except (asyncio.IncompleteReadError, OSError, ZLayerError, ValueError):
+                self._take(*frames.unpack(await self._stream.receive_frame()))
+        except (ZLayerError, ValueError):
             pass
         finally:
             self._gone = True

@@ -5,7 +5,6 @@ A frame is its length, the length of its head, the head in JSON, and then any by
 
 from __future__ import annotations
 
-import asyncio
 import json
 import struct
 from collections.abc import Mapping
@@ -50,16 +49,3 @@ def unpack(frame: bytes) -> tuple[Head, bytes]:
     except (struct.error, ValueError, RecursionError):
         pass
     raise ZLayerError(f"a frame of {len(frame)} bytes is malformed")
-
-
-async def read_whole(reader: asyncio.StreamReader) -> bytes:
-    """Read one frame, without looking into it.
-
-    Raises:
-        ZLayerError: it is too long.
-        asyncio.IncompleteReadError: the connection has ended.
-    """
-    first = await reader.readexactly(4)
-    if (whole := int.from_bytes(first)) > FRAME_BYTES_MAX:
-        raise ZLayerError(f"a frame of {whole} bytes is too large")
-    return first + await reader.readexactly(whole)

@@ -5,10 +5,12 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import secrets
+import time
 from typing import TYPE_CHECKING
 
 from zlayer_native.errors import FeatureLevelTooLow, Refused
-from zlayer_native.streams.stream import SocketStream, Stream, broken
+from zlayer_native.streams.socket_stream import SocketStream
+from zlayer_native.streams.stream import Stream, broken
 
 if TYPE_CHECKING:
     from zlayer_native._bridge.generated.commands import NoteAccess
@@ -16,10 +18,14 @@ if TYPE_CHECKING:
 
 #: Seconds in which a worker has to bring a stream.
 _OPEN_SECS = 5.0
-#: Kinds that are an event. A forwarded port has a stream for each connection.
-_RECORDED = ("exec", "cp")
 #: The kind that only a server's own operations may open: its worker checks no rights.
 VOLUMES_KIND = "volumes"
+#: The kinds that are an event, as people know them.
+_RECORDED = {"exec": "exec", "cp": "cp", "attach": "run -i", "port-forward": "port-forward"}
+#: A forwarded port has a stream for each connection: those within these seconds are one event.
+_FORWARD_SECS = 600.0
+#: When each was recorded, by server, caller and replica; the oldest first.
+_forwards: dict[tuple[int, str, str], float] = {}
 
 
 async def open_stream(
@@ -44,8 +50,10 @@ async def open_stream(
             if not can:
                 raise Refused("its worker is older than 0.2.0: upgrade it", code="older_worker")
             await stream.receive()
-        if kind in _RECORDED:
-            await _record(core, node_id, f"{kind} {replica.rpartition('.')[0]}", caller)
+        if kind == "port-forward":
+            await _record_forward(core, node_id, caller, replica)
+        elif kind in _RECORDED:
+            await _record(core, node_id, kind, caller, replica)
     except BaseException as error:
         stream.close()
         if isinstance(error, TimeoutError):
@@ -54,7 +62,17 @@ async def open_stream(
     return stream
 
 
-async def _record(core: Server, node_id: int, detail: str, caller: str) -> None:
+async def _record_forward(core: Server, node_id: int, caller: str, replica: str) -> None:
+    now, key = time.monotonic(), (core.node_id, caller, replica)
+    while _forwards and now - _forwards[oldest := next(iter(_forwards))] > _FORWARD_SECS:
+        del _forwards[oldest]
+    if key not in _forwards:
+        await _record(core, node_id, "port-forward", caller, replica)
+        _forwards.setdefault(key, now)
+
+
+async def _record(core: Server, node_id: int, kind: str, caller: str, replica: str) -> None:
+    detail = f"{_RECORDED[kind]} {replica.rpartition('.')[0]}"
     command: NoteAccess = {"type": "note_access", "node_id": node_id, "detail": detail}
     with contextlib.suppress(FeatureLevelTooLow):  # The audit log has it all the same.
         await core.propose({"type": "by", "actor": caller, "command": command})

@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-import asyncio
-import contextlib
-import socket
+import os
 from abc import ABC, abstractmethod
 from collections.abc import Mapping
 from typing import Any, Self
 
-from zlayer_native.errors import Refused, Unreachable
+from zlayer_native.errors import InvalidRequest, Refused, Unreachable
 from zlayer_native.streams import frames
 from zlayer_native.streams.frames import Head
 
@@ -20,6 +18,22 @@ ALIVE_SECS = 5.0
 def broken(why: str = "the stream ended early: the worker or a server has gone") -> Unreachable:
     """Make the error of a stream that ended without a last word."""
     return Unreachable(why, code="stream_broken")
+
+
+def opened(frame: bytes) -> tuple[Head, bytes]:
+    """Return the head of a frame and its data; raise `Refused` for the other end's error."""
+    head, data = frames.unpack(frame)
+    if "refused" in head:
+        raise Refused(str(head["refused"]), code=str(head.get("code", "refused")))
+    return head, data
+
+
+def check_request(request: Head) -> None:
+    """Raise `InvalidRequest` if a command's words or a path are not UTF-8."""
+    for word in (*request.get("argv", ()), *map(request.get, ("from", "to", "name"))):
+        if word and word != word.encode(errors="replace").decode():
+            way = "pass it as input" if "argv" in request else "copy the folder that has it"
+            raise InvalidRequest(f"{os.fsencode(word)!r} is not UTF-8: {way}", code="invalid")
 
 
 class Stream(ABC):
@@ -51,9 +65,7 @@ class Stream(ABC):
             Refused: the other end has ended the stream with an error.
         """
         while True:
-            head, data = frames.unpack(await self.receive_frame())
-            if "refused" in head:
-                raise Refused(str(head["refused"]), code=str(head.get("code", "refused")))
+            head, data = opened(await self.receive_frame())
             if head:
                 return head, data
 
@@ -62,43 +74,3 @@ class Stream(ABC):
 
     def __exit__(self, *_: object) -> None:
         self.close()
-
-
-class SocketStream(Stream):
-    """The end of a stream that the core of this process carries."""
-
-    def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        self._reader, self._writer = reader, writer
-        #: Frames so far, both ways.
-        self.frames = 0
-
-    @classmethod
-    async def of(cls, descriptor: int) -> Self:
-        """Take over a descriptor from the core."""
-        own = socket.socket(fileno=descriptor)
-        return cls(*await asyncio.open_unix_connection(sock=own, limit=frames.FRAME_BYTES_MAX))
-
-    async def send_frame(self, frame: bytes) -> None:  # noqa: D102 - see Stream
-        self.frames += 1
-        try:
-            self._writer.write(frame)
-            await self._writer.drain()
-        except (OSError, RuntimeError):  # uvloop's error for a transport that is closed.
-            raise broken() from None
-
-    async def receive_frame(self) -> bytes:  # noqa: D102 - see Stream
-        try:
-            frame = await frames.read_whole(self._reader)
-        except (OSError, asyncio.IncompleteReadError):
-            raise broken() from None
-        self.frames += 1
-        return frame
-
-    async def discard(self) -> None:
-        """Drop all that arrives, up to the end. A cancelled reader may have left half a frame."""
-        with contextlib.suppress(OSError):
-            while await self._reader.read(frames.CHUNK_BYTES):
-                pass
-
-    def close(self) -> None:  # noqa: D102 - see Stream
-        self._writer.transport.abort()

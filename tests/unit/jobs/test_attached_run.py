@@ -8,7 +8,7 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from tests.unit.jobs.fake_jobs import RUN
-from zlayer_native.api_client.socket import Socket
+from zlayer_native.api_client.blocking_socket import BlockingSocket
 from zlayer_native.cli.verbs.inside import terminal
 from zlayer_native.cli.verbs.inside.signals import Signalled
 from zlayer_native.cli.verbs.job import attached
@@ -76,8 +76,10 @@ def last_part(text="", *, failed=False):
 def test_success_needs_all_of_the_output(monkeypatch, capsys, parts, patience, code, told):
     monkeypatch.setattr(attached, "_PATIENCE_SECS", patience)
     # A server without WebSockets.
-    monkeypatch.setattr(Socket, "open", AsyncMock(side_effect=ApiError("no", code="not_found")))
-    api = Mock(get=Mock(side_effect=parts))
+    monkeypatch.setattr(
+        BlockingSocket, "connect", AsyncMock(side_effect=ApiError("no", code="not_found"))
+    )
+    api = Mock(get=Mock(side_effect=parts), timeout=1, project_query={})
     assert attached.AttachedRun(api, "one", count=1, label=False).follow(Mock()) == code
     assert api.get.call_count == len(parts)
     assert told in capsys.readouterr().err

@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import socket
 from pathlib import Path
 
-from zlayer_native.errors import Refused
+from zlayer_native.errors import Refused, Unreachable
 from zlayer_native.replicas.guard import STREAMS_FROM, VERSION, socket_path
 from zlayer_native.replicas.streams.call import Call
 from zlayer_native.replicas.streams.stdio import Stdio
 from zlayer_native.streams import frames
 from zlayer_native.streams.frames import Head
+from zlayer_native.streams.socket_stream import SocketStream
 from zlayer_native.streams.stream import Stream
 from zlayer_native.supervision import first_of, start
 
@@ -38,15 +38,15 @@ async def run(stream: Stream, call: Call, argv: list[str], terminal: Head | None
     with contextlib.closing(
         Stdio(terminal["size"] if terminal else None, driver.uid_of(fence))
     ) as stdio:
-        reader, writer = await _ask_guard(driver.folder, request, stdio.theirs)
+        guard = await _ask_guard(driver.folder, request, stdio.theirs)
         stdio.hand_over()
 
         async def end() -> int:
-            await _answer(reader, call)  # To the greeting.
+            await _answer(guard, call)  # To the greeting.
             if call.kind == "attach":
-                await _answer(reader, call)
+                await _answer(guard, call)
                 driver.attended.note_caller(fence)
-            status = await _answer(reader, call)
+            status = await _answer(guard, call)
             if "error" in status:
                 await stream.send({"fd": 2}, f"{status['error']}\n".encode())
             return int(status.get("Code", _SIGNALLED + status.get("Signal", 0)))
@@ -60,12 +60,10 @@ async def run(stream: Stream, call: Call, argv: list[str], terminal: Head | None
             await first_of(stdio.take_input(stream), answer())
         finally:
             ended.cancel()
-            writer.close()  # By which the guard stops what is left.
+            guard.close()  # By which the guard stops what is left.
 
 
-async def _ask_guard(
-    folder: Path, request: Head, descriptors: list[int]
-) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+async def _ask_guard(folder: Path, request: Head, descriptors: list[int]) -> SocketStream:
     """Send a request with descriptors, on a connection of its own."""
     hello = frames.pack({"id": 1, "do": "hello", "min_version": VERSION, "max_version": VERSION})
     frame = frames.pack({"id": 2, **request})
@@ -73,15 +71,15 @@ async def _ask_guard(
         own.setblocking(False)
         own.connect(path)
         socket.send_fds(own, [hello], descriptors)
-        reader, writer = await asyncio.open_unix_connection(sock=own.dup())
-    writer.write(frame)
-    return reader, writer
+        guard = await SocketStream.of(own.detach())
+    guard.put(frame)
+    return guard
 
 
-async def _answer(reader: asyncio.StreamReader, call: Call) -> Head:
+async def _answer(guard: SocketStream, call: Call) -> Head:
     try:
-        answer, _ = frames.unpack(await frames.read_whole(reader))
-    except asyncio.IncompleteReadError:
+        answer, _ = await guard.receive()
+    except Unreachable:
         raise Refused(f"{call.label}: its worker's guard has ended", code="not_running") from None
     if (error := answer.get("error")) is None:
         return answer["ok"] or {}

@@ -12,7 +12,8 @@ from typing import TYPE_CHECKING
 from zlayer_native.errors import Refused, Unreachable, ZLayerError
 from zlayer_native.log import get_logger
 from zlayer_native.replicas.streams.call import Call
-from zlayer_native.streams.stream import ALIVE_SECS, SocketStream
+from zlayer_native.streams.socket_stream import SocketStream
+from zlayer_native.streams.stream import ALIVE_SECS
 from zlayer_native.supervision import first_of, spawn
 
 if TYPE_CHECKING:

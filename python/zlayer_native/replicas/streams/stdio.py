@@ -102,13 +102,12 @@ class Stdio:
                 except BlockingIOError:
                     if was_over:
                         return  # A process that is not the command's has the other end.
-                    await ready(self._ours[fd], unless=ended)
                 except OSError as error:
                     if error.errno != errno.EIO:  # A terminal's end.
                         raise
                     return
                 else:
                     await stream.send({"fd": fd}, data)
-                    await asyncio.sleep(0)
+                await ready(self._ours[fd], unless=ended)
 
         await all_of(*map(send, self._ours.keys() - {0}))

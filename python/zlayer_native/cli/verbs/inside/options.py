@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import sys
 from typing import Annotated
 
 import typer
@@ -31,4 +32,5 @@ def passes_input(interactive: bool, terminal: bool) -> bool:
     """Whether standard input goes to the command: a terminal without keys is of no use."""
     if interactive and terminal and not os.isatty(0):
         note("standard input is not a terminal, so the command may miss its end: leave out -t")
-    return interactive or (terminal and os.isatty(0))
+    # Where it is closed, descriptor 0 will be a connection.
+    return sys.stdin is not None and (interactive or (terminal and os.isatty(0)))

@@ -2,23 +2,23 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import os
 import select
 import signal
 import termios
 import tty
-from collections.abc import AsyncGenerator, AsyncIterable, Iterator
+from collections.abc import Iterator
+from typing import cast
 
+from zlayer_native.api_client.blocking_backend import BlockingBackend, result_of
+from zlayer_native.api_client.blocking_socket import BlockingSocket
 from zlayer_native.api_client.client import Api
-from zlayer_native.cli.following import backend_of, complete
 from zlayer_native.cli.verbs.inside.screen_modes import ScreenModes
 from zlayer_native.errors import Refused
 from zlayer_native.inside import targets
-from zlayer_native.inside.commands import Command, Input
-from zlayer_native.streams.descriptors import ready
-from zlayer_native.streams.frames import CHUNK_BYTES, Head
+from zlayer_native.streams.frames import CHUNK_BYTES, Head, pack
+from zlayer_native.streams.stream import check_request, opened
 
 
 def converse(
@@ -31,30 +31,48 @@ def converse(
     has_terminal: bool,
 ) -> int:
     """Run a command to its end, and return its exit code."""
-    backend = backend_of(api)
+    backend = BlockingBackend(api)
     request: Head = {"argv": argv}
     if has_terminal:
         request["terminal"] = {"size": _size(), "term": os.environ.get("TERM", "xterm")}
+    check_request(request)
+    found = result_of(targets.find(backend, target)) if isinstance(target, str) else target
+    socket = cast("BlockingSocket", result_of(found.open(backend, kind)))
+    with socket, contextlib.ExitStack() as stack:
+        sources, escape, modes = {0} if has_input else set(), None, None
+        if has_terminal:
+            sources.add(stack.enter_context(_resizes()))
+        if has_terminal and has_input and os.isatty(0):
+            stack.enter_context(_raw_terminal())
+            escape = _Escape()
+        if has_terminal and os.isatty(1):
+            stack.callback(_reset, modes := ScreenModes())
+        socket.put(pack(request))
+        if not sources:
+            socket.put(pack({"eof": True}))
+        while "exit" not in (frame := _next_frame(socket, sources, escape))[0]:
+            if modes is not None:
+                modes.note(frame[1])
+            _write(frame[0]["fd"], memoryview(frame[1]))
+        return int(frame[0]["exit"])
 
-    async def run() -> int:
-        found = await targets.find(backend, target) if isinstance(target, str) else target
-        with await found.open(backend, kind) as stream, contextlib.ExitStack() as stack:
-            inputs, modes = _inputs(has_input, has_terminal), None
-            if has_terminal and has_input and os.isatty(0):
-                stack.enter_context(_raw_terminal())
-                inputs = _until_escape(inputs)
-            if has_terminal and os.isatty(1):
-                modes = ScreenModes()
-                stack.callback(_reset, modes)
-            command = Command(stream, request, inputs)
-            async with contextlib.aclosing(command.output()) as output:
-                async for fd, data in output:
-                    if modes is not None:
-                        modes.note(data)
-                    _write(fd, memoryview(data))
-        return command.code
 
-    return complete(run())
+def _next_frame(
+    socket: BlockingSocket, sources: set[int], escape: _Escape | None
+) -> tuple[Head, bytes]:
+    """Pass input and window sizes on until a frame arrives that is not empty."""
+    while True:
+        for head, data in map(opened, socket.arrived()):
+            if head:
+                return head, data
+        for source in socket.exchange(*(sources if socket.has_room else ())):
+            if not (data := _read(source)):
+                sources.remove(source)
+                socket.put(pack({"eof": True}))
+            elif source != 0:
+                socket.put(pack({"size": _size()}))
+            else:
+                socket.put(pack({"fd": 0}, escape.keys(data) if escape else data))
 
 
 def _size() -> tuple[int, int]:
@@ -82,53 +100,41 @@ def _reset(modes: ScreenModes) -> None:
         _write(1, memoryview(modes.reset()))
 
 
-async def _until_escape(inputs: AsyncIterable[Input]) -> AsyncGenerator[Input]:
-    """End the session at `~.` at the start of a line, as ssh does. There, `~~` is one `~`."""
-    is_at_start, held = True, b""
-    async for item in inputs:
-        if isinstance(item, tuple):
-            yield item
-            continue
+class _Escape:
+    """Ends the session at `~.` at the start of a line, as ssh does. There, `~~` is one `~`."""
+
+    def __init__(self) -> None:
+        self._is_at_start, self._held = True, b""
+
+    def keys(self, typed: bytes) -> bytes:
+        """Return what is passed on."""
         keys = b""
-        for key in map(bytes, zip(item)):
-            if held and key == b".":
+        for key in map(bytes, zip(typed)):
+            if (held := self._held) and key == b".":
                 raise Refused("the session was ended with ~.", code="failed")
-            if is_at_start and key == b"~":
-                held = key
+            if self._is_at_start and key == b"~":
+                self._held = key
             else:
-                keys, held = keys + (held if held == key else held + key), b""
-            is_at_start = key in b"\r\n"
-        if keys:
-            yield keys
+                keys, self._held = keys + (held if held == key else held + key), b""
+            self._is_at_start = key in b"\r\n"
+        return keys
 
 
-async def _inputs(has_input: bool, has_terminal: bool) -> AsyncGenerator[Input]:
-    loop = asyncio.get_running_loop()
-    resized: asyncio.Future[None] = loop.create_future()
-
-    def note_resize() -> None:
-        if not resized.done():
-            resized.set_result(None)
-
-    if has_terminal:
-        loop.add_signal_handler(signal.SIGWINCH, note_resize)
-    while has_input or has_terminal:
-        try:
-            await (ready(0, unless=resized) if has_input else resized)
-        except PermissionError:  # A file, which is always ready.
-            await asyncio.sleep(0)
-        if resized.done():
-            resized = loop.create_future()
-            yield _size()
-        elif data := _read():
-            yield data
-        else:
-            return
-
-
-def _read() -> bytes:
+@contextlib.contextmanager
+def _resizes() -> Iterator[int]:
+    """Provide a descriptor that can be read when the window has another size."""
+    counter = os.eventfd(0)
+    before = signal.signal(signal.SIGWINCH, lambda *_: os.eventfd_write(counter, 1))
     try:
-        return os.read(0, CHUNK_BYTES)
+        yield counter
+    finally:
+        signal.signal(signal.SIGWINCH, before)
+        os.close(counter)
+
+
+def _read(descriptor: int) -> bytes:
+    try:
+        return os.read(descriptor, CHUNK_BYTES)
     except OSError:
         return b""
 
