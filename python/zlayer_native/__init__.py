@@ -98,6 +98,7 @@ if TYPE_CHECKING:
     from zlayer_native.errors import CoreStopped as CoreStopped
     from zlayer_native.errors import DrainTimeout as DrainTimeout
     from zlayer_native.errors import EnrollmentError as EnrollmentError
+    from zlayer_native.errors import ExecTimeout as ExecTimeout
     from zlayer_native.errors import FeatureLevelHeld as FeatureLevelHeld
     from zlayer_native.errors import FeatureLevelNotSpoken as FeatureLevelNotSpoken
     from zlayer_native.errors import FeatureLevelTooLow as FeatureLevelTooLow

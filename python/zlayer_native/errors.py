@@ -51,6 +51,7 @@
     ├── RolloutTimeout (TimeoutError)     a service did not get there in time, and goes on
     ├── JobFailed                         .run .state: a run failed or was cancelled
     ├── JobTimeout (TimeoutError)         a run did not end in time, and goes on
+    ├── ExecTimeout (TimeoutError)        .stdout .stderr: a command was stopped for its time
     ├── DrainTimeout (TimeoutError)       .replicas: left on the node; the drain goes on
     ├── MembershipChangeRefused           .code: a change of the servers, nothing was changed
     ├── Overloaded                        a bounded queue is full; try again later
@@ -359,6 +360,19 @@ class JobFailed(ZLayerError):
 
 class JobTimeout(ZLayerError, TimeoutError):
     """A run did not end in time; it continues."""
+
+
+class ExecTimeout(ZLayerError, TimeoutError):
+    """A command in a replica did not end in time, and is being stopped.
+
+    Attributes:
+        stdout: what it has written to standard output.
+        stderr: what it has written to standard error.
+    """
+
+    def __init__(self, message: str, *, stdout: bytes = b"", stderr: bytes = b"") -> None:
+        super().__init__(message)
+        self.stdout, self.stderr = stdout, stderr
 
 
 class DrainTimeout(ZLayerError, TimeoutError):

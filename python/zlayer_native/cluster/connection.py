@@ -27,7 +27,7 @@ from zlayer_native.cluster.model import ExecResult, Node, Usage
 from zlayer_native.cluster.replica import of_view
 from zlayer_native.cluster.secrets import ClusterSecrets
 from zlayer_native.cluster.services import ClusterServices
-from zlayer_native.errors import DrainTimeout, InvalidRequest, LimitReached
+from zlayer_native.errors import DrainTimeout, ExecTimeout, InvalidRequest, LimitReached
 from zlayer_native.following.waits import Late, busy_nodes, first
 from zlayer_native.inside import targets
 from zlayer_native.inside.commands import Command, inputs_of
@@ -233,7 +233,12 @@ class Connection(ProcessBound):
         await self._backend.change_node(node_id, "name", name=name)
 
     async def exec(
-        self, target: str, command: Sequence[str], *, input: bytes | str = b""
+        self,
+        target: str,
+        command: Sequence[str],
+        *,
+        input: bytes | str = b"",
+        timeout: float | None = None,
     ) -> ExecResult:
         """Run a command in a replica, with its account, folder and variables.
 
@@ -243,8 +248,10 @@ class Connection(ProcessBound):
             target: a service or job, or one of its replicas or tasks, such as `web.3`.
             command: the program and its arguments.
             input: its standard input; text is sent as UTF-8.
+            timeout: seconds; None waits indefinitely.
 
         Raises:
+            ExecTimeout: the timeout expired. It has the output so far.
             ServiceNotFound: no service or job has that name.
             Refused: the replica is not running, or its worker does not allow this.
             LimitReached: the command wrote more than 256 MiB, and was stopped.
@@ -252,17 +259,23 @@ class Connection(ProcessBound):
         """
         if isinstance(command, str) or not command:
             raise TypeError(f'command: expected a list such as ["ls", "-l"], got {command!r}')
-        found = await targets.find(self._backend, target)
         given = input.encode() if isinstance(input, str) else input
         written = {1: bytearray(), 2: bytearray()}
-        with await found.open(self._backend, "exec") as stream:
-            run = Command(stream, {"argv": [*map(str, command)]}, inputs_of([given]))
-            async with contextlib.aclosing(run.output()) as output:
-                async for fd, data in output:
+        try:
+            async with asyncio.timeout(timeout), contextlib.AsyncExitStack() as stack:
+                found = await targets.find(self._backend, target)
+                stream = stack.enter_context(await found.open(self._backend, "exec"))
+                run = Command(stream, {"argv": [*map(str, command)]}, inputs_of([given]))
+                async for fd, data in await stack.enter_async_context(
+                    contextlib.aclosing(run.output())
+                ):
                     written[fd] += data
                     if len(written[fd]) > _OUTPUT_BYTES_MAX:
                         why = f"{found.label}: more than 256 MiB of output: use a file and `cp`"
                         raise LimitReached(why, code="limit_reached")
+        except TimeoutError:
+            why = f"{target}: {command[0]} did not end within {timeout} s, and is being stopped"
+            raise ExecTimeout(why, stdout=bytes(written[1]), stderr=bytes(written[2])) from None
         return ExecResult(run.code, bytes(written[1]), bytes(written[2]))
 
     async def cp(self, source: str | os.PathLike[str], destination: str | os.PathLike[str]) -> None:

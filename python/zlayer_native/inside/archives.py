@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import glob
 import os
 import stat
 import tarfile
@@ -21,6 +22,16 @@ END = bytes(2 * tarfile.BLOCKSIZE)
 
 def _refused(why: str) -> Refused:
     return Refused(why, code="invalid")
+
+
+def matches(root: Path, pattern: str) -> list[str]:
+    """Return the names in a folder that a name or a pattern stands for."""
+    if (root / pattern).exists():
+        return [os.path.normpath(pattern)]
+    if glob.escape(pattern) == pattern:
+        return []
+    found = glob.glob(pattern, root_dir=root, recursive=True, include_hidden=True)  # noqa: PTH207
+    return [os.path.normpath(name) for name in found if os.path.lexists(root / name)]
 
 
 def entries(root: Path, names: Iterable[str]) -> dict[str, os.stat_result]:

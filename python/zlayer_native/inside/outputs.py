@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import hashlib
 from pathlib import Path
+from typing import NamedTuple
 
 from zlayer_native.errors import ArtifactError, Refused
 from zlayer_native.following.backend import Backend, Document
@@ -15,13 +16,18 @@ from zlayer_native.supervision import all_of
 _DOWNLOADS_MAX = 4
 
 
+class Fetched(NamedTuple):
+    """A job, the tasks whose outputs were written, and a warning for each pattern without files."""
+
+    job: Document
+    tasks: list[int]
+    warnings: list[str]
+
+
 async def fetch(
     backend: Backend, name: str, to: Path, task: int | None, run: int | None
-) -> tuple[Document, list[int]]:
+) -> Fetched:
     """Write the outputs of a run to `to/INDEX/`, or those of one task to `to`.
-
-    Returns:
-        The job, and the tasks whose outputs were written.
 
     Raises:
         Refused: there are none, or they can't be written.
@@ -35,20 +41,19 @@ async def fetch(
             why = "name them with the key `outputs`, or with `zlayerd run --fetch`"
         which = name if task is None else f"task {task} of {name}"
         raise Refused(f"{which} has no stored outputs: {why}", code="no_outputs")
-    if all(stored[index]["size"] == len(archives.END) for index in wanted):
-        backend.note(f"{name}: no file matched {', '.join(job['spec'].get('outputs', ()))}")
-    waiting = iter(wanted)
+    waiting, unmatched = iter(wanted), set(job["spec"].get("outputs", ()))
 
     async def download() -> None:
         for index in waiting:
             folder = to if task is not None else to / str(index)
-            await _fetch_one(backend, stored[index]["sha256"], folder)
+            await _fetch_one(backend, stored[index]["sha256"], folder, unmatched)
 
     await all_of(*(download() for _ in range(_DOWNLOADS_MAX)))
-    return job, wanted
+    return Fetched(job, wanted, [f"{name}: no file matched {one}" for one in sorted(unmatched)])
 
 
-async def _fetch_one(backend: Backend, sha256: str, folder: Path) -> None:
+async def _fetch_one(backend: Backend, sha256: str, folder: Path, unmatched: set[str]) -> None:
+    """Download one archive, and take the patterns that it has files for out of `unmatched`."""
     try:
         await asyncio.to_thread(folder.mkdir, parents=True, exist_ok=True)
     except OSError as error:
@@ -63,6 +68,7 @@ async def _fetch_one(backend: Backend, sha256: str, folder: Path) -> None:
             file.seek(0)
             (files := staged / "files").mkdir()
             archives.unpack(file, files)
+            unmatched.difference_update([p for p in [*unmatched] if archives.matches(files, p)])
             archives.publish(files, folder.resolve())
 
         await asyncio.to_thread(store)

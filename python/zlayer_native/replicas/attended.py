@@ -220,6 +220,7 @@ class AttendedLanes:
         file = self._files / f"{fence}.tar"
         what = {"folder": facts["folder"], "patterns": facts["outputs"], "ids": facts["ids"]}
         how = {"file": file, "max_bytes": self._max_bytes, "has_succeeded": has_succeeded}
+        how["fence"] = fence
         try:
             if (output := await run_step("collect", what | how)) and self._session:
                 await self._session.keep_output(output["sha256"], output["size"], file, fence)

@@ -14,10 +14,10 @@ import pytest
 
 import zlayer_native as zl
 from tests.cluster.inside.caller import AS_ROOT, Caller, open_folder, wait_gone
-from tests.harness import cluster, eventually
+from tests.harness import ZLAYERD, cluster, eventually
 from tests.patience import PATIENCE
 from zlayer_native import blocking
-from zlayer_native.errors import ApiError, Refused
+from zlayer_native.errors import ApiError, ExecTimeout, Refused
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(240)]
 
@@ -262,3 +262,28 @@ def test_run_says_on_a_terminal_which_files_it_leaves(caller: Caller) -> None:
         assert "left files that are not kept: model.pt; --fetch" in screen.text
     code, _, err = caller.cli(*words)
     assert (code, "model.pt" in err) == (0, False)
+
+
+def test_a_command_is_stopped_after_its_timeout(caller: Caller) -> None:
+    seconds, written = 0.25, b""
+    while not written:
+        with pytest.raises(ExecTimeout, match="web: sh did not end within") as late:
+            caller.api.exec("web", ["sh", "-c", "echo $$; exec sleep 600"], timeout=seconds)
+        seconds, written = 2 * seconds, late.value.stdout
+    wait_gone(int(written))
+
+
+def test_run_ends_as_a_local_command_when_its_reader_goes(caller: Caller) -> None:
+    with caller.started("run", "--name", "piped", "--", "yes") as verb:
+        assert verb.stdout.readline() == b"y\n"
+        verb.stdout.close()
+        assert (verb.stderr.read(), verb.wait(PATIENCE)) == (b"", 128 + signal.SIGPIPE)
+    assert caller.ended("piped")["run"]["state"] == "cancelled"
+
+
+@pytest.mark.parametrize("words", [("exec", "web"), ("run",)])
+def test_a_short_command_loads_no_event_loop(caller: Caller, words: tuple[str, ...]) -> None:
+    program = [ZLAYERD[0], "-X", "importtime", *ZLAYERD[1:]]
+    code, _, err = caller.cli(*words, "--", "true", program=program)
+    loaded = {"socket", "asyncio", "pydantic", "typer.main"} & set(err.split())
+    assert (code, loaded) == (0, {"socket"})

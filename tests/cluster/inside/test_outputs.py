@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import pwd
+import re
 import signal
 from collections.abc import Iterator
 from contextlib import closing
@@ -26,7 +27,7 @@ from zlayer_native.errors import Refused
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(240)]
 
-LIMITS = {"max_outputs_per_job": "1MiB", "keep_unused": 3}
+LIMITS = {"max_outputs_per_job": "1MiB"}
 WORKER = ["--set", "services.max_unpacked_size=2MiB"]
 
 
@@ -91,14 +92,25 @@ def test_a_workdir_is_never_cleaned(caller: Caller, tmp_path: Path) -> None:
 
 
 def test_patterns_take_folders_and_links_and_may_match_nothing(
-    caller: Caller, tmp_path: Path
+    caller: Caller, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     script = "mkdir -p r/3; echo x >r/3/.x; ln -s 3 r/latest; echo a >a.csv; touch b.txt"
     caller.job("patterns", script, outputs=["r/**", "*.csv", "*.none"])
     wanted = {"0/r/3/.x": "x\n", "0/r/latest": "-> 3", "0/a.csv": "a\n"}
     assert fetched(caller, "patterns", tmp_path) == wanted
-    code, _, err = caller.cli("run", "--fetch", "*.pth", "--", "touch", "m.pt", cwd=tmp_path)
-    assert (code, "no file matched *.pth" in err) == (0, True)
+    assert "patterns: no file matched *.none" in caplog.text
+    words = ("--fetch", "*.pth", "--fetch", "*.pt", "--fetch", "x/**")
+    code, _, err = caller.cli("run", *words, "--", "touch", "m.pt", cwd=tmp_path)
+    assert (code, re.findall(r"no file matched (\S+)", err)) == (0, ["*.pth", "x/**"])
+
+
+def test_a_task_is_named_as_for_exec_and_an_exact_name_wins(caller: Caller, tmp_path: Path) -> None:
+    caller.job("sweep", "echo task $TASK_INDEX | tee out", count=2, outputs=["out"])
+    caller.job("sweep.0", "echo exact >out", outputs=["out"])
+    for name in ("sweep.1", "sweep.0"):
+        caller.shown("job", "get", name, cwd=tmp_path)
+    assert tree(tmp_path) == {"out": "task 1\n", "0/out": "exact\n"}
+    assert caller.shown("job", "logs", "sweep.1") == caller.shown("job", "logs", "sweep", "1")
 
 
 def test_a_change_stands_for_its_run(caller: Caller, tmp_path: Path) -> None:
@@ -200,6 +212,8 @@ def test_a_backup_has_the_outputs(caller: Caller, tmp_path: Path) -> None:
 def test_only_the_removed_job_leaves_nothing_on_any_disk(
     running: Servers, caller: Caller, tmp_path: Path
 ) -> None:
+    running.restart(running[1])  # Outputs are kept for a backup that another test may have begun.
+    running.wait_settled()
     caller.job("stays", "echo stays >out", outputs=["out"])
     script = 'echo removed $TASK_INDEX | tee removed.out >"$TMPDIR/removed.out"'
     job = caller.job("removed", script, count=2, outputs=["removed.out"])

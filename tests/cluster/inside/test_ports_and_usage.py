@@ -153,6 +153,11 @@ def test_top_counts_the_children_and_gpus_are_shown_with_their_holders(caller: C
     assert head.split()[:3] == ["NAME", "NODE", "CPU"]
     assert echo.split()[:2] == ["echo.0", "a"]
     assert re.fullmatch(r"train\.0 +a +[\d.]+ +0\.25 +[\d.]+ ?MiB +128(\.0)? ?MiB +2\b.*", train)
+    metrics = caller.server.client.get("/metrics/usage").text
+    found = dict(re.findall(r'zlayer_replica_(\w+){index="0",name="train",.*} (.+)', metrics))
+    assert float(found.pop("memory_bytes")) > 64 << 20
+    assert float(found.pop("cpu_cores")) >= 0
+    assert [*map(float, found.values())] == [0.25, 128 << 20, 2]
     assert "2/4: train 2" in caller.shown("node", "ls")
     assert re.search(r"gpus:? +2/4: train 2", caller.cli("status")[1].decode())
     caller.remove("services", "train")
@@ -167,5 +172,18 @@ def test_job_ps_shows_what_the_tasks_have_used(caller: Caller) -> None:
     assert used["cpu_ms"] >= 380
     assert used["peak_bytes"] > 64 << 20
     assert 190 <= used["slowest_ms"] <= run["busy_ms"]
+    metrics = caller.server.client.get("/metrics").text
+    assert re.search(rf'job_cpu_seconds{{job_name="used".*}} {used["cpu_ms"] / 1000}\n', metrics)
     line = rf"used: .* of CPU in .*, peak memory .*MiB; slowest: task {used['slowest_task']}, "
     assert re.search(line, caller.shown("job", "ps", "used"))
+
+
+def test_a_forwarded_port_and_an_interactive_task_are_one_event_each(caller: Caller) -> None:
+    with caller.api.port_forward("echo", "main") as forward:
+        for _ in range(3):
+            with socket.create_connection(("127.0.0.1", forward.port), PATIENCE) as connection:
+                connection.sendall(b"ex")
+                assert connection.recv(1) == b"x"
+    caller.shown("run", "-i", "--name", "shell", "--", "cat")
+    details = [one["detail"] for one in caller.server.events(0) if one["kind"] == "replica_entered"]
+    assert [details.count(one) for one in ("port-forward echo.0", "run -i shell.0")] == [1, 1]

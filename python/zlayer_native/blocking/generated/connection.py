@@ -90,9 +90,16 @@ class Connection(ProcessBound):
         """Change the name of a worker or a client. Names need not be unique."""
         self._loop.run(self._inner.rename(node_id, name))
 
-    def exec(self, target: str, command: Sequence[str], *, input: bytes | str = b"") -> ExecResult:
+    def exec(
+        self,
+        target: str,
+        command: Sequence[str],
+        *,
+        input: bytes | str = b"",
+        timeout: float | None = None,
+    ) -> ExecResult:
         """Run a command in a replica, with its account, folder and variables."""
-        return self._loop.run(self._inner.exec(target, command, input=input))
+        return self._loop.run(self._inner.exec(target, command, input=input, timeout=timeout))
 
     def cp(self, source: str | os.PathLike[str], destination: str | os.PathLike[str]) -> None:
         """Copy a file or folder to or from a replica, as `cp -r` does. Raises as `exec`."""

@@ -165,6 +165,8 @@ class ClusterJobs(ProcessBound):
     ) -> Sequence[int]:
         """Download the `outputs` of a run into `to/INDEX/`; return the tasks that have some.
 
+        A warning is logged for each pattern that has matched no file.
+
         Args:
             name: name of the job, or the change that began a run.
             to: a folder; it is created if necessary.
@@ -177,7 +179,10 @@ class ClusterJobs(ProcessBound):
         from zlayer_native.inside.outputs import fetch
 
         name, run = _run_of(name, run)
-        return (await fetch(self._backend, name, Path(to), task, run))[1]
+        fetched = await fetch(self._backend, name, Path(to), task, run)
+        for warning in fetched.warnings:
+            _log.warning(warning)
+        return fetched.tasks
 
 
 def _run_of(job: str | JobChange | Applied, run: int | None) -> tuple[str, int | None]:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import glob
 import hashlib
-import os
 import stat
 from collections.abc import Mapping
 from pathlib import Path
@@ -22,6 +21,7 @@ def collect(
     file: str,
     ids: Mapping[str, Any] | None,
     *,
+    fence: int,
     max_bytes: int,
     has_succeeded: bool,
 ) -> dict[str, Any] | None:
@@ -50,15 +50,15 @@ def collect(
             raise Failure(str(error), "version") from None
         except (PermissionError, FileNotFoundError, NotADirectoryError, RuntimeError) as error:
             raise Failure(f"they can't be read: {error}", "version") from None
-        digest.update(archives.END)
-        archive.write(archives.END)
+        # No tar reads past the end. Servers tell by it when the archive can go (`outputs.rs`).
+        end = archives.END + f"zlayer outputs of lane {fence}".encode().ljust(512, b"\0")
+        digest.update(end)
+        archive.write(end)
         return {"sha256": digest.hexdigest(), "size": archive.tell()}
 
 
 def _matches(root: Path, pattern: str, must_exist: bool) -> list[str]:
-    if (root / pattern).exists():
-        return [os.path.normpath(pattern)]
-    if must_exist and glob.escape(pattern) == pattern:
+    found = archives.matches(root, pattern)
+    if not found and must_exist and glob.escape(pattern) == pattern:
         raise Refused(f"the task did not write {pattern}")
-    found = glob.glob(pattern, root_dir=root, recursive=True, include_hidden=True)  # noqa: PTH207
-    return [os.path.normpath(name) for name in found if os.path.lexists(root / name)]
+    return found

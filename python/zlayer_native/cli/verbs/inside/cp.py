@@ -10,7 +10,7 @@ import typer
 from zlayer_native.api_client.connection import Remote
 from zlayer_native.cli import options
 from zlayer_native.cli.output.transfer import transfer_bar
-from zlayer_native.cli.verbs.inside.signals import Signalled, Signals
+from zlayer_native.cli.verbs.inside.signals import Signals
 
 app = options.new_app()
 
@@ -43,8 +43,5 @@ def command(
 
     signals = Signals()
     with remote.connect() as api, transfer_bar() as show, signals.handled():
-        try:
-            signals.release()
-            complete(copy(backend_of(api), source, destination, partial(show, source)))
-        except Signalled as signalled:
-            raise typer.Exit(128 + signalled.number) from None
+        signals.release()
+        complete(copy(backend_of(api), source, destination, partial(show, source)))

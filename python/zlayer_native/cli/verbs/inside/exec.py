@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import signal
 from typing import Annotated
 
 import typer
@@ -10,7 +9,7 @@ import typer
 from zlayer_native.api_client.connection import Remote
 from zlayer_native.cli import options, output
 from zlayer_native.cli.verbs.inside.options import Interactive, Target, Terminal, passes_input
-from zlayer_native.cli.verbs.inside.signals import Signalled, Signals
+from zlayer_native.cli.verbs.inside.signals import Signals
 from zlayer_native.cli.verbs.inside.unused_input import has_unused_input
 
 app = options.new_app()
@@ -42,11 +41,6 @@ def command(
     if not has_input and has_unused_input():
         output.note("standard input is not passed to the command: add -i")
     with remote.connect() as api, signals.handled():
-        try:
-            signals.release()
-            code = converse(api, target, "exec", words, has_input=has_input, has_terminal=terminal)
-        except Signalled as signalled:
-            code = 128 + signalled.number
-        except BrokenPipeError:
-            code = 128 + signal.SIGPIPE
+        signals.release()
+        code = converse(api, target, "exec", words, has_input=has_input, has_terminal=terminal)
     raise SystemExit(code)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import os
 import signal
 import time
 from collections.abc import Iterator
@@ -31,7 +32,7 @@ class Signals:
 
     @contextlib.contextmanager
     def handled(self) -> Iterator[None]:
-        """Handle the signals within the block."""
+        """Handle the signals within the block. One that leaves it, or SIGPIPE, exits with 128+N."""
         before = {
             number: signal.signal(number, self._take)
             for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
@@ -39,6 +40,12 @@ class Signals:
         }
         try:
             yield
+        except Signalled as signalled:
+            raise SystemExit(128 + signalled.number) from None
+        except BrokenPipeError:
+            for descriptor in (1, 2):  # What is still buffered has nowhere to go.
+                os.dup2(os.open(os.devnull, os.O_WRONLY), descriptor)
+            raise SystemExit(128 + signal.SIGPIPE) from None
         finally:
             for number, handler in before.items():
                 signal.signal(number, handler)

@@ -25,6 +25,7 @@ from zlayer_native.cli.verbs.job.lookup import (
     Task,
     WaitTimeout,
     given,
+    job_and_task,
     path_of,
     time_limit,
 )
@@ -134,12 +135,13 @@ def ps(
         zlayerd job ps shards 7 --run 2
     """
     lanes = None if form is Format.TABLE else _ALL_LANES
-    query: Query = {**given(run=run, task=task, max_lanes=lanes), "why": str(why).lower()}
 
     def show(job: dict[str, Any]) -> None:
         output.show(form, job, [name], partial(display.draw_run, job))
 
     with remote.connect() as api:
+        name, task = job_and_task(api, name, task)
+        query: Query = {**given(run=run, task=task, max_lanes=lanes), "why": str(why).lower()}
         watching.show(api, watch, form, lambda: api.get(path_of(name), query), show)
 
 
@@ -185,13 +187,16 @@ def get(
 
     Examples:
         zlayerd job get sweep --to results/
-        zlayerd job get train 0
+        zlayerd job get train.0
     """
     from zlayer_native.cli.following import backend_of, complete
     from zlayer_native.inside.outputs import fetch
 
     with remote.connect() as api:
-        job, tasks = complete(fetch(backend_of(api), name, to, task, run))
+        name, task = job_and_task(api, name, task)
+        job, tasks, warnings = complete(fetch(backend_of(api), name, to, task, run))
+    for warning in warnings:
+        output.note(warning)
     output.note(f"{name}: wrote the outputs of {len(tasks)} task{'s' * (len(tasks) != 1)} to {to}")
     if (state := (job["task"] or job["run"])["state"]) != "succeeded":
         told = runs.progress(job["run"]) if task is None else f"task {task} {state}"

@@ -13,7 +13,7 @@ from zlayer_native.api_client.connection import Remote
 from zlayer_native.cli import options, output
 from zlayer_native.cli.output import Format
 from zlayer_native.cli.output.line_printer import LinePrinter
-from zlayer_native.cli.verbs.job.lookup import Name, Run, Task
+from zlayer_native.cli.verbs.job.lookup import Name, Run, Task, job_and_task
 from zlayer_native.cli.verbs.service.logs import Since, Tail, print_blocks, print_waiting, since_ms
 from zlayer_native.jobs.output_reader import RunOutputReader
 from zlayer_native.jobs.restarts import is_restart_note
@@ -48,9 +48,10 @@ def logs(
         zlayerd job logs train --follow
     """
     start_ms = 0 if since is None else since_ms(since)
-    reader = RunOutputReader(follow=do_follow, run=run, task=task, since_ms=start_ms, tail=tail)
     printer = LinePrinter()
     with remote.connect() as api, contextlib.closing(printer):
+        name, task = job_and_task(api, name, task)
+        reader = RunOutputReader(follow=do_follow, run=run, task=task, since_ms=start_ms, tail=tail)
         for part in parts(api, name, reader, follow=do_follow):
             print_run_blocks(form, reader.take(part), printer)
             print_waiting(form, reader.take_waiting, printer)
@@ -85,7 +86,7 @@ def _labelled(block: Piece, form: Format) -> Piece:
 
 def parts(api: Api, name: str, reader: RunOutputReader, *, follow: bool) -> Iterator[RunOutput]:
     """Yield each part that the reader asks for; with `follow`, also while servers are away."""
-    from zlayer_native.cli.following import backend_of, each
+    from zlayer_native.api_client.blocking_backend import BlockingBackend, items_of
     from zlayer_native.following.output import run_output
 
-    return each(run_output(backend_of(api), name, reader, follow=follow))
+    return items_of(run_output(BlockingBackend(api, output.note), name, reader, follow=follow))

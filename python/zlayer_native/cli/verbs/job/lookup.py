@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import re
 from typing import Annotated
 
 import typer
 
+from zlayer_native.api_client.client import Api
 from zlayer_native.api_client.paths import workload_path
 from zlayer_native.cli import options, suggestions
+from zlayer_native.errors import ApiError
 
 Name = Annotated[
     str, typer.Argument(metavar="NAME", autocompletion=suggestions.jobs, help="Name of the job.")
@@ -33,6 +36,18 @@ WaitTimeout = Annotated[
 def path_of(name: str) -> str:
     """Return the path of a job; raises as `workload_path`."""
     return workload_path("jobs", name)
+
+
+def job_and_task(api: Api, name: str, task: int | None) -> tuple[str, int | None]:
+    """Read `sweep.7` as task 7 of `sweep`, unless a job has exactly that name."""
+    if task is None and (parts := re.fullmatch(r"(.+)\.([0-9]{1,9})", name)):
+        try:
+            api.get(path_of(name), {"max_lanes": 0})
+        except ApiError as error:
+            if error.code != "job_not_found":
+                raise
+            return parts[1], int(parts[2])
+    return name, task
 
 
 def time_limit(timeout: str | None) -> float:

@@ -299,7 +299,9 @@ def _fetch(api: Api, name: str, count: int, *, has_failed: bool) -> None:
     from zlayer_native.inside.outputs import fetch
 
     try:
-        complete(fetch(backend_of(api), name, Path(), 0 if count == 1 else None, 1))
+        fetched = complete(fetch(backend_of(api), name, Path(), 0 if count == 1 else None, 1))
+        for warning in fetched.warnings:
+            output.note(warning)
     except ZLayerError as error:
         if not (has_failed and getattr(error, "code", "") == "no_outputs"):
             error.add_note(
