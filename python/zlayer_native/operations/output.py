@@ -95,6 +95,7 @@ async def run_parts(core: Server, name: str, position: Position) -> AsyncGenerat
             while True:
                 if runs.has_ended(job["run"]):
                     logs.forget_waits()  # The last words may be on their way.
+                logs.reads_ahead = position.get("raw", False) and len(job["lanes"]) == 1
                 part = await read_lanes(source, job, position, Cursors.parse(cursors))
                 cursors = part["cursors"]
                 yield part

@@ -15,6 +15,7 @@ from zlayer_native.services.lines import Progress
 from zlayer_native.services.replica_output import BEYOND
 from zlayer_native.streams.frames import Head
 from zlayer_native.streams.opening import open_stream
+from zlayer_native.streams.read_ahead import ReadAhead
 from zlayer_native.streams.stream import Stream
 from zlayer_native.supervision import spawn, start
 
@@ -26,6 +27,8 @@ if TYPE_CHECKING:
 _ANSWER_SECS, _WAIT_SECS = 10.0, 10.0
 #: Seconds until a worker without a stream is asked for one again, and until it is polled again.
 _REOPEN_SECS, _POLL_SECS = 3.0, 0.25
+#: Reads that are made ahead: as many as fill a part.
+_AHEAD = 4
 
 
 class _Worker:
@@ -83,6 +86,7 @@ class StreamedLogs:
 
     Attributes:
         tail: a log that is read from its start may begin so many lines before its end.
+        reads_ahead: there is one log, whose reader wants it as fast as it can be had.
     """
 
     def __init__(self, core: Server, service: str, task: int | None, *, hold: bool) -> None:
@@ -90,6 +94,7 @@ class StreamedLogs:
         service = qualify(core.project, service)
         self._common: Head = {"service": service, "since_ms": 0, "task": task, "hold": hold}
         self.tail: int | None = None
+        self.reads_ahead, self._ahead = False, ReadAhead(self._read, _AHEAD)
         self._workers: dict[int, _Worker] = {}
         #: By fence: the position after which more is waited for, and the wait.
         self._waits: dict[int, tuple[int, asyncio.Task[None]]] = {}
@@ -104,7 +109,11 @@ class StreamedLogs:
         asked["service"] = self._common["service"]
         if not query["cursor"]:
             asked["tail"] = self.tail
-        if (answer := await self._worker(query["node_id"]).ask(asked, _ANSWER_SECS)) is None:
+        if self.reads_ahead and query["cursor"] != BEYOND:
+            answer = await self._ahead.read({**asked, "ahead": True})
+        else:
+            answer = await self._read(asked)
+        if answer is None:
             return await self._core.admin_request({"read_logs": query})
         return {**answer[0], "records": [*_records(*answer)]}
 
@@ -126,8 +135,12 @@ class StreamedLogs:
     def close(self) -> None:
         """End the streams."""
         self.forget_waits()
+        self._ahead.close()
         for worker in self._workers.values():
             worker.task.cancel()
+
+    async def _read(self, asked: Head) -> tuple[Head, bytes] | None:
+        return await self._worker(asked["node_id"]).ask(asked, _ANSWER_SECS)
 
     async def _wait(self, replica: Progress) -> None:
         place = {"slot": replica["slot"], "fence": replica["fence"], "cursor": replica["position"]}

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 from zlayer_native.errors import Unreachable
 from zlayer_native.replicas.streams.call import Call
 from zlayer_native.streams.frames import CHUNK_BYTES
+from zlayer_native.streams.read_ahead import ReadAhead
 from zlayer_native.streams.stream import ALIVE_SECS, Stream
 from zlayer_native.supervision import first_of, spawn
 
@@ -29,6 +30,11 @@ async def serve(stream: Stream, call: Call) -> None:
     tasks: set[asyncio.Task[None]] = set()
     room = asyncio.Semaphore(_REQUESTS_MAX)
 
+    async def read(asked: Any) -> tuple[Any, bytes]:
+        return await driver.read_logs(asked, max_bytes=CHUNK_BYTES, hold=bool(asked.get("hold")))
+
+    ahead = ReadAhead(read, 1)
+
     async def answer(asked: Any) -> None:
         with contextlib.suppress(Unreachable):
             if asked.get("wait_ms"):
@@ -36,8 +42,9 @@ async def serve(stream: Stream, call: Call) -> None:
                 return
             if (lines := asked.get("tail")) is not None:
                 asked["cursor"] = await _start_of_tail(driver, asked, lines)
-            hold = bool(asked.get("hold"))
-            await stream.send(*await driver.read_logs(asked, max_bytes=CHUNK_BYTES, hold=hold))
+            found = await ahead.read({**asked, "id": 0}) if asked.get("ahead") else None
+            head, data = found or await read(asked)
+            await stream.send({**head, "id": asked["id"]}, data)
 
     async def take_requests() -> None:
         while await room.acquire():
@@ -60,6 +67,7 @@ async def serve(stream: Stream, call: Call) -> None:
     try:
         await first_of(take_requests(), keep_holding())
     finally:
+        ahead.close()
         for task in tasks:
             task.cancel()
 
