@@ -5,6 +5,8 @@ Generated from the Rust types by `make bridge`; never edited.
 
 from typing import Literal, NotRequired, TypeAlias, TypedDict
 
+from zlayer_native._bridge.generated.queue import AccountingQuery, QueueQuery
+
 from zlayer_native._bridge.generated.commands import SealedSecret
 from zlayer_native._bridge.generated.coordination import HeldLock
 from zlayer_native._bridge.generated.jobs import JobQuery, JobsQuery
@@ -138,6 +140,18 @@ class AdminRequestJobs(TypedDict):
     jobs: JobsQuery
 
 
+class AdminRequestQueue(TypedDict):
+    """List what runs and waits. Answered by a document."""
+
+    queue: QueueQuery
+
+
+class AdminRequestUsage(TypedDict):
+    """Sum up what projects and owners have used. Answered by a document."""
+
+    usage: AccountingQuery
+
+
 class AdminRequestJob(TypedDict):
     """Look at one job, or wait for its next change. Answered by a document."""
 
@@ -241,7 +255,8 @@ class AdminRequestMembersFields(TypedDict):
 
 
 class AdminRequestHealthFields(TypedDict):
-    pass
+    project: NotRequired[str | None]
+    """Of services and jobs, judge only those of this project."""
 
 
 class AdminRequestObservedFields(TypedDict):
@@ -582,6 +597,8 @@ AdminRequest: TypeAlias = (
     | AdminRequestServices
     | AdminRequestService
     | AdminRequestJobs
+    | AdminRequestQueue
+    | AdminRequestUsage
     | AdminRequestJob
     | AdminRequestServiceNews
     | AdminRequestReadLogs

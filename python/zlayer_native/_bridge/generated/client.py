@@ -125,6 +125,12 @@ class WantedMaterialSuccessorSecret(TypedDict):
     successor_secret: str
 
 
+class WantedMaterialNeeds(TypedDict):
+    """What it gets from its needs, without this many outputs at the start."""
+
+    needs: int
+
+
 PlainWantedMaterial: TypeAlias = Literal["identity"]
 
 
@@ -190,7 +196,7 @@ class WatchedServices(TypedDict):
 
 
 WantedMaterial: TypeAlias = (
-    WantedMaterialSecret | WantedMaterialSuccessorSecret | PlainWantedMaterial
+    WantedMaterialSecret | WantedMaterialSuccessorSecret | WantedMaterialNeeds | PlainWantedMaterial
 )
 """Private material of a replica."""
 

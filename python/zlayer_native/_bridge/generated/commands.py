@@ -266,6 +266,24 @@ class SetGrants(TypedDict):
     """Grants to remove."""
 
 
+class RemoveProject(TypedDict):
+    """Removes a project that has nothing in it. Answers `Done`."""
+
+    type: Literal["remove_project"]
+    name: str
+    """Name of the project."""
+
+
+class NoteUpload(TypedDict):
+    """Records that a project has uploaded an artifact, and so may use it. Answers `Done`."""
+
+    type: Literal["note_upload"]
+    project: str
+    """Name of the project."""
+    sha256: str
+    """SHA-256 of the artifact."""
+
+
 class RevokeApiToken(TypedDict):
     """
     Revokes an API token: its secret is refused from then on, and its name is free. Answers
@@ -275,6 +293,21 @@ class RevokeApiToken(TypedDict):
     type: Literal["revoke_api_token"]
     name: str
     """Name of the token."""
+
+
+class RemoveVolume(TypedDict):
+    """
+    Forgets a named volume that no replica has; its folder is the caller's to delete. Answers
+    `Done`.
+    """
+
+    type: Literal["remove_volume"]
+    service: str
+    """Qualified name of its service."""
+    slot: int
+    """Its slot."""
+    name: str
+    """Its name in the declaration."""
 
 
 class RemoveSecret(TypedDict):
@@ -548,6 +581,17 @@ Reason: TypeAlias = Literal[
 """Why a node is in its state. `detail` is for people."""
 
 
+class Quota(TypedDict):
+    """The most that a project may reserve at a time. A resource that is not listed has no limit."""
+
+    cpu_millicores: NotRequired[int | None]
+    """Thousandths of a core."""
+    memory_bytes: NotRequired[int | None]
+    """Bytes of memory."""
+    devices: dict[str, int]
+    """Thousandths of a device, by kind."""
+
+
 Outcome: TypeAlias = (
     Done
     | Redeemed
@@ -694,6 +738,8 @@ class CreateApiToken(TypedDict):
     """Hash and end of its secret."""
     grants: NotRequired[list[str]]
     """What it may do besides."""
+    project: NotRequired[str | None]
+    """The project that it is limited to. Of feature level 5."""
 
 
 class RotateApiToken(TypedDict):
@@ -766,12 +812,43 @@ class TransitionItem(TypedDict):
     """
 
 
+class ProjectRecord(TypedDict):
+    """The settings of a project."""
+
+    name: str
+    """Name of the project."""
+    user: NotRequired[str | None]
+    """Account that its programs run as; none for the worker's own."""
+    quota: Quota
+    """The most that its replicas and tasks may reserve at a time."""
+    weight: int
+    """Its share of a busy cluster, relative to other projects."""
+    max_priority: NotRequired[int | None]
+    """Highest priority of its jobs; none for any."""
+    allow_paths: list[str]
+    """Folders of the hosts that it may name, with all that is below them."""
+    select: str
+    """The nodes that it may use."""
+    sandbox: bool
+    """Whether its programs must run in a sandbox or a container."""
+
+
 class Transition(TypedDict):
     """Liveness changes that the leader decided, in order. Answers `Transitioned`."""
 
     type: Literal["transition"]
     items: list[TransitionItem]
     """Each is applied only where `epoch` still holds."""
+
+
+class PutProject(TypedDict):
+    """Creates a project, or replaces its settings. Answers `Done`."""
+
+    type: Literal["put_project"]
+    project: ProjectRecord
+    """The settings."""
+    if_revision: NotRequired[int | None]
+    """Only if the project has this revision; 0: only if there is no such project."""
 
 
 Command: TypeAlias = Union[
@@ -808,10 +885,14 @@ Command: TypeAlias = Union[
     SetLabels,
     SetName,
     SetGrants,
+    PutProject,
+    RemoveProject,
+    NoteUpload,
     CreateApiToken,
     RotateApiToken,
     RevokeApiToken,
     PutSecret,
+    RemoveVolume,
     RemoveSecret,
     NoteAccess,
     NoteServerSecret,

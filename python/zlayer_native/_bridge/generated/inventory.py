@@ -3,7 +3,7 @@
 Generated from the Rust types by `make bridge`; never edited.
 """
 
-from typing import NotRequired, TypedDict
+from typing import Literal, NotRequired, TypeAlias, TypedDict
 
 
 class Device(TypedDict):
@@ -18,6 +18,13 @@ class PortRange(TypedDict):
 
     first: int
     last: int
+
+
+ContainerSupport: TypeAlias = Literal["no_crun", "failed", "no_overlay", "no_podman", "images"]
+"""
+What a node found out by starting a container. Each value can do all that those before it
+can.
+"""
 
 
 class Inventory(TypedDict):
@@ -41,5 +48,7 @@ class Inventory(TypedDict):
     Services that the worker's own program runs, sorted; the worker accepts no others. If
     there are none, the worker runs replicas as processes.
     """
+    containers: NotRequired[ContainerSupport]
+    """Which containers it can run; omitted for `no_crun`. From feature level 5."""
     feature_level: NotRequired[int | None]
     """Highest feature level of the services that the worker can run; 3 if omitted."""

@@ -6,8 +6,8 @@ Generated from the Rust types by `make bridge`; never edited.
 from typing import Literal, NotRequired, TypeAlias, TypedDict
 
 from zlayer_native._bridge.generated.services import NodeReason, ReasonCount, ReplicaState, Verdict
-from zlayer_native._bridge.generated.session import StoredOutput, TaskEnd, Usage
-from zlayer_native._bridge.generated.spec import Schedule, Spec
+from zlayer_native._bridge.generated.session import TaskEnd, Usage
+from zlayer_native._bridge.generated.spec import Schedule, Spec, StoredOutput, VersionNote
 
 
 class JobsQuery(TypedDict):
@@ -17,6 +17,8 @@ class JobsQuery(TypedDict):
     """Only jobs with names after this."""
     limit: NotRequired[int]
     """Jobs at most, up to 1,000; 0 stands for 200."""
+    project: NotRequired[str | None]
+    """Name of the project; none for `default`, `*` for all."""
 
 
 class JobQuery(TypedDict):
@@ -36,6 +38,17 @@ class JobQuery(TypedDict):
     """Longest wait, up to 10,000 milliseconds."""
     outputs: NotRequired[bool]
     """List the run's stored outputs."""
+
+
+class Amounts(TypedDict):
+    """Amounts of CPU, memory and devices."""
+
+    cpu_millicores: int
+    """Thousandths of a core."""
+    memory_bytes: int
+    """Bytes of memory."""
+    devices: dict[str, int]
+    """Thousandths of a device, by kind."""
 
 
 class RunTotals(TypedDict):
@@ -93,6 +106,8 @@ class RunSummary(TypedDict):
     """What those attempts used; null if no worker has reported it."""
     outputs: NotRequired[int]
     """Number of tasks whose outputs are stored."""
+    note: NotRequired[VersionNote]
+    """The note of that version."""
 
 
 class AvoidedNode(TypedDict):
@@ -146,6 +161,10 @@ class JobSummary(TypedDict):
     """Number of tasks in each new run."""
     gang: bool
     priority: int
+    owner: NotRequired[str]
+    """Name of the token that started `run`, or else that applied the job."""
+    resources: NotRequired[Amounts]
+    """What each task of a new run reserves."""
     temporary: bool
     """Whether the job is removed automatically some time after its last run."""
     removing: bool
@@ -207,6 +226,10 @@ class JobDetails(TypedDict):
     """Number of tasks in each new run."""
     gang: bool
     priority: int
+    owner: NotRequired[str]
+    """Name of the token that started `run`, or else that applied the job."""
+    resources: NotRequired[Amounts]
+    """What each task of a new run reserves."""
     temporary: bool
     """Whether the job is removed automatically some time after its last run."""
     removing: bool
@@ -262,6 +285,10 @@ class JobView(TypedDict):
     """Number of tasks in each new run."""
     gang: bool
     priority: int
+    owner: NotRequired[str]
+    """Name of the token that started `run`, or else that applied the job."""
+    resources: NotRequired[Amounts]
+    """What each task of a new run reserves."""
     temporary: bool
     """Whether the job is removed automatically some time after its last run."""
     removing: bool

@@ -5,7 +5,7 @@ Generated from the Rust types by `make bridge`; never edited.
 
 from typing import Literal, NotRequired, TypeAlias, TypedDict
 
-from zlayer_native._bridge.generated.spec import ServiceKind, Spec
+from zlayer_native._bridge.generated.spec import ServiceKind, Spec, VersionNote
 
 
 class ServicesQuery(TypedDict):
@@ -15,6 +15,8 @@ class ServicesQuery(TypedDict):
     """Only services with names after this."""
     limit: int
     """Services at most; 0 stands for 1,000."""
+    project: NotRequired[str | None]
+    """Name of the project; none for `default`, `*` for all."""
 
 
 class ServiceQuery(TypedDict):
@@ -87,6 +89,7 @@ class VersionView(TypedDict):
     version: int
     at_ms: int
     by: str
+    note: NotRequired[VersionNote]
 
 
 class FormerReplica(TypedDict):
@@ -109,6 +112,16 @@ class NodeReason(TypedDict):
     node_name: str
     reason: str
     text: str
+
+
+class WaitingView(TypedDict):
+    """A version that is not rolled out until its needs are met."""
+
+    version: int
+    failed: bool
+    """Whether a need has failed."""
+    text: str
+    """What it waits for, or what has failed."""
 
 
 class Superseded(TypedDict):
@@ -257,6 +270,11 @@ class ServiceChanged(TypedDict):
     """
     run: NotRequired[int]
     """For a job, the run that the change created or affected."""
+    up_to_date: NotRequired[bool]
+    """
+    In a dry run of a declaration: it is there already, and no version waits, no update is
+    held, and its last run has not failed or been cancelled.
+    """
 
 
 class LogsPart(TypedDict):
@@ -402,6 +420,8 @@ class ServiceDetails(TypedDict):
     reasons: list[ReasonCount]
     nodes: list[NodeReason]
     """The reason for each node; empty unless requested with `why`."""
+    waiting: NotRequired[WaitingView]
+    """The version that waits for its needs, if one does."""
 
 
 class ServiceView(TypedDict):
@@ -454,6 +474,8 @@ class ServiceView(TypedDict):
     spec: Spec
     superseded: Superseded | None
     """None unless a cut network left two declarations and nobody has changed the service since."""
+    waiting: NotRequired[WaitingView]
+    """The version that waits for its needs, if one does."""
 
 
 class ServiceSummary(TypedDict):
@@ -492,6 +514,8 @@ class ServiceSummary(TypedDict):
     is done, and null if it waits for more than time. A stopped service is done when no
     replica is left.
     """
+    waiting: NotRequired[WaitingView]
+    """The version that waits for its needs, if one does."""
 
 
 JobVerb: TypeAlias = JobVerbCancel | JobVerbRetry | PlainJobVerb
@@ -544,6 +568,8 @@ class Change(TypedDict):
     """Change nothing, and say what would be changed."""
     if_revision: NotRequired[int | None]
     """Change it only if it has this revision; 0: only if there is no such service."""
+    force: NotRequired[bool]
+    """Also cancel the runs of other owners."""
 
 
 class ServicesNews(TypedDict):

@@ -6,7 +6,7 @@ Generated from the Rust types by `make bridge`; never edited.
 from typing import Literal, NotRequired, TypeAlias, TypedDict
 
 from zlayer_native._bridge.generated.inventory import Inventory
-from zlayer_native._bridge.generated.spec import Spec
+from zlayer_native._bridge.generated.spec import Spec, StoredOutput
 
 
 class LogsAnswer(TypedDict):
@@ -155,15 +155,6 @@ ReportedState: TypeAlias = Literal[
     "fetching", "installing", "starting", "healthy", "unhealthy", "stopping", "ended"
 ]
 """Where a replica is in its life."""
-
-
-class StoredOutput(TypedDict):
-    """The outputs of one task: a tar archive in the store of artifacts."""
-
-    sha256: str
-    """SHA-256 of the archive, in lower-case hexadecimal."""
-    size: int
-    """Size of the archive, in bytes."""
 
 
 class Usage(TypedDict):

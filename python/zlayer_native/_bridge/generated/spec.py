@@ -54,6 +54,65 @@ class Artifact(TypedDict):
     """Where workers download it; none if the servers store it."""
 
 
+class Image(TypedDict):
+    """
+    An image in a registry. A version has the same content on all nodes, whatever becomes of
+    its tag.
+    """
+
+    reference: str
+    """The reference, as it was written."""
+    digests: dict[str, str]
+    """
+    What its tag stood for: `sha256:…` by architecture. May be empty if the reference has a
+    digest.
+    """
+    secret: NotRequired[str | None]
+    """Name of the secret with the registry's login."""
+    keeps_entrypoint: bool
+    """
+    The words of `run` are arguments of the image's entrypoint. Without any, the image's
+    command is used.
+    """
+
+
+class VersionNote(TypedDict):
+    """Why a version was made, and from what. Another note alone makes no new version."""
+
+    message: NotRequired[str]
+    """One line for people; may be empty."""
+    commit: NotRequired[str]
+    """The git commit of its file, with `-dirty` if there were changes beside it; may be empty."""
+
+
+class Route(TypedDict):
+    """
+    The requests that a proxy sends to a service. Its texts have no character that is special
+    in a proxy's rules.
+    """
+
+    hosts: list[str]
+    """Host names, in lower case."""
+    path: str
+    """`/`, or a path without a final slash. All below it is included."""
+    port: str
+    """Name of the port that gets the requests."""
+
+
+class Volume(TypedDict):
+    """A folder that a replica is given."""
+
+    at: NotRequired[str | None]
+    """Where a container sees it."""
+    host: NotRequired[str | None]
+    """
+    An existing path on the node; none for a named volume, which the worker makes for the
+    slot.
+    """
+    read_only: NotRequired[bool]
+    """A container may not write to it."""
+
+
 class RunExec(TypedDict):
     """A program with its arguments, without a shell."""
 
@@ -113,6 +172,15 @@ class ReplicaFileSecret(TypedDict):
     """The value of the secret with this name."""
 
     secret: str
+
+
+class StoredOutput(TypedDict):
+    """The outputs of one task: a tar archive in the store of artifacts."""
+
+    sha256: str
+    """SHA-256 of the archive, in lower-case hexadecimal."""
+    size: int
+    """Size of the archive, in bytes."""
 
 
 class RequirementsFile(TypedDict):
@@ -319,6 +387,8 @@ class JobSpec(TypedDict):
     """
     temporary: NotRequired[bool]
     """The job is removed `keep_for_ms` after its last run has ended."""
+    each: NotRequired[StoredOutput | None]
+    """A stored file with one line for each task, which gets it as `TASK_INPUT`."""
     interactive: NotRequired[bool]
     """
     The one task is started once a caller has attached to it, and has that caller's input and
@@ -326,6 +396,8 @@ class JobSpec(TypedDict):
     """
     outputs: NotRequired[list[str]]
     """Files that are kept of each task: paths or patterns, relative to where it starts."""
+    preemptible: NotRequired[bool]
+    """Its tasks may be stopped, and started again later, to make room for a higher priority."""
     wait_for_reader: NotRequired[bool]
     """
     A task waits for the caller that follows its output, as in a pipe. The leader unsets it
@@ -359,6 +431,8 @@ class Health(TypedDict):
     """Time from the start within which the first probe has to succeed, milliseconds."""
     failures: NotRequired[int]
     """Failures in a row that make a healthy replica unhealthy."""
+    headers: NotRequired[dict[str, str]]
+    """Headers of an HTTP probe."""
 
 
 class Spec(TypedDict):
@@ -403,6 +477,8 @@ class Spec(TypedDict):
     """Grants of each replica's own identity; without any, a replica has no identity."""
     artifact: NotRequired[Artifact | None]
     """The file that holds the program; none if the program is installed on the workers."""
+    build: NotRequired[list[str]]
+    """A command that each worker runs once in a copy of the artifact; replicas get the result."""
     env_from_secret: NotRequired[dict[str, str]]
     """Variables whose values are secrets: the name of the secret for each."""
     exact_requirements: NotRequired[bool]
@@ -412,10 +488,24 @@ class Spec(TypedDict):
     """
     files: NotRequired[dict[str, ReplicaFile]]
     """Files that each replica gets, by name."""
+    image: NotRequired[Image | None]
+    """The image that a replica runs in."""
     job: NotRequired[JobSpec | None]
     """
     Tasks, retries and schedule of a job. It implies the kind `job`, and that kind implies the
     defaults.
     """
+    needs: NotRequired[list[str]]
+    """Services that have to be healthy, and jobs that have to have succeeded, before it starts."""
+    note: NotRequired[VersionNote | None]
+    """Only in a request: the note of the version, if the request makes one."""
+    project: NotRequired[str]
+    """Name of its project; empty in `default`. The leader sets it."""
     requirements: NotRequired[Requirements | None]
     """Python packages that the worker installs for the program."""
+    route: NotRequired[Route | None]
+    """The requests that a proxy sends to the replicas."""
+    sandbox: NotRequired[bool]
+    """A replica sees only the host's system folders and its own."""
+    volumes: NotRequired[dict[str, Volume]]
+    """Folders that outlive replicas, by name."""

@@ -9,6 +9,7 @@ from zlayer_native._bridge.generated.commands import (
     ApiScope,
     CaStage,
     Profile,
+    ProjectRecord,
     Reason,
     Role,
     SealedSecret,
@@ -114,6 +115,8 @@ class SecretHolder(TypedDict):
     """Expiry time of the secret; null if it is valid until revoked."""
     previous_expires_ms: int | None
     """Expiry time of the secret from before the last rotation; null if there is no grace period."""
+    project: NotRequired[str]
+    """The project that it is limited to; absent for a token of the whole cluster."""
 
 
 class CaRotation(TypedDict):
@@ -130,6 +133,23 @@ class CaRotation(TypedDict):
     spread_ms: int
 
 
+class ProjectView(TypedDict):
+    """A project and what is in it."""
+
+    settings: ProjectRecord
+    revision: int
+    """Changes with the settings."""
+    services: int
+    jobs: int
+    tokens: list[str]
+    """Names of its API tokens."""
+    outdated: list[str]
+    """
+    Up to 100 services and jobs that were applied under other settings, and do not meet the
+    present ones.
+    """
+
+
 class SecretView(TypedDict):
     """A secret, without its value."""
 
@@ -142,6 +162,19 @@ class SecretView(TypedDict):
     """Identifies the key that its value is encrypted with."""
     services: list[str]
     """Names of the services that use it."""
+
+
+class RouteView(TypedDict):
+    """A route of a service."""
+
+    service: str
+    """Qualified name of the service."""
+    host: str
+    path: str
+    port: str
+    """Name of the port."""
+    versions: list[int]
+    """The versions whose replicas serve it."""
 
 
 class Value(TypedDict):
@@ -283,11 +316,16 @@ EventKind: TypeAlias = Literal[
     "run_cancelled",
     "run_missed",
     "replica_entered",
+    "project_changed",
 ]
 """Kind of an event. The names are what `zlayerd events` prints."""
 
 
 PlainMaterialOrder: TypeAlias = Literal["identity"]
+
+
+VolumeUse: TypeAlias = Literal["in_use", "wanted", "unused"]
+"""Whether a named volume is needed."""
 
 
 class LockWaiter(TypedDict):
@@ -379,6 +417,8 @@ class EventsQuery(TypedDict):
     """Events at most."""
     classes: NotRequired[list[EventClass]]
     """Only these classes; empty: all."""
+    project: NotRequired[str | None]
+    """Only the events of this project, and those of nodes; none: all."""
 
 
 class Observed(TypedDict):
@@ -450,6 +490,12 @@ class CaView(TypedDict):
     """Whether this server has taken the rotation's stage, as far as the cluster knows."""
 
 
+class ProjectViews(TypedDict):
+    """Projects: `default` first, then by name."""
+
+    items: list[ProjectView]
+
+
 class SecretsPage(TypedDict):
     """All secrets, sorted by name."""
 
@@ -458,6 +504,12 @@ class SecretsPage(TypedDict):
     """Revision at which the page was read."""
     consistency: NotRequired[Stale]
     """Set by a server that is not the leader: the page may be stale."""
+
+
+class RouteList(TypedDict):
+    """All routes, sorted by service. During an update, one may be listed twice."""
+
+    items: list[RouteView]
 
 
 class ValuesPage(TypedDict):
@@ -522,6 +574,11 @@ class Node(TypedDict):
     Services with a replica pinned to the node; a drain stops such a replica instead of moving
     it. Omitted if there are none.
     """
+    volumes_in_use: NotRequired[list[str]]
+    """
+    Named volumes whose replicas hold up a drain unless it is forced, as `SERVICE.SLOT.NAME`.
+    Omitted if there are none.
+    """
 
 
 class Event(EventBase):
@@ -543,6 +600,20 @@ class Event(EventBase):
     Number of liveness changes since the node's previous event that were not logged as
     separate events.
     """
+
+
+class VolumeView(TypedDict):
+    """A named volume."""
+
+    service: str
+    """Qualified name of its service, which may have been removed."""
+    slot: int
+    name: str
+    node_id: int
+    node_name: str | None
+    """Null if the node was removed."""
+    created_ms: int
+    state: VolumeUse
 
 
 class LockView(TypedDict):
@@ -620,6 +691,12 @@ class EventsPage(TypedDict):
     All events of the requested classes are retained from this revision on; only some older
     ones are.
     """
+
+
+class VolumeList(TypedDict):
+    """All named volumes, sorted by service, slot and name."""
+
+    items: list[VolumeView]
 
 
 class LocksPage(TypedDict):

@@ -14,8 +14,10 @@ from zlayer_native.blocking.generated.secrets import ClusterSecrets
 from zlayer_native.blocking.generated.services import ClusterServices
 from zlayer_native.blocking.generated.values import KV
 from zlayer_native.blocking.loop import EventLoopThread
+from zlayer_native.cluster.application import Applied
 from zlayer_native.cluster.events import Event, EventsCompacted, NodeEvent
 from zlayer_native.cluster.health import ClusterHealth
+from zlayer_native.cluster.jobs.queue_model import OwnerUsage, QueueEntry
 from zlayer_native.cluster.model import ExecResult, Node, Usage
 from zlayer_native.inside.ports import PortForward
 
@@ -34,6 +36,29 @@ class Connection(ProcessBound):
 
     def _describe(self) -> str:
         return self._inner._describe()
+
+    def apply(
+        self,
+        *paths: str | os.PathLike[str],
+        vars: Mapping[str, str | float | bool] | None = None,
+        var_files: Sequence[str | os.PathLike[str]] = (),
+        message: str = "",
+        dry_run: bool = False,
+        wait: bool = False,
+        timeout: float | None = None,
+    ) -> list[Applied]:
+        """Apply services and jobs together, as `zlayerd apply` does; return them in order of needs."""
+        return self._loop.run(
+            self._inner.apply(
+                *paths,
+                vars=vars,
+                var_files=var_files,
+                message=message,
+                dry_run=dry_run,
+                wait=wait,
+                timeout=timeout,
+            )
+        )
 
     def nodes(self, selector: str = "", *, stale: bool = False) -> list[Node]:
         """Return the nodes, sorted by id."""
@@ -108,6 +133,14 @@ class Connection(ProcessBound):
     def port_forward(self, target: str, port: str | int, local: int = 0) -> PortForward:
         """Make a port of a replica reachable on 127.0.0.1. Raises as `exec`."""
         return self._loop.run(self._inner.port_forward(target, port, local))
+
+    def queue(self, *, owner: str | None = None, waiting: bool = False) -> list[QueueEntry]:
+        """Return what runs and what waits, in the scheduler's order."""
+        return self._loop.run(self._inner.queue(owner=owner, waiting=waiting))
+
+    def accounting(self, since: float = 7 * 86400) -> list[OwnerUsage]:
+        """Return the CPU, memory and device time that was reserved, as `zlayerd usage` does."""
+        return self._loop.run(self._inner.accounting(since))
 
     def usage(self, *names: str) -> list[Usage]:
         """Return what the replicas and tasks of these services and jobs, or of all, use now."""

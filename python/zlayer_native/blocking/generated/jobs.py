@@ -10,6 +10,7 @@ import zlayer_native.cluster.jobs.access as original
 from zlayer_native._process_bound import ProcessBound
 from zlayer_native._public import public_blocking
 from zlayer_native.blocking.loop import EventLoopThread
+from zlayer_native.cluster.application import Applied
 from zlayer_native.cluster.jobs.model import JobChange, JobSummary, JobView
 from zlayer_native.cluster.service_output import OutputLine
 from zlayer_native.jobs.declaration import Job
@@ -61,7 +62,7 @@ class ClusterJobs(ProcessBound):
         return self._loop.run(self._inner.get(name, run))
 
     def wait(
-        self, job: str | JobChange, timeout: float | None = None, *, check: bool = True
+        self, job: str | JobChange | Applied, timeout: float | None = None, *, check: bool = True
     ) -> JobView:
         """Wait until a run has ended; return the job. Survives a change of leader."""
         return self._loop.run(self._inner.wait(job, timeout, check=check))

@@ -10,6 +10,7 @@ import zlayer_native.cluster.services as original
 from zlayer_native._process_bound import ProcessBound
 from zlayer_native._public import public_blocking
 from zlayer_native.blocking.loop import EventLoopThread
+from zlayer_native.cluster.application import Applied
 from zlayer_native.cluster.endpoints import Endpoint
 from zlayer_native.cluster.lock import Duration
 from zlayer_native.cluster.service_model import (
@@ -94,7 +95,9 @@ class ClusterServices(ProcessBound):
         """Return, for each node, why no further replica of a service is placed there."""
         return self._loop.run(self._inner.explain(name))
 
-    def wait(self, service: str | ServiceChange, timeout: float | None = None) -> ServiceView:
+    def wait(
+        self, service: str | ServiceChange | Applied, timeout: float | None = None
+    ) -> ServiceView:
         """Wait until every wanted replica is ready in the new version; return the service."""
         return self._loop.run(self._inner.wait(service, timeout))
 
