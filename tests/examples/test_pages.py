@@ -18,6 +18,8 @@ PAGES = {
     str(page.relative_to(ROOT)): page.read_text()
     for page in [ROOT / "README.md", *sorted(ROOT.glob("docs/**/*.md"))]
 }
+#: Its commands need GPUs: `cluster/jobs/test_queue.py` runs them.
+_WITH_GPUS = "docs/queue.md"
 
 
 def _marked(mark: str) -> dict[str, list[Block]]:
@@ -25,7 +27,7 @@ def _marked(mark: str) -> dict[str, list[Block]]:
     return {
         name: found
         for name, text in PAGES.items()
-        if (found := [each for each in blocks(text) if each.mark == mark])
+        if name != _WITH_GPUS and (found := [each for each in blocks(text) if each.mark == mark])
     }
 
 

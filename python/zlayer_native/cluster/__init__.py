@@ -38,9 +38,9 @@ if TYPE_CHECKING:
     from zlayer_native.cluster.jobs.model import JobRun as JobRun
     from zlayer_native.cluster.jobs.model import JobSummary as JobSummary
     from zlayer_native.cluster.jobs.model import JobView as JobView
+    from zlayer_native.cluster.jobs.model import TaskFailure as TaskFailure
     from zlayer_native.cluster.jobs.queue_model import OwnerUsage as OwnerUsage
     from zlayer_native.cluster.jobs.queue_model import QueueEntry as QueueEntry
-    from zlayer_native.cluster.jobs.model import TaskFailure as TaskFailure
     from zlayer_native.cluster.kv import KV as KV
     from zlayer_native.cluster.kv import KeyValue as KeyValue
     from zlayer_native.cluster.kv import ValueChange as ValueChange

@@ -21,7 +21,6 @@ from zlayer_native.cluster.events import follow as follow_nodes
 from zlayer_native.cluster.health import ClusterHealth
 from zlayer_native.cluster.jobs.access import ClusterJobs
 from zlayer_native.cluster.jobs.queue_model import OwnerUsage, QueueEntry
-from zlayer_native.jobs.queue import joined, page_windows
 from zlayer_native.cluster.kv import KV
 from zlayer_native.cluster.model import ExecResult, Node, Usage
 from zlayer_native.cluster.replica import of_view
@@ -32,6 +31,7 @@ from zlayer_native.following.waits import Late, busy_nodes, first
 from zlayer_native.inside import targets
 from zlayer_native.inside.commands import Command, inputs_of
 from zlayer_native.inside.ports import PortForward, forward
+from zlayer_native.jobs.queue import joined, page_windows
 from zlayer_native.log import get_logger
 
 _PAGE = 1000

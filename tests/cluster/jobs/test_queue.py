@@ -96,7 +96,12 @@ def test_a_project_sees_its_own_entries_and_only_demand_within_a_quota_counts(
         red.jobs.apply(work("capped", 1))
         blue.jobs.apply(work("wide", 1, count=4))
         (wide,) = blue.queue()
-        assert (wide.owner, wide.resources, wide.running, wide.waiting) == ("blue", {"gpu": 1}, 1, 3)
+        assert (wide.owner, wide.resources, wide.running, wide.waiting) == (
+            "blue",
+            {"gpu": 1},
+            1,
+            3,
+        )
         assert "held by job wide and project red" in wide.reason
         (capped,) = red.queue(waiting=True)
         assert capped.reason.endswith("quota of project red: gpu: wants 1, 1 of 1 in use")
@@ -105,7 +110,9 @@ def test_a_project_sees_its_own_entries_and_only_demand_within_a_quota_counts(
     assert {one["name"] for one in everything["items"]} == {"hidden", "capped", "wide"}
     assert [len(running.get(QUEUE, offset=at, limit=2)["items"]) for at in (0, 2, 4)] == [2, 1, 0]
     for project, gpus in [("red", 0), ("blue", 3)]:
-        assert running.metric(f'zlayer_unplaced_demand{{project="{project}",resource="gpu"}}') == gpus
+        assert (
+            running.metric(f'zlayer_unplaced_demand{{project="{project}",resource="gpu"}}') == gpus
+        )
     assert "there is no project green" in running.cli_result("queue", "--project", "green").stderr
 
 
@@ -113,7 +120,9 @@ def test_a_preempted_task_saves_its_work_and_goes_on_without_a_retry(
     running: Cluster, tmp_path: Path
 ) -> None:
     saved, started = tmp_path / "saved", tmp_path / "started"
-    script = f"[ -e {saved} ] && exit; trap 'touch {saved}' TERM; touch {started}; sleep 3600 & wait"
+    script = (
+        f"[ -e {saved} ] && exit; trap 'touch {saved}' TERM; touch {started}; sleep 3600 & wait"
+    )
     running.cli("run", "-d", "--name", "low", "--preemptible", "--gpu", "2", "sh", "-c", script)
     eventually(started.exists, within=PATIENCE, what="it starts")
     with blocking.connect(running.url, token_file=running.data / "admin.token") as admin:

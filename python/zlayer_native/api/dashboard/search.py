@@ -192,7 +192,9 @@ class JobSearch(Search):
     async def find(self, request: Request) -> _Found[JobSummary]:
         """Search the jobs as they were a second or two ago."""
         jobs = view_of(request).jobs
-        return await self._find_in(jobs, job_state, get_args(JobState), self.state, self.sort, self.owner)
+        return await self._find_in(
+            jobs, job_state, get_args(JobState), self.state, self.sort, self.owner
+        )
 
 
 def job_state(job: JobSummary) -> JobState:

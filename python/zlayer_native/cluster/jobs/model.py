@@ -208,4 +208,10 @@ class JobView(JobSummary):
 
 
 def _with_run(view: Mapping[str, Any]) -> dict[str, Any]:
-    return {**view, "run": view["run"] and JobRun.of(view["run"]), "verdict": Verdict.of(view), "owner": view.get("owner", ""), "resources": amounts(view["resources"]) if "resources" in view else {},}
+    return {
+        **view,
+        "run": view["run"] and JobRun.of(view["run"]),
+        "verdict": Verdict.of(view),
+        "owner": view.get("owner", ""),
+        "resources": amounts(view["resources"]) if "resources" in view else {},
+    }

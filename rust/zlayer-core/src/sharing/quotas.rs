@@ -176,7 +176,7 @@ impl Quotas {
                 job.runs.get(&run.unwrap_or(job.last_run))?.version
             }
             ServiceVerb::Apply { .. } | ServiceVerb::Start | ServiceVerb::Job(JobVerb::Trigger) => {
-                service.declared()
+                service.version_after(verb)
             }
             _ => Some(service.rollout.target()).filter(|_| service.wanted > before)?,
         };

@@ -97,7 +97,9 @@ def list_command(
                 most = None if is_filtered else limit
                 page = read_list(api, JOBS, {}, first="", id_of=_name_of, limit=most)
                 jobs = page["items"]
-                jobs = [it for it in jobs if is_wanted(it.get("owner"), it["run"], it["active_runs"])]
+                jobs = [
+                    it for it in jobs if is_wanted(it.get("owner"), it["run"], it["active_runs"])
+                ]
                 return {**page, "items": jobs[:limit]}
             job = api.get(path_of(name), {"max_lanes": 0})
             found = [run for run in job["runs"] if is_wanted(run["by"], run, not run["ended_ms"])]

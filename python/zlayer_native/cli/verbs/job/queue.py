@@ -11,7 +11,7 @@ import typer
 from zlayer_native.api_client.connection import Remote
 from zlayer_native.cli import options, output
 from zlayer_native.cli.output import Cell, Format, resources, watching
-from zlayer_native.jobs.queue import page_windows, joined
+from zlayer_native.jobs.queue import joined, page_windows
 from zlayer_native.process import text
 
 app = options.new_app()
@@ -57,7 +57,9 @@ def command(
         str, typer.Option(metavar="NAME", help="Only the work of the token with this name.")
     ] = "",
     waiting: Annotated[bool, typer.Option("--waiting", help="Only work that waits.")] = False,
-    limit: Annotated[int, typer.Option(metavar="N", min=1, help="Maximum number of entries.")] = 100,
+    limit: Annotated[
+        int, typer.Option(metavar="N", min=1, help="Maximum number of entries.")
+    ] = 100,
     everything: Annotated[bool, typer.Option("--all", help="List all entries.")] = False,
     watch: options.Watch = False,
     form: options.Output = Format.TABLE,
