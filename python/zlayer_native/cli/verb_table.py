@@ -30,7 +30,7 @@ VERBS = (
         "node.client_identities",
         "List and remove clients: programs that use the cluster but are not nodes.",
     ),
-    ("apply", "application.command", "Deploy the services and jobs of an application together."),
+    ("apply", "application", "Deploy the services and jobs of an application together."),
     ("service", "service", "Deploy services and manage their replicas."),
     ("run", "job.run", "Run a command on the cluster, as if it were local."),
     ("job", "job", "Run jobs: single tasks, arrays, gangs and schedules."),
