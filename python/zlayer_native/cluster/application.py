@@ -6,6 +6,7 @@ They are only sent in the order of their needs. The cluster does the waiting.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import functools
 from collections.abc import AsyncGenerator
 from dataclasses import dataclass, field
@@ -34,6 +35,9 @@ if TYPE_CHECKING:
     from zlayer_native.services.packing import Packed
 
 Action = Literal["created", "updated", "rerun", "retried", "unchanged"]
+
+#: Keys that the servers complete, from the project or a registry. Only they know if one differs.
+_COMPLETED = ("user", "select", "priority", "image")
 
 
 @public
@@ -210,7 +214,7 @@ async def _carry_out(
     notes += [f"node {one} gets the change when it is back" for one in answer.get("partial", ())]
     if action == "unchanged" and part.current and part.current.get("phase") == "held":
         notes.append(part.current["verdict"]["reason"])
-    diff = _diff(part) if dry_run and action in ("created", "updated") else ""
+    diff = await _diff(backend, part) if dry_run and action in ("created", "updated") else ""
     version, revision = answer["version"], answer["revision"]
     return Applied(own.name, own.noun, action, version, revision, run, tuple(notes), diff)
 
@@ -238,19 +242,18 @@ def _action(part: _Part, answer: Document) -> Action:
     return "retried" if last["ended_ms"] and last["succeeded"] < last["count"] else "unchanged"
 
 
-def _diff(part: _Part) -> str:
+async def _diff(backend: ClusterBackend, part: _Part) -> str:
     own, current = part.declared.service, part.current
-    new_label = f"{own.name} ({part.declared.origin.name})"
-    if current is None:
-        lines = difference(
-            {}, own.model_dump(mode="json", exclude_unset=True), ("/dev/null", new_label)
-        )
-    else:
+    old, label, new = {}, "/dev/null", own.model_dump(mode="json", exclude_unset=True)
+    if current is not None:
         new = (
             job_declaration_of(own.name, job_to_spec(own)) if own.noun == "job" else normalized(own)
         )
         old = {key: one for key, one in current["spec"].items() if key != "replicas" or key in new}
-        lines = difference(
-            old, new, (f"{own.name} (cluster, version {current['version']})", new_label)
-        )
+        label = f"{own.name} (cluster, version {current['version']})"
+        for key in (key for key in _COMPLETED if key in old and old[key] != new.get(key)):
+            with contextlib.suppress(ZLayerError):  # Then the difference is shown.
+                alone = await backend.apply(type(own)(**{**old, key: new.get(key)}), True, None)
+                new |= {key: old[key]} if alone["version"] == current["version"] else {}
+    lines = difference(old, new, (label, f"{own.name} ({part.declared.origin.name})"))
     return "".join(f"{line}\n" for line in lines)

@@ -54,6 +54,9 @@ def _translated(error: errors.ApiError) -> errors.ZLayerError:
 class RemoteBackend(HttpBackend):
     """A `ClusterBackend`."""
 
+    #: Whether a changed job may cancel the queued runs of other owners.
+    _force = False
+
     def __init__(self, api: Api) -> None:
         super().__init__(api)
         self.state = "open"
@@ -110,7 +113,14 @@ class RemoteBackend(HttpBackend):
     ) -> Any:
         # What is not set is left to the server, which may be of another version.
         body = declared.model_dump(mode="json", exclude_unset=True)
-        query = query_of({"dry_run": dry_run, "if_revision": if_revision, **(note or {})})
+        query = query_of(
+            {
+                "dry_run": dry_run,
+                "if_revision": if_revision,
+                "force": self._force and declared.noun == "job",
+                **(note or {}),
+            }
+        )
         return await self.call(
             self.api.put, workload_path(f"{declared.noun}s", declared.name), body, query
         )

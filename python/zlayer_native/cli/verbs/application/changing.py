@@ -16,6 +16,10 @@ from zlayer_native.services.packing import Packed
 
 
 class _Backend(RemoteBackend):
+    def __init__(self, api: Api, force: bool) -> None:
+        super().__init__(api)
+        self._force = force
+
     @contextlib.contextmanager
     def errors(self) -> Iterator[None]:
         yield  # Exit codes and hints go by the API's own errors.
@@ -27,7 +31,9 @@ class _Backend(RemoteBackend):
         uploading.upload(self.api, "apply", packed)
 
 
-def changes(api: Api, sources: Sources, message: str, *, dry_run: bool) -> Iterator[dict[str, Any]]:
+def changes(
+    api: Api, sources: Sources, message: str, *, dry_run: bool, force: bool
+) -> Iterator[dict[str, Any]]:
     """Yield the fields of each `Applied`."""
-    for one in each(apply_all(_Backend(api), sources, message, dry_run=dry_run)):
+    for one in each(apply_all(_Backend(api, force), sources, message, dry_run=dry_run)):
         yield {**vars(one), "notes": [*one.notes]}

@@ -61,6 +61,9 @@ def command(
             " for a job.",
         ),
     ] = None,
+    force: Annotated[
+        bool, typer.Option("--force", help="Let a changed job cancel queued runs of other owners.")
+    ] = False,
     form: options.Output = Format.TABLE,
 ) -> None:
     """Create or update the services and jobs of an application, in the order of their needs.
@@ -89,7 +92,7 @@ def command(
     done = []
     with remote.connect() as api:
         try:
-            for one in _applied(api, sources, message, dry_run):
+            for one in _applied(api, sources, message, dry_run=dry_run, force=force):
                 done.append(one)
                 _show(form, one, dry_run)
         finally:
@@ -99,14 +102,14 @@ def command(
             _wait(api, done, limit)
 
 
-def _applied(api: Api, sources: Sources, message: str, dry_run: bool) -> Iterable[dict[str, Any]]:
+def _applied(api: Api, sources: Sources, message: str, **how: bool) -> Iterable[dict[str, Any]]:
     from zlayer_native.cli.verbs.application.unchanged import if_unchanged
 
     if unchanged := if_unchanged(api, sources):
         return unchanged
     from zlayer_native.cli.verbs.application.changing import changes
 
-    return changes(api, sources, message, dry_run=dry_run)
+    return changes(api, sources, message, **how)
 
 
 def _show(form: Format, one: dict[str, Any], dry_run: bool) -> None:

@@ -48,6 +48,9 @@ def apply(
     dry_run: Annotated[
         bool, typer.Option("--dry-run", help="Show what would change, without changing anything.")
     ] = False,
+    force: Annotated[
+        bool, typer.Option("--force", help="Let a changed job cancel queued runs of other owners.")
+    ] = False,
     wait: Wait = False,
     timeout: WaitTimeout = None,
     form: options.Output = Format.TABLE,
@@ -83,19 +86,21 @@ def apply(
             waiting.wait_for_success(api, job.name, answer["run"], limit)
 
     with remote.connect() as api:
-        _check_schedules(api, read)
+        _check_schedules(api, read, force)
         versions = {job.name: _version(api, job.name) for job, _ in read}
-        apply_each(api, read, path_of, follow_up, dry_run=dry_run, form=form)
+        apply_each(api, read, path_of, follow_up, dry_run=dry_run, form=form, force=force)
 
 
-def _check_schedules(api: Api, read: list[Declared[Job]]) -> None:
+def _check_schedules(api: Api, read: list[Declared[Job]], force: bool) -> None:
     """Have the servers check each schedule before anything is applied."""
     for job, places in read:
         if job.schedule is None:
             continue
         probe = {"exec": ["true"], "schedule": job.schedule.model_dump(mode="json")}
         try:
-            api.put(path_of(job.name), probe, {"dry_run": "true"})
+            api.put(
+                path_of(job.name), probe, {"dry_run": "true"} | ({"force": "true"} if force else {})
+            )
         except ApiError as error:
             if error.code != "invalid_request":
                 raise

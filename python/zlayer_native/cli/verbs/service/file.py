@@ -108,6 +108,7 @@ def apply_each(
     *,
     dry_run: bool,
     form: Format,
+    force: bool = False,
 ) -> None:
     """Apply services or jobs one after another; after a failure, name those that are left.
 
@@ -118,13 +119,14 @@ def apply_each(
         follow_up: is called with each answer, before the next one is applied.
         dry_run: change nothing.
         form: the format; a document with all answers is printed at the end.
+        force: a changed job may cancel the queued runs of other owners.
     """
     from zlayer_native.services.local_files import resolve, resolve_inputs
 
     resolved = [resolve(one.service, functools.partial(artifacts.admit, api)) for one in read]
     names = [one.service.name for one in read]
     answers = []
-    query = {"dry_run": "true"} if dry_run else {}
+    query = {key: "true" for key, is_set in (("dry_run", dry_run), ("force", force)) if is_set}
     _check_secrets(api, read)
     try:
         for with_artifact, packed in resolved:
