@@ -49,8 +49,10 @@ def running(with_gpus: Cluster) -> Iterator[Cluster]:
 def member(running: Cluster, project: str, *settings: str) -> blocking.RemoteConnection:
     """Makes a project, and connects with a token of the same name."""
     running.cli("project", "create", project, *settings)
-    words = ("create", project, "--scope", "operate", "--project", project, "-q")
-    return blocking.connect(running.url, token=running.cli("api-token", *words).strip())
+    file = str(running.root / f"{project}.token")
+    words = ("--scope", "operate", "--project", project, "--out", file)
+    running.cli("api-token", "create", project, *words)
+    return blocking.connect(running.url, token_file=file)
 
 
 def work(name: str, gpus: float, script: str = "exec sleep 3600", **keys: Any) -> dict[str, Any]:
