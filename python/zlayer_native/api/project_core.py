@@ -104,6 +104,9 @@ class ProjectCore:
     def _name_holders(self, nodes: Iterable[Any]) -> None:
         for use in (use for node in nodes for use in node.get("devices_in_use", ())):
             use["holder"] = self._holder(use["holder"])
+        for node in nodes:
+            for key in node.keys() & {"pinned_services", "volumes_in_use"}:
+                node[key] = [*dict.fromkeys(map(self._holder, node[key]))]
 
     def _holder(self, name: str) -> str:
         return local_name(name) if self._is_own(name) else f"project {project_of(name)}"

@@ -129,9 +129,21 @@ def _read(sources: Sources, message: str) -> dict[str, _Part]:
             else:
                 at = commit(Path(document.path).parent)
                 parts[one.service.name] = _Part(one, {"message": message, "commit": at})
-    if problems:
+    if problems := [*problems, *_routed_twice(parts)]:
         raise sources.error(problems)
     return parts
+
+
+def _routed_twice(parts: dict[str, _Part]) -> list[ConfigProblem]:
+    """Compare the routes of the parts: a dry run sees only those that the cluster has."""
+    owners: dict[str, str] = {}
+    return [
+        part.problem("route.host", f"{host}{route.path} is also the route of {first}: change one")
+        for name, part in parts.items()
+        if (route := getattr(part.declared.service, "route", None))
+        for host in route.host
+        if (first := owners.setdefault(host + route.path, name)) != name
+    ]
 
 
 async def _order(backend: ClusterBackend, sources: Sources, parts: dict[str, _Part]) -> list[str]:

@@ -59,6 +59,12 @@ def test_a_host_has_one_project_and_a_path_one_service(operator: Operator) -> No
     assert "belongs to project staging" in operator.refused("service", "rollback", "first")
 
 
+def test_an_application_with_one_route_twice_changes_nothing(operator: Operator) -> None:
+    files = yaml.safe_dump_all({"name": name, **site("same.test")} for name in ("left", "right"))
+    assert "also the route of left" in operator.refused("apply", "-f", "-", input=files)
+    assert operator.call("GET", "services/left").status_code == 404
+
+
 def test_the_ingress_file_has_no_warnings(operator: Operator) -> None:
     printed = operator.zlayerd("ingress", "print", "--acme", "ops@shop.test", "--traefik", "/a:#b")
     service = Service(**yaml.safe_load(printed))
