@@ -26,7 +26,7 @@ def start_ingress(operator: Operator, *options: str) -> int:
     """Runs it on loopback alone; returns its port for HTTP."""
     require(traefik="traefik of conda-forge", by="test-application-setup")
     operator.zlayerd("node", "label", "worker-1", "role=edge")
-    token = operator.zlayerd("api-token", "create", "ingress", "--scope", "monitor", "-q")
+    token = operator.zlayerd("api-token", "create", "ingress", "--scope", "monitor")
     operator.zlayerd("secret", "put", "ingress-token", input=token)
     port = free_port()
     file = operator.zlayerd(

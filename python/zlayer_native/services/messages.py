@@ -5,7 +5,7 @@ from __future__ import annotations
 import functools
 from collections.abc import Mapping
 from dataclasses import replace
-from typing import Any
+from typing import Any, get_args
 
 from pydantic import BaseModel, ValidationError
 
@@ -28,7 +28,7 @@ _OF_OTHER_KIND = {
     ),
     "job": {
         **dict.fromkeys(
-            ("singleton", "attached", "health", "update"),
+            ("singleton", "attached", "health", "route", "update"),
             ("only a service has it", "a job without it"),
         ),
         "restart": ("only a service has it", "retries and backoff"),
@@ -73,7 +73,7 @@ def _problem(
         sibling = context["sibling"]
         around = (*path[:-1], sibling) if sibling else None
         return ConfigProblem(path, context["problem"], context["expected"], sibling=around)
-    block = registry.model_at(root, path[:-1], data) if path else None
+    block = _block_at(root, path[:-1], data) if path else None
     noun = getattr(root, "noun", "service")
     if kind == "missing":
         needs = f"every {noun}" if block is root else "the block"
@@ -92,6 +92,14 @@ def _problem(
         example = f", such as {spellings.MAPS[path]}" if path in spellings.MAPS else ""
         return ConfigProblem(path, f"got {shown(value)}", f"a block of keys{example}")
     return ConfigProblem(path, f"got {shown(value)}: {message}")
+
+
+def _block_at(root: type[BaseModel], path: Path, data: Mapping[str, Any]) -> type[BaseModel] | None:
+    """Return the model at a path, which may be that of a volume below its name."""
+    if len(path) == 2 and path[0] == "volumes":
+        volume: type[BaseModel] = get_args(root.model_fields["volumes"].annotation)[1]
+        return volume
+    return registry.model_at(root, path, data)
 
 
 @functools.cache

@@ -38,7 +38,7 @@ def test_a_volume_outlives_versions_and_its_service_until_it_is_removed(operator
     operator.zlayerd("service", "rm", "kept", "--yes", "--wait")
     operator.restart("server")
     row = rf"kept\.0\.data +default +{first['node']} +\d.*B +unused"
-    assert re.search(row, operator.zlayerd("volume", "ls"))
+    eventually(lambda: re.search(row, operator.zlayerd("volume", "ls")), within=PATIENCE, what=row)
     operator.deploy("neighbour", place={"node": first["node_id"]})
     operator.deploy("kept", **KEYS)
     assert started(operator, "kept", 3)["path"] == first["path"]

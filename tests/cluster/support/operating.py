@@ -45,4 +45,4 @@ class Operator(TemporaryCluster):
     def new_project(self, name: str, *options: str) -> str:
         """Creates a project, and returns a token of it."""
         self.zlayerd("project", "create", name, *options)
-        return self.zlayerd("api-token", "create", name, "--scope=operate", "--project", name, "-q")
+        return self.zlayerd("api-token", "create", name, "--scope=operate", "--project", name)

@@ -94,7 +94,7 @@ def print_command(
     if acme:
         output.note("run it on one node: Traefik can't share ACME challenges between nodes")
     output.plain_line("# Traefik for all routes, from `zlayerd ingress print`. It needs a token:")
-    create = f"zlayerd api-token create {name} --scope monitor -q"
+    create = f"zlayerd api-token create {name} --scope monitor"
     output.plain_line(f"#   {create} | zlayerd secret put {token_secret}")
     for line in ingress.service_file().splitlines():
         output.plain_line(line)
