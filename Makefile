@@ -33,8 +33,10 @@ system-packages: ## Install the Debian packages that tests need, as root; otherw
 	@tools/unpack_program.sh promtool promtool prometheus
 
 .PHONY: test-programs-setup
-test-programs-setup: ## Get the third-party programs of tests/programs; no system service is enabled or started
+test-programs-setup: ## Get the third-party programs of the tests; servers are only unpacked
 	@tools/system_packages.sh programs
+	@tools/unpack_program.sh busybox busybox-static
+	@tools/unpack_program.sh docker-registry docker-registry
 	@tools/unpack_program.sh dnsmasq dnsmasq-base
 	@tools/unpack_program.sh haproxy haproxy
 	@tools/unpack_program.sh nginx nginx
@@ -287,6 +289,10 @@ bench-processes-compare: build-release $(VENV)/.bench-installed ## Many small pr
 .PHONY: bench-jobs-compare
 bench-jobs-compare: build-release $(VENV)/.bench-installed ## Many short tasks here, in HyperQueue and in xargs, in one run; takes 6 minutes
 	$(BIN)/python benches/peers/jobs.py
+
+.PHONY: bench-containers
+bench-containers: build-release test-programs-setup ## Starts, arrays and idle memory of containers beside `podman run`, in turns; needs root
+	$(BIN)/python benches/containers.py
 
 .PHONY: bench-streams
 bench-streams: build-release ## logs -f, exec, cp and run beside polling and OpenSSH, in turns; needs openssh-server

@@ -4,7 +4,7 @@
 #   tools/system_packages.sh build [PYTHON]   what building the package needs
 #   tools/system_packages.sh tests            what the tests need besides
 #   tools/system_packages.sh programs         what tests/programs needs: libraries, clients and the account `postgres`.
-#                                             None of these has a service; unpack_program.sh gets the servers.
+#                                             Only Podman has systemd units; unpack_program.sh gets the servers.
 #
 # It lists the packages before it installs them, and touches none that is installed. Without root, without apt-get, or
 # with SYSTEM_PACKAGES=no it only lists them: a test that needs a missing command then fails and names it.
@@ -67,6 +67,8 @@ tests)
   command_needs zstd zstd
   ;;
 programs)
+  command_needs crun crun
+  command_needs podman podman
   command_needs pv pv
   command_needs psql postgresql-client
   command_needs redis-cli redis-tools

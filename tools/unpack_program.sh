@@ -33,7 +33,7 @@ rm -rf "${programs:?}/$program"
 mkdir -p "$programs/bin"
 dpkg-deb --extract ./*.deb "$programs/$program"
 cd "$programs/bin"
-found=$(find "../$program/usr" -path "*bin/$program" -print -quit)
+found=$(find "../$program" -path "*bin/$program" -print -quit)
 if [[ -L $found && ! -e $found ]]; then
   # It links to a program of an installed package, as redis-server does.
   found=$(realpath --canonicalize-missing "$(dirname "${found#"../$program"}")/$(readlink "$found")")

@@ -358,6 +358,11 @@ class Server(Requests):
         """Wait for a worker's next request for private material that it is entitled to."""
         return cast("views.MaterialRequest", await self._call(self._node.next_material_request))
 
+    async def open_secret(self, name: str) -> str | None:
+        """Return the value of a secret; None if there is none, or if it is not text."""
+        answer = await self._call(lambda ticket: self._node.open_secret(ticket, name))
+        return cast("str | None", answer["text"])
+
     def expect_stream(self, node_id: int, number: int) -> int:
         """Return a new descriptor for the stream that the request `open_stream` will ask for."""
         return self._node.expect_stream(node_id, number)

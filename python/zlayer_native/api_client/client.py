@@ -22,6 +22,7 @@ from zlayer_native.errors import ApiError, ConfigError, Unreachable
 from zlayer_native.process import collector, text
 from zlayer_native.process.exits import UNKNOWN_CODE
 from zlayer_native.process.limited_input import PEM_BYTES_MAX, check_size, read_limited
+from zlayer_native.services.image_reference import IMAGE_LOOKUP_SECS
 
 if TYPE_CHECKING:
     import ssl
@@ -150,7 +151,11 @@ class Api:
 
     def put(self, path: str, body: Mapping[str, Any], query: Query | None = None) -> dict[str, Any]:
         """Change something; raises as `get`."""
-        return self._call("PUT", path, query=query, body=body)
+        return self._call("PUT", path, query=query, body=body, timeout=self._time_for(body))
+
+    def _time_for(self, body: Mapping[str, Any]) -> float:
+        """The answer to a declaration with an image waits for a registry."""
+        return self._timeout + (IMAGE_LOOKUP_SECS if body.get("image") else 0)
 
     def put_repeatable(
         self, path: str, body: Mapping[str, Any], *, patience: float | None = None
@@ -162,7 +167,7 @@ class Api:
             body: the change.
             patience: seconds for each server, where there are several and the timeout is longer.
         """
-        timeout = self._timeout
+        timeout = self._time_for(body)
         if patience is not None and len(self._addresses) > 1:
             timeout = min(timeout, max(patience, _ANSWER_SECS_MIN))
         return self._call("PUT", path, body=body, timeout=timeout, is_repeatable=True)

@@ -13,6 +13,8 @@ def difference(
     """Return the lines of a unified diff of both as YAML; none if they are equal."""
     import yaml
 
+    # The cluster fills this key in.
+    old = {key: one for key, one in old.items() if key != "image_digests" or key in new}
     before, after = (
         yaml.safe_dump(one, sort_keys=False).splitlines() if one else [] for one in (old, new)
     )

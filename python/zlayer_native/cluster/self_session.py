@@ -23,6 +23,7 @@ from zlayer_native.identity.keys import new_key
 from zlayer_native.log import get_logger
 from zlayer_native.machine.gpus import find_gpus
 from zlayer_native.machine.profile import inventory
+from zlayer_native.replicas.containers.support import find_support
 from zlayer_native.replicas.guard_driver import GuardDriver
 from zlayer_native.replicas.process_runner import process_runner
 from zlayer_native.replicas.runner import ServiceRunner
@@ -126,6 +127,7 @@ async def _keep_session(
     """Keep a session and run its replicas, until this node is outside the cluster."""
     pair = await _first_certificate(authority, node_id, asyncio.sleep)
     gpus = {} if services is None else await find_gpus()
+    containers = "no_crun" if services is None else await find_support(folder.parent)
     session = Session.start(
         {
             "cluster_id": authority.cluster_id,
@@ -138,7 +140,7 @@ async def _keep_session(
             "version": VERSION,
             "inventory": None
             if services is None
-            else inventory(services.ports, gpus, address=services.advertise),
+            else inventory(services.ports, gpus, address=services.advertise, containers=containers),
         }
     )
     # Also when this is cancelled again while it ends, as by an event loop that closes.

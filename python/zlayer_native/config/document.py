@@ -147,6 +147,8 @@ class ServicesConfig(Model):
             a task, in bytes.
         max_unpacked_files: maximum number of files and folders in an artifact on this node.
         cache_size: disk space for cached artifacts and packages. Those in use are never deleted.
+        image_cache_size: disk space for container images, and so the size of the largest. Those in
+            use are never deleted.
         refuse: what callers may not do in this node's replicas: any of `exec`, `cp` and
             `port-forward`.
     """
@@ -158,6 +160,7 @@ class ServicesConfig(Model):
     max_unpacked_size: Bytes = 2 << 30
     max_unpacked_files: Count = 200_000
     cache_size: Bytes = 5 << 30
+    image_cache_size: Bytes = 50 << 30
     refuse: Annotated[tuple[_Entry, ...], Items(0, 3)] = ()
 
 

@@ -28,6 +28,7 @@ from zlayer_native.config.document import CONFIG_VERSION, Config
 from zlayer_native.config.environment import read_environment
 from zlayer_native.config.flags import dotted_layer
 from zlayer_native.config.keys import blocks
+from zlayer_native.config.private_paths import files_read
 from zlayer_native.config.readers.source import Source, read_file
 from zlayer_native.config.reporting import registry
 from zlayer_native.config.reporting.error_messages import problems_of
@@ -151,6 +152,8 @@ def resolve(
     """
     what = "configuration" if path is None else shown_path(os.fspath(path))
     file = Source() if path is None else _as_document(read_file(path))
+    if path is not None:
+        files_read.add(pathlib.Path(path).absolute())
     _check_version(file.layer, what)
     problems = [*file.problems, *_open_blocks(file.layer)]
     environment, wrong_variables = read_environment(os.environ if env is None else env)

@@ -182,6 +182,7 @@ def settings_of(config: Config) -> Settings:
         NotSupported: the mode has no workers, or the role is a server's.
     """
     from zlayer_native.config import WorkerTierWorker
+    from zlayer_native.config.private_paths import private_paths
     from zlayer_native.replicas.settings import ServiceSettings
     from zlayer_native.worker.agent import Settings
     from zlayer_native.worker.token_source import TokenSource
@@ -200,7 +201,9 @@ def settings_of(config: Config) -> Settings:
         labels=dict(cluster.labels),
         token=TokenSource(file=cluster.token_file),
         enrol_secs=None,
-        services=ServiceSettings.of(config.services, advertise=config.advertise),
+        services=ServiceSettings.of(
+            config.services, advertise=config.advertise, private=private_paths(config)
+        ),
     )
 
 

@@ -12,7 +12,7 @@ from typing import Any
 
 import psutil
 
-from zlayer_native._bridge.generated.inventory import Inventory
+from zlayer_native._bridge.generated.inventory import ContainerSupport, Inventory
 from zlayer_native.config.labels import is_name
 from zlayer_native.machine import cgroup
 
@@ -51,6 +51,7 @@ def inventory(
     attached: Iterable[str] = (),
     *,
     address: str | None = None,
+    containers: ContainerSupport = "no_crun",
 ) -> Inventory:
     """Return what this machine has for replicas of services.
 
@@ -59,6 +60,7 @@ def inventory(
         gpus: ids of the GPUs that replicas may be given.
         attached: services that this program runs itself; none if the node starts processes.
         address: IP address of the replicas; None for the one that the connection comes from.
+        containers: which of them it can run.
     """
     return {
         "os": platform.system().lower(),
@@ -69,6 +71,7 @@ def inventory(
         "ports": {"first": ports[0], "last": ports[1]},
         "attached": sorted(attached),
         "address": address or "",
+        "containers": containers,
     }
 
 

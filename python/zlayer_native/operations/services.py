@@ -3,12 +3,17 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from typing import TYPE_CHECKING, cast
 
 from zlayer_native._bridge.calls import Administers
 from zlayer_native._bridge.generated.services import Change, ServiceChanged, Verb
 from zlayer_native._bridge.generated.spec import Spec, VersionNote
+from zlayer_native.operations.images import pin_image
 from zlayer_native.services import Service, to_spec
 from zlayer_native.services.advice import advise
+
+if TYPE_CHECKING:
+    from zlayer_native._bridge.server import Server
 
 
 def noted(spec: Spec, note: VersionNote | None) -> Spec:
@@ -55,6 +60,9 @@ class ServiceOperations:
 
     async def change(self, verb: Verb) -> ServiceChanged:
         """Make any change, such as `"restart"`."""
+        match verb:
+            case {"apply": {"spec": spec}}:
+                await pin_image(cast("Server", self.core), spec, self.actor)
         change: Change = {
             "name": self.name,
             "verb": verb,

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import os
 import pwd
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from typing import Any, NamedTuple
 
 from zlayer_native.replicas.cause import Unsupported
 
@@ -18,17 +20,31 @@ class Ids:
     groups: list[int]
 
 
+class Root(NamedTuple):
+    """The image or the sandbox that an account's programs run in."""
+
+    #: As the container sees it.
+    user: Ids
+    #: Paths of the host that are hidden in it.
+    private: Sequence[str]
+    #: Of an image: the folders of its layers, the top one first, and settings such as `Cmd`.
+    layers: Sequence[str]
+    image: Mapping[str, Any]
+
+
 @dataclass(frozen=True, slots=True)
 class Account:
-    """An account of this machine.
+    """An account of this machine, or of an image.
 
     Attributes:
-        variables: `HOME`, `USER`, `LOGNAME` and `SHELL`, as far as they are known.
+        variables: `HOME`, `USER`, `LOGNAME` and `SHELL`, as far as they are known; and an image's.
         ids: None if the replica keeps the worker's own.
+        root: None outside a container.
     """
 
     variables: dict[str, str]
     ids: Ids | None
+    root: Root | None = None
 
 
 def account_of(name: str | None) -> Account:

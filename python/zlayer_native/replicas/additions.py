@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import NamedTuple, Protocol
 
 from zlayer_native._bridge.generated.session import NewReplica
-from zlayer_native.replicas.account import Ids
+from zlayer_native.replicas.account import Account, Ids
 
 
 class Additions(NamedTuple):
@@ -20,6 +20,7 @@ class Additions(NamedTuple):
         variables: from providers; they override the service's `env`.
         packages: its copy of the artifact's own installed packages, with `bin` and `lib`.
         warnings: about its installation.
+        account: with its container, if it has one.
     """
 
     folder: Path | None = None
@@ -27,6 +28,7 @@ class Additions(NamedTuple):
     variables: Mapping[str, str] = {}
     packages: Path | None = None
     warnings: Sequence[str] = ()
+    account: Account | None = None
 
 
 NOTHING = Additions()

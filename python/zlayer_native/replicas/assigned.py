@@ -31,6 +31,11 @@ def name_of(replica: NewReplica) -> str:
     return f"{slot_of(replica)}.{replica['fence']}"
 
 
+def is_contained(replica: NewReplica) -> bool:
+    """Return whether a replica runs in an image or a sandbox."""
+    return bool(replica["spec"].get("image") or replica["spec"].get("sandbox"))
+
+
 def ports_of(replica: NewReplica) -> dict[str, int]:
     """Return the replica's ports by the names that the service has for them."""
     names = (port["name"] for port in replica["spec"]["place"]["ports"])
@@ -53,9 +58,14 @@ def variables_of(
         inherited: variables of the replica's account and worker.
         prepared: its folders, and the variables of providers.
     """
-    given = {**_given(replica, node_id, gpus), **(prepared or {})}
     visible = visible_gpus(replica, gpus)
+    if visible and replica["spec"].get("image"):  # It has no other devices, and counts from 0.
+        whole = [one for one in visible if gpus.get(one) is not None]
+        gpus = {one: at for at, one in enumerate(sorted(whole, key=lambda one: gpus[one] or 0))}
+    given = {**_given(replica, node_id, gpus), **(prepared or {})}
     variables = {**inherited, **given, **_cuda(visible, gpus)}
+    if is_contained(replica):  # `NAME: ${NAME}` must not give it the worker's logins.
+        variables = dict.fromkeys(replica["spec"]["env"], "") | variables
     # There the indices stand for the default, in a form that every program reads.
     special = {_VISIBLE: {GPU_INDICES: _indices(visible, gpus)}} if visible else {}
     declared: dict[str, str] = replica["spec"]["env"]

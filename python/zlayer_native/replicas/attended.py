@@ -79,10 +79,21 @@ class AttendedLanes:
             with contextlib.suppress(OSError, ValueError):
                 self._lanes[int(file.stem)] = _Lane(json.loads(file.read_bytes()))
 
-    def add(self, replica: NewReplica, spec: dict[str, Any], artifact: Path | None) -> None:
-        """Take note of a lane that is about to start. Its `spec` may get another folder."""
+    def add(
+        self,
+        replica: NewReplica,
+        spec: dict[str, Any],
+        artifact: Path | None,
+        place: tuple[str | None, str] | None = None,
+    ) -> None:
+        """Take note of a lane that is about to start. Its `spec` may get another folder.
+
+        `place` is where the outputs of a task in an image are: see `outputs_place`.
+        """
         job, fence = replica["spec"].get("job") or {}, replica["fence"]
         own, outputs = replica["spec"]["workdir"] is None, job.get("outputs", [])
+        if place is not None:
+            own, artifact, spec["workdir"] = place[0] is None, None, place[0] or spec["workdir"]
         is_attached = job.get("wait_for_reader") and job["count"] == 1 and own
         if not (outputs or job.get("interactive") or is_attached):
             return
@@ -93,6 +104,7 @@ class AttendedLanes:
             spec["workdir"] = str((self._folders / str(fence)).absolute())
         facts = {"outputs": outputs, "folder": spec["workdir"], "is_own": own, "ids": spec["user"]}
         facts |= {"artifact": artifact and str(artifact), "since": time.time(), "clean_for": None}
+        facts |= {"below": place[1]} if place else {}
         self._lanes[fence] = _Lane(facts | {"interactive": job.get("interactive", False)})
         self._save(fence)
         if job.get("interactive"):
@@ -219,6 +231,7 @@ class AttendedLanes:
         fence, has_succeeded = outcome["fence"], outcome["end"] == "succeeded"
         file = self._files / f"{fence}.tar"
         what = {"folder": facts["folder"], "patterns": facts["outputs"], "ids": facts["ids"]}
+        what["below"] = facts.get("below", "")
         how = {"file": file, "max_bytes": self._max_bytes, "has_succeeded": has_succeeded}
         how["fence"] = fence
         try:

@@ -14,7 +14,7 @@ from zlayer_native.errors import ZLayerError
 from zlayer_native.log import get_logger
 from zlayer_native.machine.gpus import Gpus
 from zlayer_native.replicas.additions import NOTHING, Additions
-from zlayer_native.replicas.assigned import name_of, slot_of
+from zlayer_native.replicas.assigned import is_contained, name_of, slot_of
 from zlayer_native.replicas.attended import AttendedLanes
 from zlayer_native.replicas.cause import Unsupported
 from zlayer_native.replicas.driver import CannotStart, no_logs
@@ -140,7 +140,10 @@ class GuardDriver:
             await self._leftovers.claim(replica)
             spec = await asyncio.to_thread(self._prepare, replica, additions, guard.spec_version)
             spec["logs"] = {**spec["logs"], "keep_stopped_ms": keep_ms(replica, guard)}
-            self.attended.add(replica, spec, additions.folder)
+            if is_contained(replica):
+                await self._contain(replica, spec, additions)
+            else:
+                self.attended.add(replica, spec, additions.folder)
             state = await guard.start(spec)
             # The watch may have told of a later state already, such as the end of a short run.
             self._states.setdefault(replica["fence"], state)
@@ -170,6 +173,20 @@ class GuardDriver:
         if is_other and (replica["spec"]["workdir"] is None or "volumes" in replica["spec"]):
             let_users_through(self.folder, self._data_dir, always=True)
         return spec
+
+    async def _contain(
+        self, replica: NewReplica, spec: dict[str, Any], additions: Additions
+    ) -> None:
+        from zlayer_native.replicas.containers.replica import contain, outputs_place
+
+        if additions.account is None or (root := additions.account.root) is None:
+            raise Unsupported("this worker runs no containers")
+        self.attended.add(
+            replica, spec, additions.folder, outputs_place(replica, self.folder, root)
+        )
+        await asyncio.to_thread(
+            contain, spec, replica, root, additions, folder=self.folder, gpus=self._gpus or {}
+        )
 
     def _note_log(self, replica: NewReplica) -> None:
         if replica.get("lane") is not None:

@@ -58,10 +58,15 @@ def guard_spec(
         fields = fields_for_guard(spec, replica["ports"], lane["run"] if lane else None, version)
     except CoreError as error:
         raise Unsupported(f"{NODE_FAULT}{error}") from None
-    account = account_of(spec["user"] or user)
+    account = additions.account or account_of(spec["user"] or user)
     words, of_command = _command(spec["run"], additions.environment)
-    base = of_command | inherited.worker_variables() | account.variables
-    own_folder = spec["workdir"] or str(make_workdir(folder, slot_of(replica), account.ids))
+    # An image has its own variables, and its `workdir` is not the host's.
+    is_image = bool(spec.get("image"))
+    base = of_command | ({} if is_image else inherited.worker_variables()) | account.variables
+    workdir = None if is_image else spec["workdir"]
+    own_folder = workdir or str(make_workdir(folder, slot_of(replica), account.ids))
+    if account.root and not is_image:
+        base["HOME"] = own_folder
     prepared = {"REPLICA_DIR": own_folder, **additions.variables}
     prepared |= prepare_volumes(replica, folder, account.ids)
     if additions.folder is not None:
@@ -98,7 +103,7 @@ def guard_spec(
         "fence": replica["fence"],
         "argv": filled_command(words, env),
         "env": env,
-        "workdir": spec["workdir"] or str(additions.folder or own_folder),
+        "workdir": workdir or str(additions.folder or own_folder),
         "user": None if account.ids is None else dataclasses.asdict(account.ids),
     }
 

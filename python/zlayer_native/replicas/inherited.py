@@ -39,6 +39,12 @@ def interpreter_variables() -> dict[str, str]:
     return found
 
 
+def module_folders() -> list[str]:
+    """Return the folders outside the interpreter's own in which those variables find modules."""
+    paths = interpreter_variables().get("PYTHONPATH", "").split(os.pathsep)
+    return [one for one in (*paths, *{site.USER_SITE} & {*sys.path}) if one and one != "/"]
+
+
 def interpreter_command() -> list[str]:
     """Return this process's interpreter, with the options that it was started with.
 

@@ -94,6 +94,7 @@ class Leftovers:
             OSError: it can't be recorded.
         """
         slot, fence, chosen = slot_of(replica), replica["fence"], replica["spec"]["workdir"]
+        chosen = None if replica["spec"].get("image") else chosen  # No path of the host.
         is_lane = replica.get("lane") is not None
         # Without records no folder is deleted, so a replica can start all the same.
         with contextlib.suppress(OSError):

@@ -18,6 +18,7 @@ from zlayer_native.errors import ZLayerError
 from zlayer_native.log import get_logger
 from zlayer_native.replicas.account import Account, account_of
 from zlayer_native.replicas.additions import NOTHING, Additions, Provider
+from zlayer_native.replicas.assigned import is_contained
 from zlayer_native.replicas.cause import Unsupported
 from zlayer_native.replicas.driver import CannotStart
 from zlayer_native.replicas.guard_driver import GuardDriver
@@ -29,6 +30,7 @@ from zlayer_native.supervision import start
 
 if TYPE_CHECKING:
     from zlayer_native.replicas.preparing.programs import Programs
+    from zlayer_native.replicas.roots import Roots
 
 #: Seconds between two attempts: at first, and at most. Chosen.
 _RETRY_FIRST_SECS, _RETRY_MAX_SECS = 1.0, 10.0
@@ -88,6 +90,7 @@ class Preparer:
         programs: makes what fetches and installs; called when it is first needed.
         providers: add variables and files.
         user: account of the replicas whose service names none; None for this process's own.
+        roots: prepares images and sandboxes.
     """
 
     def __init__(
@@ -98,12 +101,13 @@ class Preparer:
         providers: Sequence[Provider] = (),
         *,
         user: str | None = None,
+        roots: Roots | None = None,
     ) -> None:
         self._driver = driver
         self._programs = functools.cache(programs)
         self._has_cache = cache_folder(folder).is_dir()
         self._providers = providers
-        self._user = user
+        self._user, self._roots = user, roots
         self._jobs: dict[int, _Job] = {}
         #: About the installation of running replicas, by their fences.
         self._warnings: dict[int, str] = {}
@@ -118,7 +122,8 @@ class Preparer:
         """
         fence = replica["fence"]
         if fence not in self._jobs:
-            if not (_has_program(replica) or any(one.wants(replica) for one in self._providers)):
+            is_special = _has_program(replica) or is_contained(replica)
+            if not (is_special or any(one.wants(replica) for one in self._providers)):
                 return NOTHING
             work = functools.partial(self._prepare, replica)
             self._jobs[fence] = _Job(work, self._progress(replica), never_gives_up=False)
@@ -176,6 +181,8 @@ class Preparer:
         self._warnings = {fence: one for fence, one in self._warnings.items() if fence in fences}
         for provider in self._providers:
             provider.keep_only(fences)
+        if self._roots is not None:
+            self._roots.keep_only(fences)
         if self._has_cache:
             self._programs().keep_only(fences)
 
@@ -187,6 +194,8 @@ class Preparer:
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
+        if self._roots is not None:
+            await self._roots.close()
         if self._has_cache:
             await self._programs().close()
 
@@ -199,15 +208,21 @@ class Preparer:
             progress.state = "fetching" if replica["spec"].get("artifact") else "installing"
         return progress
 
-    async def _account(self, replica: NewReplica) -> Account:
+    async def _account(
+        self, replica: NewReplica, progress: Progress, *, is_successor: bool = False
+    ) -> Account:
+        if self._roots is not None and is_contained(replica):
+            return await self._roots.account(replica, self._user, progress, is_successor)
         return await asyncio.to_thread(account_of, replica["spec"]["user"] or self._user)
 
     async def _prepare_ahead(self, replica: NewReplica, progress: Progress) -> Additions:
-        await self._programs().ahead(replica, await self._account(replica), progress)
+        account = await self._account(replica, progress, is_successor=True)
+        if _has_program(replica):
+            await self._programs().ahead(replica, account, progress)
         return NOTHING
 
     async def _prepare(self, replica: NewReplica, progress: Progress) -> Additions:
-        account, additions = await self._account(replica), NOTHING
+        account, additions = await self._account(replica, progress), NOTHING
         if _has_program(replica):
             additions = await self._programs().for_replica(replica, account, progress)
         variables: dict[str, str] = {}
@@ -218,7 +233,7 @@ class Preparer:
         for warning in additions.warnings:
             await progress.output(f"warning: {warning}\n")
             self._warnings[replica["fence"]] = f"warning: {warning}"[:250]
-        return additions._replace(variables=variables)
+        return additions._replace(variables=variables, account=account if account.root else None)
 
 
 def _has_program(replica: NewReplica) -> bool:

@@ -12,6 +12,7 @@ from zlayer_native.replicas.guard_driver import GuardDriver
 from zlayer_native.replicas.identities import IdentityProvider
 from zlayer_native.replicas.needs import NeedsProvider
 from zlayer_native.replicas.preparer import Preparer
+from zlayer_native.replicas.roots import Roots
 from zlayer_native.replicas.runner import ServiceRunner
 from zlayer_native.replicas.secrets import SecretsProvider
 from zlayer_native.replicas.settings import CacheSettings, ServiceSettings
@@ -64,5 +65,11 @@ def process_runner(
         IdentityProvider(session, folder, data_dir),
         NeedsProvider(session, programs),
     ]
-    preparer = Preparer(driver, folder, programs, providers, user=user)
+    roots = Roots(
+        folder,
+        (str(data_dir), *(services.private if services else ())),
+        settings.images_bytes,
+        secrets.text,
+    )
+    preparer = Preparer(driver, folder, programs, providers, user=user, roots=roots)
     return ServiceRunner(session, driver, preparer, services.refuse if services else ())

@@ -27,11 +27,13 @@ class CacheSettings:
         unpacked_bytes: most bytes that an artifact may unpack to.
         unpacked_files: most files and folders that it may have.
         size_bytes: size of the cache.
+        images_bytes: size of the container images.
     """
 
     unpacked_bytes: int = 2 << 30
     unpacked_files: int = 200_000
     size_bytes: int = 5 << 30
+    images_bytes: int = 50 << 30
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -45,6 +47,7 @@ class ServiceSettings:
         cache: limits of artifacts and environments.
         advertise: IP address of the replicas; None for the one that the servers choose.
         refuse: the kinds of stream that this node does not serve.
+        private: the daemon's files and folders, which containers must not see.
         handlers: run the replicas of attached services, by their names, in this process. Without
             any the node starts processes, and runs all other services.
     """
@@ -54,11 +57,14 @@ class ServiceSettings:
     user: str | None = None
     advertise: str | None = None
     refuse: tuple[str, ...] = ()
+    private: tuple[str, ...] = ()
     cache: CacheSettings = field(default_factory=CacheSettings)
     handlers: Mapping[str, Handler] = field(default_factory=dict)
 
     @classmethod
-    def of(cls, config: ServicesConfig, *, advertise: str | None = None) -> ServiceSettings | None:
+    def of(
+        cls, config: ServicesConfig, *, advertise: str | None = None, private: tuple[str, ...] = ()
+    ) -> ServiceSettings | None:
         """Return the settings that a configuration stands for; None if nothing is to run here."""
         if not config.enabled:
             return None
@@ -67,6 +73,7 @@ class ServiceSettings:
             unpacked_bytes=config.max_unpacked_size,
             unpacked_files=config.max_unpacked_files,
             size_bytes=config.cache_size,
+            images_bytes=config.image_cache_size,
         )
         return cls(
             ports=(int(first), int(last)),
@@ -74,6 +81,7 @@ class ServiceSettings:
             cache=cache,
             user=config.user,
             refuse=config.refuse,
+            private=private,
             advertise=advertise,
         )
 

@@ -55,8 +55,8 @@ def prepare_volumes(replica: NewReplica, folder: Path, ids: Ids | None) -> dict[
             # It is never made: it may be on a disk that is not mounted.
             raise Unsupported(f"the volume's host path {mount.source} is not on this machine")
         elif replica["spec"].get("project"):
-            _check_links(mount.source, os.geteuid() if ids is None else ids.uid)
-    return {mount.variable: str(mount.source) for mount in mounts}
+            check_links(mount.source, os.geteuid() if ids is None else ids.uid)
+    return {mount.variable: mount.at or str(mount.source) for mount in mounts}
 
 
 def _make(path: Path, ids: Ids | None) -> None:
@@ -69,8 +69,8 @@ def _make(path: Path, ids: Ids | None) -> None:
         give_tree(path, ids)
 
 
-def _check_links(path: Path, uid: int) -> None:
+def check_links(path: Path, uid: int) -> None:
     """Refuse a link that the project could have made: it may lead out of its allowed paths."""
     for part in (path, *path.parents):
         if part.is_symlink() and part.lstat().st_uid == uid:
-            raise Unsupported(f"{part} is a link: give the volume the path that it leads to")
+            raise Unsupported(f"{part} is a link: name the path that it leads to")

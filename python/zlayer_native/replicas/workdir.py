@@ -40,6 +40,16 @@ def private_link(folder: Path, kind: str) -> Path:
     return folder / _WORK / kind
 
 
+def container_folder(folder: Path, replica: str) -> Path:
+    """Return the folder that a replica's container has while it runs. The guard deletes it."""
+    return folder.absolute() / "containers" / replica
+
+
+def images_folder(folder: Path) -> Path:
+    """Return the folder of the container images."""
+    return folder / "images"
+
+
 def make_workdir(folder: Path, slot: str, ids: Ids | None) -> Path:
     """Return a slot's own folder, which stays for the next replica, and give it to this user."""
     path = folder / _WORK / slot

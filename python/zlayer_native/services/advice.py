@@ -113,6 +113,8 @@ def _build_variables(service: Workload) -> Iterator[str]:
 def _programs(service: Workload) -> Iterator[str]:
     """Warn of a whole command line in the place of the program's name."""
     for path, words in service._commands():
+        if path == ("args",):
+            continue
         if len(words) == 1 and " " in words[0]:
             meant = spellings.as_words(words[0]) or "a list with an item for each word"
             yield f"{dotted(path)} names one program with spaces in its name; did you mean {meant}?"

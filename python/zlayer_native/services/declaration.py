@@ -25,6 +25,8 @@ _OF_PROCESSES = (
     ("files",),
     ("volumes",),
     ("allow",),
+    ("image",),
+    ("sandbox",),
     ("user",),
     ("workdir",),
     ("umask",),

@@ -31,6 +31,8 @@ def without_private_parts(document: Any) -> Any:
     for key in ("exec", "build"):
         if isinstance(words := copy.get(key), list) and words:
             copy[key] = [program_name(words[0]), *[HIDDEN] * len(words[1:])]
+    if isinstance(copy.get("args"), list):
+        copy["args"] = [HIDDEN] * len(copy["args"])
     if isinstance(artifact := copy.get("artifact"), dict) and artifact.get("url"):
         artifact["url"] = _CREDENTIALS.sub("", artifact["url"])
     if isinstance(lines := copy.get("requirements"), list):

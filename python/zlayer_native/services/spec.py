@@ -16,6 +16,7 @@ from zlayer_native.services.artifact import artifact_from_spec, artifact_to_spec
 from zlayer_native.services.declaration import Service
 from zlayer_native.services.fields import NEVER
 from zlayer_native.services.files import files_from_spec, files_to_spec
+from zlayer_native.services.image import image_to_spec, run_from_spec
 from zlayer_native.services.requirements import requirements_from_spec, requirements_to_spec
 from zlayer_native.services.workload import Workload
 
@@ -135,7 +136,7 @@ def to_spec(service: Service) -> Spec:
 def shared_spec(workload: Workload, declared: Mapping[str, Any]) -> dict[str, Any]:
     """Return the part of a spec that services and jobs share; `declared` is the file's form."""
     run = {"exec": list(workload.exec)} if workload.exec else {"python": workload.python}
-    spec: dict[str, Any] = {"run": run}
+    spec: dict[str, Any] = {"run": run} | image_to_spec(vars(workload))
     if workload.artifact is not None:
         spec["artifact"] = artifact_to_spec(workload.artifact)
     if workload.requirements is not None:
@@ -200,7 +201,7 @@ def declaration_of(name: str, replicas: int | None, spec: Spec) -> dict[str, Any
     if build := spec.get("build"):
         declared["build"] = list(build)
     run = spec["run"]
-    declared.update({"attached": True} if run == "attached" else run)
+    declared.update({"attached": True} if run == "attached" else run_from_spec(spec))
     health = spec.get("health")
     for key, field, codec in _FIELDS:
         if key == "select":

@@ -8,7 +8,7 @@ from typing import Annotated, ClassVar, TypeAlias, TypeVar
 from pydantic import BeforeValidator, Field
 from pydantic_core import PydanticCustomError
 
-from zlayer_native.config.fields import Name
+from zlayer_native.config.fields import Name, Switch
 from zlayer_native.config.reporting.field_errors import field_error
 from zlayer_native.config.reporting.origins import Path
 from zlayer_native.services.allow import Grants
@@ -33,6 +33,7 @@ from zlayer_native.services.files import (
     SecretVariable,
     file_errors,
 )
+from zlayer_native.services.image import Reference, image_errors
 from zlayer_native.services.requirements import Requirements
 from zlayer_native.services.volumes import Volumes
 
@@ -60,6 +61,13 @@ class Workload(Block):
         exec: the program and its arguments; they are not passed through a shell.
         python: `module:function` in place of `exec`; it runs in a separate process with the
             worker's interpreter.
+        image: the container image that replicas run in, such as `registry.example.com/redis:7`.
+            `exec` is then optional, and replaces the image's entrypoint.
+        args: arguments for the image's entrypoint, in place of its command.
+        image_secret: name of the secret with the registry's login: `USER:PASSWORD`, or Docker's
+            `config.json`.
+        image_digests: what the image's tag stood for, by architecture; the cluster fills it in.
+        sandbox: replicas see only the host's system folders, read-only, and their own.
         user: the account that replicas run as, with its groups and home folder; by default the
             worker's own.
         workdir: working directory, as an absolute path; by default a folder for each slot.
@@ -91,6 +99,11 @@ class Workload(Block):
     build: Words | None = None
     exec: Words | None = None
     python: Function | None = None
+    image: Reference | None = None
+    args: tuple[Text, ...] = ()
+    image_secret: SecretName | None = None
+    image_digests: dict[Arch, Reference] = Field(default_factory=dict)
+    sandbox: Switch = False
     user: Name | None = None
     workdir: AbsolutePath | None = None
     umask: Mode | None = None
@@ -116,6 +129,8 @@ class Workload(Block):
             yield ("exec",), self.exec
         if self.build:
             yield ("build",), self.build
+        if self.args:
+            yield ("args",), self.args
 
     def _own_variables(self) -> tuple[str, ...]:
         """Return the variables that processes get because of their kind."""
@@ -124,7 +139,7 @@ class Workload(Block):
     def _driver_errors(self, keys: tuple[str, ...], expected: str) -> Errors:
         """Yield an error unless exactly one of the keys says what is run."""
         drivers = [key for key in keys if getattr(self, key)]
-        if len(drivers) != 1:
+        if len(drivers) > 1 or not (drivers or self.image):
             told = f"{' and '.join(drivers)} exclude each other"
             error = field_error(told if drivers else "there is nothing to run", expected)
             yield (drivers[-1] if drivers else "exec",), error
@@ -142,9 +157,10 @@ class Workload(Block):
             if self.kind == "job" and volume.host is None:
                 told = "a job can't have a named volume"
                 yield ("volumes", name), field_error(told, "host: PATH, or outputs")
-            if volume.at is not None:
+            if volume.at is not None and not (self.image or self.sandbox):
                 told = "only a container can have a volume at another path"
                 yield ("volumes", name, "at"), field_error(told, "image or sandbox with it")
+        yield from image_errors(vars(self))
         for name, port in self.ports.items():
             other = next(one for one, same in self.ports.items() if same == port)
             if port != "auto" and other != name:

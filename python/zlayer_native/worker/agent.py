@@ -37,9 +37,11 @@ from zlayer_native.log import get_logger
 from zlayer_native.machine import profile as machine
 from zlayer_native.machine.gpus import Gpus, find_gpus
 from zlayer_native.replicas.attached_driver import AttachedDriver
+from zlayer_native.replicas.containers.support import find_support
 from zlayer_native.replicas.process_runner import process_runner
 from zlayer_native.replicas.runner import ServiceRunner
 from zlayer_native.replicas.settings import ServiceSettings, runnable
+from zlayer_native.supervision import start
 from zlayer_native.worker.enroll_subprocess import FailureCallback
 from zlayer_native.worker.enrollment import Enroller, LoadIdentity, Membership
 from zlayer_native.worker.guard_folder import GuardFolder
@@ -54,6 +56,7 @@ from zlayer_native.worker.token_source import TokenSource
 
 if TYPE_CHECKING:
     from zlayer_native._bridge.client import Client
+    from zlayer_native._bridge.generated.inventory import ContainerSupport
     from zlayer_native.cluster.access import ClusterAccess
 
 #: Limit of one call of the registrar for a renewal, seconds; later retries are scheduled.
@@ -167,6 +170,7 @@ class Agent:
         self._guard_folder = GuardFolder(settings.data_dir)
         self._runner: ServiceRunner | None = None
         self._gpus: Gpus = {}
+        self._containers: ContainerSupport = "no_crun"
         self._keeps_replicas = False
         self._hurries = False
         self._on_change = on_change
@@ -207,7 +211,7 @@ class Agent:
             exits.callback(self._guard_folder.release)
             if self._uses_guard and not self._guard_folder.claim():
                 self._settings = replace(self._settings, services=None)
-            self.member = await self._enroller.ensure_member(self._timing.now())
+            self.member = await self._enrol_and_test()
             if self._uses_guard and self.member.is_new:
                 await self._guard_folder.end_former_replicas()
             identity = self.member.identity
@@ -235,6 +239,19 @@ class Agent:
             finally:
                 await self._stop_services(session)
                 await self._leave(session)
+
+    async def _enrol_and_test(self) -> Membership:
+        """Start a test container during the enrolment, so that it adds no time."""
+        if not self._uses_guard:
+            return await self._enroller.ensure_member(self._timing.now())
+        test = start(find_support(self._guard_folder.path.parent))
+        try:
+            member = await self._enroller.ensure_member(self._timing.now())
+            self._containers = await test
+        finally:
+            if test.cancel():
+                await asyncio.wait([test])
+        return member
 
     @property
     def _uses_guard(self) -> bool:
@@ -301,7 +318,11 @@ class Agent:
             "inventory": None
             if services is None
             else machine.inventory(
-                services.ports, self._gpus, services.handlers, address=services.advertise
+                services.ports,
+                self._gpus,
+                services.handlers,
+                address=services.advertise,
+                containers=self._containers,
             ),
         }
 

@@ -19,6 +19,7 @@ from zlayer_native.cluster.port_identity import PortIdentity
 from zlayer_native.cluster.replica_material import serve_replica_material
 from zlayer_native.cluster.self_session import is_removed, run_self_session, stop_replicas
 from zlayer_native.config import Config
+from zlayer_native.config.private_paths import private_paths
 from zlayer_native.identity.server_certificates import ServerCertificates
 from zlayer_native.replicas.settings import ServiceSettings, runnable
 
@@ -83,7 +84,9 @@ async def start_peer_node(
                 await bootstrap_single(core, own)
             works.append(announce_address(core, own))
         address = config.advertise or await own_address(config, node_id)
-        services = runnable(ServiceSettings.of(config.services, advertise=address))
+        services = runnable(
+            ServiceSettings.of(config.services, advertise=address, private=private_paths(config))
+        )
         if services is not None and not others:
             # There is no other node that could take over what runs here.
             services = dataclasses.replace(services, stop_secs=0.0)

@@ -9,8 +9,10 @@ import subprocess
 import threading
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, TypedDict
+from typing import Any, NotRequired, TypedDict
 
+from zlayer_native.replicas.account import Ids, Root
+from zlayer_native.replicas.containers import oci, view
 from zlayer_native.replicas.preparing import trees
 from zlayer_native.replicas.preparing.failure import Failure
 from zlayer_native.services.private_parts import program_name
@@ -36,6 +38,8 @@ class BuildOrder(TypedDict):
     scratch: str
     #: `uid`, `gid` and `groups` of the replica; None for this process's own.
     ids: dict[str, Any] | None
+    #: The fields of the `Root` that it runs in, if any.
+    root: NotRequired[dict[str, Any]]
     variables: dict[str, str]
     #: Values that the output must not show.
     hidden: list[str]
@@ -55,7 +59,8 @@ def build(order: BuildOrder, output: Callable[[str], None]) -> int:
             source.mkdir()
             trees.copy(order["tree"], str(source), None)
         env = _variables(order)
-    child = _start(order, [fill(word, env) for word in order["command"]], env, source)
+    start = _start_contained if "root" in order else _start
+    child = start(order, [fill(word, env) for word in order["command"]], env, source)
     code = _follow(child, order["hidden"], output)
     if code and shutil.disk_usage(target).free < _FULL_BYTES:
         raise Failure("the build failed on a full disk", "disk")
@@ -77,8 +82,21 @@ def _variables(order: BuildOrder) -> dict[str, str]:
     return env
 
 
-def _start(
+def _start_contained(
     order: BuildOrder, argv: list[str], env: dict[str, str], cwd: Path
+) -> subprocess.Popen[str]:
+    root = Root(**order["root"])._replace(user=Ids(**order["root"]["user"]))
+    os.lchown(order["scratch"], os.geteuid(), os.getegid())  # The launcher works in it.
+    folder, mounts = Path(order["scratch"], "container"), [oci.bind(order["target"])]
+    mounts += view.of_environment(order["environment"]) if order["environment"] else []
+    made = view.container(root, folder, view.configuration(root, folder, str(cwd), mounts))
+    env |= dict.fromkeys(("HOME", "TMPDIR"), "/tmp")  # noqa: S108 - the container's own
+    with oci.launcher(made, argv, env) as (command, descriptor):
+        return _start({**order, "ids": None}, command, {}, Path("/"), descriptor)
+
+
+def _start(
+    order: BuildOrder, argv: list[str], env: dict[str, str], cwd: Path, *descriptors: int
 ) -> subprocess.Popen[str]:
     ids = order["ids"] or {}
     try:
@@ -86,6 +104,7 @@ def _start(
             argv,
             cwd=cwd,
             env=env,
+            pass_fds=descriptors,
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,

@@ -53,6 +53,8 @@ class Build:
             "code": str(packages.code) if packages and packages.code else None,
             "ids": None if account.ids is None else dataclasses.asdict(account.ids),
         }
+        if (root := account.root) is not None:
+            self._inputs["root"] = root._asdict() | {"user": dataclasses.asdict(root.user)}
         self.key = hash_of(self._inputs, self._declared, self._secrets, spec.get("project"))
 
     async def run(
@@ -61,6 +63,8 @@ class Build:
         """Build, and return the new entry."""
         secrets = {name: await secret(one) for name, one in self._secrets.items()}
         base = {name: one for name, one in os.environ.items() if _OF_NETWORK.fullmatch(name)}
+        if self._account.root and self._account.root.layers:  # It lacks the worker's files.
+            base = {name: one for name, one in base.items() if not one.startswith("/")}
         base |= worker_variables() | self._account.variables | secrets
         variables = base | {name: fill(one, base) for name, one in self._declared.items()}
         await progress.note("running the build")

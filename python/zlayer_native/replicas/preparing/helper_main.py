@@ -18,6 +18,9 @@ _UNPACK_MEMORY_BYTES = 1 << 30
 #: The module of each step, and what a fault of the system has interrupted.
 _STEPS = {
     "download": ("download", "saving the artifact"),
+    "resolve": ("podman", "looking the image up"),
+    "pull": ("podman", "pulling the image"),
+    "evict": ("podman", "removing images"),
     "unpack": ("unpack", "unpacking the artifact"),
     "build": ("build_command", "running the build"),
     "copy": ("trees", "copying the artifact"),
@@ -39,7 +42,7 @@ def main() -> None:
     os.umask(0o022)
     module, doing = _STEPS[step]
     function = getattr(importlib.import_module(f"{__package__}.{module}"), step)
-    if step in ("install", "build"):
+    if step in ("install", "build", "pull"):
         arguments["output"] = lambda text: _say(output=text)
     elif step == "unpack":
         with contextlib.suppress(ValueError):  # A lower limit is set already.

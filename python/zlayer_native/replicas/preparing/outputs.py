@@ -24,17 +24,20 @@ def collect(
     fence: int,
     max_bytes: int,
     has_succeeded: bool,
+    below: str = "",
 ) -> dict[str, Any] | None:
     """Write the archive of the outputs with the task's rights; return its hash and size.
 
-    Returns None if a task that has failed left none.
+    Returns None if a task that has failed left none. The task started in `folder/below`.
 
     Raises:
         Failure: with the blame `version` if it is the task's fault.
     """
-    digest, root = hashlib.sha256(), Path(folder)
+    digest, root = hashlib.sha256(), Path(folder, below)
     with Path(file).open("wb") as archive, as_user(ids):
         try:
+            if not root.resolve().is_relative_to(Path(folder).resolve()):
+                raise Refused("the task has replaced its working directory with a link")
             names = [name for one in patterns for name in _matches(root, one, has_succeeded)]
             found = archives.entries(root, names)
             size = sum(one.st_size for one in found.values() if stat.S_ISREG(one.st_mode))

@@ -29,6 +29,7 @@ _KINDS = {
     "attach": "commands",
     "cp": "copying",
     "port-forward": "ports",
+    "image": "images",
 }
 #: Streams of one worker at a time. Each has two descriptors, and up to 2 MiB of buffers.
 STREAMS_MAX = 256

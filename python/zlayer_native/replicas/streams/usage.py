@@ -85,9 +85,12 @@ def _processes(known: Mapping[int, _Process]) -> dict[int, _Process]:
                 continue
             descriptor = os.open(f"/proc/{pid}/stat", os.O_RDONLY)
             try:
-                fields = os.read(descriptor, 1024).rpartition(b")")[2].split(None, _RESIDENT + 1)
+                name, _, rest = os.read(descriptor, 1024).rpartition(b")")
             finally:
                 os.close(descriptor)
+            fields = rest.split(None, _RESIDENT + 1)
+            if name.endswith((b"(zlayer-launcher", b"(zlayer-init")):
+                fields[_RESIDENT] = b"0"  # Nearly all their pages are shared with the guard.
             family = int(fields[_PARENT]), int(fields[_SESSION])
             ticks, pages = sum(map(int, fields[_TIMES])), int(fields[_RESIDENT])
             found[pid] = _Process(clock, now + _SPAN_MAX, *family, ticks, pages)

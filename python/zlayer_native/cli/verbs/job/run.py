@@ -43,9 +43,11 @@ _OPTIONS = {
     "resources.devices.gpu": "--gpu",
     "place.max_per_node": "--max-per-node",
     "outputs": "--fetch",
+    "image_secret": "--image-secret",
 }
 #: Keys that `--like` takes from a service, beside its variables.
 _OF_SERVICE = ("artifact", "requirements", "files", "user", "workdir", "umask", "os", "arch")
+_OF_CONTAINER = ("image", "image_digests", "image_secret", "sandbox")
 #: Log files of 10 MiB for a single task: it may write an archive faster than that is read.
 _LOG_FILES = 50
 
@@ -58,8 +60,11 @@ def _option(metavar: str, help_text: str, *names: str) -> Any:
 def run(
     remote: ChangingRemote,
     command: Annotated[
-        list[str], typer.Argument(metavar="COMMAND", help="The program and its arguments.")
-    ],
+        list[str] | None,
+        typer.Argument(
+            metavar="COMMAND", help="The program and its arguments; optional with --image."
+        ),
+    ] = None,
     count: Annotated[
         int, _option("N", "Number of tasks; each gets its index in TASK_INDEX.", "--count", "-n")
     ] = 1,
@@ -129,6 +134,18 @@ def run(
             " is no artifact.",
         ),
     ] = None,
+    image: Annotated[
+        str | None, _option("REFERENCE", "Run in this image; COMMAND replaces its entrypoint.")
+    ] = None,
+    args: Annotated[
+        bool, typer.Option("--args", help="Pass COMMAND to the image's entrypoint instead.")
+    ] = False,
+    image_secret: Annotated[
+        str | None, _option("SECRET", "Login for the image's registry.")
+    ] = None,
+    sandbox: Annotated[
+        bool, typer.Option("--sandbox", help="Hide all of the node but its system folders.")
+    ] = False,
     user: Annotated[str | None, _option("NAME", "Account to run as.")] = None,
     workdir: Annotated[str | None, _option("PATH", "Working directory on the node.")] = None,
     name: Annotated[
@@ -186,15 +203,17 @@ def run(
         raise typer.BadParameter(f"expected {NAME_EXPECTED}", param_hint="--name")
     of_inputs, inputs = _inputs(each, count)
     count = of_inputs["count"]
+    if not (command or image):
+        raise typer.BadParameter("missing; name a program, or --image", param_hint="COMMAND")
     has_caller = interactive or terminal
     if has_caller and (count != 1 or detach or label or retries):
         raise typer.BadParameter(
             "-i and -t can't be combined with --count, --detach, --label or --retries"
         )
     job: dict[str, Any] = {
-        "exec": command,
         **of_inputs,
         **({"needs": needs} if needs else {}),
+        "args" if args and command else "exec": command or None,
         "parallel": parallel,
         "retries": retries,
         "timeout": timeout,
@@ -218,6 +237,8 @@ def run(
     }
     if preemptible:
         job["preemptible"] = True
+    contained = {"image": image, "image_secret": image_secret, "sandbox": sandbox or None}
+    job |= {key: value for key, value in contained.items() if value is not None}
     if hard_limits:
         job["resources"]["limit"] = "hard"
     if requirements and artifact is None and isinstance(job["requirements"], str):
@@ -268,6 +289,10 @@ def _look_up(api: Api, job: dict[str, Any], node: str | None, like: str | None) 
         # For their addresses. Not its jobs: a failed migration is a reason to open a shell.
         if needed := [name for name in service.get("needs", ()) if _is_service(api, name)]:
             job["needs"] = [*job.get("needs", ()), *needed]
+        if "image" not in job:
+            job |= {
+                key: service[key] for key in _OF_CONTAINER if key in service.keys() - job.keys()
+            }
         job["ports"] = dict.fromkeys(service["ports"], "auto")  # Its variables may name them.
 
 

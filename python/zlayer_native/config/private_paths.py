@@ -1,0 +1,24 @@
+"""The files and folders of a daemon, which its containers must not see."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+
+from pydantic import BaseModel
+
+#: The configuration files that this process has read. A `Config` does not know its own.
+files_read: set[Path] = set()
+
+
+def private_paths(config: BaseModel) -> tuple[str, ...]:
+    """Return the configuration's file, and every path in it."""
+    return tuple(sorted(str(one.absolute()) for one in {*files_read, *_paths(config)}))
+
+
+def _paths(block: BaseModel) -> Iterator[Path]:
+    for value in vars(block).values():
+        if isinstance(value, Path):
+            yield value
+        elif isinstance(value, BaseModel):
+            yield from _paths(value)

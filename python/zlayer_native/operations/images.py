@@ -1,0 +1,76 @@
+"""Pins the tag of an image to its digests, before a declaration becomes a version."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from typing import TYPE_CHECKING, Any
+
+from zlayer_native._bridge.documents import parse
+from zlayer_native.errors import InvalidRequest, Refused, Unreachable
+from zlayer_native.services.image_reference import IMAGE_LOOKUP_SECS
+from zlayer_native.streams.opening import open_stream
+
+if TYPE_CHECKING:
+    from zlayer_native._bridge.server import Server
+
+#: Nodes that are asked in turn.
+_NODES_MAX = 3
+_WAY_OUT = "nothing was changed. A reference with @sha256:DIGEST needs no look-up"
+
+
+async def pin_image(core: Server, spec: Any, actor: str) -> None:
+    """Put the digests into a spec whose image has none. A node that could run it asks the registry.
+
+    Raises:
+        InvalidRequest: the registry has no such image for these nodes, or refuses the login.
+        Refused: no node could ask.
+    """
+    image = spec.get("image")
+    if not image or image["digests"] or "@" in image["reference"]:
+        return
+    await core.read_barrier()
+    name, secret = image["reference"], image["secret"]
+    login = secret and await core.open_secret(secret)
+    if secret and not login:
+        why = f"there is no secret {secret} with a login: `zlayerd secret put {secret}` stores one"
+        raise InvalidRequest(f"image_secret: {why}", code="invalid")
+    nodes = _able_nodes(core, spec["place"])
+    why = (
+        f"no ready node that could run {name} has Podman and crun: install both and restart the"
+        " daemon, whose log says what it lacks"
+    )
+    try:
+        async with asyncio.timeout(IMAGE_LOOKUP_SECS):
+            for node in random.sample(nodes, min(len(nodes), _NODES_MAX)):
+                try:
+                    with await open_stream(core, node["id"], "image", actor) as stream:
+                        await stream.send({"image": name, "login": login})
+                        image["digests"] = (await stream.receive())[0]["digests"]
+                        return
+                except (Refused, Unreachable) as error:
+                    if error.code == "invalid":
+                        raise InvalidRequest(f"image: {error}", code="invalid") from None
+                    why = f"node {node['name']} can't look the tag up: {error}"
+    except TimeoutError:
+        why = f"the registry of {name} did not answer within {IMAGE_LOOKUP_SECS} s"
+    raise Refused(f"image: {why}; {_WAY_OUT}", code="image_unresolved")
+
+
+def _able_nodes(core: Server, place: Any) -> list[Any]:
+    """Return some nodes that the service could be placed on: no other may see its login."""
+    selector, after = ",".join(filter(None, (place["selector"], _of_project(core)))), 0
+    while page := parse(core.nodes({"states": ["Ready"], "selector": selector, "after_id": after}))[
+        "items"
+    ]:
+        able = [one for one in page if (one["inventory"] or {}).get("containers") == "images"]
+        if able := [one for one in able if place.get("node") in (None, one["id"])]:
+            return able
+        after = page[-1]["id"]
+    return []
+
+
+def _of_project(core: Server) -> str:
+    """Return the selector of the project that this view of the core is limited to, if any."""
+    name = getattr(core, "project", None)
+    return parse(core.projects(name))["items"][0]["select"] if name else ""

@@ -1,0 +1,77 @@
+"""The account of a replica in an image or a sandbox."""
+
+from __future__ import annotations
+
+import dataclasses
+import os
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+from zlayer_native.replicas.account import Account, Ids, Root, account_of
+from zlayer_native.replicas.cause import Unsupported
+
+_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+_TABLE_BYTES_MAX = 1 << 20
+
+
+def in_sandbox(name: str | None, private: Sequence[str]) -> Account:
+    """Return an account of this machine, for a sandbox that hides `private`."""
+    account = account_of(name)
+    user = account.ids or Ids(os.geteuid(), os.getegid(), os.getgroups())
+    return dataclasses.replace(account, root=Root(user, private, (), {}))
+
+
+def in_image(spec: Mapping[str, Any], image: Mapping[str, Any], private: Sequence[str]) -> Account:
+    """Return the account that a service names, or else its image.
+
+    A name is the image's, or else this machine's. A project's account is always the machine's: an
+    image could give that name any number.
+
+    Raises:
+        Unsupported: neither has it.
+    """
+    config, layers, named = image["config"], image["layers"], spec["user"]
+    wanted = named or config.get("User") or "0"
+    found = None if named and spec.get("project") else _look_up(wanted, layers)
+    if found is None and not named:
+        raise Unsupported(f"the image runs as {wanted[:64]}, which it does not define: set user")
+    if found is None:
+        found = account_of(named)
+        found.variables.update(HOME="/tmp", SHELL="/bin/sh")  # noqa: S108 - the container's own
+    user = found.ids or Ids(os.geteuid(), os.getegid(), [])
+    declared = dict(one.split("=", 1) for one in config.get("Env") or () if "=" in one)
+    variables = {"PATH": _PATH, "PYTHONUNBUFFERED": "1", **found.variables, **declared}
+    # Without root, the launcher maps the user to the worker's account.
+    ids = user if os.geteuid() == 0 and user.uid != 0 else None
+    return Account(variables, ids, Root(user, private, layers, config))
+
+
+def _look_up(wanted: str, layers: Sequence[str]) -> Account | None:
+    """Read `USER[:GROUP]`, of names or numbers, as Docker does."""
+    user, _, group = wanted.partition(":")
+    users = [*_table(layers, "passwd", 7), ["root", "", "0", "0", "", "/", ""]]
+    groups = [*_table(layers, "group", 4), ["root", "", "0", ""]]
+    unlisted = ["", "", user or "0", "0", "", "/", ""]
+    name, _, uid, gid, _, home, _ = next((one for one in users if user in one[0:3:2]), unlisted)
+    others = [one[2] for one in groups if name and not group and name in one[3].split(",")]
+    if group:
+        gid = next((one[2] for one in groups if one[0] == group), group)
+    if not all(
+        one.isdecimal() and len(one) <= 10 and int(one) < 2**31 for one in (uid, gid, *others)
+    ):
+        return None
+    variables = {"HOME": home or "/"} | ({"USER": name, "LOGNAME": name} if name else {})
+    return Account(variables, Ids(int(uid), int(gid), [*map(int, (gid, *others))]))
+
+
+def _table(layers: Sequence[str], name: str, columns: int) -> list[list[str]]:
+    """Read a file of /etc from the top layer that has it. A link could lead to the host's files."""
+    for path in (Path(layer, "etc", name) for layer in layers):
+        if path.parent.is_symlink() or path.is_symlink() or (path.exists() and not path.is_file()):
+            break
+        if path.is_file():
+            with path.open(errors="replace") as file:
+                rows = (line.split(":") for line in file.read(_TABLE_BYTES_MAX).splitlines())
+            return [row for row in rows if len(row) == columns]
+    return []

@@ -1,0 +1,98 @@
+"""The program of `cp` for an image, which may have neither a shell nor tar.
+
+Arguments: `FOLDER from PATH`, or `FOLDER to PATH NAME`, where FOLDER is the container's. The
+archives are those of `streams/copying.py`. It enters the container's root with no more rights than
+the replica has, and must load no code from then on: the image would supply it.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import ctypes
+import json
+import os
+import shutil
+import sys
+import tarfile
+import tempfile
+from pathlib import Path
+
+#: `_LINUX_CAPABILITY_VERSION_3`, and the bits of CAP_DAC_OVERRIDE and CAP_FOWNER.
+_CAPABILITIES_VERSION, _OF_ROOT = 0x20080522, 0b1010
+_BUFFER_BYTES = 128 << 10
+
+
+def _enter(folder: str) -> None:
+    bundle = Path("/proc", Path(folder, "started").readlink(), "cwd")
+    process = json.loads((bundle / "config.json").read_bytes())["process"]
+    main, user = Path("/proc", (bundle / "pid").read_text().strip()), process["user"]
+    libc, is_root = ctypes.CDLL(None, use_errno=True), os.geteuid() == 0
+    os.chdir(main / "root")
+    if not is_root:
+        _check(libc.setns(os.open(main / "ns/user", os.O_RDONLY), 0))
+    sys.meta_path.clear()
+    vars(tarfile).update(pwd=None, grp=None)  # The C library would load the image's modules.
+    os.chroot(".")
+    if is_root:
+        os.setgroups(user["additionalGids"])
+        os.setgid(user["gid"])
+        os.setuid(user["uid"])
+    kept = _OF_ROOT if user["uid"] == 0 else 0
+    header, sets = (ctypes.c_uint32 * 2)(_CAPABILITIES_VERSION), (ctypes.c_uint32 * 6)(kept, kept)
+    _check(libc.capset(header, sets))
+    os.umask(user["umask"])
+    os.chdir(process["cwd"])
+
+
+def _check(result: int) -> None:
+    if result:
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()), "the container")
+
+
+def _send(path: str) -> None:
+    if not Path(path).exists():
+        sys.exit(f"{path.removeprefix('./')}: no such file or folder in {Path.cwd()}")
+    real = Path(path).resolve()
+    with tarfile.open(fileobj=sys.stdout.buffer, mode="w|", bufsize=_BUFFER_BYTES) as archive:
+        archive.add(real, f"./{real.name}")
+
+
+def _receive(path: str, name: str) -> None:
+    to = Path(path, name) if Path(path).is_dir() or path.endswith("/") else Path(path)
+    folder = to if to.is_dir() else to.parent
+    if not folder.is_dir():
+        sys.exit(f"there is no folder {folder}")
+    stage = Path(tempfile.mkdtemp(prefix=".zlayer-", dir=folder))
+    try:
+        with tarfile.open(fileobj=sys.stdin.buffer, mode="r|", bufsize=_BUFFER_BYTES) as archive:
+            # The caller may write wherever the replica may, and the files become the replica's.
+            vars(archive).update(extraction_filter=lambda one, _: one, chown=lambda *_, **__: None)
+            archive.extractall(stage)  # noqa: S202
+        if not (stage / "complete").exists():
+            sys.exit("the copy was cut short")
+        _merge(stage / "data", to)
+    finally:
+        shutil.rmtree(stage, ignore_errors=True)
+
+
+def _merge(source: Path, to: Path) -> None:
+    if source.is_symlink() or not (source.is_dir() and to.is_dir()):
+        source.replace(to)
+        return
+    with contextlib.suppress(OSError):
+        source.chmod(0o700)
+    for entry in [*source.iterdir()]:
+        _merge(entry, to / entry.name)
+
+
+if __name__ == "__main__":
+    try:
+        _enter(sys.argv[1])
+        if sys.argv[2] == "from":
+            _send(sys.argv[3])
+        else:
+            _receive(*sys.argv[3:])
+    except OSError as error:
+        sys.exit(f"{error.filename2 or error.filename or sys.argv[3]}: {error.strerror or error}")
+    except tarfile.TarError as error:
+        sys.exit(str(error))

@@ -1,0 +1,63 @@
+"""A container's GPUs, from the files of the Container Device Interface (CDI)."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any
+
+import yaml
+
+from zlayer_native.machine.gpus import Gpus
+from zlayer_native.replicas.containers import oci
+
+#: A later one wins.
+_FOLDERS = ("/etc/cdi", "/var/run/cdi")
+_KIND = "nvidia.com/gpu"
+_REMEDY = "run `nvidia-ctk cdi generate --output=/etc/cdi/nvidia.yaml` on this node"
+
+
+def add_gpus(
+    config: dict[str, Any], wanted: Sequence[str], gpus: Gpus, folders: Sequence[str] = _FOLDERS
+) -> dict[str, str]:
+    """Add these GPUs and their driver to an image's configuration; return their variables.
+
+    Raises:
+        OSError: the files are missing or out of date, which is the node's fault.
+    """
+    try:
+        return _apply(config, _edits(wanted, gpus, folders))
+    except (yaml.YAMLError, LookupError, TypeError, ValueError, AttributeError) as error:
+        raise OSError(f"a CDI file can't be read ({type(error).__name__}): {_REMEDY}") from None
+
+
+def _edits(wanted: Sequence[str], gpus: Gpus, folders: Sequence[str]) -> list[dict[str, Any]]:
+    known = {}
+    for file in (one for folder in folders for one in sorted(Path(folder).glob("*"))):
+        if file.suffix in (".json", ".yaml"):
+            spec = yaml.safe_load(file.read_text().expandtabs())
+            for device in spec["devices"] if spec["kind"] == _KIND else ():
+                known[str(device["name"])] = spec.get("containerEdits"), device["containerEdits"]
+    edits: list[dict[str, Any]] = []
+    for gpu in wanted:
+        if not (found := known.get(gpu) or known.get(str(gpus.get(gpu)))):
+            raise OSError(f"no CDI file lists {gpu}: {_REMEDY}")
+        edits += [one for one in found if one and one not in edits]
+    return edits
+
+
+def _apply(config: dict[str, Any], edits: Sequence[dict[str, Any]]) -> dict[str, str]:
+    def listed(key: str) -> list[Any]:
+        return [one for edit in edits for one in edit.get(key) or ()]
+
+    nodes, files = listed("deviceNodes"), listed("mounts")
+    mounts = [oci.bind(one.get("hostPath") or one["path"], one["path"]) for one in nodes]
+    mounts += [oci.bind(one["hostPath"], one["containerPath"], read_only=True) for one in files]
+    for path in (one["source"] for one in mounts):
+        if not Path(path).exists():
+            raise OSError(f"a CDI file names {path}, which is gone: {_REMEDY}")
+    config["mounts"] += mounts
+    for hook in listed("hooks"):
+        fields = {key: value for key, value in hook.items() if key != "hookName"}
+        config.setdefault("hooks", {}).setdefault(hook["hookName"], []).append(fields)
+    return dict(one.split("=", 1) for one in listed("env"))

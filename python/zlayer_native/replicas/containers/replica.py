@@ -1,0 +1,129 @@
+"""Puts the guard's specification of a replica into a container.
+
+The replica's folders have the same paths inside as on the host, so its variables hold in both.
+"""
+
+from __future__ import annotations
+
+import os
+import signal
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+from zlayer_native._bridge.generated.session import NewReplica
+from zlayer_native.errors import ZLayerError
+from zlayer_native.machine.gpus import Gpus
+from zlayer_native.replicas import inherited
+from zlayer_native.replicas.account import Root
+from zlayer_native.replicas.additions import Additions
+from zlayer_native.replicas.assigned import name_of, slot_of
+from zlayer_native.replicas.containers import oci, view
+from zlayer_native.replicas.visible_gpus import visible_gpus
+from zlayer_native.replicas.volumes import check_links, mounts_of
+from zlayer_native.replicas.workdir import container_folder, work_folder
+
+#: The variables in which providers name a folder, each with the key that asks for it.
+_PROVIDED = {"REPLICA_FILES": "files", "REPLICA_IDENTITY": "allow", "TASK_NEEDS": "needs"}
+#: Short, since programs put sockets there.
+_TASK_TMP = "/tmp/task"  # noqa: S108 - the container's own
+_CHANGES = "changes"
+
+
+def outputs_place(replica: NewReplica, folder: Path, root: Root) -> tuple[str | None, str] | None:
+    """Return where the host has the folder that a task in an image starts in.
+
+    That is a volume, or None for the task's own folder, and a path below it. Returns None if the
+    task starts in a folder of the host, as without an image.
+    """
+    if (cwd := _start_in_image(replica, root)) is None:
+        return None
+    volumes = {one.at or str(one.source): str(one.source) for one in mounts_of(replica, folder)}
+    for at in sorted(volumes, reverse=True):
+        if Path(cwd).is_relative_to(at):
+            return volumes[at], str(Path(cwd).relative_to(at))
+    return None, f"{_CHANGES}{cwd}"
+
+
+def _start_in_image(replica: NewReplica, root: Root) -> str | None:
+    spec = replica["spec"]
+    if not root.layers or (spec.get("artifact") and not spec["workdir"]):
+        return None
+    return os.path.normpath(Path("/", spec["workdir"] or root.image.get("WorkingDir") or ""))
+
+
+def contain(
+    spec: dict[str, Any],
+    replica: NewReplica,
+    root: Root,
+    additions: Additions,
+    *,
+    folder: Path,
+    gpus: Gpus,
+) -> None:
+    """Add the container to `spec`; `folder` is the guard's. Blocks.
+
+    Raises:
+        ZLayerError: there is nothing to run.
+        OSError: the node can't give it its GPUs.
+    """
+    declared, own = replica["spec"], container_folder(folder, name_of(replica))
+    mounts, inside = _mounts(replica, additions, folder), _start_in_image(replica, root)
+    places = (Path(one["destination"]) for one in mounts)
+    if inside is None and not any(map(Path(spec["workdir"]).is_relative_to, places)):
+        if declared.get("project") and declared["workdir"]:
+            check_links(Path(spec["workdir"]), root.user.uid)
+        if not Path(spec["workdir"]).is_dir():
+            raise ZLayerError(f"working directory {spec['workdir']}: there is no such folder")
+        mounts += [oci.bind(spec["workdir"])] * (spec["workdir"] != "/")
+    if spec.get("tasks", {}).pop("tmp_prefix", None):
+        mounts.append(oci.bind(own / view.TASK_TMP, _TASK_TMP))
+        spec["env"]["TMPDIR"] = _TASK_TMP
+    wanted = visible_gpus(replica, gpus)
+    if wanted and not root.layers:
+        mounts += map(oci.bind, Path("/dev").glob("nvidia*"))
+    cwd = inside or spec["workdir"]
+    config = view.configuration(root, own, cwd, mounts, declared["place"]["memory_bytes"])
+    if spec["umask"] is not None:
+        config["process"]["user"]["umask"] = spec["umask"]
+    if wanted and root.layers:
+        from zlayer_native.replicas.containers.devices import add_gpus
+
+        spec["env"] |= add_gpus(config, wanted, gpus)
+    spec["container"] = view.container(root, own, config)
+    place = outputs_place(replica, folder, root)
+    if place and place[0] is None and (declared.get("job") or {}).get("outputs"):
+        spec["container"]["changes"] = f"{spec['workdir']}/{_CHANGES}"
+    if image := declared.get("image"):
+        _follow_image(spec, root.image, keeps_entrypoint=image["keeps_entrypoint"])
+
+
+def _mounts(replica: NewReplica, additions: Additions, folder: Path) -> list[oci.Mount]:
+    """Paths are never taken from variables that the service could set."""
+    declared = replica["spec"]
+    slot = work_folder(folder.absolute()) / slot_of(replica)
+    has_slot = declared.get("image") or not declared["workdir"]
+    written = (slot if has_slot else None, additions.folder, additions.packages)
+    mounts = [oci.bind(one) for one in written if one]
+    provided = (name for name, key in _PROVIDED.items() if declared.get(key))
+    trusted = {*provided} & additions.variables.keys() - declared.get("env_from_secret", {}).keys()
+    mounts += [oci.bind(additions.variables[name], read_only=True) for name in sorted(trusted)]
+    if additions.environment is not None:
+        mounts += view.of_environment(additions.environment)
+    elif "python" in declared["run"]:
+        mounts += oci.read_only(inherited.module_folders())
+    volumes = mounts_of(replica, folder)
+    return mounts + [oci.bind(one.source, one.at, read_only=one.read_only) for one in volumes]
+
+
+def _follow_image(
+    spec: dict[str, Any], image: Mapping[str, Any], *, keeps_entrypoint: bool
+) -> None:
+    if keeps_entrypoint:
+        spec["argv"] = [*(image.get("Entrypoint") or ()), *(spec["argv"] or image.get("Cmd") or ())]
+    if not spec["argv"]:
+        raise ZLayerError("the image has no entrypoint and no command: set exec")
+    if spec["stop"]["signal"] == signal.SIGTERM and (name := image.get("StopSignal")):
+        name, _, offset = name.upper().removeprefix("SIG").partition("+")
+        number = int(name) if name.isdecimal() else getattr(signal, f"SIG{name}", signal.SIGTERM)
+        spec["stop"]["signal"] = int(number) + (int(offset) if offset.isdecimal() else 0)

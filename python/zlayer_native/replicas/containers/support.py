@@ -1,0 +1,99 @@
+"""Finds out which containers this node can run, by starting one."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import shutil
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from zlayer_native.log import get_logger
+from zlayer_native.replicas.account import Ids
+from zlayer_native.replicas.workdir import delete_tree
+
+if TYPE_CHECKING:
+    from zlayer_native._bridge.generated.inventory import ContainerSupport
+
+#: Seconds that a test container may take.
+_TEST_SECS = 30
+#: An older crun ignores the option that makes mounts below a folder read-only.
+_TEST = "if [ -w /sys/fs/cgroup ]; then echo crun is older than 1.4 >&2; exit 1; fi"
+_REMEDY = (
+    "containers need Linux 5.12, and root or user namespaces (sysctl user.max_user_namespaces,"
+    " kernel.apparmor_restrict_unprivileged_userns); the systemd unit must not restrict namespaces"
+)
+
+_log = get_logger(__name__)
+
+
+async def find_support(folder: Path) -> ContainerSupport:
+    """Return what this node can run, and log what it lacks. `folder` is this daemon's own."""
+    if (crun := shutil.which("crun")) is None:
+        _log.info("this node runs no images or sandboxes", hint="install crun and podman")
+        return "no_crun"
+    if why := await _test_once(folder, Path(crun)):
+        if simpler := await _test(folder, with_overlay=False):
+            _log.warning("this node can't run images or sandboxes", why=simpler, hint=_REMEDY)
+            return "failed"
+        _log.info("this node runs no images", why=why, hint="put data_dir on ext4, XFS or Btrfs")
+        return "no_overlay"
+    if shutil.which("podman") is None:
+        _log.info("this node runs no images", hint="install podman")
+        return "no_podman"
+    return "images"
+
+
+async def _test_once(folder: Path, crun: Path) -> str:
+    """A success holds until the next boot, or another crun, so a restart does not wait for it."""
+    note, facts = folder / "containers-tested", ""
+    with contextlib.suppress(OSError, ValueError):
+        facts = f"{_boot()} {os.geteuid()} {os.stat(crun).st_ctime_ns}"  # noqa: PTH116
+        if note.read_text() == facts:
+            return ""
+    if not (why := await _test(folder, with_overlay=True)):
+        with contextlib.suppress(OSError):
+            note.touch(0o600)
+            note.write_text(facts)
+    return why
+
+
+def _boot() -> str:
+    return Path("/proc/sys/kernel/random/boot_id").read_text().strip()
+
+
+async def _test(folder: Path, *, with_overlay: bool) -> str:
+    """Return why a container does not run; nothing if it does."""
+    from zlayer_native.replicas.containers import oci
+
+    own = folder / f"container-test-{os.urandom(4).hex()}"
+    config = oci.configuration(Ids(0, 0, []), "/", oci.system_folders())
+    made = oci.container(own, config, ["../layer"] * with_overlay) | {"scratch": ["layer"]}
+    with contextlib.suppress(OSError):
+        for left in own.parent.glob("container-test-*"):
+            delete_tree(left)
+    try:
+        with oci.launcher(made, ["/bin/sh", "-c", _TEST], {}) as (command, descriptor):
+            child = await asyncio.create_subprocess_exec(
+                *command,
+                pass_fds=[descriptor],
+                env={},
+                stdin=asyncio.subprocess.DEVNULL,
+                stdout=asyncio.subprocess.DEVNULL,
+                stderr=asyncio.subprocess.PIPE,
+            )
+        try:
+            _, said = await asyncio.wait_for(child.communicate(), _TEST_SECS)
+        except asyncio.CancelledError:
+            with contextlib.suppress(TimeoutError):  # It is about to delete its folder.
+                await asyncio.wait_for(child.communicate(), 1)
+            raise
+        finally:
+            if child.returncode is None:
+                with contextlib.suppress(ProcessLookupError):
+                    child.kill()
+    except OSError as error:
+        return str(error) or f"a test container did not end within {_TEST_SECS} s"
+    last = said.decode(errors="replace").strip().rpartition("\n")[2]
+    return last or f"exit code {child.returncode}" if child.returncode else ""

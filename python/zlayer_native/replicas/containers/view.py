@@ -1,0 +1,109 @@
+"""What a container sees of its host: system folders, its own folders, and none of the daemon's."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import stat
+import sys
+from collections.abc import Iterable, Iterator, Sequence
+from pathlib import Path
+from typing import Any
+
+from zlayer_native.replicas.account import Root
+from zlayer_native.replicas.containers import oci
+
+#: Empty folders that each run gets on disk: a sandbox's /tmp, and the `TMPDIR` of a task.
+TMP, TASK_TMP = "tmp", "task"
+#: Where daemons have their settings, and tools the logins of indexes and registries.
+_OF_SYSTEM = (
+    "/etc/zlayer /etc/systemd/system /etc/containers /etc/apt/auth.conf /etc/apt/auth.conf.d"
+    " /etc/pip.conf /etc/uv /etc/npmrc"
+)
+_OF_HOME = ".netrc .git-credentials .npmrc .pip .docker .ssh"
+_OF_CONFIG = "pip uv containers zlayer zlayerd"
+_NAMED_BY = (
+    "CREDENTIALS_DIRECTORY NETRC PIP_CONFIG_FILE SSL_CLIENT_CERT UV_CONFIG_FILE ZLAYER_TOKEN_FILE"
+)
+
+
+def configuration(
+    root: Root, folder: Path, cwd: str, own: Sequence[oci.Mount], memory_bytes: int = 0
+) -> dict[str, Any]:
+    """Return the configuration of a container with these mounts; `folder` is that of its runs."""
+    if root.layers:
+        mounts = oci.read_only(["/etc/hosts", "/etc/resolv.conf"])
+    else:
+        mounts = [*_of_sandbox(), *(oci.bind(folder / TMP, at) for at in ("/tmp", "/var/tmp"))]  # noqa: S108
+    # Of two at one place, the replica's own counts.
+    mounts = [*{one["destination"]: one for one in (*mounts, *own)}.values()]
+    private = [*root.private, *_credentials()]
+    if not root.layers and root.user.uid == os.geteuid():
+        private += _closed_to_others("/etc")
+    hidden = sorted({*_places(private, mounts)})
+    # crun masks last, which would cover the replica's own folders in the data folder.
+    around = [at for at in hidden if any(one["destination"].startswith(f"{at}/") for one in mounts)]
+    mounts += [oci.special("tmpfs", at, "mode=755", "size=4k") for at in around]
+    config = oci.configuration(root.user, cwd, mounts, memory_bytes)
+    config["linux"]["maskedPaths"] += [at for at in hidden if at not in around]
+    config["root"]["readonly"] = not root.layers
+    return config
+
+
+def container(root: Root, folder: Path, config: dict[str, Any]) -> dict[str, Any]:
+    """Return the guard's `container`, with the empty folders that the configuration mounts."""
+    sources = {one["source"] for one in config["mounts"]}
+    scratch = [name for name in (TMP, TASK_TMP) if str(folder / name) in sources]
+    return oci.container(folder, config, root.layers) | {"scratch": scratch}
+
+
+def of_environment(venv: str | Path) -> list[oci.Mount]:
+    """Return the mounts of a virtual environment, and of the Python that it was made with."""
+    python = Path(venv, "bin/python")
+    bases = {python.resolve(), python.readlink() if python.is_symlink() else python}
+    prefixes = (one.parent.parent for one in bases if one.is_absolute())
+    folders = {str(venv), os.path.realpath(venv), *map(str, filter(_is_python, prefixes))}
+    return oci.read_only(sorted(folders - {"/"}))
+
+
+def _is_python(prefix: Path) -> bool:
+    return any(prefix.glob("lib*/py*/os.py"))
+
+
+def _of_sandbox() -> list[oci.Mount]:
+    """The worker's Python counts as a part of the system, wherever it is installed."""
+    package, resolver = Path(__file__).parents[2], os.path.realpath("/etc/resolv.conf")
+    system = oci.system_folders()
+    seen = tuple(f"{one['destination']}/" for one in system)
+    more = [*of_environment(sys.prefix), *oci.read_only([sys.base_prefix, str(package), resolver])]
+    return system + [one for one in more if not f"{one['destination']}/".startswith(seen)]
+
+
+def _credentials() -> Iterator[str]:
+    home, get = os.environ.get("HOME") or "/", os.environ.get
+    configs = [get("XDG_CONFIG_HOME") or f"{home}/.config"]
+    configs += (get("XDG_CONFIG_DIRS") or "/etc/xdg").split(":")
+    yield from (*_OF_SYSTEM.split(), f"{sys.prefix}/pip.conf")
+    yield from (f"{home}/{name}" for name in _OF_HOME.split())
+    yield from (f"{config}/{name}" for config in configs for name in _OF_CONFIG.split())
+    yield from filter(None, map(get, _NAMED_BY.split()))
+
+
+def _closed_to_others(folder: str) -> Iterator[str]:
+    """Yield what only the worker's account may read, such as /etc/shadow for root."""
+    with contextlib.suppress(OSError), os.scandir(folder) as entries:
+        for entry in (one for one in entries if not one.is_symlink()):
+            with contextlib.suppress(OSError):
+                if not entry.stat().st_mode & stat.S_IROTH:
+                    yield from [entry.path] * os.access(entry, os.R_OK)
+                elif entry.is_dir():
+                    yield from _closed_to_others(entry.path)
+
+
+def _places(private: Iterable[str], mounts: Sequence[oci.Mount]) -> Iterator[str]:
+    """Yield each path at which the container would see one of these."""
+    found = [f"{os.path.realpath(one)}/" for one in private if os.access(one, os.F_OK)]
+    for mount in mounts:
+        source = os.path.realpath(mount["source"]).rstrip("/")
+        below = (one[len(source) :] for one in found if one.startswith(f"{source}/"))
+        yield from (os.path.normpath(mount["destination"] + rest) for rest in below)

@@ -1,0 +1,169 @@
+"""The images on this node: each is pulled once, and kept while it is in use or there is room.
+
+    images/store/            Podman's
+           records/KEY       an image pulled with one login; its time is that of the last use
+           users/FENCE.KEY   a replica uses it, or will be replaced by one that does
+
+Podman knows nothing of our containers, and would remove an image from under them.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import hashlib
+import json
+import os
+import time
+import weakref
+from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Set as AbstractSet
+from pathlib import Path
+from typing import Any
+
+from zlayer_native.log import get_logger
+from zlayer_native.replicas.driver import CannotStart
+from zlayer_native.replicas.preparing.failure import Failure
+from zlayer_native.replicas.preparing.helper import run_step
+from zlayer_native.replicas.preparing.podman import prepare_store
+from zlayer_native.replicas.progress import Progress
+from zlayer_native.replicas.status import NODE_FAULT
+from zlayer_native.services.image_reference import for_podman
+from zlayer_native.supervision import spawn
+
+#: Seconds after its last use at which an image goes, and between two looks for such. Chosen.
+_UNUSED_SECS, _LOOK_SECS = 30 * 86400, 86400
+#: Seconds between two lines of progress in a replica's log.
+_NOTE_SECS = 5.0
+
+_log = get_logger(__name__)
+
+
+class Images:
+    """The images in `folder`, of which those that are not in use are kept up to `max_bytes`."""
+
+    def __init__(self, folder: Path, max_bytes: int) -> None:
+        self._folder, self._max_bytes = folder.absolute(), max_bytes
+        self._records, self._uses = self._folder / "records", self._folder / "users"
+        self._users = {(int(one.stem), one.suffix[1:]) for one in self._uses.glob("[0-9]*.*")}
+        self._locks: weakref.WeakValueDictionary[str, asyncio.Lock] = weakref.WeakValueDictionary()
+        #: Held while images are removed, which no pull may overlap: it relies on their layers.
+        self._store = asyncio.Lock()
+        self._pulls = 0
+        #: Whether the store may have something without a record, and whether the disk was full.
+        self._has_rubbish, self._is_full = self._folder.exists(), False
+        self._changed = asyncio.Event()
+        self._collector = spawn(self._collect(), "zlayer-images")
+
+    async def get(
+        self,
+        spec: Mapping[str, Any],
+        fence: int,
+        secret: Callable[[str], Awaitable[str]],
+        progress: Progress,
+    ) -> dict[str, Any]:
+        """Return the `layers` and the `config` of a service's image, and keep it for a replica.
+
+        Raises:
+            CannotStart: with what is to blame.
+        """
+        image = spec["image"]
+        pinned = for_podman(image["reference"], image["digests"].get(os.uname().machine))
+        # The registry decides anew for each login, so the cache gives nobody a private image.
+        login = image["secret"] and (spec.get("project"), image["secret"])
+        key = hashlib.sha256(repr((pinned, login)).encode()).hexdigest()[:32]
+        for folder in (self._folder.parent, self._folder, self._records, self._uses):
+            folder.mkdir(0o700, parents=True, exist_ok=True)
+        (self._uses / f"{fence}.{key}").touch()
+        self._users.add((fence, key))
+        async with self._locks.setdefault(key, asyncio.Lock()):
+            if (found := self._read(key)) is None:
+                text = await secret(image["secret"]) if login else None
+                found = self._located(await self._pull(key, pinned, text, progress))
+        return found
+
+    def keep_only(self, fences: AbstractSet[int]) -> None:
+        """Release the images of all other replicas."""
+        for fence, key in [one for one in self._users if one[0] not in fences]:
+            self._users.remove((fence, key))
+            self._changed.set()
+            with contextlib.suppress(OSError):
+                (self._uses / f"{fence}.{key}").unlink()
+                os.utime(self._records / key)
+
+    async def close(self) -> None:
+        """End the work in the background."""
+        self._collector.cancel()
+        await asyncio.wait([self._collector])
+
+    def _located(self, record: dict[str, Any]) -> dict[str, Any]:
+        return record | {"layers": [f"{self._folder}/store/{one}" for one in record["layers"]]}
+
+    def _read(self, key: str) -> dict[str, Any] | None:
+        try:
+            found = self._located(json.loads((self._records / key).read_bytes()))
+        except (FileNotFoundError, ValueError):
+            return None
+        return found if Path(found["layers"][0]).is_dir() else None
+
+    async def _pull(self, key: str, image: str, login: str | None, progress: Progress) -> Any:
+        noted = began = time.monotonic()
+
+        async def show(amount: str) -> None:
+            nonlocal noted
+            progress.enter("fetching", lambda: f"pulling the image: {amount}")
+            if time.monotonic() - noted >= _NOTE_SECS:
+                noted = time.monotonic()
+                await progress.note(f"pulling: {amount} so far")
+
+        progress.enter("fetching", lambda: "pulling the image")
+        await progress.note(f"pulling {image}")
+        async with self._store:
+            if not self._pulls:
+                await asyncio.to_thread(prepare_store, self._folder)
+            self._pulls += 1
+        order = {"folder": self._folder, "image": image, "login": login}
+        try:
+            found = await run_step("pull", order | {"max_bytes": self._max_bytes}, show)
+            (self._records / key).write_text(json.dumps(found))
+        except Failure as failure:
+            self._is_full |= failure.blame == "disk"
+            if failure.blame == "version" or failure.blame == "unsupported":
+                raise CannotStart(str(failure), cause=failure.blame) from None
+            raise CannotStart(f"{NODE_FAULT}{failure}", is_early=True, cause="node") from None
+        finally:
+            self._pulls -= 1
+            self._changed.set()
+            self._has_rubbish |= not (self._records / key).exists()
+        await progress.note(f"pulled {found['size'] >> 20} MiB in {time.monotonic() - began:.1f} s")
+        return found
+
+    async def _collect(self) -> None:
+        while True:
+            self._changed.clear()
+            try:
+                async with self._store:
+                    if not self._pulls:
+                        await self._evict()
+            except (Failure, OSError) as error:
+                _log.warning("unused images can't be removed", why=str(error))
+            with contextlib.suppress(TimeoutError):
+                await asyncio.wait_for(self._changed.wait(), _LOOK_SECS)
+
+    async def _evict(self) -> None:
+        """Keep what is in use, then what was used last. A shared layer counts for each image."""
+        used, sizes = {key for _, key in self._users}, dict[str, int]()
+        room, self._is_full = 0 if self._is_full else self._max_bytes, False
+        times = {one.name: one.stat().st_mtime for one in self._records.glob("*")}
+        for key in sorted(times, key=lambda key: (key not in used, -times[key])):
+            if found := self._read(key):
+                more = sizes | {found["id"]: found["size"]}
+                is_recent = time.time() - times[key] < _UNUSED_SECS
+                if key in used or (is_recent and sum(more.values()) <= room):
+                    sizes = more
+                    continue
+            (self._records / key).unlink()
+            self._has_rubbish = True
+        if self._has_rubbish:
+            await run_step("evict", {"folder": self._folder, "kept": [*sizes]})
+            self._has_rubbish = False

@@ -1,0 +1,42 @@
+"""The kind `image`: a server has a tag looked up. Servers need no Podman, and reach no registry."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+from pathlib import Path
+
+from zlayer_native.errors import Refused
+from zlayer_native.replicas.preparing.failure import Failure
+from zlayer_native.replicas.preparing.helper import run_step
+from zlayer_native.replicas.streams.call import Call
+from zlayer_native.replicas.workdir import delete_tree
+from zlayer_native.services.image_reference import for_podman
+from zlayer_native.streams.stream import Stream
+
+#: Look-ups at a time; each takes 50 MB.
+_AT_ONCE = 8
+
+_open: set[Path] = set()
+
+
+async def serve(stream: Stream, call: Call) -> None:
+    """Send the `digests` of an `image`, by architecture."""
+    request, _ = await stream.receive()
+    order = {"image": for_podman(request["image"]), "login": request["login"]}
+    while len(_open) >= _AT_ONCE:  # noqa: ASYNC110 - a process may have several event loops
+        await asyncio.sleep(0.05)
+    call.processes.folder.mkdir(0o700, parents=True, exist_ok=True)
+    _open.add(folder := call.processes.folder / f"lookup-{os.urandom(4).hex()}")
+    try:
+        digests = await run_step("resolve", {"folder": folder, **order})
+    except Failure as failure:
+        code = "invalid" if failure.blame == "version" else "failed"
+        raise Refused(str(failure), code=code) from None
+    finally:
+        _open.remove(folder)
+        with contextlib.suppress(OSError):
+            for done in {*folder.parent.glob("lookup-*")} - _open:  # Also of a killed daemon.
+                delete_tree(done)
+    await stream.send({"digests": digests})

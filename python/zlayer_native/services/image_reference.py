@@ -1,0 +1,33 @@
+"""References of container images, as Docker reads them."""
+
+from __future__ import annotations
+
+import re
+
+#: Seconds that the look-up of a tag may take.
+IMAGE_LOOKUP_SECS = 30
+
+_LABEL = r"[a-zA-Z0-9][a-zA-Z0-9-]*"
+_PART = r"[a-z0-9]+(?:(?:[._]|__|-+)[a-z0-9]+)*"
+_REFERENCE = (
+    rf"(?:(?P<registry>{_LABEL}(?:\.{_LABEL})+(?::\d+)?|{_LABEL}:\d+|localhost)/)?"
+    rf"(?P<path>{_PART}(?:/{_PART})*)(?::(?P<tag>\w[\w.-]{{0,127}}))?"
+    r"(?:@(?P<digest>sha256:[0-9a-f]{64}))?"
+)
+#: As in the core.
+_CHARACTERS_MAX = 456
+
+
+def for_podman(reference: str, digest: str | None = None) -> str:
+    """Return a reference with its registry, and with a digest or else a tag.
+
+    Podman would complete a short name by each node's own settings.
+
+    Raises:
+        ValueError: it is no reference.
+    """
+    found = len(reference) <= _CHARACTERS_MAX and re.fullmatch(_REFERENCE, reference, re.ASCII)
+    if not found:
+        raise ValueError("not the reference of an image")
+    name, digest = f"{found['registry'] or 'docker.io'}/{found['path']}", found["digest"] or digest
+    return f"{name}@{digest}" if digest else f"{name}:{found['tag'] or 'latest'}"

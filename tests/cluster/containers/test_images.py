@@ -1,0 +1,197 @@
+"""Images: their settings, their digests, logins, the cache, and what can go wrong with them."""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+import subprocess
+from pathlib import Path
+
+import httpx
+import pytest
+
+from tests.cluster.containers.registry import ARCH, LOGIN, Registry, busybox, with_libraries
+from tests.cluster.containers.rig import MARKS, Rig
+from tests.harness import eventually
+from tests.patience import PATIENCE
+from tests.ports import free_port
+
+pytestmark = MARKS
+
+NGINX = """
+daemon off; user app; pid /tmp/pid; error_log stderr notice; events {}
+http { access_log off; server { listen 127.0.0.1:PORT; return 200 "hello"; } }
+"""
+#: As the official image does it: root prepares the folder, and becomes the database's user.
+POSTGRES = b"""#!/bin/sh -e
+if [ $(id -u) = 0 ]; then chown app "$PGDATA"; exec /bin/setpriv --reuid app "$0" "$@"; fi
+[ -e "$PGDATA/PG_VERSION" ] || initdb --no-sync
+exec postgres -k /tmp -h "" "$@"
+"""
+
+
+@pytest.mark.parametrize("worker", ["root", "user"])
+def test_the_images_settings_and_layers_hold(rig: Rig, worker: str) -> None:
+    script = "echo $0 $(id -u):$(id -g) $HOME $PWD $PATH $(ls /a /b) && touch mine"
+    image = rig.registry.push(
+        "layers:1",
+        {**busybox(), "/a/gone": b"", "/a/kept": b"", "/b/old": b"", "/home/app/x": b""},
+        {"/a/.wh.gone": b"", "/b/.wh..wh..opq": b"", "/b/new": b""},
+        arches=["s390x", ARCH],
+        Entrypoint=["sh", "-c", script],
+        Cmd=["${HOME}"],
+        Env=["PATH=/bin"],
+        User="app",
+        WorkingDir="/home/app",
+    )
+    keys, rest = {"image": image, **rig.on(worker)}, "/bin /a: kept /b: new"
+    said = rig.output(f"own-{worker}", **keys)
+    assert said == f"${{HOME}} 1234:1235 /home/app /home/app {rest}"
+    said = rig.output(f"set-{worker}", args=["${TASK_INDEX}"], user="root", workdir="/new", **keys)
+    assert said == f"0 0:0 /root /new {rest}"
+
+
+def test_nginx_without_a_shell(rig: Rig, tmp_path: Path) -> None:
+    port, accounts = free_port(), {k: v for k, v in busybox().items() if k.startswith("/etc")}
+    files = {**with_libraries("nginx"), **accounts, "/var/lib/nginx/.keep": b""}
+    files["/etc/nginx/nginx.conf"] = NGINX.replace("PORT", str(port)).encode()
+    image = rig.registry.push("nginx:1", files, Entrypoint=["nginx"], StopSignal="SIGQUIT")
+    health = {"http": "/", "every": "100ms"}
+    rig.service("nginx", "", image=image, ports={"http": port}, health=health, **rig.on("root"))
+    assert httpx.get(f"http://127.0.0.1:{port}", trust_env=False).text == "hello"
+    assert b"successful" in rig.api.exec("nginx", ["nginx", "-t"]).stderr
+    rig.api.cp("nginx:/etc/passwd", str(tmp_path))
+    assert (tmp_path / "passwd").read_bytes() == accounts["/etc/passwd"]
+    with pytest.raises(Exception, match="Permission denied"):
+        rig.api.cp("nginx:/proc/1/root/etc", str(tmp_path))
+    rig.shown("service", "stop", "nginx", "--wait", "--yes")
+    assert "(SIGQUIT) received" in rig.shown("service", "logs", "nginx")
+
+
+@pytest.mark.parametrize("worker", ["root", pytest.param("user", marks=pytest.mark.slow)])
+def test_postgresql_keeps_its_data_in_a_volume(rig: Rig, worker: str) -> None:
+    home = Path(shutil.which("postgres")).resolve().parents[1]
+    inside, share = f"/usr/lib/postgresql/{home.name}", f"share/postgresql/{home.name}"
+    own = ("bin/postgres", "bin/initdb", "lib/plpgsql.so", "lib/dict_snowball.so")
+    files = with_libraries(*(home / one for one in own[:2]), f"{inside}/bin/psql", "setpriv")
+    del files["/bin/postgres"], files["/bin/initdb"]
+    files |= {f"{inside}/{one}": home / one for one in own} | {"/start": POSTGRES}
+    files |= {f"/usr/{share}": home.parents[2] / share}
+    files |= {"/usr/share/zoneinfo": Path("/usr/share/zoneinfo")}
+    env = [f"PATH={inside}/bin:/bin", "PGDATA=/data", "PGHOST=/tmp", "PGUSER=app"]
+    image = rig.registry.push("db:1", busybox(), files, Entrypoint=["/start"], Env=env)
+    keys = {"image": image, "volumes": {"data": {"at": "/data"}}, **rig.on(worker)}
+    keys |= {"health": {"exec": ["psql", "-l"], "every": "500ms", "timeout": "60s"}}
+    keys |= {"user": "app"} if worker == "user" else {}
+    rig.service(name := f"db-{worker}", "", **keys)
+    rig.sh(name, "psql postgres -c 'create table kept as select 42'")
+    rig.end(name)
+    rig.service(name, "", **keys)
+    assert rig.sh(name, "echo $VOLUME_DATA; psql postgres -Atc 'table kept'") == "/data\n42\n"
+    rig.end(name)
+
+
+def test_a_version_keeps_its_digest_when_the_tag_moves(rig: Rig) -> None:
+    rig.on("root"), rig.on("user")
+    keys = {"image": rig.registry.push("app:1", busybox(), {"/v": b"1"})}
+    keys |= {"update": {"healthy_for": "0s"}, "replicas": 1}
+    rig.service("app", **keys)
+    rig.registry.push("app:1", busybox(), {"/v": b"2"})
+    shown = rig.server.get("/api/v1/services/app")["spec"]
+    assert rig.put("services", "app", **shown | {"replicas": 2}).json()["version"] == 1
+    rig.shown("service", "scale", "app=2", "--wait")
+    assert [rig.sh(f"app.{slot}", "cat /v") for slot in (0, 1)] == ["1", "1"]
+    assert rig.shown("run", "--like", "app", "cat", "/v") == "1"
+    rig.declare("services", "app", "exec sleep 600", **keys)
+    rig.shown("service", "scale", "app=1", "--wait")
+    assert rig.sh("app", "cat /v") == "2"
+    rig.end("app")
+
+
+def test_run_with_an_image(rig: Rig) -> None:
+    rig.on("root")
+    words = ("run", "--image", rig.pinned(rig.image), "--memory", "300MiB")
+    assert rig.shown(*words, "-i", "--", "tr", "a", "b", given=b"aa") == "bb"
+    assert f" {300 << 10} " in rig.shown(*words, "df", "-k", "/dev/shm")
+    code, _, err = rig.cli(*words)
+    assert code != 0
+    assert "the image has no entrypoint and no command" in err
+
+
+def test_a_private_image_is_only_for_those_with_its_login(rig: Rig) -> None:
+    rig.api.secrets.put("good", f"\ufeff{LOGIN}\r\n")
+    rig.api.secrets.put("bad", "ada:guess")
+    with Registry(rig.registry.folder, free_port(), is_private=True).running() as private:
+        keys = {"image": f"{private.host}/box:1", **rig.on("root")}
+        assert rig.output("login", "echo in", image_secret="good", **keys) == "in"
+        for secret, why in {None: "wants a login", "bad": "refuses the login"}.items():
+            assert why in rig.put("jobs", "refused", image_secret=secret, **keys).text
+            cached = keys | {"image": rig.pinned(keys["image"]), "image_secret": secret}
+            assert why in str(rig.job(f"cached-{secret}".lower(), "true", **cached))
+        assert "no secret none" in rig.put("jobs", "refused", image_secret="none", **keys).text
+    assert subprocess.call(["grep", "-rqs", "-e", LOGIN, "-e", "YWRhOm9wZW4", rig.cluster.root])
+
+
+@pytest.mark.parametrize(
+    ("keys", "why"),
+    [
+        ({"image": "HOST/Box"}, "lower-case name"),
+        ({"image": "http://HOST/box"}, "[REGISTRY/]NAME"),
+        ({"image": "ada:word@HOST/box"}, "a login belongs in image_secret"),
+        ({"image": "HOST/box:2"}, "the registry has no such image, tag or digest"),
+        ({"image": "HOST/box:1", "python": "a:b"}, "Python can't run in an image"),
+        ({"image": "HOST/box:1", "exec": ["a"], "args": ["b"]}, "exec replaces"),
+        ({"image": "HOST/box:1", "image_digests": {ARCH: "HOST/other"}}, "not digests of"),
+        ({"exec": ["a"], "image_secret": "good"}, "there is no image"),
+    ],
+)
+def test_bad_input_changes_nothing(rig: Rig, keys: dict[str, object], why: str) -> None:
+    keys = json.loads(json.dumps(keys).replace("HOST", rig.registry.host))
+    answer = rig.put("services", "bad", **keys, **rig.on("root"))
+    assert answer.status_code == 400
+    assert why in answer.text
+    assert rig.server.client.get("/api/v1/services/bad").status_code == 404
+
+
+def test_an_image_of_another_architecture(rig: Rig) -> None:
+    image = rig.registry.push("foreign:1", busybox(), arches=["s390x"])
+    assert "arch: wants s390x" in rig.put("services", "foreign", image=image, **rig.on("root")).text
+    rig.declare("services", "foreign", "true", image=rig.pinned(image), **rig.on("root"))
+    rig.wait_for("foreign", "is built for s390x")
+    rig.end("foreign")
+
+
+def test_a_registry_that_is_down_rolls_nothing_back_and_stops_no_cached_image(rig: Rig) -> None:
+    other = Registry(rig.registry.folder, free_port())
+    keys = {"update": {"healthy_for": "0s"}, **rig.on("root")}
+    rig.service("patient", **keys)
+    tag = f"{other.host}/box:1"
+    assert "connection refused" in rig.put("services", "patient", image=tag, **keys).text
+    rig.declare("services", "patient", "exec sleep 600", image=rig.pinned(tag), **keys)
+    rig.wait_for("patient", "node fault")
+    with other.running():
+        rig.wait_for("patient", "'phase': 'done'")
+    assert rig.sh("patient", "echo $ZLAYER_VERSION") == "2\n"
+    rig.end("patient")
+    assert rig.output("cached", "echo runs", image=rig.pinned(tag), **rig.on("root")) == "runs"
+
+
+def test_the_cache_has_a_bound_and_keeps_what_is_in_use_across_a_restart(rig: Rig) -> None:
+    def keys(name: str, mebibytes: int) -> dict[str, object]:
+        image = rig.registry.push(f"{name}:1", busybox(), {f"/{name}.bin": bytes(mebibytes << 20)})
+        return {"image": rig.pinned(image), **rig.on("small")}
+
+    def stored() -> set[str]:
+        walked = os.walk(rig.folder("small") / "images")
+        return {name for _, _, names in walked for name in names if name.endswith(".bin")}
+
+    rig.start("small", "services.image_cache_size=20MiB")
+    rig.service("used", **keys("used", 10))
+    rig.start("small", "services.image_cache_size=20MiB")
+    assert rig.output("brief", "echo runs", **keys("brief", 10)) == "runs"
+    rig.declare("services", "huge", "true", **keys("huge", 21))
+    rig.wait_for("huge", "larger than this node's services.image_cache_size")
+    rig.end("huge")
+    eventually(lambda: stored() == {"used.bin"}, within=PATIENCE, what=lambda: str(stored()))
+    assert int(rig.sh("used", "wc -c </used.bin")) == 10 << 20
