@@ -20,7 +20,7 @@ use std::time::{Duration, Instant};
 use std::{fs, process};
 
 use rustix::event::{PollFd, PollFlags, poll};
-use rustix::process::{geteuid, getpid, set_child_subreaper};
+use rustix::process::{Pid, geteuid, getpgid, getpid, set_child_subreaper};
 
 use self::init::Init;
 use self::runtime::{Failure, Program};
@@ -124,6 +124,13 @@ fn main_launcher(container: &Container) -> io::Result<i32> {
     }
 }
 
+/// Kill a process with its group, which `crun exec` does not make it the leader of.
+fn kill_group(pid: i32) {
+    if let Ok(group) = getpgid(Pid::from_raw(pid)) {
+        signal(group.as_raw_nonzero().get(), libc::SIGKILL, true);
+    }
+}
+
 /// Pass signals and the terminal's output on until the program ends.
 fn attend(Program { pid, mut terminal }: Program, signals: &Signals, role: Role) -> WaitStatus {
     loop {
@@ -142,7 +149,7 @@ fn attend(Program { pid, mut terminal }: Program, signals: &Signals, role: Role)
             match (number, &terminal) {
                 (libc::SIGCHLD | libc::SIGPIPE, _) => {}
                 (libc::SIGWINCH, Some(terminal)) => terminal.resize(),
-                (CANCEL_SIGNAL, _) if role == Role::Beside => signal(pid, libc::SIGKILL, true),
+                (CANCEL_SIGNAL, _) if role == Role::Beside => kill_group(pid),
                 _ => signal(pid, number, false),
             }
         }
