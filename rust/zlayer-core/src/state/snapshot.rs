@@ -311,7 +311,6 @@ impl TryFrom<StateSnapshot> for State {
                 return Err(StateSnapshotError::Server(id));
             }
         }
-        let values = ValueStore::restored(snapshot.values, snapshot.applied_index);
         let locks: BTreeMap<_, _> =
             snapshot.locks.into_iter().map(|lock| (lock.name.clone(), Arc::new(lock))).collect();
         let (services, service_ids) = services_of(snapshot.services, snapshot.next_service_id)?;
@@ -352,7 +351,7 @@ impl TryFrom<StateSnapshot> for State {
             servers,
             peers_removed: snapshot.peers_removed,
             keys,
-            values,
+            values: ValueStore::restored(snapshot.values, snapshot.applied_index),
             locks,
             locks_revision: snapshot.applied_index,
             feature_level: snapshot.feature_level,

@@ -88,7 +88,7 @@ impl<'a> Round<'a> {
                     }
                     match claim {
                         Some(claim) => {
-                            _ = reserved.insert((claim.turn, &queued.name), (account, queued))
+                            reserved.insert((claim.turn, &queued.name), (account, queued));
                         }
                         None if queued.missing > 0 => rest.push_back(queued),
                         None => {}
