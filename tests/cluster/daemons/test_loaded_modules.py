@@ -45,5 +45,5 @@ def test_a_command_whose_output_is_piped_loads_no_terminal_library(
         done = running.cli_result("node", "ls")
     assert done.returncode == 0, done.stderr
     modules = {line.split("|")[-1].strip() for line in done.stderr.splitlines()}
-    assert "httpx" in modules
+    assert "http.client" in modules
     assert not modules & {"pygments", "rich"}

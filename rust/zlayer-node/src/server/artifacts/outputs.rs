@@ -30,9 +30,9 @@ impl OpenLanes {
         Self { present, last_fence: state.last_fence() }
     }
 
-    /// Whether a file has the outputs of a lane that is gone.
-    pub(super) fn have_left(&self, path: &Path) -> bool {
-        fence_of(path).is_some_and(|at| at <= self.last_fence && !self.present.contains(&at))
+    /// Whether a file has the outputs of a lane that is gone; none if it has no outputs.
+    pub(super) fn have_left(&self, path: &Path) -> Option<bool> {
+        fence_of(path).map(|at| at <= self.last_fence && !self.present.contains(&at))
     }
 }
 

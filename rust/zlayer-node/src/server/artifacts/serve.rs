@@ -1,5 +1,6 @@
 //! Answers the transfers that workers and other servers open.
 
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};
 
 use zlayer_core::record::NodeId;
@@ -153,7 +154,9 @@ impl Artifacts {
         self.check_size(size)?;
         let mut partial = Partial::open(&self.path(sha256)?, (sha256, size), SPARE_BYTES)?;
         link.send(&Answer::Ok(partial.received()))?;
-        partial.complete(|chunk| link.read_exact(chunk), &self.common.stopping)
+        partial.complete(|chunk| link.read_exact(chunk), &self.common.stopping)?;
+        self.has_new.store(true, Ordering::Relaxed);
+        Ok(())
     }
 }
 

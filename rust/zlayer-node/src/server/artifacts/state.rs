@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::path::PathBuf;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::{Duration, SystemTime};
 
@@ -36,6 +37,8 @@ pub(crate) struct Artifacts {
     pub(super) transfers: Mutex<BTreeMap<NodeId, usize>>,
     /// Signalled when an artifact turns out to be missing.
     pub(super) missed: Notify,
+    /// Set when a worker or a server has brought a file.
+    pub(super) has_new: AtomicBool,
     /// When the artifacts were last listed, as a backup does before it downloads them.
     pub(super) listed: Mutex<Option<Instant>>,
 }
@@ -69,6 +72,7 @@ impl Artifacts {
             others: OnceLock::new(),
             transfers: Mutex::default(),
             missed: Notify::new(),
+            has_new: AtomicBool::new(false),
             listed: Mutex::default(),
         }
     }

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
@@ -34,7 +35,7 @@ struct Memory {
     unused: BTreeMap<String, Instant>,
     /// Artifacts that could not be fetched, and have been logged.
     missing: BTreeSet<String>,
-    /// Some outputs are about to be deleted.
+    /// Some outputs are not named, and may be deleted soon.
     is_deleting: bool,
 }
 
@@ -54,6 +55,10 @@ impl Artifacts {
             let mut is_due = timeout_at(look, self.missed.notified()).await.is_ok();
             let applied = self.common.state.with_state(State::applied_index);
             let begin = Instant::now();
+            // The outputs of a short job can come and go between two scans of the state.
+            if self.has_new.swap(false, Ordering::Relaxed) {
+                due = due.min(begin + RETRY_INTERVAL);
+            }
             is_due |= begin >= due;
             if (is_due || begin >= next_scan) && std::mem::replace(&mut index, applied) != applied {
                 let (newest, open) =
@@ -114,14 +119,16 @@ impl Artifacts {
             if used.contains_key(&name) || !name.split('.').next().is_some_and(is_sha256) {
                 continue;
             }
-            let is_left = may_hurry && is_sha256(&name) && lanes.have_left(&entry.path());
-            let keep = if is_left { keep_unused.min(OUTPUTS_GRACE) } else { keep_unused };
+            let left =
+                if may_hurry && is_sha256(&name) { lanes.have_left(&entry.path()) } else { None };
+            let keep =
+                if left == Some(true) { keep_unused.min(OUTPUTS_GRACE) } else { keep_unused };
             let since = before.get(&name).copied().unwrap_or_else(Instant::now);
             let modified = entry.metadata().and_then(|found| found.modified());
             // A time in the future comes from a clock that was set back.
             let is_touched = modified.is_ok_and(|at| at.elapsed().is_ok_and(|age| age < keep));
             if since.elapsed() < keep || is_touched {
-                memory.is_deleting |= is_left;
+                memory.is_deleting |= left.is_some();
                 memory.unused.insert(name, since);
             } else if fs::remove_file(entry.path()).is_ok() {
                 tracing::info!(file = name, "deleted an artifact that no kept version uses");
