@@ -33,9 +33,8 @@ def test_an_update_changes_only_what_it_names(admin):
     assert (code, "not kept apart" in told) == (0, True), told
     ada = admin.invite("vision", "vision")
     ada.serve("web")
-    code, told = admin.cli(
-        *["project", "update", "vision", "--quota", "gpu=8,cpu=none", "--select", "a=b"]
-    )
+    options = "--quota gpu=8,cpu=none --select a=b"
+    code, told = admin.cli("project", "update", "vision", *options.split())
     assert (code, told.endswith("applied again: web")) == (0, True), told
     shown = json.loads(ada.cli("project", "inspect", "vision", "-o", "json")[1])
     assert shown["quota"] == {"gpu": 8, "memory": 1 << 30}

@@ -66,7 +66,7 @@ class DashboardEvents:
     """Handler of searches of events. A search that is repeated reads only what is new."""
 
     def __init__(self) -> None:
-        #: By project and query: the newest revision at the time, and what was found; the oldest first.
+        #: By project and query: the newest revision then, and what was found; the oldest first.
         self._kept: dict[str, tuple[int, EventsFound]] = {}
 
     async def index(self, request: Request, query: EventSearch) -> Json[EventsFound]:

@@ -113,8 +113,8 @@ class Discovery:
         """List the endpoints of all services for one port name, for `http_sd_configs`.
 
         Each target has the labels `__meta_zlayer_service`, `_replica`, `_version`, `_node`,
-        `_node_id` and `_port`, and outside `default` also `_project`. If the request names neither a
-        project nor a service, all projects are listed.
+        `_node_id` and `_port`, and outside `default` also `_project`. If the request names neither
+        a project nor a service, all projects are listed.
         """
         names = [query.service] if query.service else []
         parts = services_of_core(access.core(request), names, all_projects=True)
