@@ -47,6 +47,9 @@ def prepare_volumes(replica: NewReplica, folder: Path, ids: Ids | None) -> dict[
         Unsupported: a path of the host can't be used.
         OSError: a folder can't be made.
     """
+    spec, uid = replica["spec"], os.geteuid() if ids is None else ids.uid
+    if spec.get("project") and spec["workdir"] and not spec.get("image"):
+        check_links(Path(spec["workdir"]), uid)  # The guard enters it with its own rights.
     mounts = mounts_of(replica, folder)
     for mount in mounts:
         if mount.is_named:
@@ -54,8 +57,8 @@ def prepare_volumes(replica: NewReplica, folder: Path, ids: Ids | None) -> dict[
         elif not mount.source.exists():
             # It is never made: it may be on a disk that is not mounted.
             raise Unsupported(f"the volume's host path {mount.source} is not on this machine")
-        elif replica["spec"].get("project"):
-            check_links(mount.source, os.geteuid() if ids is None else ids.uid)
+        elif spec.get("project"):
+            check_links(mount.source, uid)
     return {mount.variable: mount.at or str(mount.source) for mount in mounts}
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import json
 import os
+import pwd
 import sys
 from types import SimpleNamespace
 from unittest.mock import Mock
@@ -17,6 +18,7 @@ from websockets.sync.client import connect
 
 from tests.cluster.inside.caller import AS_ROOT
 from tests.cluster.projects.team import team
+from tests.harness import eventually
 from tests.patience import PATIENCE
 from zlayer_native import InvalidRequest
 from zlayer_native.api import ApiOptions, create_app
@@ -69,7 +71,7 @@ def site(tmp_path_factory):
             who.run(f"{NAMED}-job", f"echo {HELD} | tee model", outputs=["model"])
             huge = {"exec": ["true"], "resources": {"cpu": 999}}
             who.ask("PUT", f"jobs/{NAMED}-waits", huge)
-        red.api.kv.put(f"red/{NAMED}", HELD.encode())
+        red.api.values.put(f"red/{NAMED}", HELD.encode())
         red.ask("POST", f"locks/red/{NAMED}", {"holder": "a" * 32, "ttl_ms": 600_000})
         blue.serve("own", ports={"http": "auto"})
         (replica,) = red.ask("GET", f"services/{NAMED}")["replicas"]
@@ -243,3 +245,16 @@ def test_a_replica_cannot_read_the_files_of_another_project_or_of_the_daemons(si
     script = 'id -un; for file; do if [ -r "$file" ]; then echo "$file"; fi; done'
     done = site.blue.api.exec("own", ["sh", "-c", script, "sh", *theirs, *private])
     assert done.stdout.decode().split() == ["nobody"]
+
+
+@AS_ROOT
+def test_a_link_does_not_lead_a_workdir_out_of_the_allowed_paths(site, tmp_path):
+    site.admin.ask("PUT", "projects/blue", {"allow_paths": [str(tmp_path)]})
+    (link := tmp_path / "out").symlink_to(site.cluster.folder)
+    os.lchown(link, pwd.getpwnam("nobody").pw_uid, -1)
+    site.blue.ask("PUT", "services/walk", {"exec": ["sleep", "60"], "workdir": str(link)})
+    eventually(
+        lambda: "is a link" in json.dumps(site.blue.ask("GET", "services/walk")),
+        within=PATIENCE,
+        what="the worker refuses it",
+    )
