@@ -65,6 +65,7 @@ _IN_PATHS: dict[str, dict[str, Any]] = {
     "sha256": {"type": "string", "pattern": "^[0-9a-f]{64}$"},
     "key": {"type": "string", "minLength": 1, "maxLength": KEY_BYTES_MAX},
     "lock": {"type": "string", "minLength": 1, "maxLength": KEY_BYTES_MAX},
+    "volume": {"type": "string", "minLength": 1},
     "name": {"type": "string", "pattern": f"^{NAME_PATTERN}$"},
 }
 

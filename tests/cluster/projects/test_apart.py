@@ -66,7 +66,9 @@ def site(tmp_path_factory):
                 ports={"http": "auto"},
                 route={"host": f"{NAMED}.{host}.example"},
                 volumes={"data": {}},
-                artifact=str(code),
+                resources={"cpu": 0.1},
+                # In `default`, only its random name protects an unpacked artifact.
+                artifact=str(code) if who is red else None,
             )
             who.run(f"{NAMED}-job", f"echo {HELD} | tee model", outputs=["model"])
             huge = {"exec": ["true"], "resources": {"cpu": 999}}

@@ -41,17 +41,17 @@ class ClusterJobs(ProcessBound):
         """Start another run of a job."""
         return self._loop.run(self._inner.trigger(name))
 
-    def cancel(self, name: str, run: int | None = None) -> JobChange:
+    def cancel(self, name: str, run: int | None = None, *, force: bool = False) -> JobChange:
         """Cancel a run, or by default all unfinished runs, and stop their tasks."""
-        return self._loop.run(self._inner.cancel(name, run))
+        return self._loop.run(self._inner.cancel(name, run, force=force))
 
     def retry(self, name: str, run: int | None = None) -> JobChange:
         """Retry the tasks that did not succeed in a run, by default the newest run."""
         return self._loop.run(self._inner.retry(name, run))
 
-    def remove(self, name: str) -> JobChange:
-        """Stop all tasks of a job, then delete it and its runs."""
-        return self._loop.run(self._inner.remove(name))
+    def remove(self, name: str, *, force: bool = False) -> JobChange:
+        """Stop all tasks of a job, then delete it and its runs. `force` is as for `cancel`."""
+        return self._loop.run(self._inner.remove(name, force=force))
 
     def list(self) -> Sequence[JobSummary]:
         """Return all jobs, sorted by name."""
