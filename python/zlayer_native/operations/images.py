@@ -73,4 +73,4 @@ def _able_nodes(core: Server, place: Any) -> list[Any]:
 def _of_project(core: Server) -> str:
     """Return the selector of the project that this view of the core is limited to, if any."""
     name = getattr(core, "project", None)
-    return parse(core.projects(name))["items"][0]["select"] if name else ""
+    return parse(core.projects(name))["items"][0]["settings"]["select"] if name else ""

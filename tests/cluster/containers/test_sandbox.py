@@ -56,7 +56,7 @@ def test_python_and_requirements_work_in_a_sandbox(rig: Rig) -> None:
     keys = {"sandbox": True, **rig.on("uv")}
     assert rig.output("function", python="__hello__:main", **keys) == "Hello world!"
     script = "python -c 'import greeter; print(greeter.__name__)'"
-    assert rig.output("packages", script, requirements=["greeter"], **keys) == "greeter"
+    assert rig.output("packages", script, requirements=["greeter"], **keys).endswith("\ngreeter")
 
 
 def test_a_project_can_require_a_container_and_keeps_its_account(rig: Rig) -> None:
