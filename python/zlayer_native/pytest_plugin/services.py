@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from typing import Any
 
 from zlayer_native.api_client.client import Api
@@ -12,7 +13,7 @@ from zlayer_native.blocking.remote import RemoteConnection
 from zlayer_native.cluster.application import Applied
 from zlayer_native.cluster.jobs.model import JobView
 from zlayer_native.cluster.service_model import ServiceChange, ServiceView
-from zlayer_native.errors import ConfigError, RolloutTimeout
+from zlayer_native.errors import ApiError, ConfigError, RolloutTimeout, ZLayerError
 from zlayer_native.pytest_plugin.daemons import Daemons
 from zlayer_native.remote import connection
 from zlayer_native.services import Service, read_services
@@ -23,13 +24,24 @@ def connected(api: Api) -> RemoteConnection:
     return RemoteConnection(connection.RemoteConnection(api))
 
 
+@contextlib.contextmanager
+def _api_errors() -> Iterator[None]:
+    """Raise a refusal as the `ApiError` that the connection has translated; tests expect that."""
+    try:
+        yield
+    except ZLayerError as error:
+        if isinstance(error.__context__, ApiError):
+            raise error.__context__ from None
+        raise
+
+
 def apply(
     daemons: Daemons, given: Service | Mapping[str, Any] | str | os.PathLike[str], *, wait: bool
 ) -> ServiceView:
     """Apply services one after another, once all have been checked; return the last one."""
     is_one = isinstance(given, Service | Mapping)
     for service in [given] if is_one else read_services(str(given)):
-        with connected(daemons.api()) as cluster:
+        with connected(daemons.api()) as cluster, _api_errors():
             change = cluster.services.apply(service)
         found = show(daemons, change, wait=wait)
     return found
@@ -50,7 +62,8 @@ def deploy(
 ) -> ServiceView | JobView:
     """Apply an application; return its last service, or without any its last job."""
     with connected(daemons.api()) as cluster:
-        done = cluster.apply(path, **how)
+        with _api_errors():
+            done = cluster.apply(path, **how)
         for one in done if wait else ():
             if one.kind == "service":
                 show(daemons, one, wait=True)
