@@ -75,6 +75,8 @@ class Sources:
                 raise ConfigError(f"{documents.name_of(path)}: contains no service or job")
             for one in found:
                 self._add(one, variables)
+        own = (file for one in self.documents for file in (one.path, *one.env_files))
+        self._files = taken | {*map(os.path.realpath, own)}
         for name in () if self.problems else values.keys() - variables.used:
             told = f"no document declares this variable{suggestion(name, variables.declared)}"
             if name in variables.declared:
@@ -86,12 +88,11 @@ class Sources:
         return report(problems, Layer(), what=self._what)
 
     def pack(self, source: Path, admit: Callable[[Contents], None] | None) -> Packed:
-        """Pack an artifact once, without the declarations: editing one would restart them all."""
+        """Pack an artifact once, without these sources: editing one would restart all its users."""
         from zlayer_native.services.packing import pack
 
         if (key := source.resolve() if source.is_dir() else source) not in self._packed:
-            own = {os.path.realpath(one.path) for one in self.documents}
-            self._packed[key] = pack(source, admit, without=own)
+            self._packed[key] = pack(source, admit, without=self._files)
         return self._packed[key]
 
     def _add(self, one: Document | ConfigProblem, variables: FileVars) -> None:

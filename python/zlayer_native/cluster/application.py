@@ -80,6 +80,8 @@ class _Part:
     current: Document | None = None
 
     def problem(self, key: str, text: str) -> ConfigProblem:
+        if key == "message":
+            return ConfigProblem((key,), text)
         path, places = tuple(key.split(".")), self.declared.places
         origin = places.get(path) or places.get(path[:1]) or self.declared.origin
         return ConfigProblem(path, text, origin=origin)

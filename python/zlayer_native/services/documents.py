@@ -47,12 +47,14 @@ class Document(NamedTuple):
     path: str
     #: Keys whose values could not be read, which is reported already.
     unread: set[KeyPath]
+    #: Filled by `expand`.
+    env_files: list[Path]
 
     def expand(self, variables: FileVars) -> list[ConfigProblem]:
         """Replace `vars` and `env_file` by what they stand for; return the problems."""
         try:
             if not (problems := variables.fill(self.data)):
-                merge_env_files(self.data, Path(self.path).parent)
+                self.env_files.extend(merge_env_files(self.data, Path(self.path).parent))
         except ValueError as error:
             problems = [ConfigProblem(("env_file",), str(error))]
         place = Layer(self.data, self.places).origin_of
@@ -106,7 +108,7 @@ def read(path: str) -> Iterator[Document | ConfigProblem]:
             if isinstance(data := builder.value, dict):
                 data = {key: one for key, one in data.items() if not key.startswith(_EXTENSION_KEY)}
                 unread = {problem.path for problem in builder.problems if problem.unread}
-                yield Document(data, builder.origins, path, unread)
+                yield Document(data, builder.origins, path, unread, [])
             elif not is_null(data):  # Which is nothing, or comments alone.
                 told = f"got {shown(data)}"
                 yield ConfigProblem((), told, "a block of keys", origin=builder.origins[()])

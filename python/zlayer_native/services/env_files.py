@@ -16,14 +16,17 @@ _BYTES_MAX = 32 << 10
 _FILES_MAX = 16
 
 
-def merge_env_files(data: dict[str, Any], folder: Path) -> None:
+def merge_env_files(data: dict[str, Any], folder: Path) -> list[Path]:
     """Replace a document's `env_file`. A later file wins, and `env` and `env_from_secret` over all.
+
+    Returns:
+        The files that were read.
 
     Raises:
         ValueError: a file can't be read or understood. The message has none of its values.
     """
     if is_null(given := data.pop("env_file", None)):
-        return
+        return []
     names = given if isinstance(given, list) else [given]
     if len(names) > _FILES_MAX or not all(
         isinstance(one, str) and one.isprintable() for one in names
@@ -37,6 +40,7 @@ def merge_env_files(data: dict[str, Any], folder: Path) -> None:
     )
     if isinstance(env, dict) and isinstance(secret, dict):  # Else the model reports them.
         data["env"] = {name: value for name, value in found.items() if name not in secret} | env
+    return [folder / name for name in names]
 
 
 def _read(path: Path, found: dict[str, str]) -> None:

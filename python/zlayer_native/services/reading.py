@@ -128,7 +128,7 @@ def _read(path: str, model: type[W]) -> Iterator[Declared[W] | ConfigProblem]:
 
 def checked(document: Document, model: type[W]) -> Iterator[Declared[W] | ConfigProblem]:
     """Yield the service of an expanded document, or its problems."""
-    data, places, path, unread = document
+    data, places, path, unread, _ = document
     if model.noun == "job" and is_null(data.get("kind")):
         expected = "kind: job; use `zlayerd service apply` for a service"
         yield ConfigProblem(("kind",), "missing", expected, origin=places[()])

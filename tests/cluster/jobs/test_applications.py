@@ -14,6 +14,7 @@ import pytest
 import zlayer_native as zl
 from tests.harness import eventually
 from tests.patience import LONG_PATIENCE
+from zlayer_native.errors import ApiError
 from zlayer_native.pytest_plugin import TemporaryCluster
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300)]
@@ -144,7 +145,8 @@ def test_the_life_of_an_application(
     for verb in (("service", "inspect", "web"), ("job", "ps", "migrate")):
         assert f"commit {commit[:12]}: Fix the cart" in cluster.zlayerd(*verb)
 
-    # The file is in the folder that both have as their artifact.
+    # These files are in the folder that both have as their artifact.
+    (shop / "web.env").write_text("URL=${DB_HOST}:${DB_PORT_SQL}\nMORE=1\n")
     written(tmp_path, SHOP.replace("release: one", "release: two").replace("600", "601"))
     assert actions(cluster, shop, "--wait") == ["unchanged", "unchanged", "updated"]
     expect("web two {db}")
@@ -230,3 +232,8 @@ def test_an_order_can_be_turned_round_but_not_closed(
         assert [one.name for one in done] == [first, second]
     with pytest.raises(zl.ConfigError, match="y needs x needs y"):
         remote.apply(written(tmp_path, job("y", "x")))
+
+
+def test_the_fixture_reports_a_refused_service_as_an_api_error(cluster: TemporaryCluster):
+    with pytest.raises(ApiError, match="there is no service or job gone"):
+        cluster.apply({"name": "lone", "exec": ["a"], "needs": ["gone"]})
