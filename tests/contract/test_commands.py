@@ -84,6 +84,7 @@ def test_the_story_has_every_command_and_nearly_every_refusal() -> None:
     # below what a server speaks, and four come before a command is proposed.
     elsewhere = {"limit_reached", "feature_level_too_low", "feature_level_held", "service_busy"}
     elsewhere |= {"not_granted", "not_assigned", "not_owner"}
+    elsewhere |= {"volume_in_use"}  # It takes a replica: see the core's `job_tests/volumes.rs`.
     assert told == set(names["refusals"]) - elsewhere
 
 
