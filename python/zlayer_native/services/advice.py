@@ -100,7 +100,7 @@ def _hard_limit(service: Workload) -> Iterator[str]:
 
 def _read_only(service: Workload) -> Iterator[str]:
     for name, volume in service.volumes.items():
-        if volume.read_only:
+        if volume.read_only and not (service.image or service.sandbox):
             yield f"volumes.{name}.read_only is not enforced without image or sandbox"
 
 

@@ -9,7 +9,7 @@ from tests.cluster.support.operating import Operator
 from tests.cluster.support.routed import site
 from tests.harness import eventually
 from tests.patience import PATIENCE
-from zlayer_native.errors import InvalidRequest
+from zlayer_native.errors import ApiError
 from zlayer_native.services import Service
 from zlayer_native.services.advice import advise
 
@@ -46,7 +46,7 @@ def test_a_declared_header_replaces_the_routes_host(operator: Operator) -> None:
 
 def test_a_host_has_one_project_and_a_path_one_service(operator: Operator) -> None:
     operator.deploy("first", **site("one.test"), replicas=0)
-    with pytest.raises(InvalidRequest, match=r"one\.test/ leads to service first"):
+    with pytest.raises(ApiError, match=r"one\.test/ leads to service first"):
         operator.deploy("second", **site("ONE.test."), replicas=0)
     token = operator.new_project("staging")
     other = {"name": "web", **site("one.test", "/login"), "replicas": 0}
