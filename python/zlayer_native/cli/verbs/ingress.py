@@ -15,6 +15,11 @@ from zlayer_native.services.ingress import Ingress
 app = options.new_app("Print the service file that runs Traefik for all routes.", group=True)
 
 
+@app.callback()
+def _group() -> None:
+    """Print the service file that runs Traefik for all routes."""
+
+
 @app.command("print")
 def print_command(
     remote: Remote,
