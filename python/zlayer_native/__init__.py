@@ -153,6 +153,8 @@ if TYPE_CHECKING:
     from zlayer_native.errors import TokenUsedUp as TokenUsedUp
     from zlayer_native.errors import Unreachable as Unreachable
     from zlayer_native.errors import VersionNotFound as VersionNotFound
+    from zlayer_native.errors import VolumeInUse as VolumeInUse
+    from zlayer_native.errors import VolumeNotFound as VolumeNotFound
     from zlayer_native.errors import WatchCompacted as WatchCompacted
     from zlayer_native.errors import WorkerRemoved as WorkerRemoved
     from zlayer_native.errors import ZLayerError as ZLayerError

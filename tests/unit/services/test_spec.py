@@ -129,7 +129,11 @@ def test_the_spec_has_every_field_of_the_core() -> None:
     later |= {"allow": ["nodes:read"], "needs": ["db"]}
     later |= {"stop": {"unready_first": "5s"}}
     later |= {"env_from_secret": {"A": "db"}, "files": {"a": {"secret": "db"}}}
+    later |= {"build": ["make"], "volumes": {"data": {}}}
+    later |= {"ports": {"http": "auto"}, "route": {"host": "shop.example.com"}}
     spec = to_spec(parse_service({"name": "web", "exec": ["web"], **later}))
+    for contained in ({"image": "docker.io/library/nginx:1"}, {"sandbox": True}):
+        spec = to_spec(parse_service({"name": "web", "exec": ["web"], **contained})) | spec
     of_job = job_to_spec(Job(name="batch", exec=["batch"]))
     assert of_job.keys() - spec.keys() == {"job"}
     for path, struct, fields in (
@@ -143,4 +147,5 @@ def test_the_spec_has_every_field_of_the_core() -> None:
         body = (RUST / path).read_text().partition(f"pub struct {struct} {{")[2].partition("\n}")[0]
         known = set(re.findall(r"^    pub (\w+):", body, re.MULTILINE))
         # The core fills these in itself.
-        assert known - {"attached", "feature_level", "exact_requirements"} == set(fields), struct
+        own = {"attached", "feature_level", "exact_requirements", "project", "container"}
+        assert known - own == set(fields), struct
