@@ -37,7 +37,7 @@ class Rig(Caller):
             self.workers[name].close()
         args = [f"--set={one}" for one in (*settings, f"services.ports={self._ports}")]
         self.workers[name] = self.cluster.start_worker(name, self.token, args, [*prefix, *ZLAYERD])
-        self.cluster.wait_placeable(name, within=PATIENCE)
+        self.cluster.wait_states({name: "Ready"}, within=PATIENCE)
 
     def on(self, name: str) -> dict[str, Any]:
         """The key that places work on a worker, which is started if needed. `user` is not root."""

@@ -47,7 +47,7 @@ async def find_support(folder: Path) -> ContainerSupport:
 
 async def _test_once(folder: Path, crun: Path) -> str:
     """A success holds until the next boot, or another crun, so a restart does not wait for it."""
-    note, facts = folder / "containers-tested", ""
+    note, facts = folder / ".containers-tested", ""
     with contextlib.suppress(OSError, ValueError):
         facts = f"{_boot()} {os.geteuid()} {os.stat(crun).st_ctime_ns}"  # noqa: PTH116
         if note.read_text() == facts:
@@ -67,11 +67,12 @@ async def _test(folder: Path, *, with_overlay: bool) -> str:
     """Return why a container does not run; nothing if it does."""
     from zlayer_native.replicas.containers import oci
 
-    own = folder / f"container-test-{os.urandom(4).hex()}"
+    # With a dot, the check of the data folder passes over what a kill leaves.
+    own = folder / f".container-test-{os.urandom(4).hex()}"
     config = oci.configuration(Ids(0, 0, []), "/", oci.system_folders())
     made = oci.container(own, config, ["../layer"] * with_overlay) | {"scratch": ["layer"]}
     with contextlib.suppress(OSError):
-        for left in own.parent.glob("container-test-*"):
+        for left in own.parent.glob(".container-test-*"):
             delete_tree(left)
     try:
         with oci.launcher(made, ["/bin/sh", "-c", _TEST], {}) as (command, descriptor):
