@@ -49,7 +49,7 @@ class Rig(Caller):
         """The folder of a worker's guard."""
         return self.cluster.root / name / "worker" / "services"
 
-    def put(self, kind: str, name: str, **keys: Any) -> Any:
+    def put(self, kind: str, name: str, /, **keys: Any) -> Any:
         return self.server.client.put(f"/api/v1/{kind}/{name}", json=keys, timeout=PATIENCE)
 
     def declare(self, kind: str, name: str, script: str, **keys: Any) -> None:

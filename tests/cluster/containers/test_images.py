@@ -65,7 +65,7 @@ def test_nginx_without_a_shell(rig: Rig, tmp_path: Path) -> None:
     assert (tmp_path / "passwd").read_bytes() == accounts["/etc/passwd"]
     with pytest.raises(Exception, match="Permission denied"):
         rig.api.cp("nginx:/proc/1/root/etc", str(tmp_path))
-    rig.shown("service", "stop", "nginx", "--wait", "--yes")
+    rig.shown("service", "stop", "nginx", "--wait")
     assert "(SIGQUIT) received" in rig.shown("service", "logs", "nginx")
 
 

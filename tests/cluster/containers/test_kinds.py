@@ -21,7 +21,8 @@ from zlayer_native.replicas.guard_program import VARIABLE, find_guard
 
 pytestmark = MARKS
 
-KINDS = ("plain-root", "image-root", "sandbox-root", "image-user", "sandbox-user")
+KINDS = ("plain-root", "image-root", "sandbox-root", "image-user")
+KINDS += (pytest.param("sandbox-user", marks=pytest.mark.slow),)
 LOOP = "while :; do sleep 0.05; done"
 Keys = dict[str, Any]
 
