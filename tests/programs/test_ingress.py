@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import ssl
 import subprocess
+from collections import Counter
 from pathlib import Path
 
 import httpx
@@ -19,7 +20,7 @@ from tests.ports import free_port
 from tests.programs.proxies import fetch, load
 from tests.requirements import require
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
 
 def start_ingress(operator: Operator, *options: str) -> int:
@@ -45,7 +46,8 @@ def test_no_request_fails_through_a_lost_leader_an_update_and_a_drain() -> None:
             operator.kill_leader()
             operator.zlayerd("service", "restart", "web", "--wait")
             operator.zlayerd("node", "drain", "worker-2")
-        assert set(results) == {"web 1", "web 2"}
+        logs = operator.zlayerd("service", "logs", "ingress")
+        assert set(results) == {"web 1", "web 2"}, f"{Counter(results)}\n{logs}"
         for verb, status in ((["stop"], "503"), (["rm", "--yes"], "404")):
             operator.zlayerd("service", *verb, "web")
             eventually(lambda status=status: status in fetch(port), within=PATIENCE, what=status)

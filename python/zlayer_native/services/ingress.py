@@ -79,7 +79,8 @@ class Ingress:
             "providers.http.endpoint": f"http://{internal}{_DISCOVERY}?ping=internal",
             "providers.http.headers.Authorization": "Bearer ${INGRESS_TOKEN}",
             "providers.http.pollInterval": "1s",
-            "providers.http.pollTimeout": "2s",
+            # A poll has to outlast an election: after each failure, Traefik waits longer.
+            "providers.http.pollTimeout": "10s",
             "entryPoints.internal.address": internal,
             "entryPoints.http.address": ":${PORT_HTTP}",
             f"entryPoints.{'https' if self._has_tls else 'http'}.asDefault": "true",
@@ -103,7 +104,7 @@ class Ingress:
             "servers": [{"url": url} for url in self.servers],
             "passHostHeader": False,
             "serversTransport": "cluster",
-            "healthCheck": {"path": "/readyz", "interval": "2s", "timeout": "1s"},
+            "healthCheck": {"path": "/readyz", "interval": "5s", "timeout": "4s"},
         }
         router = {"rule": f"Path(`{_DISCOVERY}`)", "entryPoints": ["internal"]}
         parts = {
