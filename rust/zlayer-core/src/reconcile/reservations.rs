@@ -124,6 +124,21 @@ impl Reservations {
         }
     }
 
+    /// Take the nodes of these reservations away from all others that come later.
+    pub(crate) fn close_nodes_of(&mut self, positions: &[QueuePosition]) {
+        let (mut first, mut exempt) = (BTreeMap::<NodeId, usize>::new(), BTreeSet::new());
+        for claim in positions.iter().filter_map(|position| self.claim(*position)) {
+            exempt.insert(claim.turn);
+            for node in &claim.nodes {
+                first.entry(*node).or_insert(claim.turn);
+            }
+        }
+        for claim in self.claims.values_mut().filter(|claim| !exempt.contains(&claim.turn)) {
+            let turn = claim.turn;
+            claim.nodes.retain(|node| first.get(node).is_none_or(|ahead| turn < *ahead));
+        }
+    }
+
     /// Move a reservation to other nodes.
     pub(crate) fn move_to(
         &mut self,

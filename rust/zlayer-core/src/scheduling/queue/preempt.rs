@@ -49,19 +49,24 @@ impl Round<'_> {
         reservations: &mut Reservations,
     ) -> Vec<String> {
         let (mut victims, mut concerned) = (self.victims(lanes), Vec::new());
-        let is_above = |waiter: &Waiter<'_>, (low, _): &Victim<'_>| {
+        let is_above = |waiter: &Waiter<'_>, low: i32| {
             let is_lax = self.view.planted.is(PlanBug::EqualsPreempted);
-            waiter.position.priority().is_some_and(|own| own > *low || is_lax && own == *low)
+            waiter.position.priority().is_some_and(|own| own > low || is_lax && own == low)
         };
-        let last =
-            victims.first().and_then(|low| waiters.iter().rposition(|one| is_above(one, low)));
+        // The room of lanes that earlier rounds have preempted stays reserved until all of them have ended.
+        let stopping =
+            lanes.iter().filter(|lane| lane.stopping).filter_map(|lane| lane.spec.job.as_deref());
+        let ending = stopping.filter(|job| job.preemptible).map(|job| job.priority).min();
+        let lowest = victims.first().map(|victim| victim.0).into_iter().chain(ending).min();
+        let last = lowest.and_then(|low| waiters.iter().rposition(|one| is_above(one, low)));
         let Some(last) = last else { return concerned };
+        let mut served = Vec::new();
         let mut trial = Trial { fleet: self.fleet.clone(), quotas: self.view.quotas.left.clone() };
         lanes.iter().filter(|lane| lane.stopping).for_each(|lane| trial.release(&[lane]));
         for waiter in waiters[..=last].iter().filter(|one| self.is_ready(one)).take(SEARCHES_MAX) {
             let (mut attempt, mut taken) = (Attempt::new(waiter, reservations), 0);
             while !attempt.fill(&mut trial)
-                && let Some((_, lanes)) = victims.get(taken).filter(|one| is_above(waiter, one))
+                && let Some((_, lanes)) = victims.get(taken).filter(|one| is_above(waiter, one.0))
             {
                 trial.release(lanes);
                 taken += 1;
@@ -78,11 +83,13 @@ impl Round<'_> {
                     concerned.push(lanes[0].service.name.clone());
                 }
             }
-            if victims.len() < before {
+            if victims.len() < before || fits && ending.is_some_and(|low| is_above(waiter, low)) {
+                served.push(waiter.position);
                 let nodes = attempt.grants.iter().map(|grant| grant.node);
                 reservations.move_to(waiter.position, &waiter.service.name, nodes);
             }
         }
+        reservations.close_nodes_of(&served);
         concerned
     }
 
