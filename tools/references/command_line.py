@@ -24,7 +24,7 @@ def page() -> str:
     found: list[Any] = []
     with typer.Context(program, info_name=PROGRAM) as context:
         for name, lazy in program.commands.items():
-            found += _contexts(load(lazy._module), name, context)
+            found += _contexts(load(lazy.module), name, context)
         options = {each.command_path: _options(each) for each in found}
     counts = Counter(option for each in options.values() for option in each)
     shared = [

@@ -26,7 +26,7 @@ _NEW_KEYS = {
         cluster.token_max_ttl cluster.node_retention cluster.servers cluster.token_file
         cluster.identity_dir
     """,
-    "0.2.0": "services.refuse artifacts.max_outputs_per_job",
+    "0.2.0": "services.refuse artifacts.max_outputs_per_job services.image_cache_size",
 }
 
 #: Dotted name of each key, and the version that it came with.
