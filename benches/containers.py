@@ -38,7 +38,8 @@ def measure(rig: Rig, folder: Path, rounds: int, tasks: int) -> dict[str, Any]:
     """Return the medians, and their ratios."""
     podman = ["podman", f"--root={folder}/p", f"--runroot={folder}/r", f"--tmpdir={folder}/t"]
     podman += ["--storage-driver=overlay", "--events-backend=none", "--cgroup-manager=cgroupfs"]
-    run = [*podman, "run", "--rm", "--network=host", "--cgroups=disabled", "--ulimit=host"]
+    run = [*podman, "run", "--rm", "--network=host", "--cgroups=disabled"]
+    run += ["--ulimit=nofile=1024", "--ulimit=nproc=1024"]  # Its defaults may exceed the machine's.
     keys = {"image": rig.pinned(rig.image), **rig.on("root")}
     (marks := folder / "marks").mkdir()
     marks.chmod(0o777)

@@ -20,7 +20,7 @@ from tests.ports import free_port
 pytestmark = MARKS
 
 NGINX = """
-daemon off; user app; pid /tmp/pid; error_log stderr notice; events {}
+daemon off; user app; pid /tmp/pid; error_log /logs/error notice; events {}
 http { access_log off; server { listen 127.0.0.1:PORT; return 200 "hello"; } }
 """
 #: As the official image does it: root prepares the folder, and becomes the database's user.
@@ -58,15 +58,16 @@ def test_nginx_without_a_shell(rig: Rig, tmp_path: Path) -> None:
     files["/etc/nginx/nginx.conf"] = NGINX.replace("PORT", str(port)).encode()
     image = rig.registry.push("nginx:1", files, Entrypoint=["nginx"], StopSignal="SIGQUIT")
     health = {"http": "/", "every": "100ms"}
-    rig.service("nginx", "", image=image, ports={"http": port}, health=health, **rig.on("root"))
+    keys = {"volumes": {"logs": {"host": str(tmp_path), "at": "/logs"}}, **rig.on("root")}
+    rig.service("nginx", "", image=image, ports={"http": port}, health=health, **keys)
     assert httpx.get(f"http://127.0.0.1:{port}", trust_env=False).text == "hello"
     assert b"successful" in rig.api.exec("nginx", ["nginx", "-t"]).stderr
     rig.api.cp("nginx:/etc/passwd", str(tmp_path))
     assert (tmp_path / "passwd").read_bytes() == accounts["/etc/passwd"]
     with pytest.raises(Exception, match="Permission denied"):
         rig.api.cp("nginx:/proc/1/root/etc", str(tmp_path))
-    rig.shown("service", "stop", "nginx", "--wait")
-    assert "(SIGQUIT) received" in rig.shown("service", "logs", "nginx")
+    rig.end("nginx")
+    assert "(SIGQUIT) received" in (tmp_path / "error").read_text()
 
 
 @pytest.mark.parametrize("worker", ["root", pytest.param("user", marks=pytest.mark.slow)])
