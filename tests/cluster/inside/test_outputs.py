@@ -212,7 +212,8 @@ def test_a_backup_has_the_outputs(caller: Caller, tmp_path: Path) -> None:
 def test_only_the_removed_job_leaves_nothing_on_any_disk(
     running: Servers, caller: Caller, tmp_path: Path
 ) -> None:
-    running.restart(running[1])  # Outputs are kept for a backup that another test may have begun.
+    running[1].kill()  # It keeps outputs for the backup of another test.
+    running.restart(running[1])
     running.wait_settled()
     caller.job("stays", "echo stays >out", outputs=["out"])
     script = 'echo removed $TASK_INDEX | tee removed.out >"$TMPDIR/removed.out"'
