@@ -31,7 +31,7 @@ from zlayer_native.streams import frames
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(600)]
 
 #: In the names, and in the contents, of all that is not blue's.
-NAMED, HELD = "theirs", "quince"
+NAMED, HELD = "medlar", "quince"
 OPERATIONS = [
     (method.upper(), path, operation)
     for path, methods in json.loads(PATH.read_text())["paths"].items()
@@ -179,7 +179,8 @@ def test_no_websocket_reaches_what_others_have(site):
         assert NAMED not in str(first_message(site.blue, path)), path
     node, fence = site.replica["node_id"], site.replica["fence"]
     for kind in _KINDS:
-        assert first_message(site.blue, f"/api/v1/streams/{kind}?node={node}") == 403, kind
+        refusal = 400 if kind == "volumes" else 403  # No token may open that one.
+        assert first_message(site.blue, f"/api/v1/streams/{kind}?node={node}") == refusal, kind
     for name in (NAMED, f"red..{NAMED}", "own"):
         url = f"ws{site.blue.url[4:]}/api/v1/streams/exec?node={node}&replica={name}.0.{fence}"
         with connect(url, additional_headers=site.blue.headers, proxy=None) as socket:
