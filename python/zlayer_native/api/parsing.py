@@ -57,7 +57,8 @@ def read_query(request: Request, model: type[M]) -> M:
         if name == PROJECT_PARAMETER:
             continue
         if name not in fields:
-            valid = ", ".join(fields) or "none"
+            is_in_project = "project" in request.scope["state"]
+            valid = ", ".join([*fields, *[PROJECT_PARAMETER] * is_in_project]) or "none"
             raise invalid_field(name[:64], f"unknown parameter; valid parameters: {valid}")
         kind = fields[name].annotation
         if get_origin(kind) is list:

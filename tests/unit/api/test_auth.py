@@ -105,6 +105,21 @@ ARTIFACT_ROUTES = [
     ("PUT", "/api/v1/artifacts/{sha256}", Scope.OPERATE),
     ("POST", "/api/v1/artifacts/{sha256}/offer", Scope.OPERATE),
 ]
+#: They need a real core, so a bad parameter stops them before their handlers.
+TEAM_ROUTES = [
+    ("GET", "/api/v1/projects", Scope.READ),
+    ("POST", "/api/v1/projects", Scope.ADMIN),
+    ("GET", "/api/v1/projects/{name}", Scope.READ),
+    ("PUT", "/api/v1/projects/{name}", Scope.ADMIN),
+    ("DELETE", "/api/v1/projects/{name}", Scope.ADMIN),
+    ("GET", "/api/v1/queue", Scope.READ),
+    ("GET", "/api/v1/accounting", Scope.READ),
+    ("GET", "/api/v1/volumes", Scope.READ),
+    ("GET", "/api/v1/volumes/{volume}", Scope.READ),
+    ("DELETE", "/api/v1/volumes/{volume}", Scope.OPERATE),
+    ("GET", "/api/v1/discovery/traefik", Scope.MONITOR),
+    ("GET", "/api/v1/discovery/servers", Scope.MONITOR),
+]
 #: They need the scope read, and a real core.
 DASHBOARD_ROUTES = [
     *(f"/api/v1/dashboard/{name}" for name in ("summary", "stream", "history", "events", "map")),
@@ -170,7 +185,7 @@ def test_every_route_is_in_the_table(api: Api) -> None:
         ("GET", "/api/v1/secrets"),
         *((m, "/api/v1/secrets/{name}") for m in ("PUT", "DELETE")),
     }
-    known |= {(method, path) for method, path, _ in ARTIFACT_ROUTES}
+    known |= {(method, path) for method, path, _ in ARTIFACT_ROUTES + TEAM_ROUTES}
     known |= {("GET", path) for path in DASHBOARD_ROUTES}  # Tested in test_dashboard.
     # Tested in test_sign_in.
     known |= {("POST", "/api/v1/sign-in"), ("POST", "/api/v1/sign-in/codes")}
@@ -183,6 +198,15 @@ def test_every_route_is_in_the_table(api: Api) -> None:
         for method in getattr(route, "methods", {"WebSocket"}) - {"HEAD"}
     }
     assert routes == known
+
+
+@pytest.mark.parametrize(("method", "path", "least"), TEAM_ROUTES)
+async def test_a_route_of_teams_wants_its_scope_and_no_more(
+    api: Api, method: str, path: str, least: Scope
+) -> None:
+    for scope in Scope:
+        response = await api.call(method, path.format(name="a", volume="a.0.b") + "?none=1", scope)
+        assert response.status_code == (400 if scope >= least else 403), response.text
 
 
 async def test_a_transaction_wants_operate(api: Api) -> None:

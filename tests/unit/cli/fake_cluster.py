@@ -26,6 +26,8 @@ JOIN_ADDRESS = "10.0.0.1:3670"
 class FakeCore:
     """Follows `zlayer_native._bridge.server.Server`; lives as long as one event loop."""
 
+    project = "default"
+
     def __init__(self, state: FakeState) -> None:
         self.failed: asyncio.Future[CoreStopped] = asyncio.get_running_loop().create_future()
         self.changed = asyncio.Event()

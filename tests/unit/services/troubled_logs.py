@@ -57,6 +57,8 @@ class TroubledLogs:
     removed, which ends `--follow`.
     """
 
+    project = "default"
+
     def __init__(self, seed: int, steps: int) -> None:
         self.random = random.Random(seed)
         self.steps = steps
