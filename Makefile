@@ -43,13 +43,16 @@ test-programs-setup: ## Get the third-party programs of the tests; servers are o
 	@tools/unpack_program.sh redis-server redis-server
 	@tools/unpack_program.sh postgres postgresql
 
-# Only the slow test of docs/tutorial-application.md needs these. Its workers can't reach an index.
+# Only slow tests need these. Their workers can't reach an index.
 .PHONY: test-application-setup
-test-application-setup: test-programs-setup $(VENV)/.run-installed ## Also get Prometheus, Traefik, and the wheels of examples/application
+test-application-setup: test-programs-setup $(VENV)/.run-installed ## Also get Prometheus, Traefik, and the packages of the example applications
 	@tools/unpack_program.sh prometheus prometheus
 	@tools/conda_program.sh traefik 'traefik>=3,<4'
 	$(BIN)/python -m pip download --quiet --disable-pip-version-check --only-binary :all: \
-	  --dest target/programs/wheels -r examples/application/app/requirements.txt
+	  --dest target/programs/wheels -r examples/own-proxy/app/requirements.txt -r examples/application/shop/api/requirements.txt
+	@tools/system_packages.sh application
+	mkdir -p target/programs/npm && cp examples/application/shop/front/package*.json target/programs/npm
+	cd target/programs/npm && npm ci --silent --no-audit --no-update-notifier --cache cache && npm config get registry > registry
 
 # Only the slow tests of docs/guides/engines.md need these.
 .PHONY: test-engines-setup

@@ -5,12 +5,13 @@
 #   tools/system_packages.sh tests            what the tests need besides
 #   tools/system_packages.sh programs         what tests/programs needs: libraries, clients and the account `postgres`.
 #                                             Only Podman has systemd units; unpack_program.sh gets the servers.
+#   tools/system_packages.sh application      what the test of the application tutorial needs besides
 #
 # It lists the packages before it installs them, and touches none that is installed. Without root, without apt-get, or
 # with SYSTEM_PACKAGES=no it only lists them: a test that needs a missing command then fails and names it.
 set -euo pipefail
 
-purpose=${1:?usage: system_packages.sh build|tests|programs [PYTHON]}
+purpose=${1:?usage: system_packages.sh build|tests|programs|application [PYTHON]}
 python=${2:-python3}
 
 missing=()
@@ -79,8 +80,12 @@ programs)
   server_needs postgres postgresql
   id postgres >/dev/null 2>&1 || account=postgres
   ;;
+application)
+  command_needs npm npm
+  need python3 test -x /usr/bin/python3
+  ;;
 *)
-  echo "system_packages.sh: expected build, tests or programs, not $purpose" >&2
+  echo "system_packages.sh: expected build, tests, programs or application, not $purpose" >&2
   exit 2
   ;;
 esac

@@ -23,9 +23,14 @@ def root() -> Iterator[Path]:
 
 
 @pytest.fixture
-def fleet(root: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Fleet]:
+def public_programs(root: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Other users can run nginx and PostgreSQL."""
     folders = [_reachable(name, root) for name in ("nginx", "postgres") if shutil.which(name)]
     monkeypatch.setenv("PATH", os.pathsep.join([*map(str, folders), os.environ["PATH"]]))
+
+
+@pytest.fixture
+def fleet(root: Path, public_programs: None) -> Iterator[Fleet]:
     # A lease outlasts the restart of a daemon, on a busy machine too.
     with cluster(root, heartbeat_grace=300) as running:
         yield Fleet(running)

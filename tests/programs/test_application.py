@@ -1,152 +1,190 @@
-"""Follows docs/tutorial-application.md on six machines, with the page's own commands and files."""
+"""Follows docs/tutorial-application.md with the page's own commands, under load and with faults."""
 
 from __future__ import annotations
 
 import contextlib
-import json
-import shutil
+import signal
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-from tests.cluster.life.machines import Machine
 from tests.cluster.life.manual import Section
 from tests.cluster.support.namespaces import Network, address, why_not
 from tests.harness import eventually
 from tests.patience import LONG_PATIENCE
+from tests.programs.shop import DOWNLOADS, FILES, PAGE, Shop, commands
 from tests.requirements import require
+from zlayer_native.api_client.paths import NODES
 
-pytestmark = [pytest.mark.cluster, pytest.mark.slow, pytest.mark.timeout(1200)]
-
-_PAGE = "tutorial-application.md"
-_FILES = Path(__file__).parents[2] / "examples" / "application"
-_WHEELS = Path(__file__).parents[2] / "target" / "programs" / "wheels"
 _SET_UP = "test-application-setup"
+_MIGRATION = """
+from django.db import migrations
+
+class Migration(migrations.Migration):
+    dependencies = [("shop", "0001_initial")]
+    operations = [migrations.RunSQL("ALTER TABLE {} ADD note text")]
+"""
 
 
 @pytest.fixture
-def machines(root: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[list[Machine]]:
-    """The page's machines, each with a copy of its files."""
-    require(ip="iproute2", unshare="util-linux", hostname="hostname", curl="curl")
-    require(
-        by=_SET_UP,
-        **{name: name for name in ("dnsmasq", "haproxy", "nginx", "redis-server", "prometheus")},
-    )
-    assert _WHEELS.is_dir(), f"there are no wheels; `make {_SET_UP}` downloads them"
+def shop(root: Path, public_programs: None) -> Iterator[Shop]:
+    require(ip="iproute2", hostname="hostname", curl="curl", openssl="openssl", node="nodejs")
+    require(by=_SET_UP, traefik="traefik of conda-forge", postgres="postgresql", npm="npm")
+    assert (DOWNLOADS / "npm").is_dir(), f"there are no packages; `make {_SET_UP}` downloads them"
     if reason := why_not():
         pytest.skip(f"not run, there are no network namespaces here: {reason}")
-    monkeypatch.setenv("ZLAYER_CLUSTER__HEARTBEAT_GRACE", "5m")  # For a busy machine.
-    with Network(6) as network, contextlib.ExitStack() as cleanup:
-        made = [Machine(network, number, root) for number in network.hosts]
-        for machine in made:
-            cleanup.callback(_print_log, root / f"{machine}.log")
+    if not all(one.stat().st_mode & 1 for one in Path(sys.executable).parents):
+        pytest.skip("other users can't run this installation's uv")
+    with Network(4) as network, contextlib.ExitStack() as cleanup:
+        made = Shop(network, root)
+        for machine in made.machines.values():
+            cleanup.callback(machine.print_log)
             cleanup.callback(machine.power_off)
-            shutil.copytree(_FILES, machine.home, dirs_exist_ok=True)
-            for path in filter(Path.is_file, machine.home.iterdir()):
-                path.write_text(path.read_text().replace("10.0.0.1", address(1)))
         yield made
 
 
-def _print_log(log: Path) -> None:
-    if log.exists():
-        print(f"--- {log.name}\n{log.read_text()[-4000:]}")
+def test_the_page_shows_the_real_file() -> None:
+    assert (FILES / "shop" / "api.yaml").read_text() in Section(PAGE, "Deploy production").text
 
 
-def _commands(heading: str, block: int = 0) -> list[str]:
-    return Section(_PAGE, heading).commands(block)
+@pytest.mark.cluster
+@pytest.mark.slow
+@pytest.mark.timeout(1800)
+def test_the_tutorial(shop: Shop) -> None:
+    _deploy(shop)
+    for step in (_update, _crash, _fail_a_migration, _kill_leaders, _drain):
+        with shop.visited(during=step.__name__):
+            step(shop)
+    _check_orders(shop)
+    for step in (_update_the_database, _reboot, _remove_and_apply):
+        step(shop)
+        _check_orders(shop)
+    _remove_all(shop)
 
 
-def _follow(machine: Machine, heading: str, block: int = 0) -> str:
-    """Runs a block of the page; returns what its last command in the foreground printed."""
-    printed = ""
-    for line in _commands(heading, block):
-        if line.endswith(" &"):
-            machine.start(line.removesuffix(" &"))
-        else:
-            printed = machine.run(line, "sesame42\n" if "secret put" in line else None).stdout
-    return printed
+def _deploy(shop: Shop) -> None:
+    for machine in shop.machines.values():
+        if machine is not shop.main:
+            shop.main.copy("cluster.keys", machine)
+        machine.run(commands("Start the cluster", 0 if machine is shop.main else 1)[0])
+        shop.boot(machine)
+    shop.follow("Start the cluster", 2)
+    for heading in ("Start Traefik", "Deploy production", "Add staging"):
+        shop.follow(heading)
 
 
-def _join(worker: Machine) -> None:
-    """Starts a worker with the page's name server, and a folder of wheels as its index."""
-    index = worker.path(".config/uv/uv.toml")
-    index.parent.mkdir(parents=True)
-    index.write_text(f'no-index = true\nfind-links = ["{_WHEELS}"]\n')
-    line = Section(_PAGE, "Start the cluster").quote("nameserver 127.0.0.1")
-    worker.path("resolv.conf").write_text(line + "\n")
-    resolver, join = _commands("Start the cluster", 1)
-    mount = "mount --bind resolv.conf /etc/resolv.conf"  # In the worker's own mount namespace.
-    worker.run(f"sh -c '{mount} && exec {resolver} --pid-file'")
-    worker.start(f"sh -c '{mount} && exec {join.removesuffix(' &')}'")
+def _apply() -> str:
+    return commands("Update")[-1]
 
 
-def _check_proxies(desk: Machine, greeting: str, visits: list[int]) -> None:
-    """Each proxy reaches all three replicas; adds the numbers of the visits to `visits`."""
-    for curl in _commands("Add a proxy", 2):
-        slots = set()
-
-        def reaches_all(curl=curl, slots=slots) -> bool:
-            done = desk.attempt(curl)
-            if done.returncode == 0:
-                answer = json.loads(done.stdout)
-                assert answer["greeting"] == greeting
-                visits.append(answer["visit"])
-                slots.add(answer["slot"])
-            return len(slots) == 3
-
-        eventually(reaches_all, within=LONG_PATIENCE, what=f"{curl} reaches three replicas")
+def _get(shop: Shop, host: str = "shop") -> str:
+    return shop.main.attempt(commands("Add staging")[-1].replace("staging", host)).stdout
 
 
-def _check_scraped(desk: Machine, visits: int) -> None:
-    """Prometheus has a series for each endpoint and no other, and they add up to `visits`."""
-    endpoints = desk.run(_commands("Deploy", 1)[-1]).stdout.split()
-    assert len(endpoints) == 3
-    assert {each.partition(":")[0] for each in endpoints} == {address(2), address(3)}
-    (query,) = _commands("Scrape the replicas", 1)
+def _update(shop: Shop) -> None:
+    others = shop.processes("postgres", "node", "traefik")
+    shop.follow("Update")
+    assert '"busy"' in _get(shop)
+    assert '"open"' in _get(shop, "staging")
+    assert shop.processes("postgres", "node", "traefik") == others
 
-    def is_complete() -> bool:
-        done = desk.attempt(query)
-        series = json.loads(done.stdout)["data"]["result"] if done.returncode == 0 else []
-        counts = {each["metric"]["instance"]: int(each["value"][1]) for each in series}
-        return counts.keys() == set(endpoints) and sum(counts.values()) == visits
 
-    eventually(
-        is_complete, within=LONG_PATIENCE, what=f"Prometheus has {visits} visits of {endpoints}"
+def _crash(shop: Shop) -> None:
+    wsgi = shop.main.path("shop/api/shop/wsgi.py")
+    good = wsgi.read_text()
+    wsgi.write_text("import no_such_module\n")
+    done = shop.main.attempt(_apply())
+    wsgi.write_text(good)
+    assert done.returncode != 0
+    assert "rolled back" in done.stdout + done.stderr
+
+
+def _fail_a_migration(shop: Shop) -> None:
+    before = shop.processes("gunicorn")
+    migration = shop.main.path("shop/api/shop/migrations/0002_note.py")
+    migration.write_text(_MIGRATION.format("no_such_table"))
+    done = shop.main.attempt(_apply())
+    assert done.returncode != 0
+    logs = shop.main.run(
+        Section(PAGE, "Update").quote("zlayerd job logs migrate 0 --project production")
     )
+    assert "no_such_table" in logs.stdout + logs.stderr
+    assert shop.processes("gunicorn") == before
+
+    migration.write_text(_MIGRATION.format("shop_order"))
+    shop.main.run(_apply())
+    assert shop.sql("SELECT count(note) FROM shop_order") == "0"
 
 
-def test_the_tutorial(machines: list[Machine]) -> None:
-    server, *workers, proxy, monitoring, desk = machines
-    assert (_FILES / "shop.yaml").read_text() in Section(_PAGE, "Deploy").text
+def _kill_leaders(shop: Shop) -> None:
+    """First on the machine of Traefik and the database, then on a web node."""
+    before = shop.processes("postgres", "traefik")
+    if shop.leader(shop.main) != 1:
+        shop.main.run("zlayerd raft transfer-leadership --to 1")
+    _kill_leader(shop, 1, witness=2)
+    _kill_leader(shop, shop.leader(shop.machines[2]), witness=1)
+    assert shop.processes("postgres", "traefik") == before
 
-    _follow(server, "Start the cluster")
-    for machine, token in ((desk, "operator"), (proxy, "monitor"), (monitoring, "monitor")):
-        server.copy(f"{token}.token", machine)
-        server.copy("ca.pem", machine)
-    for worker in workers:
-        server.copy("workers.token", worker)
-        _join(worker)
-    _follow(desk, "Connect")
-    nodes = _commands("Connect")[-1]
+
+def _kill_leader(shop: Shop, leader: int, witness: int) -> None:
+    other = shop.machines[witness]
+    shop.machines[leader].stop(signal.SIGKILL)
     eventually(
-        lambda: desk.run(nodes).stdout.count("Ready") == 2, within=LONG_PATIENCE, what="workers"
+        lambda: (other.get(f"{NODES}/{leader}") or {}).get("state") == "Unreachable",
+        within=LONG_PATIENCE,
+        what="a new leader gives up on the old one",
     )
+    shop.wait_for_requests()
+    shop.machines[leader].start()
+    other.run("zlayerd status --wait 2m")
 
-    _follow(desk, "Deploy")
-    _follow(desk, "Deploy", 1)
-    proxy.path("lib/nginx").mkdir()  # As Debian's package does.
-    _follow(proxy, "Add a proxy")
-    _follow(proxy, "Add a proxy", 1)
-    _follow(monitoring, "Scrape the replicas")
-    before, after = [], []
-    _check_proxies(desk, "Hello", before)
-    _check_scraped(desk, len(before))
 
-    _follow(desk, "Update")
-    _check_proxies(desk, "Welcome", after)
-    _check_scraped(desk, len(after))
-    visits = before + after
-    assert visits == list(range(1, len(visits) + 1)), "all replicas count in one Redis"
+def _drain(shop: Shop) -> None:
+    def nodes(service: str) -> list[str]:
+        listed = shop.main.run(f"zlayerd service endpoints {service} --project production").stdout
+        return sorted(one.partition(":")[0] for one in listed.split())
 
-    _follow(desk, "Clean up")
+    assert nodes("api") == nodes("front") == [address(2), address(3)]
+    shop.follow("Maintain a machine")
+    assert nodes("api") == nodes("front") == [address(2), address(2)]
+
+
+def _check_orders(shop: Shop) -> None:
+    """The site answers, and its database has the page's order and those of all visitors."""
+    eventually(lambda: "cake" in _get(shop), within=LONG_PATIENCE, what="the site answers")
+    shop.follow("Maintain a machine", 1)
+    dump = shop.main.path("shop.sql").read_text()
+    assert (dump.count("\ttea\t"), dump.count("\tcake\t")) == (1, shop.ordered)
+
+
+def _update_the_database(shop: Shop) -> None:
+    file = shop.main.path("shop/db.yaml")
+    file.write_text(file.read_text().replace("exec postgres", "exec postgres -N 50"))
+    shop.main.run(_apply())
+    assert shop.sql("SHOW max_connections") == "50"
+
+
+def _reboot(shop: Shop) -> None:
+    shop.main.power_off()
+    shop.boot(shop.main)
+
+
+def _remove_and_apply(shop: Shop) -> None:
+    shop.follow("Remove it")
+    shop.main.run(_apply())
+
+
+def _remove_all(shop: Shop) -> None:
+    def databases() -> int:
+        return len([*shop.main.data.glob("**/postgres/PG_VERSION")])
+
+    shop.follow("Remove it")
+    assert databases() == 2
+    shop.follow("Remove it", 1)
+    eventually(lambda: databases() == 1, within=LONG_PATIENCE, what="the data is deleted")
+    assert '"orders": []' in _get(shop, "staging")
+    # Killed, they would leave shared memory and their files on the real machine.
+    shop.main.follow(line.replace("production", "staging") for line in commands("Remove it"))
+    shop.main.run("zlayerd service rm ingress --yes --wait")

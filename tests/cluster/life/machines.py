@@ -74,6 +74,10 @@ class Machine:
     def copy(self, name: str, to: Machine, new_name: str | None = None) -> None:
         shutil.copy(self.path(name), to.path(new_name or name))
 
+    def print_log(self) -> None:
+        if self._log.exists():
+            print(f"--- {self._log.name}\n{self._log.read_text()[-4000:]}")
+
     def _local(self, text: str) -> str:
         text = text.replace("/etc/zlayer/", f"{self.home}/etc/")
         text = text.replace(" /backup/", f" {self.home}/backup/")

@@ -1,4 +1,4 @@
-"""The FastAPI application of docs/tutorial-application.md. It counts its visitors in Redis."""
+"""A FastAPI application that counts its visitors in Redis."""
 
 import os
 import tomllib

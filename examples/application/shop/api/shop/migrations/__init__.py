@@ -1,0 +1,1 @@
+"""Changes of the schema, which the job `migrate` applies."""

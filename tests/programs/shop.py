@@ -1,0 +1,176 @@
+"""The three machines of docs/tutorial-application.md, and visitors on a fourth."""
+
+from __future__ import annotations
+
+import collections
+import contextlib
+import http.client
+import shutil
+import socket
+import ssl
+import subprocess
+import threading
+import time
+import uuid
+from collections.abc import Iterator
+from pathlib import Path
+
+import psutil
+
+from tests.cluster.life.machines import Machine
+from tests.cluster.life.manual import Section
+from tests.cluster.support.namespaces import Network, address
+from tests.harness import eventually
+from tests.patience import LONG_PATIENCE, PATIENCE
+
+PAGE = "tutorial-application.md"
+FILES = Path(__file__).parents[2] / "examples" / "application"
+DOWNLOADS = Path(__file__).parents[2] / "target" / "programs"
+_ACCOUNTS = {"staging": 64101, "production": 64102}
+_HOST = "shop.example.com"
+_PER_SECOND = 100
+_VISITORS = 20
+#: Of each ten requests: the method, the path, the form, and words of a good answer.
+_REQUESTS = [
+    ("POST", "/api/orders", "item=cake", b"cake"),
+    *[("GET", "/api/orders", None, b"orders")] * 4,
+    *[("GET", "/", None, b"<title>Shop")] * 5,
+]
+
+
+def commands(heading: str, block: int = 0) -> list[str]:
+    return Section(PAGE, heading).commands(block)
+
+
+class Shop:
+    """The machines, prepared as the page says in its prose."""
+
+    def __init__(self, network: Network, root: Path) -> None:
+        self._network = network
+        self.machines = {number: Machine(network, number, root) for number in (1, 2, 3)}
+        self.main = self.machines[1]
+        #: How many of the visitors' orders were acknowledged.
+        self.ordered = 0
+        self._results: list[str] = []
+        wheels = shutil.copytree(DOWNLOADS / "wheels", root / "wheels")
+        for machine in self.machines.values():
+            _prepare(machine, wheels)
+
+    def follow(self, heading: str, block: int = 0) -> None:
+        """Runs a block on machine 1. Where the page shows output, it must be that."""
+        for command in Section(PAGE, heading).blocks[block].commands:
+            printed = self.main.run(command.text.strip()).stdout
+            assert not command.printed or printed.strip() == command.printed.strip()
+
+    def boot(self, machine: Machine) -> None:
+        """Starts the daemon, which sees its machine's accounts, and the id of a new boot."""
+        machine.path("etc/boot_id").write_text(f"{uuid.uuid4()}\n")
+        server = commands("Start the cluster")[-1].removesuffix(" &")
+        machine.start(
+            "sh -ec 'mount --bind etc/passwd /etc/passwd;"
+            " mount --bind etc/boot_id /proc/sys/kernel/random/boot_id;"
+            f" UV_PYTHON=/usr/bin/python3 exec {server}'"
+        )
+        eventually(lambda: machine.get("/health"), within=LONG_PATIENCE, what=f"{machine} answers")
+
+    def leader(self, asked: Machine) -> int:
+        return asked.get("/api/v1/status")["leader"]
+
+    def processes(self, *names: str) -> set[int]:
+        """The ids of these programs' main processes, on all machines."""
+        found = {}
+        for number in self.machines:
+            for pid in self._network.processes(number):
+                with contextlib.suppress(psutil.NoSuchProcess):
+                    one = psutil.Process(pid)
+                    if one.name() in names and psutil.Process(one.ppid()).name() != one.name():
+                        found[pid] = one.name()
+        assert set(found.values()) == set(names)
+        return set(found)
+
+    def wait_for_requests(self) -> None:
+        """Lets visitors go on for the time of several polls of Traefik."""
+        wanted = len(self._results) + 3 * _PER_SECOND
+        eventually(lambda: len(self._results) >= wanted, within=LONG_PATIENCE, what="requests")
+
+    def sql(self, query: str) -> str:
+        line = f"zlayerd exec db --project production -- psql -Atc '{query}'"
+        return self.main.run(line).stdout.strip()
+
+    @contextlib.contextmanager
+    def visited(self, during: str) -> Iterator[None]:
+        """Sends 100 requests a second during the block. None may fail, and none is repeated."""
+        tls = ssl.create_default_context(cafile=self.main.path("cert.pem"))
+        results = self._results = []
+        ended, began = threading.Event(), time.monotonic()
+
+        def visit(number: int) -> None:
+            due = began + number / _PER_SECOND
+            with contextlib.closing(_Browser(tls)) as browser:
+                while not ended.wait(due - time.monotonic()):
+                    results.append(browser.fetch(*_REQUESTS[number % len(_REQUESTS)]))
+                    due, number = due + _VISITORS / _PER_SECOND, number + 1
+
+        threads = [threading.Thread(target=visit, args=(n,)) for n in range(_VISITORS)]
+        with self._network.inside(4):
+            for thread in threads:
+                thread.start()
+        try:
+            self.wait_for_requests()
+            yield
+            self.wait_for_requests()
+        finally:
+            ended.set()
+            for thread in threads:
+                thread.join()
+            counts = collections.Counter(results)
+            self.ordered += counts["POST"]
+            print(f"{during}: {len(results)} requests in {time.monotonic() - began:.0f} s {counts}")
+        assert counts.keys() == {"GET", "POST"}, f"requests failed during {during}: {counts}"
+
+
+class _Browser(http.client.HTTPConnection):
+    """Keeps one connection to Traefik open."""
+
+    def __init__(self, tls: ssl.SSLContext) -> None:
+        super().__init__(_HOST)
+        self._tls = tls
+
+    def connect(self) -> None:
+        plain = socket.create_connection((address(1), 443), PATIENCE)
+        self.sock = self._tls.wrap_socket(plain, server_hostname=_HOST)
+
+    def fetch(self, method: str, path: str, form: str | None, expected: bytes) -> str:
+        """Returns the method if the answer is good, and otherwise what went wrong."""
+        try:
+            self.request(method, path, form, {"Content-Type": "application/x-www-form-urlencoded"})
+            answer = self.getresponse()
+            body = answer.read()
+        except (OSError, http.client.HTTPException) as error:
+            self.close()
+            return f"{method} {path}: {error!r}"
+        if answer.status == 200 and expected in body:
+            return method
+        return f"{method} {path}: {answer.status} {body[:40]!r}"
+
+
+def _prepare(machine: Machine, wheels: Path) -> None:
+    """Gives a machine the files, names and accounts, and packages in place of the registries."""
+    shutil.copytree(FILES, machine.home, dirs_exist_ok=True)
+    node = machine.path("node.yaml")
+    text = node.read_text().replace("10.0.0.", address(0).removesuffix("0"))
+    node.write_text(text.replace("node_id: 1", f"node_id: {machine.number}"))
+    machine.path(".curlrc").write_text(f'connect-to = "::{address(1)}:"\n')
+    index = machine.path(".config/uv/uv.toml")
+    index.parent.mkdir(parents=True)
+    index.write_text(f'no-index = true\nfind-links = ["{wheels}"]\n')
+    accounts = Path("/etc/passwd").read_text()
+    registry = (DOWNLOADS / "npm" / "registry").read_text()  # It is in the keys of npm's cache.
+    for name, uid in _ACCOUNTS.items():
+        home = machine.path(f"home/{name}")
+        shutil.copytree(DOWNLOADS / "npm" / "cache", home / ".npm")
+        settings = f"offline=true\naudit=false\nupdate-notifier=false\nregistry={registry}"
+        (home / ".npmrc").write_text(settings)
+        subprocess.run(["chown", "-R", f"{uid}:{uid}", home], check=True)
+        accounts += f"{name}:x:{uid}:{uid}::{home}:/bin/sh\n"
+    machine.path("etc/passwd").write_text(accounts)
