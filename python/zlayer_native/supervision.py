@@ -10,7 +10,9 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import functools
+from asyncio.subprocess import Process
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
+from os import PathLike
 from typing import Any, ParamSpec, TypeVar
 
 from zlayer_native.errors import CoreStopped
@@ -129,3 +131,21 @@ async def all_of(*works: Coroutine[Any, Any, None]) -> None:
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
+
+
+async def start_process(*command: str | PathLike[str], **options: Any) -> Process:
+    """Do what `asyncio.create_subprocess_exec` does, without hanging at the end of `asyncio.run`.
+
+    That cancels asyncio's own task that connects the pipes, and the start then waits for ever
+    unless it is cancelled a second time.
+    """
+    starting = start(asyncio.create_subprocess_exec(*command, **options))
+    try:
+        return await asyncio.shield(starting)
+    except asyncio.CancelledError:
+        while starting.cancel():
+            await asyncio.wait([starting], timeout=0.5)
+        if not starting.cancelled() and starting.exception() is None:
+            with contextlib.suppress(ProcessLookupError):
+                starting.result().kill()
+        raise

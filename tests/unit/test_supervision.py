@@ -5,6 +5,8 @@ from __future__ import annotations
 import ast
 import asyncio
 import logging
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -17,6 +19,7 @@ PACKAGE = Path(zlayer_native.__file__).parent
 #: The module that may, and the owners that see the ends of their tasks themselves.
 HELPER = PACKAGE / "supervision.py"
 GROUPS = {"group"}
+STARTS = {"create_task", "ensure_future", "create_subprocess_exec"}
 
 
 def unowned(path: Path) -> list[str]:
@@ -26,7 +29,7 @@ def unowned(path: Path) -> list[str]:
         if isinstance(node, ast.Call) and isinstance(node.func, ast.Attribute | ast.Name):
             name = node.func.attr if isinstance(node.func, ast.Attribute) else node.func.id
             owner = ast.unparse(node.func).rpartition(".")[0]
-            if name in ("create_task", "ensure_future") and owner not in GROUPS:
+            if name in STARTS and owner not in GROUPS:
                 found.append(f"{path.relative_to(PACKAGE)}:{node.lineno}: {ast.unparse(node.func)}")
     return found
 
@@ -104,3 +107,22 @@ async def test_what_fails_while_it_is_cancelled_does_not_start_again() -> None:
     task.cancel()
     await asyncio.wait({task}, timeout=60)
     assert task.cancelled()
+
+
+_ENDS_AT_ONCE = """
+import asyncio
+from zlayer_native.supervision import start, start_process
+
+async def main(turns):
+    global task
+    task = start(start_process("true", stderr=asyncio.subprocess.PIPE))
+    for _ in range(turns):
+        await asyncio.sleep(0)
+
+for turns in range(6):
+    asyncio.run(main(turns))
+"""
+
+
+def test_a_program_ends_while_a_process_is_being_started() -> None:
+    subprocess.run([sys.executable, "-c", _ENDS_AT_ONCE], check=True, timeout=60)

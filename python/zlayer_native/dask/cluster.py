@@ -15,6 +15,7 @@ from distributed.deploy import Cluster, SpecCluster
 from zlayer_native.dask.jobs import DaskJobs, SchedulerJob, WorkerJob
 from zlayer_native.dask.packages import like_here
 from zlayer_native.errors import ConfigError
+from zlayer_native.supervision import spawn, start
 
 #: Keys of the job file that the manager sets itself.
 _OWN_KEYS = {
@@ -123,7 +124,7 @@ class ZlayerCluster(SpecCluster):
     async def _start(self) -> None:
         self._task = asyncio.current_task()
         await super()._start()
-        self._task = asyncio.create_task(self._look_after_workers())
+        self._task = spawn(self._look_after_workers(), "zlayer-dask-workers")
 
     def _update_worker_status(self, op: str, msg: Any) -> None:
         # `SpecCluster` would give up a worker that is only waiting for another node.
@@ -142,7 +143,7 @@ class ZlayerCluster(SpecCluster):
 
     async def _wait_for_workers(self, n_workers: int = 0, timeout: float | None = None) -> None:
         """Wait as Dask does, but not for workers that have failed."""
-        waiting = asyncio.create_task(super()._wait_for_workers(n_workers, timeout))
+        waiting = start(super()._wait_for_workers(n_workers, timeout))
         try:
             while not (await asyncio.wait([waiting], timeout=0.2))[0]:
                 failures = [one.failure for one in self.workers.values() if one.failure]

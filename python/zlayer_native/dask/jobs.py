@@ -24,6 +24,7 @@ from zlayer_native.jobs.declaration import Job
 from zlayer_native.log import get_logger
 from zlayer_native.remote import reaper
 from zlayer_native.remote.connection import connect
+from zlayer_native.supervision import spawn
 
 _NAME = re.compile(r"zlayer-dask-[0-9a-f]{8}")
 #: Age from which a key without jobs counts as left behind: longer than an upload.
@@ -122,7 +123,7 @@ class SchedulerJob(ProcessInterface):
         for port in self._job.ports:
             self.ports[port] = await cluster.port_forward(self.name, port)
         self.external_address = f"tls://127.0.0.1:{self.ports['dask'].port}"
-        self._holding = asyncio.create_task(self._hold())
+        self._holding = spawn(self._hold(), "zlayer-dask-hold")
         async with rpc(self.external_address, connection_args=self._tls) as scheduler:
             self.address = (await scheduler.identity())["address"]
         await super().start()

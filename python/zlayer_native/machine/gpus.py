@@ -14,6 +14,7 @@ from typing import Any, TypeAlias
 from zlayer_native.errors import ZLayerError
 from zlayer_native.log import get_logger
 from zlayer_native.machine.interpreter import find_interpreter
+from zlayer_native.supervision import start_process
 
 #: Wait for the driver, seconds. Chosen: it may take two for each GPU that nobody uses yet.
 _DRIVER_SECS = 30.0
@@ -94,7 +95,7 @@ def _has_extra() -> bool:
 
 
 async def _ask(secs: float) -> bytes:
-    child = await asyncio.create_subprocess_exec(
+    child = await start_process(
         find_interpreter(),
         *("-m", "zlayer_native.machine.nvml"),
         stdin=asyncio.subprocess.DEVNULL,

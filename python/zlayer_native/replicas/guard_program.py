@@ -8,6 +8,7 @@ from pathlib import Path
 
 from zlayer_native.errors import ZLayerError
 from zlayer_native.machine import soft_limits
+from zlayer_native.supervision import start_process
 
 #: Names another program, for packagers that keep programs elsewhere. Replicas find their guard's
 #: own name in ZLAYER_GUARD.
@@ -46,7 +47,7 @@ async def start_guard(folder: Path, *, cgroup: str = "auto") -> None:
         ZLayerError: it could not start; the text is its own.
     """
     limits = ",".join(f"{name}={soft}" for name, soft in soft_limits.at_start().items())
-    child = await asyncio.create_subprocess_exec(
+    child = await start_process(
         *_command(folder, cgroup),
         env={**os.environ, "ZLAYER_GUARD_SOFT_LIMITS": limits},
         stdin=asyncio.subprocess.DEVNULL,

@@ -79,7 +79,8 @@ class Traefik:
             self._task = spawn(self._follow(), "zlayer-routes")
         await self._core.read_barrier()
         try:
-            await asyncio.wait_for(self._is_listed.wait(), _WAIT_SECS)
+            async with asyncio.timeout(_WAIT_SECS):
+                await self._is_listed.wait()
         except TimeoutError:
             raise NoLeader(f"no leader listed the services within {_WAIT_SECS:g} s") from None
         project, routes = access.named(request), parse(self._core.routes())["items"]

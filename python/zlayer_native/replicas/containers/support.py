@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 from zlayer_native.log import get_logger
 from zlayer_native.replicas.account import Ids
 from zlayer_native.replicas.workdir import delete_tree
+from zlayer_native.supervision import start_process
 
 if TYPE_CHECKING:
     from zlayer_native._bridge.generated.inventory import ContainerSupport
@@ -76,7 +77,7 @@ async def _test(folder: Path, *, with_overlay: bool) -> str:
             delete_tree(left)
     try:
         with oci.launcher(made, ["/bin/sh", "-c", _TEST], {}) as (command, descriptor):
-            child = await asyncio.create_subprocess_exec(
+            child = await start_process(
                 *command,
                 pass_fds=[descriptor],
                 env={},
@@ -85,10 +86,12 @@ async def _test(folder: Path, *, with_overlay: bool) -> str:
                 stderr=asyncio.subprocess.PIPE,
             )
         try:
-            _, said = await asyncio.wait_for(child.communicate(), _TEST_SECS)
+            async with asyncio.timeout(_TEST_SECS):
+                _, said = await child.communicate()
         except asyncio.CancelledError:
             with contextlib.suppress(TimeoutError):  # It is about to delete its folder.
-                await asyncio.wait_for(child.communicate(), 1)
+                async with asyncio.timeout(1):
+                    await child.communicate()
             raise
         finally:
             if child.returncode is None:

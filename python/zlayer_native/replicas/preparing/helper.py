@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import json
 import os
@@ -14,6 +13,7 @@ from typing import Any
 
 from zlayer_native.machine.interpreter import find_interpreter
 from zlayer_native.replicas.preparing.failure import Failure
+from zlayer_native.supervision import start_process
 
 #: Program of the subprocess: imports the package from the same `sys.path` as this process.
 _BOOT = (
@@ -38,7 +38,7 @@ async def run_step(
         Failure: the step has failed.
         OSError: the process can't be started.
     """
-    child = await asyncio.create_subprocess_exec(
+    child = await start_process(
         *(find_interpreter(), "-S", "-P", "-c", _BOOT),
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,

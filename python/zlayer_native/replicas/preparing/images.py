@@ -148,7 +148,8 @@ class Images:
             except (Failure, OSError) as error:
                 _log.warning("unused images can't be removed", why=str(error))
             with contextlib.suppress(TimeoutError):
-                await asyncio.wait_for(self._changed.wait(), _LOOK_SECS)
+                async with asyncio.timeout(_LOOK_SECS):
+                    await self._changed.wait()
 
     async def _evict(self) -> None:
         """Keep what is in use, then what was used last. A shared layer counts for each image."""

@@ -16,7 +16,7 @@ from zlayer_native.replicas.streams.commands import run
 from zlayer_native.replicas.streams.stdio import Stdio
 from zlayer_native.replicas.workdir import container_folder
 from zlayer_native.streams.stream import Stream
-from zlayer_native.supervision import first_of, start
+from zlayer_native.supervision import first_of, start, start_process
 
 #: GNU tar would read `\t` in a name as a tab; others ignore the variable.
 _SETUP = "unset CDPATH; export TAR_OPTIONS=--no-unquote"
@@ -73,10 +73,8 @@ async def _in_image(stream: Stream, call: Call, arguments: list[str]) -> None:
     program = Path(__file__).parents[1] / "containers" / "copy_program.py"
     with contextlib.closing(Stdio(None, None)) as stdio:
         stdin, stdout, stderr = stdio.theirs
-        command = (find_interpreter(), "-S", "-P", program, folder, *arguments)
-        child = await asyncio.create_subprocess_exec(
-            *command, stdin=stdin, stdout=stdout, stderr=stderr
-        )
+        command = (find_interpreter(), "-S", "-P", str(program), str(folder), *arguments)
+        child = await start_process(*command, stdin=stdin, stdout=stdout, stderr=stderr)
         stdio.hand_over()
         ended = start(child.wait())
 
