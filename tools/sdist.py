@@ -78,4 +78,4 @@ def _found(root: Path) -> Iterator[str]:
 
 
 def _is_source(name: str) -> bool:
-    return not any(fnmatch(name, pattern) for pattern in _JUNK)
+    return name == ".gitignore" or not any(fnmatch(name, pattern) for pattern in _JUNK)
