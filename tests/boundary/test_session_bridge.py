@@ -50,7 +50,7 @@ async def test_a_session_tells_its_life(core: RealCore) -> None:
     assert (state["state"], state["server"]) == ("connected", core.server.address)
     session.set_resources(1500, 2**33, 2**40)
     assert await session.leave() is True
-    with pytest.raises(CoreStopped, match="session has ended"):
+    with pytest.raises(CoreStopped, match="session with the servers has ended"):
         await until(session, "never")
     assert session.state()["state"] == "stopped"
     session.stop()

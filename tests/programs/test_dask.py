@@ -97,7 +97,8 @@ def test_what_can_not_start_says_why_and_leaves_nothing(notebook, api):
     assert "pool" in notebook("ZlayerCluster(job={'pool': 'a'})", "error")
     broken = f"{INSTALLED}, job={{'env': {{'PYTHONHASHSEED': 'x'}}}}"
     assert "PYTHONHASHSEED must be" in notebook(f"ZlayerCluster({broken})", "error")
-    cell = f"with ZlayerCluster(1, {broken}, scheduler_job={{'env': {{}}}}) as c: c.wait_for_workers(1)"
+    manager = f"ZlayerCluster(1, {broken}, scheduler_job={{'env': {{}}}})"
+    cell = f"with {manager} as c: c.wait_for_workers(1)"
     assert "PYTHONHASHSEED must be" in notebook(cell, "error")
     assert left(api) == []
 

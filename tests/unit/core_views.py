@@ -27,6 +27,7 @@ def node_view(node_id: int, name: str, state: str = "Ready", **fields: Any) -> d
         "cordoned": False,
         "devices_in_use": [],
         "pinned_services": [],
+        "volumes_in_use": [],
         "replicas": 0,
         "labels": {},
         "profile": {

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Protocol, overload
 
-from zlayer_native._bridge.generated import admin, commands, jobs, services, views
+from zlayer_native._bridge.generated import admin, commands, jobs, queue, services, views
 
 
 class Proposes(Protocol):
@@ -89,6 +89,10 @@ class Administers(Protocol):
     async def admin_request(self, request: admin.AdminRequestTakeCode) -> str | None: ...
     @overload
     async def admin_request(self, request: admin.AdminRequestJobs) -> jobs.JobsPage: ...
+    @overload
+    async def admin_request(self, request: admin.AdminRequestQueue) -> queue.QueueView: ...
+    @overload
+    async def admin_request(self, request: admin.AdminRequestUsage) -> queue.UsageReport: ...
     @overload
     async def admin_request(self, request: admin.AdminRequestJob) -> jobs.JobView: ...
     @overload

@@ -75,7 +75,7 @@ class Sources:
                 raise ConfigError(f"{documents.name_of(path)}: contains no service or job")
             for one in found:
                 self._add(one, variables)
-        own = (file for one in self.documents for file in (one.path, *one.env_files))
+        own = (str(file) for one in self.documents for file in (one.path, *one.env_files))
         self._files = taken | {*map(os.path.realpath, own)}
         for name in () if self.problems else values.keys() - variables.used:
             told = f"no document declares this variable{suggestion(name, variables.declared)}"

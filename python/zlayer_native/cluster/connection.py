@@ -70,7 +70,7 @@ class Connection(ProcessBound):
         wait: bool = False,
         timeout: float | None = None,
     ) -> list[Applied]:
-        """Apply services and jobs together, as `zlayerd apply` does; return them in order of needs.
+        """Apply services and jobs as `zlayerd apply` does; return them in order of needs.
 
         Args:
             paths: files, or folders of them.
@@ -87,7 +87,7 @@ class Connection(ProcessBound):
         """
         if not paths or isinstance(var_files, str) or (dry_run and wait):
             raise TypeError("apply takes paths, a list as var_files, and either dry_run or wait")
-        files, of_vars = [*map(os.fspath, paths)], [*map(os.fspath, var_files)]
+        files, of_vars = [os.fspath(one) for one in paths], [os.fspath(one) for one in var_files]
         sources = await asyncio.to_thread(Sources, files, vars or {}, of_vars)
         for warning in sources.warnings:
             get_logger("zlayer_native.cluster.services").warning(warning)

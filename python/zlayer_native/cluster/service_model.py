@@ -51,6 +51,7 @@ class ServiceChange:
         notes: human-readable remarks, such as where the rollout deviates from the declaration.
         partial: ids of the nodes that do not have the change yet; only in static mode, where they
             get it from the others as soon as they are reached.
+        up_to_date: in a dry run, whether the declaration is already in force.
     """
 
     name: str
@@ -65,6 +66,7 @@ class ServiceChange:
     reasons: tuple[PlacementReason, ...]
     notes: tuple[str, ...]
     partial: tuple[int, ...]
+    up_to_date: bool = False
 
     @classmethod
     def of(cls, answer: Mapping[str, Any]) -> ServiceChange:
@@ -74,6 +76,7 @@ class ServiceChange:
             "reasons": reasons_of(answer["reasons"]),
             "notes": tuple(answer["notes"]),
             "partial": tuple(answer.get("partial", ())),
+            "up_to_date": answer.get("up_to_date", False),
         }
         return cls(**of_view(cls, given))
 

@@ -63,7 +63,9 @@ def _able_nodes(core: Server, place: Any) -> list[Any]:
     while page := parse(core.nodes({"states": ["Ready"], "selector": selector, "after_id": after}))[
         "items"
     ]:
-        able = [one for one in page if (one["inventory"] or {}).get("containers") == "images"]
+        able = [
+            one for one in page if (has := one["inventory"]) and has.get("containers") == "images"
+        ]
         if able := [one for one in able if place.get("node") in (None, one["id"])]:
             return able
         after = page[-1]["id"]

@@ -9,7 +9,13 @@ from typing import Any
 
 from zlayer_native.config.readers.builder import SOURCE_BYTES_MAX
 from zlayer_native.config.reporting.origins import Path, UntypedText
-from zlayer_native.config.reporting.problems import PROBLEMS_MAX, ConfigProblem, is_null, nearest, shown
+from zlayer_native.config.reporting.problems import (
+    PROBLEMS_MAX,
+    ConfigProblem,
+    is_null,
+    nearest,
+    shown,
+)
 
 _NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_-]{0,63}")
 #: `${var.NAME}`, or its escape `$${var.NAME}`.

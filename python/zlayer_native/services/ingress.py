@@ -50,7 +50,7 @@ class Ingress:
         """Return the service, as plain data."""
         https = {"https": self.https_port} if self._has_tls else {}
         settings = self._settings().items()
-        declared = {
+        declared: dict[str, Any] = {
             "name": self.name,
             "kind": "per_node",
             "select": self.select,

@@ -16,7 +16,7 @@ _BARE = re.compile(r"\$((?:PORT|ZLAYER|TASK|VOLUME)_[A-Z0-9_]+|REPLICA_ADDRESS\b
 #: Options after which a shell or an interpreter takes a script, with variables of its own.
 _SCRIPT_OPTION = re.compile(r"-[a-z]*[ce]")
 _INTERPRETER = re.compile(
-    r"(a|ba|da|k|z|fi|t?c)?sh|(python|pypy|perl|ruby|lua)[\d.]*|node|julia|Rscript"
+    r"([bd]?a|k|z|fi|t?c)?sh|(python|pypy|perl|ruby|lua)[\d.]*|node|julia|Rscript"
 )
 _CODE_OPTION = re.compile(r"-[A-Za-z]*[ceE][a-z]*|--eval")
 

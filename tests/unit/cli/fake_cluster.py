@@ -56,6 +56,9 @@ class FakeCore:
         node = self._state.nodes.get(node_id)
         return None if node is None else json.dumps(node).encode()
 
+    def volumes(self) -> bytes:
+        return json.dumps({"items": []}).encode()
+
     def clients(self, after: int, limit: int) -> bytes:
         return json.dumps({"items": [], "revision": self._state.revision}).encode()
 

@@ -5,11 +5,10 @@ Generated from the Rust types by `make bridge`; never edited.
 
 from typing import Literal, NotRequired, TypeAlias, TypedDict
 
-from zlayer_native._bridge.generated.queue import AccountingQuery, QueueQuery
-
 from zlayer_native._bridge.generated.commands import SealedSecret
 from zlayer_native._bridge.generated.coordination import HeldLock
 from zlayer_native._bridge.generated.jobs import JobQuery, JobsQuery
+from zlayer_native._bridge.generated.queue import AccountingQuery, QueueQuery
 from zlayer_native._bridge.generated.server_options import MemberOptions
 from zlayer_native._bridge.generated.services import (
     Change,

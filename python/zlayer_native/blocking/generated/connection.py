@@ -47,7 +47,7 @@ class Connection(ProcessBound):
         wait: bool = False,
         timeout: float | None = None,
     ) -> list[Applied]:
-        """Apply services and jobs together, as `zlayerd apply` does; return them in order of needs."""
+        """Apply services and jobs as `zlayerd apply` does; return them in order of needs."""
         return self._loop.run(
             self._inner.apply(
                 *paths,

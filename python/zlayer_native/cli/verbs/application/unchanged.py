@@ -32,7 +32,8 @@ def if_unchanged(api: Api, sources: Sources) -> list[dict[str, Any]] | None:
     """Return the fields of each `Applied` if there is nothing to do, and else None."""
     if sources.problems:
         return None
-    found, needs = {}, {}
+    found: dict[str, dict[str, Any]] = {}
+    needs = {}
     try:
         for document in sources.documents:
             body, warnings = _body(api, sources, document)
