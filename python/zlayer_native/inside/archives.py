@@ -34,32 +34,48 @@ def matches(root: Path, pattern: str) -> list[str]:
     return [os.path.normpath(name) for name in found if os.path.lexists(root / name)]
 
 
-def entries(root: Path, names: Iterable[str]) -> dict[str, os.stat_result]:
+@contextlib.contextmanager
+def _collecting(refusals: list[str] | None) -> Iterator[None]:
+    try:
+        yield
+    except Refused as error:
+        if refusals is None:
+            raise
+        refusals.append(str(error))
+
+
+def entries(
+    root: Path, names: Iterable[str], refusals: list[str] | None = None
+) -> dict[str, os.stat_result]:
     """List what has these names in a folder, with all that is below; `""` is the folder itself.
 
-    Sockets, pipes and devices are left out.
+    Sockets, pipes and devices are left out. With `refusals`, so is a link that leads outside, and
+    its error is appended there instead of being raised.
 
     Raises:
         Refused: a link leads outside the folder, or there are too many.
     """
     found: dict[str, os.stat_result] = {}
     links: set[Path] = set()
-    root, waiting = root.resolve(), sorted(names, reverse=True)
-    for name in waiting:
-        if not (root / name).resolve().is_relative_to(root):
-            raise _refused(
-                f"{name} is a link that leads outside {root}: copy the file in its place"
-            )
+    root, waiting = root.resolve(), []
+    for name in sorted(names, reverse=True):
+        with _collecting(refusals):
+            if not (root / name).resolve().is_relative_to(root):
+                raise _refused(
+                    f"{name} is a link that leads outside {root}: copy the file in its place"
+                )
+            waiting.append(name)
     while waiting:
         mode = (facts := (path := root / (name := waiting.pop())).lstat()).st_mode
         if stat.S_ISDIR(mode):
             waiting += sorted((str(Path(name, one.name)) for one in path.iterdir()), reverse=True)
         elif stat.S_ISLNK(mode):
             links.add(Path(name))
-            _check_link(root, path, name)
-        elif not stat.S_ISREG(mode):
-            continue
-        found[name] = facts
+            with _collecting(refusals):
+                _check_link(root, path, name)
+                found[name] = facts
+        if stat.S_ISDIR(mode) or stat.S_ISREG(mode):
+            found[name] = facts
         if len(found) > ENTRIES_MAX:
             raise _refused(f"{root} has more than {ENTRIES_MAX} files: pack them with tar first")
     if not links:

@@ -243,11 +243,17 @@ class AttendedLanes:
                 and getattr(error, "reason", None) != "too_large"
             ):
                 raise
-            await self._write_log(fence, f"outputs of task {outcome['first']}: {error}\n")
-            return {"end": {"no_output": str(error)[:200]}} if has_succeeded else {}
+            output, problem = None, str(error)
+        else:
+            problem = output.pop("problem", "") if output else ""
         finally:
             file.unlink(missing_ok=True)
-        return {"output": output} if output else {}
+        additions = {"output": output} if output else {}
+        if problem:
+            await self._write_log(fence, f"outputs of task {outcome['first']}: {problem}\n")
+            if has_succeeded:
+                additions["end"] = {"no_output": problem[:200]}
+        return additions
 
     def _save(self, fence: int) -> None:
         self._files.mkdir(0o700, exist_ok=True)

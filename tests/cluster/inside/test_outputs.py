@@ -142,6 +142,23 @@ def test_outputs_that_are_refused_fail_the_task(
         fetched(caller, name, tmp_path)
 
 
+@pytest.mark.parametrize(
+    ("name", "script", "why"),
+    [
+        ("typo", "true", "the task did not write out"),
+        ("absolute", "mkdir out; ln -s $PWD/model out/latest", "out/latest is a link"),
+        ("escaping", "ln -s .. out", "out is a link that leads outside"),
+    ],
+)
+def test_one_bad_output_does_not_lose_the_others(
+    caller: Caller, tmp_path: Path, name: str, script: str, why: str
+) -> None:
+    job = caller.job(name, f"echo trained >model; {script}", outputs=["model", "out"])
+    assert job["run"]["state"] == "failed"
+    assert why in str(job["failures"])
+    assert fetched(caller, name, tmp_path) == {"0/model": "trained\n"}
+
+
 def test_the_task_that_exceeds_the_quota_fails_and_the_others_keep_theirs(
     caller: Caller, tmp_path: Path
 ) -> None:

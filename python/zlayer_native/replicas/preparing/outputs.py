@@ -29,17 +29,22 @@ def collect(
     """Write the archive of the outputs with the task's rights; return its hash and size.
 
     Returns None if a task that has failed left none. The task started in `folder/below`.
+    If only some are missing or refused, the others are packed, and `problem` says what is wrong.
 
     Raises:
         Failure: with the blame `version` if it is the task's fault.
     """
     digest, root = hashlib.sha256(), Path(folder, below)
+    problems: list[str] = []
     with Path(file).open("wb") as archive, as_user(ids):
         try:
             if not root.resolve().is_relative_to(Path(folder).resolve()):
                 raise Refused("the task has replaced its working directory with a link")
-            names = [name for one in patterns for name in _matches(root, one, has_succeeded)]
-            found = archives.entries(root, names)
+            missing = problems if has_succeeded else []
+            names = [name for one in patterns for name in _matches(root, one, missing)]
+            found = archives.entries(root, names, problems)
+            if problems and not found:
+                raise Refused(problems[0])
             size = sum(one.st_size for one in found.values() if stat.S_ISREG(one.st_mode))
             if size > max_bytes:
                 limit = f"this node's services.max_unpacked_size is {max_bytes}"
@@ -57,11 +62,12 @@ def collect(
         end = archives.END + f"zlayer outputs of lane {fence}".encode().ljust(512, b"\0")
         digest.update(end)
         archive.write(end)
-        return {"sha256": digest.hexdigest(), "size": archive.tell()}
+        packed = {"sha256": digest.hexdigest(), "size": archive.tell()}
+        return {**packed, "problem": problems[0]} if problems else packed
 
 
-def _matches(root: Path, pattern: str, must_exist: bool) -> list[str]:
+def _matches(root: Path, pattern: str, missing: list[str]) -> list[str]:
     found = archives.matches(root, pattern)
-    if not found and must_exist and glob.escape(pattern) == pattern:
-        raise Refused(f"the task did not write {pattern}")
+    if not found and glob.escape(pattern) == pattern:
+        missing.append(f"the task did not write {pattern}")
     return found
