@@ -159,6 +159,25 @@ def test_one_bad_output_does_not_lose_the_others(
     assert fetched(caller, name, tmp_path) == {"0/model": "trained\n"}
 
 
+def test_a_changed_step_reaches_one_that_is_declared_before_it(
+    caller: Caller, tmp_path: Path
+) -> None:
+    def apply(word: str, option: str) -> str:
+        (tmp_path / "steps.yaml").write_text(
+            "{name: last, kind: job, needs: first, outputs: [out],"
+            " exec: [sh, -c, 'cp $TASK_NEEDS/first/0/out .']}\n---\n"
+            f"{{name: first, kind: job, outputs: [out], exec: [sh, -c, 'echo {word} >out']}}"
+        )
+        code, out, err = caller.cli("job", "apply", "-f", tmp_path / "steps.yaml", option)
+        assert (code, "unchanged" in err) == (0, False), err
+        return out.decode()
+
+    apply("old", "--wait")
+    assert "last: would be version 1, run 2" in apply("new", "--dry-run")
+    apply("new", "--wait")
+    assert fetched(caller, "last", tmp_path) == {"0/out": "new\n"}
+
+
 def test_the_task_that_exceeds_the_quota_fails_and_the_others_keep_theirs(
     caller: Caller, tmp_path: Path
 ) -> None:

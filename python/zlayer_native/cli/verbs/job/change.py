@@ -57,8 +57,8 @@ def apply(
 ) -> None:
     """Create or update the jobs in FILE, and start a run of each that has no schedule.
 
-    A job that has not changed is not run again; `trigger` does that. A changed job cancels its runs
-    that have not started, and says so. All files are validated first.
+    An unchanged job runs again only if one that it needs has run; see `trigger`. A changed job
+    cancels its runs that have not started, and says so. All files are validated first.
 
     With --wait, each job starts after the one before it has succeeded. The exit code is 0 when all
     have succeeded, 3 if a run failed or was cancelled, and 1 on timeout.
@@ -67,18 +67,25 @@ def apply(
         zlayerd job apply -f shards.yaml --wait
         zlayerd job apply -f nightly.yaml --dry-run
     """
-    from zlayer_native.jobs.declaration import Job
-    from zlayer_native.services.reading import read_declared
+    from zlayer_native.jobs.reading import read_in_order
 
     limit = time_limit(timeout)
     if dry_run and wait:
         raise typer.BadParameter("--dry-run can't be combined with --wait")
-    read = read_declared(file, Job)
+    read = read_in_order(file)
+    started: set[str] = set()
 
     def follow_up(api: Api, job: Job, answer: dict[str, Any]) -> None:
+        is_same = job.schedule is None and (answer["version"], answer["run"]) == known[job.name]
+        if is_same and dry_run and started.intersection(job.needs):
+            # The servers can't know that its need would have run.
+            is_same, answer["run"] = False, answer["run"] + 1
+            answer.pop("up_to_date", None)
+        if job.schedule is None and not is_same:
+            started.add(job.name)
         if not output.is_document(form):
             display.change(form, answer, _applied(api, job, answer, dry_run))
-            if answer["version"] == versions[job.name] and job.schedule is None:
+            if is_same:
                 output.note(
                     f"{job.name}: unchanged; `zlayerd job trigger {job.name}` runs it again"
                 )
@@ -87,7 +94,7 @@ def apply(
 
     with remote.connect() as api:
         _check_schedules(api, read, force)
-        versions = {job.name: _version(api, job.name) for job, _ in read}
+        known = {job.name: _newest(api, job.name) for job, _ in read}
         apply_each(api, read, path_of, follow_up, dry_run=dry_run, form=form, force=force)
 
 
@@ -109,14 +116,15 @@ def _check_schedules(api: Api, read: list[Declared[Job]], force: bool) -> None:
             raise ConfigError(f"{origin}: {error}") from None
 
 
-def _version(api: Api, name: str) -> int | None:
-    """Return the version that a job has; None if there is no such job."""
+def _newest(api: Api, name: str) -> tuple[int, int] | None:
+    """Return the newest version and run of a job; None if there is no such job."""
     try:
-        return int(api.get(path_of(name), {"max_lanes": 0})["version"])
+        job = api.get(path_of(name), {"max_lanes": 0})
     except ApiError as error:
         if error.code != "job_not_found":
             raise
         return None
+    return job["version"], max((one["run"] for one in job["runs"]), default=0)
 
 
 def _applied(api: Api, job: Job, answer: dict[str, Any], dry_run: bool) -> str:
