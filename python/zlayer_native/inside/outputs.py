@@ -17,7 +17,7 @@ _DOWNLOADS_MAX = 4
 
 
 class Fetched(NamedTuple):
-    """A job, the tasks whose outputs were written, and a warning for each pattern without files."""
+    """A job, the tasks whose outputs were written, and warnings about what is not there."""
 
     job: Document
     tasks: list[int]
@@ -36,7 +36,9 @@ async def fetch(
     stored = {int(index): one for index, one in job.get("stored", {}).items()}
     wanted = sorted(index for index in stored if task in (None, index))
     if not wanted:
-        why = f"`zlayerd job ps {name}` shows its tasks"
+        why = f"`zlayerd job ps {name}{f' --run {run}' if run else ''}` shows its tasks"
+        if job["run"] and job["run"]["state"] in ("cancelling", "cancelled"):
+            why = f"run {job['run']['run']} was cancelled, and a task that is stopped keeps none"
         if not job["spec"].get("outputs"):
             why = "name them with the key `outputs`, or with `zlayerd run --fetch`"
         which = name if task is None else f"task {task} of {name}"
@@ -49,7 +51,20 @@ async def fetch(
             await _fetch_one(backend, stored[index]["sha256"], folder, unmatched)
 
     await all_of(*(download() for _ in range(_DOWNLOADS_MAX)))
-    return Fetched(job, wanted, [f"{name}: no file matched {one}" for one in sorted(unmatched)])
+    warnings = [f"{name}: no file matched {one}" for one in sorted(unmatched)]
+    if task is None and (stale := await asyncio.to_thread(_stale_folders, job, to)):
+        more = f" and {len(stale) - 1} more" * (len(stale) > 1)
+        warnings.append(f"{name}: not from this run, and left in place: {stale[0]}/{more}")
+    return Fetched(job, wanted, warnings)
+
+
+def _stale_folders(job: Document, to: Path) -> list[Path]:
+    """Return the folders that look like results of this run, although it has none for them."""
+    count = max(one["count"] for one in (job["run"], *job["runs"]))
+    numbered = (one for one in to.glob("[0-9]*/") if one.name.isdecimal())
+    return sorted(
+        one for one in numbered if int(one.name) < count and one.name not in job["stored"]
+    )
 
 
 async def _fetch_one(backend: Backend, sha256: str, folder: Path, unmatched: set[str]) -> None:

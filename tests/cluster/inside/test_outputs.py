@@ -178,6 +178,17 @@ def test_a_changed_step_reaches_one_that_is_declared_before_it(
     assert fetched(caller, "last", tmp_path) == {"0/out": "new\n"}
 
 
+def test_results_of_another_run_are_not_passed_off_as_this_ones(
+    caller: Caller, tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    for count in (2, 1):
+        assert "not from this run" not in caplog.text
+        caller.job("fewer", "touch out", count=count, outputs=["out"])
+        fetched(caller, "fewer", tmp_path)
+    assert f"not from this run, and left in place: {tmp_path}/fewer/1/" in caplog.text
+    assert "job get fewer --run 1`" in caller.cli("job", "wait", "fewer", "--run", "1")[2]
+
+
 def test_the_task_that_exceeds_the_quota_fails_and_the_others_keep_theirs(
     caller: Caller, tmp_path: Path
 ) -> None:

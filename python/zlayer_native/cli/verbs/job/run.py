@@ -333,6 +333,7 @@ def _fetch(api: Api, name: str, count: int, *, has_failed: bool) -> None:
                 f"the outputs are kept for an hour: `zlayerd job get {name}` tries again"
             )
             raise
+        output.note(f"nothing was fetched: {error}")
 
 
 @contextlib.contextmanager

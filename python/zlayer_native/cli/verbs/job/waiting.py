@@ -96,10 +96,11 @@ def report(job: Mapping[str, Any]) -> bool:
         output.note(f"{name}: {runs.failure_text(failure)}")
     for line in runs.avoided_texts(job):
         output.note(f"{name}: {line}")
+    is_newest = all(one["run"] <= run["run"] for one in job["runs"])
+    which = "" if is_newest else f" --run {run['run']}"
     if run.get("outputs"):
-        output.note(f"`zlayerd job get {name}` downloads the outputs")
+        output.note(f"`zlayerd job get {name}{which}` downloads the outputs")
     if job["failures"]:
-        which = "" if run["run"] == job["runs"][0]["run"] else f" --run {run['run']}"
         task = job["failures"][0]["example"]["task"]
         output.note(f"`zlayerd job logs {name} {task}{which}` shows the output of a failed task")
         output.note(f"`zlayerd job retry {name}{which}` runs the failed tasks again")
