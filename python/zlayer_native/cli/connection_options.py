@@ -19,6 +19,7 @@ from zlayer_native.api_client import context_file
 from zlayer_native.api_client.connection import SERVICE_CHANGE_SECS, TIMEOUT_SECS, Remote
 from zlayer_native.api_client.context_file import LOCAL_ADDR
 from zlayer_native.cli.options import seconds
+from zlayer_native.process import text
 
 #: Seconds; the shortest --timeout. No answer comes faster over a network.
 _TIMEOUT_MIN = 0.1
@@ -158,6 +159,8 @@ def with_connection_options(function: Callable[..., Any]) -> Callable[..., Any]:
     def command(**given: Any) -> Any:
         timeout = default.seconds if "timeout" in own else given["timeout"]
         remote = remote_of(given["context"], timeout)
+        chosen = {"--context": remote.context, "--project": remote.project}
+        text.hint_options = {flag: value for flag, value in chosen.items() if value}
         return function(remote=remote, **{name: given[name] for name in own})
 
     command.__signature__ = inspect.Signature(parameters)  # type: ignore[attr-defined]

@@ -60,6 +60,8 @@ def run() -> NoReturn:
             f"hint: {_TRACEBACK_VARIABLE}=1 shows where",
         )
         sys.exit(exits.ERROR)
+    finally:
+        text.hint_options = {}
     sys.exit(code)
 
 
@@ -128,5 +130,5 @@ def fail(error: ZLayerError) -> NoReturn:
 
 
 def _print_error(*paragraphs: str) -> None:
-    lines = "\n".join(paragraphs).split("\n")
+    lines = text.with_hint_options("\n".join(paragraphs)).split("\n")
     print("\n".join(text.plain(line) for line in lines), file=sys.stderr)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import sys
 import time
 import unicodedata
@@ -12,11 +13,28 @@ from collections.abc import Mapping
 _HIDDEN = frozenset({"Cc", "Cf", "Cs", "Co", "Cn", "Zl", "Zp"})
 _SHOWN_ASCII = b"\n" + bytes(range(0x20, 0x7F))
 _NONE = "-"
+#: A quoted command that acts in a project, up to the place for further options.
+_HINT = r"`zlayerd (?:apply|job|run|secret|service|volume)\b[^`]*?(?= -- |`)"
+
+#: Options of this command line that a suggested command needs to reach the same objects.
+hint_options: dict[str, str] = {}
 
 
 def note(content: object) -> None:
     """Print a remark to standard error."""
-    print(plain(content), file=sys.stderr, flush=True)
+    print(plain(with_hint_options(str(content))), file=sys.stderr, flush=True)
+
+
+def with_hint_options(message: str) -> str:
+    """Add `hint_options` to the commands that a message suggests."""
+
+    def completed(hint: re.Match[str]) -> str:
+        lacking = (
+            f" {flag} {value}" for flag, value in hint_options.items() if flag not in hint[0]
+        )
+        return hint[0] + "".join(lacking)
+
+    return re.sub(_HINT, completed, message) if hint_options else message
 
 
 def plain(value: object) -> str:

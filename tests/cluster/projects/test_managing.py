@@ -117,6 +117,13 @@ def test_another_owners_run_is_cancelled_only_by_force(admin):
     assert jobs.list() == []
 
 
+def test_hints_stay_in_the_project(admin):
+    admin.ask("POST", "projects", {"name": "far"})
+    told = admin.cli("job", "ls", "--project", "far")[1]
+    assert "in this project; start one with `zlayerd run --project far -- COMMAND`" in told
+    assert "`zlayerd job ls --project far`" in admin.cli("job", "ps", "x", "--project", "far")[1]
+
+
 def test_a_project_is_whole_after_a_restore(site, tmp_path):
     cluster, admin = site
     admin.ask("POST", "projects", {"name": "kept", "weight": 3})

@@ -40,7 +40,7 @@ _USAGE = Listing(
     wide_headers=("NODE ID",),
     row=_row,
     name="name",
-    empty="no replica or task is running",
+    empty="no replica or task of this project is running",
 )
 
 

@@ -69,7 +69,8 @@ JOBS = Listing(
     wide_headers=("SCHEDULE", "PRIORITY", "VERSION"),
     row=_job_row,
     name="name",
-    empty="no jobs; start one with `zlayerd run -- COMMAND` or `zlayerd job apply -f FILE`",
+    empty="no jobs in this project; start one with `zlayerd run -- COMMAND` or"
+    " `zlayerd job apply -f FILE`",
     gives_way=("TOOK", "RUN", "STARTED", "RESOURCES", "RUNNING"),
 )
 RUNS = Listing(

@@ -30,6 +30,7 @@ from zlayer_native.config.labels import NAME_EXPECTED, is_name
 from zlayer_native.errors import ApiError, ZLayerError
 from zlayer_native.process.exits import UNKNOWN_CODE
 from zlayer_native.process.limited_input import read_limited
+from zlayer_native.process.text import with_hint_options
 from zlayer_native.services import requirements_file
 
 app = options.new_app()
@@ -433,7 +434,7 @@ def _submit(
             error.add_note(f"`zlayerd job ps {name}` shows whether it runs")
         if error.code == "revision_mismatch":
             told = f"{name} exists already; choose another name, or `zlayerd job rm {name}`"
-            raise typer.BadParameter(told, param_hint="--name") from None
+            raise typer.BadParameter(with_hint_options(told), param_hint="--name") from None
         key, _, problem = str(error).partition(": ")
         top = key.partition(".")[0]
         if error.code != "invalid_request" or top not in job:
