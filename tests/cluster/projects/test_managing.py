@@ -124,6 +124,14 @@ def test_hints_stay_in_the_project(admin):
     assert "`zlayerd job ls --project far`" in admin.cli("job", "ps", "x", "--project", "far")[1]
 
 
+def test_options_of_run_reach_the_job_and_its_errors(admin):
+    admin.ask("POST", "projects", {"name": "small", "quota": {"cpu": 1}})
+    run = ("run", "--project", "small", "--name", "one", "--detach", "--stop-signal", "SIGINT")
+    assert "--cpu, --memory or --gpu: it can never fit" in admin.cli(*run, "--cpu", "2", "true")[1]
+    assert admin.cli(*run, "true")[0] == 0
+    assert admin.ask("GET", "jobs/one?project=small")["spec"]["stop"]["signal"] == "SIGINT"
+
+
 def test_a_project_is_whole_after_a_restore(site, tmp_path):
     cluster, admin = site
     admin.ask("POST", "projects", {"name": "kept", "weight": 3})

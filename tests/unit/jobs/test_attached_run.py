@@ -83,3 +83,11 @@ def test_success_needs_all_of_the_output(monkeypatch, capsys, parts, patience, c
     assert attached.AttachedRun(api, "one", count=1, label=False).follow(Mock()) == code
     assert api.get.call_count == len(parts)
     assert told in capsys.readouterr().err
+
+
+def test_a_run_that_succeeds_reports_a_limit_that_was_not_enforced(monkeypatch, capsys):
+    part = last_part()
+    part["run"]["notes"] = ["hard limit not enforced"]
+    monkeypatch.setattr(attached, "parts", Mock(return_value=[part]))
+    assert attached.AttachedRun(Mock(), "one", count=1, label=False).follow(Mock()) == exits.OK
+    assert "one: hard limit not enforced" in capsys.readouterr().err

@@ -85,6 +85,8 @@ class AttachedRun:
             )
         else:
             if run is not None and run["state"] == "succeeded":
+                for told in run.get("notes", ()):
+                    self._printer.note(f"{self._name}: {told}")
                 return exits.DEGRADED if self._reader.has_gap else exits.OK
         return self._exit_code(waiting.wait_for_end(self._api, self._name, 1, math.inf))
 

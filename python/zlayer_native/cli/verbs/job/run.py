@@ -39,6 +39,9 @@ app = options.new_app()
 _OPTIONS = {
     "exec": "COMMAND",
     "env_from_secret": "--secret",
+    "stop": "--stop-signal",
+    "resources": "--cpu, --memory or --gpu",
+    "resources.limit": "--hard-limits",
     "resources.cpu": "--cpu",
     "resources.memory": "--memory",
     "resources.devices.gpu": "--gpu",
@@ -83,6 +86,14 @@ def run(
     retries: Annotated[int | None, _option("N", "Number of times to retry a failed task.")] = None,
     timeout: Annotated[
         str | None, _option("DURATION", "Time limit for each attempt of a task.")
+    ] = None,
+    stop_signal: Annotated[
+        str | None,
+        _option(
+            "SIGNAL",
+            "Signal that stops a task, also on Ctrl-C; SIGTERM by default. SIGINT"
+            " raises Python's KeyboardInterrupt.",
+        ),
     ] = None,
     gang: Annotated[
         bool,
@@ -218,6 +229,7 @@ def run(
         "parallel": parallel,
         "retries": retries,
         "timeout": timeout,
+        "stop": {"signal": stop_signal} if stop_signal else {},
         "gang": gang,
         "priority": priority,
         "resources": {"cpu": cpu, "memory": memory, "devices": _gpus(gpu)},
