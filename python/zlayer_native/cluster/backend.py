@@ -30,6 +30,8 @@ class ClusterBackend(Backend, Protocol):
         dry_run: bool,
         if_revision: int | None,
         note: VersionNote | None = None,
+        *,
+        force: bool = False,
     ) -> Any:
         """Create or update a service or job."""
 

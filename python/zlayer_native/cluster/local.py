@@ -69,12 +69,17 @@ class LocalBackend:
         return [*page["items"]]
 
     async def apply(
-        self, declared: Any, dry_run: bool, if_revision: int | None, note: VersionNote | None = None
+        self,
+        declared: Any,
+        dry_run: bool,
+        if_revision: int | None,
+        note: VersionNote | None = None,
+        *,
+        force: bool = False,
     ) -> Any:
         kind = JobOperations if isinstance(declared, Job) else ServiceOperations
-        return await kind(self._core, owner(), declared.name, dry_run, if_revision).apply(
-            declared, note
-        )
+        operations = kind(self._core, owner(), declared.name, dry_run, if_revision, force=force)
+        return await operations.apply(declared, note)
 
     async def change(self, kind: Kind, name: str, verb: str, **body: Any) -> Any:
         if kind == "jobs":

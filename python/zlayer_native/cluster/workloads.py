@@ -38,6 +38,8 @@ async def applied(
     given: W | Mapping[str, Any] | str | os.PathLike[str],
     dry_run: bool,
     if_revision: int | None,
+    *,
+    force: bool = False,
 ) -> Document:
     """Read the local files of a service or job, store its artifact, and apply it."""
     declared, inputs = await asyncio.to_thread(lambda: resolve_inputs(_declared(model, given)))
@@ -46,7 +48,7 @@ async def applied(
         _log.warning(warning, **{model.noun: declared.name})
     for upload in () if dry_run else filter(None, (packed, inputs)):
         await backend.store(upload)
-    answer = await backend.apply(declared, dry_run, if_revision)
+    answer = await backend.apply(declared, dry_run, if_revision, force=force)
     return {**answer, "notes": [*warnings, *answer["notes"]]}
 
 

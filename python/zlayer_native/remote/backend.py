@@ -110,6 +110,8 @@ class RemoteBackend(HttpBackend):
         dry_run: bool,
         if_revision: int | None,
         note: VersionNote | None = None,
+        *,
+        force: bool = False,
     ) -> Any:
         # What is not set is left to the server, which may be of another version.
         body = declared.model_dump(mode="json", exclude_unset=True)
@@ -117,7 +119,7 @@ class RemoteBackend(HttpBackend):
             {
                 "dry_run": dry_run,
                 "if_revision": if_revision,
-                "force": self._force and declared.noun == "job",
+                "force": (force or self._force) and declared.noun == "job",
                 **(note or {}),
             }
         )

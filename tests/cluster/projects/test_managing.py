@@ -113,6 +113,8 @@ def test_another_owners_run_is_cancelled_only_by_force(admin):
     heir = admin.invite("ada", "lab")
     assert heir.api.jobs.cancel("train").run == 2
     heir.api.jobs.trigger("train")
+    assert jobs.apply({**WAITING, "count": 2}, force=True).cancelled == (3,)
+    heir.api.jobs.trigger("train")
     jobs.remove("train", force=True)
     assert jobs.list() == []
 

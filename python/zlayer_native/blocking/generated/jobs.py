@@ -33,9 +33,12 @@ class ClusterJobs(ProcessBound):
         *,
         dry_run: bool = False,
         if_revision: int | None = None,
+        force: bool = False,
     ) -> JobChange:
         """Create or update a job, and start a run unless it has a schedule."""
-        return self._loop.run(self._inner.apply(job, dry_run=dry_run, if_revision=if_revision))
+        return self._loop.run(
+            self._inner.apply(job, dry_run=dry_run, if_revision=if_revision, force=force)
+        )
 
     def trigger(self, name: str) -> JobChange:
         """Start another run of a job."""

@@ -45,6 +45,7 @@ class ClusterJobs(ProcessBound):
         *,
         dry_run: bool = False,
         if_revision: int | None = None,
+        force: bool = False,
     ) -> JobChange:
         """Create or update a job, and start a run unless it has a schedule.
 
@@ -57,14 +58,18 @@ class ClusterJobs(ProcessBound):
             job: a `Job`, its equivalent as plain data, or the path of a file with one job.
             dry_run: change nothing; the result shows what would happen.
             if_revision: required current revision; 0 means that the job must not exist yet.
+            force: let a changed job cancel queued runs of other owners.
 
         Raises:
             ConfigError: the declaration is invalid; the message has a line for each problem.
             InvalidRequest: its schedule is not valid, or a service has the same name.
+            NotOwner: it would cancel another owner's run, and `force` is not set.
             RevisionMismatch: the job has a different revision.
             ArtifactError: its artifact could not be stored on a majority of the servers.
         """
-        change = JobChange.of(await applied(self._backend, Job, job, dry_run, if_revision))
+        change = JobChange.of(
+            await applied(self._backend, Job, job, dry_run, if_revision, force=force)
+        )
         if change.cancelled and not dry_run:
             _log.warning(
                 "a new version cancelled queued runs", job=change.name, runs=[*change.cancelled]
