@@ -80,7 +80,7 @@ def _declared(model: type[W], given: W | Mapping[str, Any] | str | os.PathLike[s
     if len(found) > 1:
         names = ", ".join(one.name for one in found)
         raise ConfigError(
-            f"{path} has several {model.noun}s ({names}): load them with `read_{model.noun}s` and"
-            " apply each one"
+            f"{path} has several {model.noun}s ({names}): use `cluster.apply`, or load them with"
+            f" `read_{model.noun}s` and apply each one"
         )
     return found[0]

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from zlayer_native.api_client.client import Api
+from zlayer_native.applications.order import Cycle, in_order
 from zlayer_native.cli import options, output
 from zlayer_native.cli.connection_options import ChangingRemote
 from zlayer_native.cli.output import Format
@@ -67,12 +68,10 @@ def apply(
         zlayerd job apply -f shards.yaml --wait
         zlayerd job apply -f nightly.yaml --dry-run
     """
-    from zlayer_native.jobs.reading import read_in_order
-
     limit = time_limit(timeout)
     if dry_run and wait:
         raise typer.BadParameter("--dry-run can't be combined with --wait")
-    read = read_in_order(file)
+    read = _read_in_order(file)
     started: set[str] = set()
 
     def follow_up(api: Api, job: Job, answer: dict[str, Any]) -> None:
@@ -96,6 +95,19 @@ def apply(
         _check_schedules(api, read, force)
         known = {job.name: _newest(api, job.name) for job, _ in read}
         apply_each(api, read, path_of, follow_up, dry_run=dry_run, form=form, force=force)
+
+
+def _read_in_order(paths: list[str]) -> list[Declared[Job]]:
+    """Read jobs, each after those that it needs."""
+    from zlayer_native.jobs.declaration import Job
+    from zlayer_native.services.reading import read_declared
+
+    read = {one.service.name: one for one in read_declared(paths, Job)}
+    try:
+        return [read[name] for name in in_order({job.name: job.needs for job, _ in read.values()})]
+    except Cycle as cycle:
+        _, places = read[cycle.names[0]]
+        raise ConfigError(f"{places[('name',)]}: needs: {cycle}") from None
 
 
 def _check_schedules(api: Api, read: list[Declared[Job]], force: bool) -> None:
