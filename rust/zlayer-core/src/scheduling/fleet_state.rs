@@ -60,6 +60,8 @@ pub struct FleetState {
     suspect: BTreeSet<NodeId>,
     /// Nodes of a restored cluster that have reported that they run only what is assigned.
     confirmed: BTreeSet<NodeId>,
+    /// A worker that was shutting down has reported that it runs again. No event says so.
+    pub(super) is_room_new: bool,
     /// Revision of the newest event that was followed.
     seen: u64,
 }
@@ -130,7 +132,8 @@ impl FleetState {
         self.view.keeps_history = state.feature_level() >= HISTORY_LEVEL
             && (state.lineages().is_empty() || !state.nodes().any(is_below_history_level));
         self.view.volumes = state.volumes().clone();
-        let mut touched = Touched::default();
+        let is_room_new = std::mem::take(&mut self.is_room_new);
+        let mut touched = Touched { is_room_new, ..Touched::default() };
         for node in self.reachability.end_graces(now) {
             touched.names.extend(services_on(state, node));
         }
@@ -296,7 +299,7 @@ impl FleetState {
             self.view.shutting_down.remove(&node);
         }
         if was_leaving != report.draining {
-            self.refresh(state, node, now);
+            self.is_room_new |= self.refresh(state, node, now);
         }
         let mut failed = Vec::new();
         let Some(assigned) = state.assignments(node) else { return (BTreeSet::new(), failed) };

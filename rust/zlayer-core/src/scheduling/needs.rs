@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::fleet_state::FleetState;
+use crate::command::Refusal;
 use crate::job::{JobRecord, RunRecord, RunState};
 use crate::needs::NeedsState::{Failed, Met, Waiting};
 use crate::needs::{Address, Bound, Needs, NeedsState, NeedsStep};
@@ -212,6 +213,14 @@ impl NeedsLook<'_> {
         let still_serves = known.is_some_and(|known| addresses.contains(known));
         addresses.pop().filter(|_| !still_serves)
     }
+}
+
+/// Refuse the retry of a run that a failed need would cancel again at once.
+pub(super) fn futile_retry(after: &ServiceRecord, run: Option<u64>) -> Option<Refusal> {
+    let job = after.job.as_ref()?;
+    let failure = job.runs.get(&run.unwrap_or(job.last_run))?.failed_need()?;
+    let why = format!("{failure}: retry or apply that first");
+    Some(Refusal::Invalid { field: "needs".into(), why })
 }
 
 /// Return the qualified names of those whose changes concern a service or job.

@@ -18,6 +18,7 @@ use super::report::NodeReport;
 use super::resting::RestingJobs;
 use super::{optional_keys, project_rules};
 use crate::command::{Command, Refusal};
+use crate::job::JobVerb;
 use crate::placement::Failures;
 use crate::reconcile::{
     Change, PlanBug, QueuePosition, rebalance, reconcile, reconcile_unheard, release,
@@ -179,6 +180,9 @@ impl Planner {
                 }
             }
         }
+        if self.fleet.is_room_new {
+            self.follow(state, now);
+        }
     }
 
     /// Remember where a replica has failed, and settle what is to blame.
@@ -300,7 +304,14 @@ impl Planner {
         if let Some(why) = self.fleet.view.quotas.refusal(&service, wanted_before, verb) {
             return Err(Undecided::Refused(Refusal::Invalid { field: "resources".into(), why }));
         }
-        self.with_needs(state, service, Some(request), now).map_err(Undecided::Refused)
+        let retried = match verb {
+            ServiceVerb::Job(JobVerb::Retry { run }) => Some(*run),
+            _ => None,
+        };
+        let draft =
+            self.with_needs(state, service, Some(request), now).map_err(Undecided::Refused)?;
+        let refusal = retried.and_then(|run| super::needs::futile_retry(&draft.service, run));
+        refusal.map_or(Ok(draft), |refusal| Err(Undecided::Refused(refusal)))
     }
 
     /// Make the draft of a service, with what follows from its needs.

@@ -95,6 +95,8 @@ fn a_failure_cancels_the_whole_chain_even_if_it_came_first() {
 
         end_tasks_with(&mut rig, TaskEnd::Succeeded);
         rig.pass(100);
+        let refused = rig.tell("b", JobVerb::Retry { run: None }).err().unwrap();
+        assert!(format!("{refused:?}").contains("run 1 of a failed"), "{refused:?}");
         rig.tell("a", JobVerb::Retry { run: None }).unwrap();
         rig.apply("b", step(&["a"], 1));
         rig.tell("c", JobVerb::Retry { run: None }).unwrap();

@@ -7,7 +7,7 @@ use crate::command::Outcome;
 use crate::reconcile::STARTS_MAX;
 use crate::record::{Liveness, NodeId, Reason};
 use crate::scheduling::{Decision, NodeReport, ReplicaState};
-use crate::service::{Run, ServiceVerb, Spec};
+use crate::service::{Kind, Run, ServiceVerb, Spec};
 use crate::time::MonoMs;
 
 const NODES: usize = 20;
@@ -198,4 +198,20 @@ fn an_update_that_waits_for_a_silent_worker_is_seldom_looked_at() {
     let report = NodeReport { revision, ..NodeReport::default() };
     rig.planner.take_reports(&rig.state, now, &[(node, report)]);
     assert_eq!(decide(&mut rig).unwrap().change.give_up.len(), 1);
+}
+
+#[test]
+fn a_per_node_service_returns_to_a_worker_that_was_shut_down() {
+    let mut rig = Rig::new(&[1], 0);
+    rig.tick();
+    let node = *rig.workers.keys().next().unwrap();
+    let leaving = NodeReport { draining: true, ..NodeReport::default() };
+    rig.planner.take_reports(&rig.state, MonoMs(rig.now), &[(node, leaving)]);
+    let mut spec = Spec::new(Run::Exec(vec!["serve".into()]));
+    spec.kind = Kind::PerNode;
+    rig.apply("edge", spec);
+    assert!(finish(&mut rig).iter().all(BTreeSet::is_empty));
+
+    rig.planner.take_reports(&rig.state, MonoMs(rig.now), &[(node, NodeReport::default())]);
+    assert_eq!(decide(&mut rig).unwrap().change.start.len(), 1);
 }
