@@ -37,8 +37,6 @@ async def fetch(
     wanted = sorted(index for index in stored if task in (None, index))
     if not wanted:
         why = f"`zlayerd job ps {name}{f' --run {run}' if run else ''}` shows its tasks"
-        if job["run"] and job["run"]["state"] in ("cancelling", "cancelled"):
-            why = f"run {job['run']['run']} was cancelled, and a task that is stopped keeps none"
         if not job["spec"].get("outputs"):
             why = "name them with the key `outputs`, or with `zlayerd run --fetch`"
         which = name if task is None else f"task {task} of {name}"

@@ -36,8 +36,8 @@ CALLER_SECS = 30.0
 _RETRY_SECS_MIN, _RETRY_SECS_MAX = 0.25, 10.0
 #: Seconds that the times of files may lag behind.
 _FILE_CLOCK_SECS = 0.01
-#: Ends of an attempt that was not its own, or that it had without having run.
-_WITHOUT_OUTPUTS = ("returned", "interrupted", "not_started")
+#: Ends of an attempt that has not run.
+_WITHOUT_OUTPUTS = ("returned", "not_started")
 
 
 @dataclass
@@ -216,7 +216,7 @@ class AttendedLanes:
         additions: dict[str, Any] = {}
         if lane.facts["outputs"]:
             additions = await self._store(lane.facts, outcome)
-        elif lane.facts["is_own"]:
+        elif lane.facts["is_own"] and outcome["end"] != "interrupted":
             folder, since = Path(lane.facts["folder"]), lane.facts["since"]
             if not lane.facts["artifact"]:  # Which is unpacked just before.
                 since -= _FILE_CLOCK_SECS

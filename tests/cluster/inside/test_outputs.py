@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import pwd
 import re
@@ -157,6 +158,20 @@ def test_one_bad_output_does_not_lose_the_others(
     assert job["run"]["state"] == "failed"
     assert why in str(job["failures"])
     assert fetched(caller, name, tmp_path) == {"0/model": "trained\n"}
+
+
+def test_a_cancelled_task_keeps_what_it_saved_on_its_signal(caller: Caller, tmp_path: Path) -> None:
+    script = f"trap 'echo saved >model; exit' TERM; touch {tmp_path}/up; sleep 600 & wait"
+    (tmp_path / "job.json").write_text(
+        json.dumps(
+            {"name": "cut", "kind": "job", "exec": ["sh", "-c", script], "outputs": ["model"]}
+        )
+    )
+    assert caller.cli("job", "apply", "-f", tmp_path / "job.json")[0] == 0
+    eventually((tmp_path / "up").exists, within=PATIENCE, what="the task runs")
+    assert caller.cli("job", "cancel", "cut")[0] == 0
+    assert "cancelled" in caller.cli("job", "wait", "cut")[2]
+    assert fetched(caller, "cut", tmp_path) == {"0/model": "saved\n"}
 
 
 def test_a_changed_step_reaches_one_that_is_declared_before_it(

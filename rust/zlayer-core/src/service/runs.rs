@@ -163,6 +163,8 @@ impl ServiceRecord {
                 let (count, all) = (u64::from(tasks.count), u64::from(outcome.count));
                 let share = outcome.busy_ms.saturating_mul(count) / all;
                 run.measured = (run.measured.0 + count, run.measured.1.saturating_add(share));
+            }
+            if outcome.end.has_run() || outcome.output.is_some() {
                 run.history.iter_mut().for_each(|history| history.add_results(tasks, outcome));
             }
             run.record(tasks, &outcome.end, place, &policy, at_ms);
