@@ -126,6 +126,7 @@ class ServiceSummary:
         abandoned_version: version that the last update has turned back from; None if there is none.
         done_in_ms: 0 once the rollout is done, or the time until then if it waits only for time;
             otherwise None, as under a leader of a release before 0.2.0.
+        waiting: a version that waits for its needs, as `version`, `failed` and `text`; or None.
     """
 
     name: str
@@ -145,6 +146,7 @@ class ServiceSummary:
     verdict: Verdict = field(default=NOT_JUDGED, compare=False, kw_only=True)
     abandoned_version: int | None = field(default=None, kw_only=True)
     done_in_ms: int | None = field(default=None, compare=False, kw_only=True)
+    waiting: Mapping[str, Any] | None = field(default=None, compare=False, kw_only=True)
 
     @classmethod
     def of(cls, view: Mapping[str, Any]) -> ServiceSummary:
@@ -194,7 +196,7 @@ class ServiceView(ServiceSummary):
 
 def _summary_of(view: Mapping[str, Any]) -> dict[str, Any]:
     older = {"moving": 0, "abandoned_version": None, "done_in_ms": None}  # Not in all releases.
-    return of_view(ServiceSummary, {**older, **view, "verdict": Verdict.of(view)})
+    return of_view(ServiceSummary, {**older, "waiting": None, **view, "verdict": Verdict.of(view)})
 
 
 def reasons_of(counts: list[Any]) -> tuple[PlacementReason, ...]:

@@ -27,9 +27,6 @@ pub enum NodeError {
     /// The control log can't be opened.
     #[error("{0}")]
     Log(String),
-    /// The node has been shut down.
-    #[error("the node has stopped")]
-    Stopped,
 }
 
 impl NodeError {
