@@ -293,6 +293,11 @@ bench-processes-compare: build-release $(VENV)/.bench-installed ## Many small pr
 bench-jobs-compare: build-release $(VENV)/.bench-installed ## Many short tasks here, in HyperQueue and in xargs, in one run; takes 6 minutes
 	$(BIN)/python benches/peers/jobs.py
 
+.PHONY: bench-runs-compare
+bench-runs-compare: build-release ## Separate runs here, in Nomad and in Slurm, in turns; needs root and slurm-wlm
+	@tools/conda_program.sh nomad nomad
+	PATH="$(abspath target/programs/bin):$$PATH" $(BIN)/python benches/peers/runs.py
+
 .PHONY: bench-containers
 bench-containers: build-release test-programs-setup ## Starts, arrays and idle memory of containers beside `podman run`, in turns; needs root
 	$(BIN)/python benches/containers.py
