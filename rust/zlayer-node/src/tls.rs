@@ -19,7 +19,13 @@ pub(crate) const ARTIFACT_ALPN: &[u8] = b"zlayer-artifact/1";
 pub(crate) const STREAM_ALPN: &[u8] = b"zlayer-stream/1";
 
 /// ALPN name of the compact transport of sessions.
-pub(crate) const COMPACT_ALPN: &[u8] = b"zlayer-session/1";
+pub(crate) const COMPACT_ALPN: &[u8] = b"zlayer-session/2";
+
+/// The same for workers of a44bb0f0, whose calls are HTTP/2 inside frames.
+pub(crate) const FIRST_COMPACT_ALPN: &[u8] = b"zlayer-session/1";
+
+/// The compact transport without a session, for clients.
+pub(crate) const CALLS_ALPN: &[u8] = b"zlayer-calls/1";
 
 /// Return the TLS server name for workers' sessions.
 pub(crate) fn server_name(cluster_id: &str) -> String {
@@ -102,7 +108,10 @@ pub(crate) fn server_config(
         .with_client_cert_verifier(clients)
         .with_single_cert(chain, private_key(key_pem)?)
         .map_err(identity)?;
-    config.alpn_protocols = [COMPACT_ALPN, b"h2", ARTIFACT_ALPN, STREAM_ALPN].map(Vec::from).into();
+    config.alpn_protocols =
+        [COMPACT_ALPN, FIRST_COMPACT_ALPN, CALLS_ALPN, b"h2", ARTIFACT_ALPN, STREAM_ALPN]
+            .map(Vec::from)
+            .into();
     // A resumed connection would skip the certificate checks.
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;

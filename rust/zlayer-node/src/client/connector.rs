@@ -8,7 +8,9 @@ use tokio::time::{sleep, timeout};
 
 use super::calls::{Calls, Repeat};
 use crate::session::channel::ChannelSlot;
-use crate::session::{H2Client, H2ConnectionTask, Identity, Jitter, Servers, Trust, dial};
+use crate::session::{
+    H2Client, H2ConnectionTask, Identity, Jitter, Servers, Trust, dial_for_calls,
+};
 use zlayer_wire::v1::{ListServersRequest, ListServersResponse};
 
 /// Time limit of one dial.
@@ -111,10 +113,10 @@ impl Connector {
             }
             let server = self.servers.next();
             let (trust, identity) = self.identity.borrow_and_update().clone();
-            let dialling = dial(&server, &trust, &identity, USER_TIMEOUT);
+            let dialling = dial_for_calls(&server, &trust, &identity, USER_TIMEOUT);
             let why = match timeout(DIAL_LIMIT, dialling).await {
                 Ok(Ok((requests, connection))) => {
-                    return (requests, trust.origin(), connection.spawn());
+                    return (requests, trust.origin(), connection);
                 }
                 Ok(Err(failure)) => failure.why,
                 Err(_) => "no answer in time".to_owned(),

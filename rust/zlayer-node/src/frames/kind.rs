@@ -3,15 +3,15 @@
 /// Bytes of a frame before its payload.
 pub(super) const HEADER_BYTES: usize = 5;
 
-/// Largest piece of a watch's response in one frame, bytes. Chosen: one TLS record, so that an ack soon gets its turn.
+/// Largest piece of a request or response in one frame, bytes. Chosen: one TLS record, so that an ack soon gets its turn.
 pub(crate) const PART_BYTES: usize = 16 * 1024;
 
-/// Bytes of a watch's responses that one [`FrameKind::Credit`] confirms.
+/// Bytes that one credit confirms.
 pub(crate) const CREDIT_BYTES: usize = 32 * 1024;
 
-/// Unconfirmed bytes of a watch's responses at which the server waits. It bounds the time that an ack spends behind them on a
+/// Unconfirmed bytes at which their sender waits. It bounds the time that a heartbeat spends behind them on a
 /// slow network. Chosen: the window of an HTTP/2 stream.
-pub(crate) const WATCH_WINDOW_BYTES: usize = 2 * CREDIT_BYTES;
+pub(crate) const WINDOW_BYTES: usize = 2 * CREDIT_BYTES;
 
 /// What a frame carries. The numbers are part of the protocol.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -34,10 +34,26 @@ pub(crate) enum FrameKind {
     Credit = 7,
     /// From the server: the status that ends the watch.
     WatchEnd = 8,
-    /// From either end: bytes of the HTTP/2 connection that carries all other calls. The worker's first ones open it.
+    /// From either end: bytes of the HTTP/2 connection with the calls of a worker of a44bb0f0. Its first ones open it.
     Calls = 9,
     /// From the worker: empty; it has dropped that HTTP/2 connection. From the server: so has the server.
     CallsEnd = 10,
+    /// From the caller: a piece of a request, but not its last one.
+    RequestPart = 11,
+    /// From the caller: a request, or its last piece.
+    Request = 12,
+    /// From the server: empty; it has read another [`CREDIT_BYTES`] of requests.
+    RequestCredit = 13,
+    /// From the server: a piece of a response. The first is empty, and accepts the call.
+    Response = 14,
+    /// From the server: the trailers that end a call.
+    ResponseEnd = 15,
+    /// From the caller: it has read another [`CREDIT_BYTES`] of one response.
+    ResponseCredit = 16,
+    /// From the caller: it has given a call up.
+    Cancel = 17,
+    /// From the server: how many calls may be open.
+    CallLimit = 18,
 }
 
 impl FrameKind {
@@ -54,6 +70,14 @@ impl FrameKind {
             8 => Self::WatchEnd,
             9 => Self::Calls,
             10 => Self::CallsEnd,
+            11 => Self::RequestPart,
+            12 => Self::Request,
+            13 => Self::RequestCredit,
+            14 => Self::Response,
+            15 => Self::ResponseEnd,
+            16 => Self::ResponseCredit,
+            17 => Self::Cancel,
+            18 => Self::CallLimit,
             _ => return None,
         })
     }

@@ -1,15 +1,17 @@
-//! The compact transport of sessions, as both ends use it: protobuf messages in frames, directly over TLS.
+//! The compact transport of sessions and calls, as both ends use it: protobuf messages in frames, directly over TLS.
 //!
 //! A frame is its kind (one byte), the length of its payload (four bytes, big-endian) and the payload. Nothing here keeps a
 //! buffer once it is empty. `docs/protocol.md` has the rules.
 
+mod call;
 mod kind;
 mod pipe;
 mod reader;
 mod status;
 mod writer;
 
-pub(crate) use kind::{CREDIT_BYTES, FrameKind, PART_BYTES, WATCH_WINDOW_BYTES};
+pub(crate) use call::{decode_trailers, encode_trailers};
+pub(crate) use kind::{CREDIT_BYTES, FrameKind, PART_BYTES, WINDOW_BYTES};
 pub(crate) use pipe::Pipe;
 pub(crate) use reader::{Frame, FrameReader};
 pub(crate) use status::{decode_status, encode_status};

@@ -38,7 +38,7 @@ impl Random {
         for _ in 0..self.below(20) {
             let lengths = [0, 1, self.below(LIMIT), LIMIT, LIMIT + 1, self.below(5 * LIMIT)];
             let length = lengths[self.below(lengths.len())];
-            all.push(self.below(13) as u8);
+            all.push(self.below(21) as u8);
             all.extend((length as u32).to_be_bytes());
             all.extend(self.bytes(length));
         }
@@ -54,7 +54,7 @@ fn expected(mut bytes: &[u8]) -> Parsed {
     while bytes.len() >= HEADER_BYTES {
         let (kind, rest) = (bytes[0], &bytes[HEADER_BYTES..]);
         let length = u32::from_be_bytes(bytes[1..HEADER_BYTES].try_into().unwrap()) as usize;
-        if (1..=10).contains(&kind) {
+        if (1..=18).contains(&kind) {
             if length > LIMIT {
                 frames.push((kind, Err(length)));
             } else if let Some(payload) = rest.get(..length) {

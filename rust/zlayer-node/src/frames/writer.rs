@@ -26,6 +26,13 @@ impl FrameWriter {
         self.0.extend_from_slice(payload);
     }
 
+    /// Queue a frame that begins with a number.
+    pub(crate) fn numbered(&mut self, kind: FrameKind, number: u32, rest: &[u8]) {
+        self.header(kind, size_of_val(&number) + rest.len());
+        self.0.extend_from_slice(&number.to_be_bytes());
+        self.0.extend_from_slice(rest);
+    }
+
     /// Queue a frame with a message.
     pub(crate) fn message(&mut self, kind: FrameKind, message: &impl Message) {
         self.header(kind, message.encoded_len());

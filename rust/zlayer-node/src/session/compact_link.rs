@@ -1,4 +1,4 @@
-//! The session and the watch of a link over the compact transport.
+//! The session, the watch and the calls of a link over the compact transport.
 
 use std::future::poll_fn;
 use std::io;
@@ -14,9 +14,9 @@ use tonic::{Code, Status};
 use zlayer_wire::Message;
 use zlayer_wire::v1::{ReportStatusRequest, WatchAssignmentsRequest, WatchAssignmentsResponse};
 
-use super::call_tunnel::CallTunnel;
 use super::error_capturing_io::{CapturedError, ErrorCapturingIo};
 use super::failure::Failure;
+use super::framed_calls::FramedCalls;
 use super::h2_client::H2Client;
 use super::h2_connection::CLOSE_TIMEOUT;
 use super::link_event::{LinkEvent, MESSAGE_BYTES_MAX};
@@ -33,7 +33,7 @@ pub(super) struct CompactLink {
     incoming: FrameReader,
     outgoing: FrameWriter,
     watch: WatchReader,
-    calls: CallTunnel,
+    calls: FramedCalls,
     /// Why the connection has ended; told after the frames that arrived before.
     ended: Option<Failure>,
 }
@@ -91,7 +91,7 @@ impl CompactLink {
     pub(super) fn start(socket: TlsStream<TcpStream>) -> (H2Client, Self) {
         let (socket_error, fork_entry) =
             (CapturedError::default(), ForkEntry::new(socket.as_raw_fd()));
-        let (requests, calls) = CallTunnel::new();
+        let (caller, calls) = FramedCalls::new();
         let link = Self {
             socket: ErrorCapturingIo::new(socket, fork_entry, socket_error.clone()),
             socket_error,
@@ -101,7 +101,7 @@ impl CompactLink {
             calls,
             ended: None,
         };
-        (requests, link)
+        (H2Client::framed(caller), link)
     }
 
     /// Queue a report for the next poll.
@@ -131,10 +131,17 @@ impl CompactLink {
             if let Some(failure) = &self.ended {
                 return Poll::Ready(LinkEvent::Ended(failure.clone()));
             }
-            self.ended = match self.calls.poll(cx, &mut self.outgoing) {
-                Ok(()) => ready!(self.poll_socket(cx)).err().map(|_| self.lost()),
-                Err(failure) => Some(failure),
-            };
+            self.calls.poll(cx, &mut self.outgoing);
+            self.ended = ready!(self.poll_socket(cx)).err().map(|_| self.lost());
+        }
+    }
+
+    /// Drive a connection without a session, until it ends or nobody can call on it any more.
+    pub(super) fn poll_calls(&mut self, cx: &mut Context<'_>) -> Poll<Failure> {
+        match self.poll_event(cx) {
+            Poll::Ready(LinkEvent::Ended(failure)) => Poll::Ready(failure),
+            Poll::Pending if !self.calls.is_abandoned() => Poll::Pending,
+            _ => Poll::Ready(Failure::lost("the connection is of no more use")),
         }
     }
 
@@ -174,12 +181,19 @@ impl CompactLink {
                 FrameKind::WatchEnd => {
                     return Ok(Some(LinkEvent::WatchEnded(end_of_stream(&frame)?)));
                 }
-                FrameKind::Calls => self.calls.deliver(frame.bytes()?),
-                FrameKind::CallsEnd => self.calls.note_closed(),
-                FrameKind::Report | FrameKind::Credit => {
-                    return Err(Status::internal(
-                        "the server sent a frame that only workers may send",
-                    ));
+                FrameKind::RequestCredit
+                | FrameKind::Response
+                | FrameKind::ResponseEnd
+                | FrameKind::CallLimit => self.calls.receive(&frame)?,
+                FrameKind::Calls
+                | FrameKind::CallsEnd
+                | FrameKind::RequestPart
+                | FrameKind::Request
+                | FrameKind::ResponseCredit
+                | FrameKind::Cancel
+                | FrameKind::Report
+                | FrameKind::Credit => {
+                    return Err(Status::internal("the server sent a frame that it may not send"));
                 }
             }
         }

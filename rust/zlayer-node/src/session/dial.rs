@@ -7,9 +7,10 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
+use super::compact_link::CompactLink;
 use super::failure::{Failure, describe};
 use super::h2_client::H2Client;
-use super::h2_connection::{self, H2Connection};
+use super::h2_connection::{self, H2Connection, H2ConnectionTask};
 use super::identity::{Identity, Trust};
 use crate::dial::dial_any;
 use crate::{accept, tls};
@@ -26,10 +27,10 @@ pub enum Transport {
 }
 
 impl Transport {
-    fn alpn_protocols(self) -> Vec<Vec<u8>> {
+    pub(super) fn alpn_protocols(self) -> &'static [&'static [u8]] {
         match self {
-            Self::Compact => vec![tls::COMPACT_ALPN.to_vec(), b"h2".to_vec()],
-            Self::Grpc => vec![b"h2".to_vec()],
+            Self::Compact => &[tls::COMPACT_ALPN, b"h2"],
+            Self::Grpc => &[b"h2"],
         }
     }
 }
@@ -45,8 +46,29 @@ pub async fn dial(
     identity: &Identity,
     user_timeout: Duration,
 ) -> Result<(H2Client, H2Connection), Failure> {
-    let socket = dial_tls(address, trust, identity, user_timeout, Transport::Grpc).await?;
+    let socket = dial_tls(address, trust, identity, user_timeout, &[b"h2"]).await?;
     Box::pin(h2_connection::start(socket)).await
+}
+
+/// As [`dial`], for calls with one request each: in frames, if the server takes them.
+///
+/// # Errors
+/// As [`dial`].
+pub async fn dial_for_calls(
+    address: &str,
+    trust: &Trust,
+    identity: &Identity,
+    user_timeout: Duration,
+) -> Result<(H2Client, H2ConnectionTask), Failure> {
+    let socket =
+        dial_tls(address, trust, identity, user_timeout, &[tls::CALLS_ALPN, b"h2"]).await?;
+    if socket.get_ref().1.alpn_protocol() == Some(tls::CALLS_ALPN) {
+        let (requests, mut link) = CompactLink::start(socket);
+        let driving = std::future::poll_fn(move |cx| link.poll_calls(cx));
+        return Ok((requests, H2ConnectionTask(tokio::spawn(driving))));
+    }
+    let (requests, connection) = Box::pin(h2_connection::start(socket)).await?;
+    Ok((requests, connection.spawn()))
 }
 
 /// As [`dial`], up to the end of the TLS handshake.
@@ -55,12 +77,12 @@ pub(super) async fn dial_tls(
     trust: &Trust,
     identity: &Identity,
     user_timeout: Duration,
-    transport: Transport,
+    protocols: &[&[u8]],
 ) -> Result<TlsStream<TcpStream>, Failure> {
     let names = [address];
     // Boxed, as is HTTP/2's start: the state of a handshake is large, and the future that holds it lives on.
     let dialling = dial_any(&names, |address| {
-        Box::pin(connect(address, trust, identity, user_timeout, transport))
+        Box::pin(connect(address, trust, identity, user_timeout, protocols))
     });
     Box::pin(dialling).await.map_err(Failure::lost)
 }
@@ -70,15 +92,15 @@ async fn connect(
     trust: &Trust,
     identity: &Identity,
     user_timeout: Duration,
-    transport: Transport,
+    protocols: &[&[u8]],
 ) -> Result<TlsStream<TcpStream>, String> {
     let socket =
         TcpStream::connect(address).await.map_err(|error| format!("can't connect: {error}"))?;
     let socket = set_up(socket, user_timeout)
         .map_err(|error| format!("can't set the socket up: {error}"))?;
     let connector = TlsConnector::from(identity.0.clone());
-    let connecting =
-        connector.with_alpn(transport.alpn_protocols()).connect(trust.name.clone(), socket);
+    let offered = protocols.iter().map(|name| name.to_vec()).collect();
+    let connecting = connector.with_alpn(offered).connect(trust.name.clone(), socket);
     let socket = connecting.await.map_err(|error| describe(&error))?;
     // TLS has checked that the choice is one of those offered.
     if socket.get_ref().1.alpn_protocol().is_some() {

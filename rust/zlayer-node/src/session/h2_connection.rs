@@ -63,7 +63,7 @@ pub(crate) async fn start(
 }
 
 /// Starts HTTP/2 on any stream of bytes, which keeps its first error in `socket_error`.
-pub(super) async fn start_on(
+async fn start_on(
     socket: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     socket_error: CapturedError,
 ) -> Result<(http2::SendRequest<Body>, H2Connection), Failure> {
@@ -152,7 +152,7 @@ impl H2Connection {
 
 /// A connection that is driven by a task. Dropping it closes the socket.
 #[derive(Debug)]
-pub struct H2ConnectionTask(JoinHandle<Failure>);
+pub struct H2ConnectionTask(pub(super) JoinHandle<Failure>);
 
 impl H2ConnectionTask {
     /// Wait until the connection has ended.

@@ -51,7 +51,8 @@ impl Link {
         user_timeout: Duration,
         transport: Transport,
     ) -> Result<Self, Failure> {
-        let socket = dial_tls(address, trust, identity, user_timeout, transport).await?;
+        let socket =
+            dial_tls(address, trust, identity, user_timeout, transport.alpn_protocols()).await?;
         let local_address = socket.get_ref().0.local_addr().ok();
         let client = |requests: &H2Client| {
             Client::with_origin(requests.clone(), trust.origin())

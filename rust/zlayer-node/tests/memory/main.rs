@@ -22,10 +22,12 @@ use futures_util::{StreamExt, stream};
 use tokio::runtime::Runtime;
 use zlayer_core::command::Outcome;
 use zlayer_core::event_record::EventRecord;
+use zlayer_core::record::TokenRole;
 use zlayer_node::AdminResponse;
 use zlayer_node::memory::ConnectionAlloc;
 use zlayer_node::session::{Link, LinkEvent, Transport, Trust};
-use zlayer_wire::v1::{Hello, ReportStatusRequest};
+use zlayer_wire::v1::coordination_service_client::CoordinationServiceClient;
+use zlayer_wire::v1::{AcquireLockRequest, Hello, ReportStatusRequest, WatchValuesRequest};
 
 use cluster::Cluster;
 use pki::{CLUSTER, Leaf};
@@ -108,12 +110,20 @@ fn a_worker_on_the_compact_transport_costs_at_most_8_kib() {
     );
 }
 
+/// The one test whose workers make calls.
+const WITH_CALLS: &str = "a_worker_with_a_lock_and_a_watch_costs_at_most_10_kib";
+
+#[test]
+fn a_worker_with_a_lock_and_a_watch_costs_at_most_10_kib() {
+    run(WITH_CALLS, Transport::Compact, allocated_bytes, 10 * 1024);
+}
+
 /// Play this process's part in a test. `bytes_max` is the limit of the design, with mutual TLS and both streams open.
 fn run(test: &str, transport: Transport, used: fn() -> u64, bytes_max: u64) {
     let mut child = Command::new(std::env::current_exe().unwrap());
     child.args(["--exact", test, "--nocapture"]);
     if let Ok(certificates) = std::env::var(CERTIFICATES) {
-        swarm(Path::new(&certificates), transport);
+        swarm(Path::new(&certificates), transport, test == WITH_CALLS);
     } else if std::env::var(MEASURING).is_ok() {
         measure(child, used, bytes_max);
     } else {
@@ -150,7 +160,10 @@ fn measure(child: Command, used: fn() -> u64, bytes_max: u64) {
 
 /// Enrol this many nodes at once; return their certificates.
 fn enrol(cluster: &Cluster, nodes: usize) -> Vec<Leaf> {
-    let jti = cluster.token_of(nodes as u32);
+    cluster.wait("grants", |cluster| cluster.metric("feature_level") >= 3);
+    let jti = format!("{:032x}", cluster.number());
+    let grants = ["kv:rw:", "lock:"].map(|grant| grant.parse().unwrap());
+    cluster.create_token(&jti, nodes as u32, TokenRole::Worker, grants.into());
     for _ in 0..nodes {
         cluster.node.submit(cluster.number(), cluster.redeem(jti.clone()));
     }
@@ -192,7 +205,7 @@ fn resident_bytes() -> u64 {
 }
 
 /// The child process: opens as many connections as requested, and keeps them until its input ends.
-fn swarm(certificates: &Path, transport: Transport) {
+fn swarm(certificates: &Path, transport: Transport, makes_calls: bool) {
     let certificates: serde_json::Value =
         serde_json::from_slice(&std::fs::read(certificates).unwrap()).unwrap();
     let leaves: Vec<(String, String)> =
@@ -205,7 +218,15 @@ fn swarm(certificates: &Path, transport: Transport) {
     for leaves in std::iter::once(&leaves[..WARM_UP]).chain([&leaves[..]; RECONNECTS]) {
         asked.next().unwrap().unwrap();
         links.clear();
-        let opening = stream::iter(leaves).map(|leaf| connect(address, &trust, leaf, transport));
+        let opening = stream::iter(leaves).enumerate().map(async |(number, leaf)| {
+            let mut link = connect(address, &trust, leaf, transport).await;
+            let watch = if makes_calls {
+                Some(lock_and_watch(&mut link, &trust, number).await)
+            } else {
+                None
+            };
+            (link, watch)
+        });
         links = runtime.block_on(opening.buffer_unordered(4).collect::<Vec<_>>());
         println!("{} connections are open", links.len());
     }
@@ -249,4 +270,25 @@ async fn connect(
         }
     }
     link
+}
+
+/// Take a lock of this worker's own, and return an open watch of values.
+async fn lock_and_watch(link: &mut Link, trust: &Trust, number: usize) -> impl Sized + use<> {
+    let mut client = CoordinationServiceClient::with_origin(link.requests(), trust.origin());
+    let (name, holder) = (format!("lock-{number}"), format!("{number:032x}"));
+    let lock =
+        AcquireLockRequest { name, holder, owner: "worker".into(), ttl_ms: 300_000, queue: false };
+    let calls = async {
+        client.acquire_lock(lock).await.unwrap();
+        let mut watch = client.watch_values(WatchValuesRequest::default()).await.unwrap();
+        watch.get_mut().message().await.unwrap();
+        watch
+    };
+    let driving = stream::poll_fn(|cx| link.poll_event(cx).map(Some)).for_each(async |event| {
+        assert!(!matches!(event, LinkEvent::Ended(_)), "{event:?}");
+    });
+    tokio::select! {
+        watch = calls => watch,
+        () = driving => unreachable!(),
+    }
 }

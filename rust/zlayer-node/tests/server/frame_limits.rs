@@ -10,8 +10,9 @@ use zlayer_wire::v1::ReportStatusRequest;
 use crate::assignments::{Service, patient_cluster};
 use crate::cluster::Cluster;
 use crate::framed::{
-    self, ACK, ASSIGNMENTS, ASSIGNMENTS_PART, CALLS, CALLS_END, CREDIT, CREDIT_BYTES, REPORT,
-    SESSION_END, WATCH, WATCH_END, frame, read_frame, status_in,
+    self, ACK, ASSIGNMENTS, ASSIGNMENTS_PART, CALL_LIMIT, CALLS, CALLS_END, CANCEL, CREDIT,
+    CREDIT_BYTES, LIST_SERVERS, REPORT, REQUEST, REQUEST_PART, RESPONSE, RESPONSE_END, SESSION_END,
+    WATCH, WATCH_END, frame, read_frame, status_in,
 };
 use crate::limits::Neighbour;
 use crate::pki::Leaf;
@@ -102,8 +103,17 @@ async fn s18_frames_and_fields_of_a_later_release_are_passed_over() {
 async fn s20_frames_that_break_the_protocol_end_the_connection() {
     let cluster = waiting_cluster(0);
     let (_, leaf) = cluster.enrol();
-    let of_servers = [ACK, SESSION_END, ASSIGNMENTS_PART, ASSIGNMENTS, WATCH_END];
-    let calls = [frame(CALLS, &b"GET / HTTP/1.1\r\n\r\n".repeat(4)), vec![CALLS, 0xff, 0, 0, 0]];
+    let of_servers =
+        [ACK, SESSION_END, ASSIGNMENTS_PART, ASSIGNMENTS, WATCH_END, RESPONSE, CALL_LIMIT];
+    let calls = [
+        frame(CALLS, &b"GET / HTTP/1.1\r\n\r\n".repeat(4)),
+        vec![CALLS, 0xff, 0, 0, 0],
+        vec![REQUEST, 0xff, 0, 0, 0],
+        frame(REQUEST, &[0]),
+        frame(REQUEST, b"1234no zero byte"),
+        frame(REQUEST, b"1234no path\0"),
+        (0..=128_u32).flat_map(|number| frame(REQUEST_PART, &number.to_be_bytes())).collect(),
+    ];
     for bytes in of_servers.map(|kind| frame(kind, &[])).into_iter().chain(calls) {
         let mut peer = Peer::open(&cluster, &leaf).await;
         assert!(peer.send(&bytes).await);
@@ -121,6 +131,8 @@ async fn s20_floods_end_the_connection_and_nobody_elses() {
     let floods = [
         (vec![], frame(0xbe, &[7; 100])),
         (vec![], frame(CREDIT, &[])),
+        (vec![], frame(REQUEST_PART, &[1; 100])),
+        (vec![], [list_servers(), frame(CANCEL, b"1234")].concat()),
         (vec![], frame(CALLS_END, &[])),
         (vec![], frame(REPORT, &[0xff])),
         (vec![0xbe, 0xff, 0xff, 0xff, 0xff], vec![0; 100]),
@@ -192,4 +204,19 @@ async fn heartbeats_are_answered_while_assignments_wait_for_credit() {
     }
     assert!(peer.send(&frame(CREDIT, &[])).await);
     assert!(matches!(peer.next().await, Some((ASSIGNMENTS_PART | ASSIGNMENTS, _))));
+}
+
+fn list_servers() -> Vec<u8> {
+    frame(REQUEST, &[b"1234", LIST_SERVERS.as_bytes(), &[0; 6]].concat())
+}
+
+#[tokio::test]
+async fn a_call_has_the_frames_of_the_protocols_page() {
+    let cluster = waiting_cluster(0);
+    let mut peer = Peer::open(&cluster, &cluster.enrol().1).await;
+    peer.send(&list_servers()).await;
+    assert_eq!(peer.expect(CALL_LIMIT).await, 128_u32.to_be_bytes());
+    assert_eq!(peer.expect(RESPONSE).await, b"1234");
+    assert!(peer.expect(RESPONSE).await.starts_with(b"1234\0"));
+    assert_eq!(peer.expect(RESPONSE_END).await, b"1234grpc-status:0\n");
 }

@@ -38,6 +38,14 @@ pub(crate) const CREDIT: u8 = 7;
 pub(crate) const WATCH_END: u8 = 8;
 pub(crate) const CALLS: u8 = 9;
 pub(crate) const CALLS_END: u8 = 10;
+pub(crate) const REQUEST_PART: u8 = 11;
+pub(crate) const REQUEST: u8 = 12;
+pub(crate) const RESPONSE: u8 = 14;
+pub(crate) const RESPONSE_END: u8 = 15;
+pub(crate) const CANCEL: u8 = 17;
+pub(crate) const CALL_LIMIT: u8 = 18;
+
+pub(crate) const LIST_SERVERS: &str = "/zlayer.cluster.v1.CoordinationService/ListServers";
 
 /// Bytes of assignments that one credit confirms.
 pub(crate) const CREDIT_BYTES: usize = 32 * 1024;

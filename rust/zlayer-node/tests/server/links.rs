@@ -5,15 +5,19 @@ use std::task::Poll;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use zlayer_core::command::Outcome;
 use zlayer_core::record::TokenRole;
-use zlayer_node::session::{H2Client, Link, LinkEvent, Transport, Trust};
+use zlayer_node::session::{H2Client, Link, LinkEvent, Transport, Trust, dial_for_calls};
 use zlayer_wire::v1::coordination_service_client::CoordinationServiceClient;
 use zlayer_wire::v1::watch_assignments_response::Kind;
-use zlayer_wire::v1::{GetValueRequest, ReportStatusRequest, TransactRequest, Write};
+use zlayer_wire::v1::{
+    GetValueRequest, ReportStatusRequest, TransactRequest, WatchValuesRequest, Write,
+};
 
 use crate::assignments::{Service, patient_cluster};
 use crate::cluster::Cluster;
+use crate::framed::{self, CALLS, CALLS_END, LIST_SERVERS, frame, read_frame};
 use crate::pki::{CLUSTER, Leaf};
 use crate::transports::{self, over_both};
 use crate::worker::{hello, soon};
@@ -21,6 +25,9 @@ use crate::worker::{hello, soon};
 over_both!(
     a_watch_that_is_replaced_delivers_nothing_more,
     large_calls_share_the_sessions_connection,
+    a_watch_that_nobody_reads_holds_up_no_call_and_loses_nothing,
+    calls_above_the_limit_wait_and_cancelled_ones_make_room,
+    a_request_above_the_limit_is_refused_and_the_connection_stays,
 );
 
 /// Enrol a worker that may write values.
@@ -121,23 +128,99 @@ async fn large_calls_share_the_sessions_connection() {
     assert!(late.is_err(), "the connection is closed");
 }
 
-#[tokio::test]
-async fn calls_go_on_after_their_http2_connection_was_dropped_as_idle() {
+async fn a_watch_that_nobody_reads_holds_up_no_call_and_loses_nothing() {
     let cluster = patient_cluster();
-    let leaf = writer(&cluster);
-    let mut link = open(&cluster, &leaf, Transport::Compact).await;
+    let mut link = open(&cluster, &writer(&cluster), transports::current()).await;
     beat(&mut link, 1).await;
-    let client = client(&cluster, &link);
-    for number in 0..3 {
+    let mut client = client(&cluster, &link);
+    let mut watch =
+        beside(&mut link, client.watch_values(WatchValuesRequest::default())).await.unwrap();
+    for number in 0..10 {
         beside(&mut link, put_and_get(client.clone(), number)).await;
-        // Only this side's clock: the server has threads of its own.
-        tokio::time::pause();
-        for _ in 0..2 {
-            tokio::time::advance(Duration::from_secs(31)).await;
-            assert!(poll_fn(|cx| Poll::Ready(link.poll_event(cx))).await.is_pending());
-        }
-        tokio::time::resume();
     }
     beat(&mut link, 2).await;
+    let mut seen = Vec::new();
+    while seen.len() < 10 {
+        let news = beside(&mut link, watch.get_mut().message()).await.unwrap().unwrap();
+        seen.extend(news.changes.into_iter().map(|change| change.value.unwrap().value[0]));
+    }
+    assert_eq!(seen, (0..10).collect::<Vec<_>>());
+}
+
+async fn calls_above_the_limit_wait_and_cancelled_ones_make_room() {
+    let cluster = Cluster::with(|options| {
+        options.ttl.min_ttl_secs = 600;
+        options.limits.streams_max = 3;
+    });
+    let mut link = open(&cluster, &writer(&cluster), transports::current()).await;
+    beat(&mut link, 1).await;
+    let mut client = client(&cluster, &link);
+    for _ in 0..5 {
+        beside(&mut link, client.watch_values(WatchValuesRequest::default())).await.unwrap();
+    }
+    beside(&mut link, join_all((0..10).map(|number| put_and_get(client.clone(), number)))).await;
+}
+
+async fn a_request_above_the_limit_is_refused_and_the_connection_stays() {
+    let cluster = patient_cluster();
+    let mut link = open(&cluster, &writer(&cluster), transports::current()).await;
+    beat(&mut link, 1).await;
+    let mut client = client(&cluster, &link);
+    let request = GetValueRequest { key: "k".repeat(2 << 20), stale: true };
+    let status = beside(&mut link, client.get_value(request)).await.unwrap_err();
+    assert_eq!(status.metadata().get("zlayer-reason").unwrap(), "too_large");
+    assert!(!status.details().is_empty());
+    beside(&mut link, put_and_get(client, 1)).await;
+}
+
+#[tokio::test]
+async fn a_connection_for_calls_has_no_session_and_ends_with_its_last_caller() {
+    let cluster = patient_cluster();
+    let (leaf, address) = (writer(&cluster), cluster.address().to_string());
+    let trust = Trust::of_servers(CLUSTER, &cluster.ca.pem).unwrap();
+    let identity = trust.client(&leaf.cert, &leaf.key).unwrap();
+    let dialling = dial_for_calls(&address, &trust, &identity, Duration::from_secs(12));
+    let (requests, mut connection) = dialling.await.unwrap();
+    put_and_get(CoordinationServiceClient::with_origin(requests, trust.origin()), 1).await;
+    assert_eq!(cluster.metric("compact_connections_total"), 1);
+    assert_eq!(cluster.metric("connected_workers"), 0);
+    soon("the end", connection.ended()).await;
+}
+
+/// As a worker of a44bb0f0 makes its calls.
+#[tokio::test]
+async fn calls_go_on_after_their_http2_connection_was_dropped_as_idle() {
+    let cluster = Cluster::limited(|limits| limits.first_request_timeout_ms = 600_000);
+    let socket = framed::socket(&cluster, &writer(&cluster)).await.unwrap();
+    let (mut from_server, mut to_server) = tokio::io::split(socket);
+    for _ in 0..3 {
+        let (near, far) = tokio::io::duplex(4096);
+        let (mut written, mut to_read) = tokio::io::split(far);
+        let up = async {
+            let mut bytes = [0; 4096];
+            while let count @ 1.. = written.read(&mut bytes).await.unwrap() {
+                to_server.write_all(&frame(CALLS, &bytes[..count])).await.unwrap();
+            }
+            to_server.write_all(&frame(CALLS_END, &[])).await.unwrap();
+        };
+        let down = async {
+            while let (CALLS, bytes) = read_frame(&mut from_server).await.unwrap() {
+                drop(to_read.write_all(&bytes).await);
+            }
+        };
+        let call = async {
+            let (mut requests, connection) = h2::client::handshake(near).await.unwrap();
+            let connection = tokio::spawn(connection);
+            let request = http::Request::post(format!("https://a{LIST_SERVERS}"));
+            let request = request.header("content-type", "application/grpc").body(()).unwrap();
+            let (response, mut body) = requests.send_request(request, false).unwrap();
+            body.send_data(vec![0; 5].into(), true).unwrap();
+            let mut response = response.await.unwrap().into_body();
+            while response.data().await.is_some() {}
+            assert_eq!(response.trailers().await.unwrap().unwrap()["grpc-status"], "0");
+            connection.abort();
+        };
+        soon("a call", async { tokio::join!(up, down, call) }).await;
+    }
     assert_eq!(cluster.metric("connections_opened_total"), 1);
 }

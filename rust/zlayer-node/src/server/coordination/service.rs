@@ -26,6 +26,7 @@ use super::values::{lock_message, lock_of, transaction};
 use super::watching::{Responses, watch};
 use super::{material, nodes, unlisted_lanes, values};
 use crate::locks::LOCKS_PER_CALL;
+use crate::options::ServerLimits;
 use crate::requests::{AdminError, AdminResponse};
 use crate::server::control_request::ControlRequest;
 use crate::server::relay::forward::Forwarder;
@@ -55,9 +56,15 @@ pub(crate) fn coordination(
     let sessions = Arc::clone(&services.sessions);
     let (services, forwarder) = (Arc::clone(services), Arc::clone(forwarder));
     let limit = sessions.common.limits.message_bytes_max;
+    let request_limit = request_bytes_max(&sessions.common.limits);
     CoordinationServiceServer::new(Coordination { sessions, services, forwarder })
-        .max_decoding_message_size(limit.max(TRANSACTION_BYTES_MAX))
+        .max_decoding_message_size(request_limit)
         .max_encoding_message_size(limit)
+}
+
+/// Return the bytes of the largest message of a call.
+pub(crate) fn request_bytes_max(limits: &ServerLimits) -> usize {
+    limits.message_bytes_max.max(TRANSACTION_BYTES_MAX)
 }
 
 fn invalid(field: &str, why: &impl ToString) -> Status {

@@ -11,6 +11,7 @@ use http::{Request, Response};
 use hyper::body::Incoming;
 use tokio::time::sleep;
 use tonic::Status;
+use tonic::body::Body;
 use tonic::codegen::Service as _;
 use zlayer_wire::v1::control_plane_service_server::ControlPlaneServiceServer;
 use zlayer_wire::v1::coordination_service_server::CoordinationServiceServer;
@@ -40,7 +41,7 @@ impl ConnectionService {
     }
 
     /// Make a call of `CoordinationService`. A caller that sends too fast gets its answer late, unless it renews locks.
-    fn coordinate(&self, request: Request<Incoming>) -> BoxFuture<ServiceResult> {
+    fn coordinate(&self, request: Request<Body>) -> BoxFuture<ServiceResult> {
         let socket = &self.caller.connection.socket;
         let is_prompt =
             socket.call_delay().is_zero() || request.uri().path().ends_with("/RenewLocks");
@@ -59,7 +60,8 @@ impl ConnectionService {
 }
 
 /// What hyper gets for a request.
-type ServiceResult = Result<Response<tonic::body::Body>, Infallible>;
+type ServiceResult = Result<Response<Body>, Infallible>;
+pub(crate) type Answer = Map<BoxFuture<ServiceResult>, fn(ServiceResult) -> ServiceResult>;
 type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
 /// Replace the status of a request that tonic could not read.
@@ -72,11 +74,18 @@ fn with_contract_status(result: ServiceResult) -> ServiceResult {
 }
 
 impl hyper::service::Service<Request<Incoming>> for ConnectionService {
-    type Response = Response<tonic::body::Body>;
+    type Response = Response<Body>;
     type Error = Infallible;
-    type Future = Map<BoxFuture<ServiceResult>, fn(ServiceResult) -> ServiceResult>;
+    type Future = Answer;
 
-    fn call(&self, mut request: Request<Incoming>) -> Self::Future {
+    fn call(&self, request: Request<Incoming>) -> Answer {
+        self.answer(request.map(Body::new))
+    }
+}
+
+impl ConnectionService {
+    /// Answer a call, over HTTP/2 or in frames.
+    pub(super) fn answer(&self, mut request: Request<Body>) -> Answer {
         let is_first_release = compat::rename_call(&mut request);
         let answer: BoxFuture<ServiceResult> = match call::check(&request) {
             Ok((service, deadline)) => {

@@ -123,7 +123,10 @@ async fn tls_handshake(
         tracing::debug!(%error, "TLS handshake");
         client_verifier::cause(&error)
     })?;
-    if !matches!(socket.alpn_protocol(), Some(b"h2" | tls::COMPACT_ALPN)) {
+    if !matches!(
+        socket.alpn_protocol(),
+        Some(b"h2" | tls::COMPACT_ALPN | tls::FIRST_COMPACT_ALPN | tls::CALLS_ALPN)
+    ) {
         return Err("alpn");
     }
     peer_identity::caller_identity(socket.peer_certificates(), &port.common.cluster_id).map_err(
@@ -182,13 +185,13 @@ fn admit(
     let caller = CallSource { connection: Arc::clone(&connection), usage };
     let service = ConnectionService::new(services, caller);
     let sessions = Arc::clone(&port.sessions);
-    if socket.alpn_protocol() == Some(tls::COMPACT_ALPN) {
+    if socket.alpn_protocol() == Some(b"h2") {
+        let grpc = Grpc::new(&sessions, *socket, service);
+        load.continue_with(ConnectionDriver::new(sessions, connection, grpc, permit));
+    } else {
         sessions.metrics.compact_connections.add(1);
         let compact = Compact::new(&sessions, *socket, service);
         load.continue_with(ConnectionDriver::new(sessions, connection, compact, permit));
-    } else {
-        let grpc = Grpc::new(&sessions, *socket, service);
-        load.continue_with(ConnectionDriver::new(sessions, connection, grpc, permit));
     }
 }
 

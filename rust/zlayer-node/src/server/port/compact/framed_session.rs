@@ -36,7 +36,8 @@ impl Stream for Inbox {
     }
 }
 
-/// The one session of a connection; `None` once it has ended.
+/// The one session of a connection; `None` once it has ended, and for a client.
+#[derive(Default)]
 pub(super) struct FramedSession(Option<ReportStream<Inbox>>);
 
 impl FramedSession {

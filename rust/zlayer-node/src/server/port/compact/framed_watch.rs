@@ -11,7 +11,7 @@ use zlayer_wire::Message;
 use zlayer_wire::v1::WatchAssignmentsRequest;
 
 use crate::frames::{
-    CREDIT_BYTES, Frame, FrameKind, FrameWriter, PART_BYTES, WATCH_WINDOW_BYTES, encode_status,
+    CREDIT_BYTES, Frame, FrameKind, FrameWriter, PART_BYTES, WINDOW_BYTES, encode_status,
 };
 use crate::refusal::Refused;
 use crate::server::session::call;
@@ -59,7 +59,7 @@ impl FramedWatch {
 
     /// Queue pieces of responses while there is room, or the watch's end.
     pub(super) fn poll(&mut self, cx: &mut Context<'_>, out: &mut FrameWriter) {
-        while out.takes_bulk() && self.unconfirmed < WATCH_WINDOW_BYTES {
+        while out.takes_bulk() && self.unconfirmed < WINDOW_BYTES {
             let Some(mut rest) = self.rest.take().or_else(|| self.next_response(cx, out)) else {
                 return;
             };

@@ -1,5 +1,6 @@
-//! The server's end of the compact transport: one session, one watch, and gRPC inside frames while the worker makes calls.
+//! The server's end of the compact transport: one session, one watch, and calls.
 
+mod framed_calls;
 mod framed_session;
 mod framed_watch;
 mod socket;

@@ -6,6 +6,7 @@ use std::task::{Context, Poll};
 
 use zlayer_core::liveness::ConnectionEnd;
 
+use super::framed_calls::FramedCalls;
 use super::framed_session::FramedSession;
 use super::framed_watch::FramedWatch;
 use crate::frames::{FrameKind, FrameReader, FrameWriter, Pipe};
@@ -15,6 +16,7 @@ use crate::server::port::grpc::Grpc;
 use crate::server::port::transport::{Transport, WorkerSocket};
 use crate::server::session::connection::Connection;
 use crate::server::session::state::Sessions;
+use crate::tls::CALLS_ALPN;
 
 /// Bytes that wait in one direction when the socket is no longer read. Chosen: twice what assignments and calls can queue, so
 /// that only a peer that does not wait for answers reaches it.
@@ -36,8 +38,9 @@ pub(crate) struct Compact {
     outgoing: FrameWriter,
     session: FramedSession,
     watch: FramedWatch,
-    /// gRPC inside frames, while the worker has it open.
-    calls: Option<Box<(Pipe, Grpc<Pipe>)>>,
+    calls: FramedCalls,
+    /// gRPC inside frames, while a worker of a44bb0f0 has it open.
+    tunnel: Option<Box<(Pipe, Grpc<Pipe>)>>,
     openings: TokenBucket,
     is_shut_down: bool,
 }
@@ -52,13 +55,17 @@ impl Compact {
         let common = &sessions.common;
         Self {
             sessions: Arc::clone(sessions),
-            session: FramedSession::open(sessions, service.caller.clone(), &mut outgoing),
+            session: match socket.alpn_protocol() {
+                Some(CALLS_ALPN) => FramedSession::default(),
+                _ => FramedSession::open(sessions, service.caller.clone(), &mut outgoing),
+            },
             service,
             socket,
             incoming: FrameReader::default(),
             outgoing,
             watch: FramedWatch::default(),
-            calls: None,
+            calls: FramedCalls::default(),
+            tunnel: None,
             openings: TokenBucket::full(common.clock.now(), common.limits.streams_max),
             is_shut_down: false,
         }
@@ -71,13 +78,14 @@ impl Compact {
         // Looked at once, so that neither the watch nor the calls take all room.
         let takes_bulk = self.outgoing.takes_bulk();
         self.watch.poll(cx, &mut self.outgoing);
-        if let Some((pipe, grpc)) = self.calls.as_deref_mut() {
+        self.calls.poll(cx, &mut self.outgoing, takes_bulk);
+        if let Some((pipe, grpc)) = self.tunnel.as_deref_mut() {
             let has_ended = grpc.poll(cx, connection).is_ready();
             if takes_bulk || has_ended {
                 pipe.forward(cx, &mut self.outgoing);
             }
             if has_ended {
-                self.calls = None;
+                self.tunnel = None;
                 if !self.is_shut_down {
                     drop(self.outgoing.poll_flush(cx, &mut self.socket));
                     return Err(io::Error::other("the tunnelled HTTP/2 connection has closed"));
@@ -95,7 +103,7 @@ impl Compact {
 
     /// Whether more may be read from the socket.
     fn has_room(&self) -> bool {
-        let of_calls = self.calls.as_deref().map_or(0, |(pipe, _)| pipe.unread());
+        let of_calls = self.tunnel.as_deref().map_or(0, |(pipe, _)| pipe.unread());
         self.outgoing.len().max(self.session.unread()).max(of_calls) < BACKLOG_BYTES
     }
 
@@ -134,21 +142,34 @@ impl Compact {
                 FrameKind::Credit => self.watch.credit(),
                 FrameKind::Calls => {
                     let bytes = frame.bytes().map_err(io::Error::other)?;
-                    if self.calls.is_none() && !self.is_shut_down {
+                    if self.tunnel.is_none() && !self.is_shut_down {
                         count_opening()?;
                         let pipe = Pipe::default();
                         let grpc = Grpc::new(&self.sessions, pipe.clone(), self.service.clone());
-                        self.calls = Some(Box::new((pipe, grpc)));
+                        self.tunnel = Some(Box::new((pipe, grpc)));
                     }
-                    if let Some((pipe, _)) = self.calls.as_deref() {
+                    if let Some((pipe, _)) = self.tunnel.as_deref() {
                         pipe.deliver(bytes);
                     }
                 }
                 FrameKind::CallsEnd => {
-                    self.calls = None;
+                    self.tunnel = None;
                     self.outgoing.bytes(FrameKind::CallsEnd, &[]);
                 }
+                FrameKind::RequestPart
+                | FrameKind::Request
+                | FrameKind::ResponseCredit
+                | FrameKind::Cancel => {
+                    let socket = &self.service.caller.connection.socket;
+                    self.calls
+                        .receive(&frame, &self.service, &common.limits, &mut self.outgoing)
+                        .inspect_err(|_| socket.note(ConnectionEnd::Invalid))?;
+                }
                 FrameKind::Ack
+                | FrameKind::RequestCredit
+                | FrameKind::Response
+                | FrameKind::ResponseEnd
+                | FrameKind::CallLimit
                 | FrameKind::SessionEnd
                 | FrameKind::AssignmentsPart
                 | FrameKind::Assignments
@@ -175,7 +196,7 @@ impl Transport for Compact {
 
     fn shut_down(&mut self) {
         self.is_shut_down = true;
-        if let Some((_, grpc)) = self.calls.as_deref_mut() {
+        if let Some((_, grpc)) = self.tunnel.as_deref_mut() {
             grpc.shut_down();
         }
     }
