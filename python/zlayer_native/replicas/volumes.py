@@ -10,7 +10,7 @@ from zlayer_native._bridge.generated.session import NewReplica
 from zlayer_native.replicas.account import Ids
 from zlayer_native.replicas.assigned import slot_of
 from zlayer_native.replicas.cause import Unsupported
-from zlayer_native.replicas.workdir import give_tree, volumes_folder
+from zlayer_native.replicas.workdir import give_tree, has_mount, volumes_folder
 from zlayer_native.services.variables import volume_variable
 
 
@@ -44,7 +44,7 @@ def prepare_volumes(replica: NewReplica, folder: Path, ids: Ids | None) -> dict[
     """Make a replica's named volumes, give them to its user, and return all volumes' variables.
 
     Raises:
-        Unsupported: a path of the host can't be used.
+        Unsupported: a path of the host can't be used, or a named volume's data is gone.
         OSError: a folder can't be made.
     """
     spec, uid = replica["spec"], os.geteuid() if ids is None else ids.uid
@@ -53,13 +53,37 @@ def prepare_volumes(replica: NewReplica, folder: Path, ids: Ids | None) -> dict[
     mounts = mounts_of(replica, folder)
     for mount in mounts:
         if mount.is_named:
-            _make(mount.source, ids)
+            _make_once(mount.source, record_of(mount.source, folder), ids)
         elif not mount.source.exists():
             # It is never made: it may be on a disk that is not mounted.
             raise Unsupported(f"the volume's host path {mount.source} is not on this machine")
         elif spec.get("project"):
             check_links(mount.source, uid)
     return {mount.variable: mount.at or str(mount.source) for mount in mounts}
+
+
+def record_of(path: Path, folder: Path) -> Path:
+    """Return the file that says that a named volume was made.
+
+    It is outside `work/`, so that it stays when a disk that holds the volumes is not mounted.
+    """
+    return folder / "volumes-made" / f"{path.parent.name}.{path.name}"
+
+
+def _make_once(path: Path, record: Path, ids: Ids | None) -> None:
+    """Make a new volume, or check an old one: a database takes an empty folder for a new start."""
+    before = record.read_text() if record.exists() else None
+    now = "disk" if has_mount(path.resolve()) else "folder"
+    is_unmounted = (before, now) == ("disk", "folder")
+    if before is not None and (not path.is_dir() or (is_unmounted and not any(path.iterdir()))):
+        raise Unsupported(
+            f"volume {path.name} has lost its {before or now}: mount or restore {path};"
+            " to start empty, stop the service and remove the volume"
+        )
+    _make(path, ids)
+    if now != before:
+        record.parent.mkdir(0o700, exist_ok=True)
+        record.write_text(now)
 
 
 def _make(path: Path, ids: Ids | None) -> None:

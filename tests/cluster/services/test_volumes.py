@@ -43,9 +43,18 @@ def test_a_volume_outlives_versions_and_its_service_until_it_is_removed(operator
     operator.deploy("kept", **KEYS)
     assert started(operator, "kept", 3)["path"] == first["path"]
     operator.zlayerd("service", "stop", "kept", "--wait")
+    away = Path(first["path"]).rename(operator.folder / "away")
+    operator.zlayerd("service", "start", "kept")
+    why = "has lost its folder"
+    eventually(lambda: why in operator.call("GET", "services/kept").text, within=PATIENCE, what=why)
+    away.rename(first["path"])
+    operator.zlayerd("service", "stop", "kept", "--wait")
     assert operator.shown("volume", "rm", "kept.0.data", "--yes")["data_deleted"]
     assert not Path(first["path"]).parent.exists()
     assert "there is no volume" in operator.refused("volume", "inspect", "kept.0.data")
+    operator.zlayerd("service", "rm", "kept", "--yes", "--wait")
+    operator.deploy("kept", **KEYS, place={"node": first["node_id"]})
+    started(operator, "kept", 1)
 
 
 def test_a_slot_waits_for_the_node_of_its_volume(operator: Operator) -> None:

@@ -13,6 +13,7 @@ from zlayer_native.replicas import workdir
 from zlayer_native.replicas.preparing.failure import Failure
 from zlayer_native.replicas.preparing.helper import run_step
 from zlayer_native.replicas.streams.call import Call
+from zlayer_native.replicas.volumes import record_of
 from zlayer_native.streams.stream import Stream
 
 _NAME = re.compile(r"(\w[\w.-]*\.\d+)\.([\w-]+)", re.ASCII)
@@ -56,6 +57,7 @@ def _set_aside(call: Call, path: Path) -> None:
         raise Refused(f"a file system is mounted in {path}: unmount it", code="volume_in_use")
     with contextlib.suppress(FileNotFoundError):
         path.rename(slot / f"{_REMOVED}{os.urandom(8).hex()}")
+    record_of(path, call.processes.folder).unlink(missing_ok=True)
 
 
 def _delete_removed(slot: Path) -> None:
