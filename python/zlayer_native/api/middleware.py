@@ -94,9 +94,11 @@ class SecurityMiddleware:
         tokens: Authenticator,
         hosts: frozenset[str],
         is_server_origin: Callable[[str], bool] = lambda _: False,
+        on_answer: Callable[[AsgiScope, int, str], None] = lambda *_: None,
     ) -> None:
         self._app = app
         self._is_server_origin = is_server_origin
+        self._on_answer = on_answer
         self._tokens = tokens
         self._audit = Audit()
         self._hosts = _LOOPBACK | {host.lower() for host in hosts}
@@ -126,6 +128,7 @@ class SecurityMiddleware:
                 await problem.response(headers)(scope, receive, answer.send)
         finally:
             self._audit.note(scope, answer.status, code, time.monotonic() - started)
+            self._on_answer(scope, answer.status, code)
 
     def _server_origin(self, scope: AsgiScope) -> str:
         """Return the origin of a server's page, if this is its session or its preflight."""

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Protocol
 
 from zlayer_native._bridge.generated.admin import MembersView
+from zlayer_native.api.stale_proxies import StaleProxies
 from zlayer_native.cluster.certificates import ShownCertificate
 from zlayer_native.identity.authority import Authority
 from zlayer_native.identity.secret_key import SecretKey
@@ -84,5 +85,7 @@ class ApiOptions:
     node_id: int = 1
     #: Whether the API has TLS on loopback, too.
     is_tls: bool = False
+    #: Proxies that get no routes from this server.
+    stale_proxies: StaleProxies = field(default_factory=StaleProxies)
     #: Set when the server stops: open event streams end.
     stopping: asyncio.Event = field(default_factory=asyncio.Event)

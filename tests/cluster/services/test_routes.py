@@ -71,3 +71,19 @@ def test_the_ingress_file_has_no_warnings(operator: Operator) -> None:
     assert (service.exec, advise(service)) == (("/a:#b",), [])
     assert operator.env["ZLAYER_ADDR"] in printed
     assert "needs one --key-secret" in operator.refused("ingress", "print", "--cert-secret", "a")
+
+
+def test_a_proxy_with_an_expired_token_is_an_alarm(operator: Operator) -> None:
+    def poll(token: str) -> int:
+        return operator.call("GET", "discovery/traefik", token).status_code
+
+    def is_alarm() -> bool:
+        verdict = operator.call("GET", "cluster/health").json()["verdict"]
+        return verdict["alarm"] and "stale routes" in verdict["reason"]
+
+    token = operator.zlayerd("api-token", "create", "edge", "--scope=monitor")
+    new = operator.zlayerd("api-token", "rotate", "edge", "--keep=1s")
+    assert (poll("of a stranger"), is_alarm()) == (401, False)
+    eventually(lambda: poll(token) == 401, within=PATIENCE, what="the token's end")
+    assert is_alarm()
+    assert (poll(new), is_alarm()) == (200, False)

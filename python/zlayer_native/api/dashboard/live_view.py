@@ -126,7 +126,8 @@ class LiveView:
     async def _ask_health(self) -> None:
         while True:
             try:
-                self._health = await self.core.admin_request({"health": {}})
+                health = await self.core.admin_request({"health": {}})
+                self._health = self._options.stale_proxies.added_to(health)
             except ZLayerError:  # The core stops, or has too many requests.
                 self._health = None
             self._was_judged.set()

@@ -50,6 +50,7 @@ from zlayer_native.api.routes.volumes import Volumes
 from zlayer_native.api.routing import ApiRoute
 from zlayer_native.api.server_origins import ServerOrigins
 from zlayer_native.api.sessions import Sessions
+from zlayer_native.api.stale_proxies import ROUTES_PATH
 from zlayer_native.api.ui.files import PageFiles
 
 #: A plain `ApiRoute` refuses the tokens of projects; these two admit them.
@@ -194,9 +195,7 @@ def create_app(
         _in_project("GET", artifact, Scope.OPERATE, artifacts.download),
         _in_project("PUT", artifact, Scope.OPERATE, artifacts.upload),
         _in_project("POST", f"{artifact}/offer", Scope.OPERATE, artifacts.offer),
-        _in_project(
-            "GET", "/api/v1/discovery/traefik", Scope.MONITOR, traefik.show, grant=read_services
-        ),
+        _in_project("GET", ROUTES_PATH, Scope.MONITOR, traefik.show, grant=read_services),
         _in_project("GET", "/api/v1/discovery/servers", Scope.MONITOR, traefik.servers),
         _in_project("GET", "/api/v1/volumes", Scope.READ, volumes.index),
         _in_project("GET", "/api/v1/volumes/{volume}", Scope.READ, volumes.show),
@@ -218,6 +217,7 @@ def create_app(
                 tokens=sessions,
                 hosts=options.hosts,
                 is_server_origin=origins.has,
+                on_answer=options.stale_proxies.note,
             ),
             Middleware(PageFiles, other_servers=origins.others),
         ],

@@ -100,7 +100,7 @@ class Overview(Handlers):
             for finding in health["findings"]:
                 if finding["kind"] in ("service", "job"):
                     finding["verdict"]["reason"] = ""  # It may quote the declaration.
-        return Json(health)
+        return Json(self._options.stale_proxies.added_to(health))
 
     async def metrics(self, request: Request) -> Metrics:
         """Get metrics in the Prometheus text format.
@@ -139,7 +139,8 @@ class Overview(Handlers):
 
     async def _health(self) -> ClusterHealth | None:
         with contextlib.suppress(ZLayerError):  # The core stops.
-            return await self._core.admin_request({"health": {}})
+            health = await self._core.admin_request({"health": {}})
+            return self._options.stale_proxies.added_to(health)
         return None
 
 

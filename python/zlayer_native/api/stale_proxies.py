@@ -1,0 +1,51 @@
+"""Proxies that poll for routes with an expired token.
+
+Traefik keeps its last routes then, which go wrong with the next update. Its own probe must not
+fail for that: a restart would leave it with no routes at all. So the servers raise the alarm.
+"""
+
+from __future__ import annotations
+
+import time
+
+from starlette.types import Scope as AsgiScope
+
+from zlayer_native._bridge.generated.admin import ClusterHealth
+
+ROUTES_PATH = "/api/v1/discovery/traefik"
+#: Seconds for which a refusal counts. Traefik waits up to 90 s, and asks up to 7 servers in turn.
+_KEPT_SECS = 660.0
+#: Addresses that are remembered. Chosen: they are named in one line.
+_PROXIES_MAX = 8
+
+
+class StaleProxies:
+    """The addresses whose last poll this server has refused."""
+
+    def __init__(self) -> None:
+        self._until: dict[str, float] = {}
+
+    def note(self, scope: AsgiScope, status: int, code: str) -> None:
+        """Note an answered request. An unknown token does not count: anybody can send one."""
+        is_expired = code == "api_token_expired"
+        if scope["path"] == ROUTES_PATH and (is_expired or status == 200):
+            host = (scope.get("client") or ("-",))[0]
+            self._until.pop(host, None)
+            if is_expired:
+                self._until[host] = time.monotonic() + _KEPT_SECS
+                self._until = dict([*self._until.items()][-_PROXIES_MAX:])
+
+    def added_to(self, health: ClusterHealth) -> ClusterHealth:
+        """Return the cluster's health, with an alarm if there are such proxies."""
+        now = time.monotonic()
+        if hosts := ", ".join(sorted(one for one, end in self._until.items() if now < end)):
+            health["alarms"].append(
+                f"the ingress at {hosts} has stale routes: its API token has expired; rotate that"
+                " and update the ingress's secret"
+            )
+            health["verdict"] = {
+                "health": "down" if health["verdict"]["health"] == "down" else "degraded",
+                "reason": ", ".join(health["alarms"]),
+                "alarm": True,
+            }
+        return health
