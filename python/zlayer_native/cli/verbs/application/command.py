@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import math
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Annotated, Any
@@ -12,6 +13,8 @@ from zlayer_native.api_client.client import Api
 from zlayer_native.cli import options, output
 from zlayer_native.cli.connection_options import ChangingRemote
 from zlayer_native.cli.output import Format
+from zlayer_native.errors import ZLayerError
+from zlayer_native.process import exits, text
 
 if TYPE_CHECKING:
     from zlayer_native.applications.sources import Sources
@@ -20,6 +23,8 @@ app = options.new_app()
 
 #: Seconds that `--wait` gives a service by default, as `zlayerd service apply` does.
 _SERVICE_SECS = 300
+#: Lines of a failed task that are shown, and characters of each. Chosen: as for a replica.
+_LINES_MAX, _LINE_CHARACTERS_MAX = 10, 400
 
 
 @app.command()
@@ -121,12 +126,12 @@ def _show(form: Format, one: dict[str, Any], dry_run: bool) -> None:
     for line in [one["name"]] if form is Format.NAME else [told, *one["diff"].splitlines()]:
         output.plain_line(line)
     for note in one["notes"]:
-        output.note(f"{one['name']}: {note}")
+        if one["action"] != "unchanged" or not note.startswith("order: "):
+            output.note(f"{one['name']}: {note}")
 
 
 def _wait(api: Api, done: list[dict[str, Any]], limit: float | None) -> None:
     """Wait for each in turn, until one fails."""
-    from zlayer_native.cli.verbs.job.waiting import wait_for_success
     from zlayer_native.cli.verbs.service.lookup import wait_until_done
 
     for at, one in enumerate(done, 1):
@@ -134,8 +139,32 @@ def _wait(api: Api, done: list[dict[str, Any]], limit: float | None) -> None:
             if one["kind"] == "service":
                 wait_until_done(api, one, _SERVICE_SECS if limit is None else limit, "apply")
             elif one["run"] is not None:
-                wait_for_success(api, one["name"], one["run"], math.inf if limit is None else limit)
+                _wait_for_run(api, one["name"], one["run"], math.inf if limit is None else limit)
         except typer.Exit:
             if left := ", ".join(other["name"] for other in done[at:]):
                 output.note(f"not waited for: {left}; nothing new starts that needs {one['name']}")
             raise
+
+
+def _wait_for_run(api: Api, name: str, run: int, limit: float) -> None:
+    """Wait until a run has succeeded; otherwise show the last lines of a failed task, and exit."""
+    from zlayer_native.cli.verbs.job.waiting import report, wait_for_end
+
+    job = wait_for_end(api, name, run, limit)
+    if job["failures"] and job["run"]["state"] != "succeeded":
+        with contextlib.suppress(ZLayerError):  # The failure is reported without them.
+            _show_last_lines(api, name, run, job["failures"][0]["example"]["task"])
+    if not report(job):
+        raise typer.Exit(exits.DEGRADED)
+
+
+def _show_last_lines(api: Api, name: str, run: int, task: int) -> None:
+    from zlayer_native.cli.verbs.job.logs import parts
+    from zlayer_native.jobs.output_reader import RunOutputReader
+
+    reader = RunOutputReader(follow=False, run=run, task=task, since_ms=0, tail=_LINES_MAX)
+    for part in parts(api, name, reader, follow=False):
+        for block in reader.take(part):
+            if block["stream"] in ("stdout", "stderr"):
+                for line in block["text"].splitlines():
+                    output.note(f"  {name}.{task} | {text.plain(line[:_LINE_CHARACTERS_MAX])}")
