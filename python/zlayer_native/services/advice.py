@@ -22,6 +22,8 @@ _SECRET_NAME = re.compile(
 )
 #: A URL with a password that is written out.
 _SECRET_URL = re.compile(r"://[^/:@\s]*:(?!\$\{)[^/@\s]+@")
+#: Prefixes of variables that bundlers read only while they build.
+_BUNDLED = ("VITE_", "NEXT_PUBLIC_", "REACT_APP_", "VUE_APP_", "GATSBY_")
 
 
 def advise(service: Workload) -> list[str]:
@@ -105,7 +107,11 @@ def _read_only(service: Workload) -> Iterator[str]:
 
 
 def _build_variables(service: Workload) -> Iterator[str]:
-    for name in sorted(named_in(service.build or ()) - {*service.env, *service.env_from_secret}):
+    named, declared = named_in(service.build or ()), {*service.env, *service.env_from_secret}
+    for name in sorted(declared - named):
+        if service.build and name.startswith(_BUNDLED):
+            yield f"build does not get {name} unless it is named: [sh, -c, '{name}=${name} …']"
+    for name in sorted(named - declared):
         if name.startswith(("PORT_", "REPLICA_", "TASK_", "VOLUME_", "ZLAYER_")):
             yield f"build names {name}, which it does not get: its result is shared by all replicas"
 

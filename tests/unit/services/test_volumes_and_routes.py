@@ -70,3 +70,11 @@ def test_what_is_shown_can_be_declared_again(stop: dict[str, str], delay: int | 
     assert to_spec(Service(**normalized(service))) == spec
     assert "private" not in str(without_private_parts(normalized(service)))
     assert advise(service) == ["volumes.models.read_only is not enforced without image or sandbox"]
+
+
+def test_a_variable_for_the_bundler_that_the_build_lacks_is_pointed_out() -> None:
+    keys = WEB | {"artifact": ARTIFACT, "env": {"VITE_API": "a", "OTHER": "b"}}
+    (told,) = advise(Service(**keys, build=["npm", "run", "build"]))
+    assert told.startswith("build does not get VITE_API")
+    assert advise(Service(**keys, build=["sh", "-c", "VITE_API=$VITE_API npm run build"])) == []
+    assert advise(Service(**keys)) == []
