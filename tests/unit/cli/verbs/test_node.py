@@ -471,3 +471,17 @@ def test_cordon_and_label(zlayerd: Zlayerd, cluster: FakeCluster) -> None:
     assert zlayerd("node", "label", "w00", "w01", "zone=c").out.count("zone=c") == 2
     zlayerd("node", "unlabel", "--selector", "zone", "zone")
     assert [node["labels"] for node in cluster.state.nodes.values()] == [{}, {}, {}]
+
+
+def test_labels_are_read_back_once_a_follower_has_them(
+    zlayerd: Zlayerd, cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    committed, apply = [], cluster.state.propose
+
+    async def catch_up(_: object) -> None:
+        while committed:
+            apply(committed.pop())
+
+    monkeypatch.setattr(cluster.state, "propose", committed.append)
+    monkeypatch.setattr("tests.unit.cli.fake_cluster.FakeCore.read_barrier", catch_up)
+    assert "rack=7" in zlayerd("node", "label", 1000, "rack=7").out

@@ -238,7 +238,8 @@ def _change_labels(api: Api, choice: NodeChoice, change: dict[str, Any], form: F
     def change_one(node: Node) -> tuple[Any, str]:
         path = f"{NODES}/{int(node['id'])}"
         answer = api.put(f"{path}/labels", change)
-        labels = ", ".join(f"{key}={value}" for key, value in api.get(path)["labels"].items())
+        after = api.get(path, {"consistency": "linearizable"})  # A follower may lack the change.
+        labels = ", ".join(f"{key}={value}" for key, value in after["labels"].items())
         return answer, f"labels of {named([node])}: {labels or 'none'}"
 
     change_each(choice.find(api), form, change_one).check()
