@@ -41,6 +41,7 @@ jobs:
         with:
           persist-credentials: false
           fetch-depth: 0 # The earlier releases are built from the history.
+      # tools/conda_program.sh installs Traefik with the runner's own /usr/bin/conda.
       - run: sudo --preserve-env env "PATH=$PATH" make test-slow
         env:
           PYTEST_ADDOPTS: --fail-on-skip
