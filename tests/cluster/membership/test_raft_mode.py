@@ -55,6 +55,7 @@ def test_peers_are_nodes_and_one_that_dies_is_noticed(tmp_path: Path) -> None:
         eventually(lambda: states(leader) == ready, within=PATIENCE, what="all are back")
 
         # The leader's own death is noticed by the next one, and nobody else is taken for dead.
+        leader = voters.leader()  # A busy machine may have had an election meanwhile.
         seen = leader.revision()
         leader.kill()
         next_one = voters.leader()

@@ -19,6 +19,7 @@ use crate::replicated::options::Timers;
 use crate::replicated::pending::{PendingProposals, Slot};
 use crate::replicated::rpc::peer_client::PeerClient;
 use crate::replicated::rpc::rpc_server::RpcServer;
+use crate::replicated::shared_rounds::SharedRounds;
 use crate::replicated::state_machine::adapter::StateMachine;
 use crate::replicated::state_machine::core::StateMachineCore;
 use crate::replicated::storage::log_store::LogStore;
@@ -41,6 +42,8 @@ pub(crate) struct Engine {
     pub(crate) leadership: watch::Sender<Leadership>,
     /// Until when this leader is confirmed.
     pub(crate) confirmed: ConfirmedUntil,
+    pub(crate) confirmations: SharedRounds,
+    pub(crate) barriers: SharedRounds,
     pub(crate) elections: AtomicU64,
     /// Locked during a membership change: one at a time.
     pub(crate) changing: Arc<tokio::sync::Mutex<()>>,

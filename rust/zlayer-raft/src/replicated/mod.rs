@@ -47,6 +47,7 @@ mod propose;
 mod reads;
 mod replica;
 mod rpc;
+mod shared_rounds;
 mod stalled_disk;
 mod state_machine;
 mod storage;

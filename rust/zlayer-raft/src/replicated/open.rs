@@ -24,6 +24,7 @@ use crate::replicated::rpc::peer_client::PeerClient;
 use crate::replicated::rpc::rpc_server::RpcServer;
 use crate::replicated::rpc::snapshot_receiver::SnapshotReceiver;
 use crate::replicated::rpc::transport::Transport;
+use crate::replicated::shared_rounds::SharedRounds;
 use crate::replicated::state_machine::adapter::StateMachine;
 use crate::replicated::state_machine::core::StateMachineCore;
 use crate::replicated::state_machine::snapshot_thread;
@@ -123,6 +124,8 @@ impl Replicated {
             gathered: Mutex::default(),
             leadership: watch::channel(Leadership::default()).0,
             confirmed: ConfirmedUntil::default(),
+            confirmations: SharedRounds::default(),
+            barriers: SharedRounds::default(),
             elections: AtomicU64::default(),
             changing: Arc::default(),
             is_closing: AtomicBool::default(),

@@ -31,7 +31,8 @@ pub(super) fn change(
     let lacking = room.filter(|_| !change.pending.is_empty());
     let reasons = lacking.map(|room| reasons::counts(fleet, &room)).unwrap_or_default();
     let updates = !matches!(verb, ServiceVerb::Stop | ServiceVerb::Start | ServiceVerb::Remove);
-    let mut notes = spec.filter(|_| updates).map(|spec| notes(fleet, decision, spec)).unwrap_or_default();
+    let mut notes =
+        spec.filter(|_| updates).map(|spec| notes(fleet, decision, spec)).unwrap_or_default();
     let shortage = lacking.and_then(|room| fleet.shortage(&room));
     notes.extend(shortage.map(|shortage| format!("waiting for room: {shortage}")));
     notes.extend(service.waiting.as_ref().map(ToString::to_string));
