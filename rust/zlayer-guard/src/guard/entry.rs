@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::os::fd::OwnedFd;
 
 use super::journal::Journal;
+use super::spare_folder::SpareFolder;
 use crate::logs::writer::LogWriter;
 use crate::policy::health::Verdict;
 use crate::policy::lane::Lane;
@@ -65,6 +66,8 @@ pub(super) struct Entry {
     pub(super) attached: Option<Box<Attached>>,
     /// The temporary folder of its task.
     pub(super) tmp: Option<String>,
+    /// That of the task before, while the next one waits.
+    pub(super) spare_tmp: Option<SpareFolder>,
     /// Its container is being made: the launcher runs, and the program not yet. Never set for a lane.
     pub(super) is_launching: bool,
 }
@@ -90,6 +93,7 @@ impl Entry {
             hold: (log_run, replica.started.boot + HOLD_MS),
             attached: None,
             is_launching: false,
+            spare_tmp: None,
             tmp: running.and_then(|task| replica.spec.tmp_of(task)),
             replica,
             log,

@@ -7,6 +7,7 @@ use std::os::unix::fs::{DirBuilderExt, lchown};
 
 use super::Guard;
 use super::entry::Entry;
+use super::spare_folder::SpareFolder;
 use crate::policy::Now;
 use crate::policy::exit::Reason;
 use crate::policy::lane::Handed;
@@ -49,8 +50,12 @@ impl Guard {
 
     /// Note a change of a lane. Watchers are told at once if it has nothing left to do, and otherwise soon.
     pub(super) fn lane_changed(&mut self, now: Now, name: &str) {
-        let Some(Entry { replica, .. }) = self.replicas.get(name).map(Box::as_ref) else { return };
+        let Some(Entry { replica, spare_tmp, .. }) = self.replicas.get_mut(name).map(Box::as_mut)
+        else {
+            return;
+        };
         if replica.is_ended() || (replica.phase == Phase::Idle && !replica.has_waiting()) {
+            *spare_tmp = None;
             self.lane_changes.names.remove(name);
             return self.changed(name);
         }
@@ -79,7 +84,9 @@ impl Entry {
             let failed =
                 |error| NotStarted { detail: format!("TMPDIR {path}: {error}"), is_passing: true };
             // Fails if anything has the name, so nobody else's folder is ever used or removed.
-            DirBuilder::new().mode(0o700).create(&path).map_err(failed)?;
+            if !self.spare_tmp.take().is_some_and(|spare| spare.move_to(&path)) {
+                DirBuilder::new().mode(0o700).create(&path).map_err(failed)?;
+            }
             self.tmp = Some(path.clone());
             let owner = spec.user.as_ref().map(|user| (user.uid, user.gid));
             owner
@@ -100,7 +107,13 @@ impl Entry {
 
     /// Remove the temporary folder of the task that has ended. One with files is left to `rm`, since the guard must not wait.
     pub(super) fn remove_tmp(&mut self, files: OpenFiles) {
-        if let Some(path) = self.tmp.take().filter(|path| std::fs::remove_dir(path).is_err()) {
+        let Some(path) = self.tmp.take() else { return };
+        if self.replica.has_waiting() && self.replica.phase == Phase::Idle {
+            let user = self.replica.spec.user.as_ref();
+            let uid = user.map_or_else(|| rustix::process::geteuid().as_raw(), |user| user.uid);
+            self.spare_tmp = SpareFolder::keep(&path, uid);
+        }
+        if self.spare_tmp.is_none() && std::fs::remove_dir(&path).is_err() {
             let argv = ["rm", "-rf", "--", &path].map(String::from);
             if let Err(error) = Start::helper(&argv, files).spawn() {
                 super::eprintln_line(&format!("{path} stays: {error}"));

@@ -17,6 +17,7 @@ mod output;
 mod own_log;
 mod probes;
 mod requests;
+mod spare_folder;
 mod stopping;
 pub(crate) mod upgrade;
 

@@ -1,0 +1,56 @@
+//! A task's unused `TMPDIR`, kept for the next task of its lane. On ext4, a new folder is a third of the guard's work for a task.
+
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+
+use rustix::fs::{CWD, RenameFlags, renameat_with};
+
+/// An empty folder, which is removed unless it is used again.
+pub(super) struct SpareFolder(String);
+
+impl SpareFolder {
+    /// Keep a folder, if it is still empty and only for this user.
+    pub(super) fn keep(path: &str, uid: u32) -> Option<Self> {
+        let found = fs::symlink_metadata(path).ok()?;
+        let is_private = (found.mode(), found.uid()) == (libc::S_IFDIR | 0o700, uid);
+        (is_private && fs::read_dir(path).ok()?.next().is_none()).then(|| Self(path.to_owned()))
+    }
+
+    /// Give it a name that nothing has; return whether that was done.
+    pub(super) fn move_to(self, path: &str) -> bool {
+        renameat_with(CWD, &self.0, CWD, path, RenameFlags::NOREPLACE).is_ok()
+    }
+}
+
+impl Drop for SpareFolder {
+    fn drop(&mut self) {
+        // It is not there if it was moved.
+        let _ = fs::remove_dir(&self.0);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)] // A test fails by panicking.
+
+    use std::os::unix::fs::{DirBuilderExt, symlink};
+
+    use super::*;
+
+    #[test]
+    fn only_an_empty_private_folder_is_used_again_and_it_replaces_nothing() {
+        let root = tempfile::tempdir().unwrap();
+        let path = |name: &str| format!("{}/{name}", root.path().display());
+        for (name, mode) in [("a", 0o700), ("used", 0o700), ("used/in", 0o700), ("shut", 0o500)] {
+            fs::DirBuilder::new().mode(mode).create(path(name)).unwrap();
+        }
+        symlink(path("a"), path("link")).unwrap();
+        let own = rustix::process::geteuid().as_raw();
+        for (name, uid) in [("used", own), ("shut", own), ("link", own), ("a", own + 1)] {
+            assert!(SpareFolder::keep(&path(name), uid).is_none(), "{name}");
+        }
+        assert!(SpareFolder::keep(&path("a"), own).unwrap().move_to(&path("b")));
+        assert!(!SpareFolder::keep(&path("b"), own).unwrap().move_to(&path("shut")));
+        assert!(!fs::exists(path("b")).unwrap());
+    }
+}
