@@ -123,3 +123,20 @@ fn a_goodbye_that_the_leader_did_not_live_to_record_is_answered_under_the_next_o
     assert_eq!(worker.next().unwrap(), None);
     until("Left", || fleet.up().all(|at| fleet.state(at, node) == "Left"));
 }
+
+#[test]
+fn a_new_leader_divides_the_reconnect_spread_by_all_servers_with_the_lost_one() {
+    let mut fleet = Fleet::steady(3);
+    let jti = fleet.token();
+    let leaves: Vec<_> = (0..6).map(|_| fleet.enrol(&jti).1).collect();
+    fleet.kill(fleet.leader());
+    until("an answer", || {
+        let answer =
+            RawSession::try_open(&fleet, fleet.leader(), &leaves[0]).and_then(|mut one| {
+                one.send(false);
+                one.next()
+            });
+        // Two workers for each server, which takes 500 a second.
+        answer.is_ok_and(|ack| ack.is_some_and(|ack| ack.reconnect_spread_ms == 4))
+    });
+}

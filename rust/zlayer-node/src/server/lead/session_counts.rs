@@ -11,9 +11,18 @@ use crate::server::session::state::Sessions;
 /// Silence after which a server gets no workers of others, milliseconds. Chosen: some heartbeats.
 const HEARD_MS: u64 = 1_000;
 
-/// Return the servers that can take workers: this one, which leads, and those that answer it and have the log, if workers can
-/// reach them.
-pub(super) fn able_servers(sessions: &Sessions) -> Vec<NodeId> {
+/// Tell the engine how many servers share the workers. One that is down counts: a worker keeps the reconnect spread of its last
+/// answer for a whole TTL, and all get an answer just after a leader is lost.
+pub(super) fn note_servers(sessions: &Sessions) {
+    let count = sessions.common.state.with_state(|state| {
+        state.servers().filter(|server| !server.removed && !server.worker_addr.is_empty()).count()
+    });
+    sessions.leases.engine.beats().set_servers(count as u64);
+}
+
+/// Return what should move within the next second: among this server, which leads, and those that answer it, have the log and
+/// can be reached by workers.
+pub(super) fn next_moves(sessions: &Sessions) -> Option<SessionMoves> {
     let heard = |silent_ms: Option<u64>| silent_ms.is_some_and(|silent| silent < HEARD_MS);
     let peers = sessions.common.log.health().peers.into_iter();
     let mut able: Vec<_> = peers
@@ -21,16 +30,11 @@ pub(super) fn able_servers(sessions: &Sessions) -> Vec<NodeId> {
         .map(|peer| peer.id)
         .collect();
     able.push(sessions.common.node_id);
-    sessions.common.state.with_state(|state| {
+    let mut counts: BTreeMap<NodeId, u64> = sessions.common.state.with_state(|state| {
         let servers = state.servers().filter(|server| !server.removed);
         let reachable = servers.filter(|server| !server.worker_addr.is_empty());
-        reachable.map(|server| server.id).filter(|id| able.contains(id)).collect()
-    })
-}
-
-/// Return what should move among these servers within the next second.
-pub(super) fn next_moves(sessions: &Sessions, able: &[NodeId]) -> Option<SessionMoves> {
-    let mut counts: BTreeMap<NodeId, u64> = able.iter().map(|id| (*id, 0)).collect();
+        reachable.map(|server| server.id).filter(|id| able.contains(id)).map(|id| (id, 0)).collect()
+    });
     if counts.len() < 2 {
         return None;
     }

@@ -18,7 +18,7 @@ use zlayer_raft::{ControlLog, LeaderId, Leadership, ProposeError};
 use super::clocks;
 use super::event_follower::EventFollower;
 use super::leadership::{LeadershipState, adopt_session, load_events, server_nodes};
-use super::session_counts::{able_servers, next_moves};
+use super::session_counts::{next_moves, note_servers};
 use crate::refusal::SessionRefusal;
 use crate::server::leases::engine::EngineEffect;
 use crate::server::leases::silence::{self, AwaitedServers};
@@ -168,9 +168,8 @@ impl Ticker {
             self.correct_stamp();
             let leads = matches!(self.state, LeadershipState::Leader(_));
             let is_settled = leads && self.ticks >= self.settled_at;
-            let able = able_servers(&self.sessions);
-            self.sessions.leases.engine.beats().set_servers(able.len() as u64);
-            let moves = if is_settled { next_moves(&self.sessions, &able) } else { None };
+            note_servers(&self.sessions);
+            let moves = if is_settled { next_moves(&self.sessions) } else { None };
             self.sessions.leases.session_mover.plan(moves);
             if let Some(error) = self.sessions.common.log.health().stopped {
                 self.sessions.common.fail(error);
@@ -296,6 +295,7 @@ impl Ticker {
 
     fn begin(&mut self, id: LeaderId) {
         self.sessions.leases.engine.begin_leadership(load_events(&self.sessions));
+        note_servers(&self.sessions);
         self.sessions.leases.locks.begin(self.sessions.common.clock.now());
         self.state = LeadershipState::Leader(id);
         self.settled_at = self.ticks + SETTLED_SECONDS * TICKS_PER_SECOND;
