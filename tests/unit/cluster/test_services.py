@@ -24,6 +24,7 @@ from zlayer_native import (
     read_services,
 )
 from zlayer_native._bridge.generated import services as bridge
+from zlayer_native._bridge.generated.spec import VersionNote
 from zlayer_native._bridge.server import Server
 from zlayer_native.cluster import workloads
 from zlayer_native.cluster.local import LocalBackend
@@ -284,6 +285,7 @@ def test_no_field_of_the_core_is_missing() -> None:
     for ours, cores in (
         (ServiceSummary, bridge.ServiceSummary),
         (PlacementReason, bridge.ReasonCount),
-        (ServiceVersion, bridge.VersionView),
     ):
         assert {one.name for one in fields(ours)} == get_type_hints(cores).keys()
+    flat = get_type_hints(bridge.VersionView) | get_type_hints(VersionNote)
+    assert {one.name for one in fields(ServiceVersion)} == flat.keys() - {"note"}
