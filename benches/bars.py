@@ -69,7 +69,7 @@ BARS = (
         is_main=True,
     ),
     Bar(
-        "the same over gRPC, or with locks or watches",
+        "the same over gRPC",
         "at most 30 KiB",
         "heartbeats",
         beats_figure(GRPC, memory_kib),
@@ -275,7 +275,7 @@ BARS = (
     ),
     Bar(
         "short tasks a second, 4 at a time, relative to HyperQueue",
-        "at least 1.5 x",
+        "at least 2.5 x",
         "jobs",
         jobs_by("hyperqueue"),
         is_main=True,
@@ -286,6 +286,19 @@ BARS = (
         "jobs",
         jobs_by("xargs"),
         is_main=True,
+    ),
+    *(
+        Bar(
+            f"separate runs a second through `zl.connect()`, 4 at a time, relative to {name}",
+            f"at least {bar} x",
+            "separate-runs",
+            jobs_by(other, "connect"),
+        )
+        for other, name, bar in (
+            ("nomad", "Nomad", 20),
+            ("slurm", "Slurm", 20),
+            ("array", "an array", 0.25),
+        )
     ),
     Bar(
         "`zlayerd run -- true`, more than `zlayerd status`",

@@ -149,11 +149,11 @@ def watches_by(other: str, ours: str = "zlayer") -> Values:
     return values
 
 
-def jobs_by(other: str) -> Values:
+def jobs_by(other: str, ours: str = "zlayer") -> Values:
     """Return what reads our tasks a second by another runner's."""
     return lambda result: (
         mine["per_second"] / theirs["per_second"]
-        for mine, theirs in _rounds(result, result["rate"]["rounds"], other)
+        for mine, theirs in _rounds(result, result["rate"]["rounds"], other, ours)
     )
 
 

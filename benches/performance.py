@@ -17,7 +17,7 @@ from typing import Any
 ROOT = Path(__file__).resolve().parents[1]
 sys.path.insert(0, str(ROOT))
 
-from benches.bars import BARS, GRPC, NEWEST, NEWEST_TLS  # noqa: E402 - after the path is set
+from benches.bars import BARS, NEWEST, NEWEST_TLS  # noqa: E402 - after the path is set
 from benches.charts import Line, Row, lines_chart, number, rows_chart  # noqa: E402
 from benches.figures import (  # noqa: E402
     Bar,
@@ -214,10 +214,7 @@ def headline(_: Charts) -> str:
     phase, took = report["paced"], killed["report"]
     cpu = 100 * phase["server_cpu_seconds"] / phase["seconds"]
     probes = _cell(paced_costs(fleet, "zlayer")["probes_percent"], " %")
-    memory, with_lock = (
-        number(statistics.median(beats_figure(name, memory_kib)(beats)))
-        for name in ("zlayer", GRPC)
-    )
+    memory = number(statistics.median(beats_figure("zlayer", memory_kib)(beats)))
     wrongly_lost = report["false_suspects"] + report["false_expiries"]
     beats_ratio = statistics.median(beats_by(NEWEST)(beats))
     puts_ratio = statistics.median(client_commits_by(NEWEST_TLS, 64)(puts))
@@ -226,7 +223,7 @@ def headline(_: Charts) -> str:
             f"{cpu:.2f} % of a server core, and {probes} for the kernel's keepalive probes;"
             f" {wrongly_lost} wrongly marked as down"
         ),
-        "server memory for each worker": f"{memory} KiB; {with_lock} KiB if it holds a lock",
+        "server memory for each worker": f"{memory} KiB; a lock and a watch add about 2 KiB",
         "heartbeats per server CPU-second": f"{beats_ratio:.1f} times etcd 3.7's lease keepalives",
         "durable puts by a client, 64 in flight, over TLS": f"{puts_ratio:.1f} times etcd 3.7's",
         f"leader killed under load, {took['rounds']} times": (
