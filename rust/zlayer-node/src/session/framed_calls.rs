@@ -159,7 +159,7 @@ impl FramedCalls {
         match frame.kind {
             FrameKind::CallLimit => self.open_max = number as usize,
             FrameKind::Response => {
-                drop(self.open.get(&number).map(|to| to.send(Received::Part(rest))))
+                drop(self.open.get(&number).map(|to| to.send(Received::Part(rest))));
             }
             _ => drop(self.open.remove(&number).map(|to| to.send(Received::End(rest)))),
         }

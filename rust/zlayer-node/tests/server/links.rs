@@ -197,7 +197,7 @@ async fn calls_go_on_after_their_http2_connection_was_dropped_as_idle() {
         let (near, far) = tokio::io::duplex(4096);
         let (mut written, mut to_read) = tokio::io::split(far);
         let up = async {
-            let mut bytes = [0; 4096];
+            let mut bytes = vec![0; 4096];
             while let count @ 1.. = written.read(&mut bytes).await.unwrap() {
                 to_server.write_all(&frame(CALLS, &bytes[..count])).await.unwrap();
             }
@@ -220,7 +220,7 @@ async fn calls_go_on_after_their_http2_connection_was_dropped_as_idle() {
             assert_eq!(response.trailers().await.unwrap().unwrap()["grpc-status"], "0");
             connection.abort();
         };
-        soon("a call", async { tokio::join!(up, down, call) }).await;
+        soon("a call", Box::pin(async { tokio::join!(up, down, call) })).await;
     }
     assert_eq!(cluster.metric("connections_opened_total"), 1);
 }

@@ -207,11 +207,15 @@ impl ControlLog for Replicated {
     }
 
     fn confirm_leader(&self) -> ProposeFuture<()> {
-        self.ask(|engine| async move { engine.confirmations.join(engine.confirm()).await })
+        self.ask(
+            |engine| async move { engine.confirmations.join(Box::pin(engine.confirm())).await },
+        )
     }
 
     fn read_barrier(&self) -> ProposeFuture<()> {
-        self.ask(|engine| async move { engine.barriers.join(engine.read_barrier()).await })
+        self.ask(
+            |engine| async move { engine.barriers.join(Box::pin(engine.read_barrier())).await },
+        )
     }
 
     fn health(&self) -> LogHealth {

@@ -77,7 +77,7 @@ impl FramedCalls {
         request.extend_from_slice(&part[..part.len().min(room)]);
         let stage = match frame.kind {
             FrameKind::RequestPart => Stage::Receiving(request),
-            _ => Stage::Waiting(service.answer(parse(request.into())?)),
+            _ => Stage::Waiting(service.answer(parse(&request.into())?)),
         };
         self.calls.reserve_exact(1);
         self.calls.push((number, stage));
@@ -156,7 +156,7 @@ impl Stage {
 }
 
 /// Read a whole request: a path, a zero byte, and gRPC's body.
-fn parse(whole: Bytes) -> io::Result<Request<Body>> {
+fn parse(whole: &Bytes) -> io::Result<Request<Body>> {
     let end = whole.iter().position(|byte| *byte == 0);
     let end = end.ok_or_else(|| io::Error::other("a request names no method"))?;
     let mut request = Request::new(Body::new(Full::new(whole.slice(end + 1..))));
