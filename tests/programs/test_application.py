@@ -107,10 +107,7 @@ def _fail_a_migration(shop: Shop) -> None:
     migration.write_text(_MIGRATION.format("no_such_table"))
     done = shop.main.attempt(_apply())
     assert done.returncode != 0
-    logs = shop.main.run(
-        Section(PAGE, "Update").quote("zlayerd job logs migrate 0 --project production")
-    )
-    assert "no_such_table" in logs.stdout + logs.stderr
+    assert "no_such_table" in done.stdout + done.stderr
     assert shop.processes("gunicorn") == before
 
     migration.write_text(_MIGRATION.format("shop_order"))
