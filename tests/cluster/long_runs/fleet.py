@@ -54,10 +54,11 @@ class Fleet:
         seen = self.running.leader().status()["workers"]
         return seen["connected"] == seen["Ready"] == workers <= sum(self.connections())
 
-    def endpoints(self) -> int:
-        """Count those of the last service."""
+    def endpoints(self) -> int | None:
+        """Count those of the last service; None while the leader can't say."""
         path = f"/api/v1/services/{self.names[-1]}/endpoints"
-        return len(self.running.leader().get(path)["items"])
+        answer = self.running.leader().client.get(path)
+        return None if answer.status_code == 503 else len(answer.raise_for_status().json()["items"])
 
     def enrol(self, stack: contextlib.ExitStack) -> float:
         took = 0.0
@@ -106,7 +107,8 @@ class Fleet:
             "sessions_hit": hit,
             "all_back_s": took,
             "events_of_workers": Counter(e["kind"] for e in events if e["node_id"] >= 1000),
-            "endpoints_lost": REPLICAS - min(endpoints),
+            "endpoints_lost": REPLICAS - min(one for one in endpoints if one is not None),
+            "reads_refused": endpoints.count(None),
         }
 
 
@@ -131,7 +133,8 @@ def run(root: Path, workers: int, count: int, hold: float, *, settle: bool) -> d
 
 def is_unnoticed(report: dict[str, Any]) -> bool:
     kills = report["leader_killed"], report["follower_killed"]
-    noticed = any(one["events_of_workers"] or one["endpoints_lost"] for one in kills)
+    signs = ("events_of_workers", "endpoints_lost", "reads_refused")
+    noticed = any(one[sign] for one in kills for sign in signs)
     return not noticed and not report["expired"]
 
 
