@@ -23,7 +23,7 @@ use crate::server::port::connection_service::{Answer, ConnectionService};
 /// Bytes of a request besides its message: the method's path and gRPC's prefix.
 const HEAD_BYTES_MAX: usize = 256;
 
-/// The unfinished calls. Without any, it holds no memory.
+/// The unfinished calls of a connection, and its flow control.
 #[derive(Default)]
 pub(super) struct FramedCalls {
     calls: Vec<(u32, Stage)>,

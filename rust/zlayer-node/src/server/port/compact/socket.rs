@@ -38,7 +38,8 @@ pub(crate) struct Compact {
     outgoing: FrameWriter,
     session: FramedSession,
     watch: FramedWatch,
-    calls: FramedCalls,
+    /// Made at the first call: most workers make none.
+    calls: Option<Box<FramedCalls>>,
     /// gRPC inside frames, while a worker of a44bb0f0 has it open.
     tunnel: Option<Box<(Pipe, Grpc<Pipe>)>>,
     openings: TokenBucket,
@@ -64,7 +65,7 @@ impl Compact {
             incoming: FrameReader::default(),
             outgoing,
             watch: FramedWatch::default(),
-            calls: FramedCalls::default(),
+            calls: None,
             tunnel: None,
             openings: TokenBucket::full(common.clock.now(), common.limits.streams_max),
             is_shut_down: false,
@@ -78,7 +79,9 @@ impl Compact {
         // Looked at once, so that neither the watch nor the calls take all room.
         let takes_bulk = self.outgoing.takes_bulk();
         self.watch.poll(cx, &mut self.outgoing);
-        self.calls.poll(cx, &mut self.outgoing, takes_bulk);
+        if let Some(calls) = &mut self.calls {
+            calls.poll(cx, &mut self.outgoing, takes_bulk);
+        }
         if let Some((pipe, grpc)) = self.tunnel.as_deref_mut() {
             let has_ended = grpc.poll(cx, connection).is_ready();
             if takes_bulk || has_ended {
@@ -162,6 +165,7 @@ impl Compact {
                 | FrameKind::Cancel => {
                     let socket = &self.service.caller.connection.socket;
                     self.calls
+                        .get_or_insert_default()
                         .receive(&frame, &self.service, &common.limits, &mut self.outgoing)
                         .inspect_err(|_| socket.note(ConnectionEnd::Invalid))?;
                 }
