@@ -136,6 +136,13 @@ impl SharedRate {
             .is_ok()
     }
 
+    /// Undo the taking of `count`. The burst does not grow by it.
+    pub(crate) fn give_back(&self, count: usize, per_second: u32) {
+        let Some(step_us) = 1_000_000_u64.checked_div(u64::from(per_second)) else { return };
+        let earlier = |due_us: u64| Some(due_us.saturating_sub(step_us * count as u64));
+        let _ = self.due_us.fetch_update(Ordering::Relaxed, Ordering::Relaxed, earlier);
+    }
+
     /// Return the milliseconds until no more than `used` of the burst are in use.
     pub(crate) fn wait_ms(&self, now: MonoMs, per_second: u32, used: u32) -> u64 {
         let Some(step_us) = 1_000_000_u64.checked_div(u64::from(per_second)) else { return 0 };
@@ -237,6 +244,17 @@ mod tests {
         assert_eq!((0..10).filter(|_| take(60_000, 2, 4)).count(), 4);
         assert!((0..10).all(|_| take(60_000, 0, 0)), "0 sets no limit");
         assert!(!take(60_000, 2, 0), "no burst, no token");
+    }
+
+    #[test]
+    fn what_is_given_back_can_be_taken_again_but_is_not_saved_up() {
+        let rate = SharedRate::default();
+        let taken = || (0..10).filter(|_| rate.take(MonoMs(7_000), 2, 4)).count();
+        assert_eq!(taken(), 4);
+        rate.give_back(3, 2);
+        assert_eq!(taken(), 3);
+        rate.give_back(1_000, 2);
+        assert_eq!(taken(), 4);
     }
 
     #[test]

@@ -18,7 +18,10 @@ use crate::transports::over_both;
 use crate::wire::{DATA, END_HEADERS, END_STREAM, HEADERS, Wire, call, frame};
 use crate::worker::{Worker, soon};
 
-over_both!(w14_a_worker_that_was_away_for_a_thousand_revisions_gets_exactly_what_is_its_own,);
+over_both!(
+    w14_a_worker_that_was_away_for_a_thousand_revisions_gets_exactly_what_is_its_own,
+    reports_on_replicas_that_have_ended_do_not_count_against_the_rate,
+);
 
 /// A server that takes no worker for lost while a test is slow.
 pub(crate) fn patient_cluster() -> Cluster {
@@ -162,6 +165,33 @@ async fn w14_a_worker_that_was_away_for_a_thousand_revisions_gets_exactly_what_i
         let mut watch = worker.watch(known.revision).await.unwrap();
         assert_eq!(known.take(&mut watch).await, is_snapshot, "{node}");
         assert_eq!(known.replicas, service.on(node), "{node}");
+    }
+}
+
+async fn reports_on_replicas_that_have_ended_do_not_count_against_the_rate() {
+    let cluster = Cluster::with(|options| {
+        options.ttl.min_ttl_secs = 600;
+        options.limits.beats_per_second_per_worker = 1;
+    });
+    cluster.wait("services", |cluster| cluster.metric("feature_level") >= 2);
+    let (node, leaf) = cluster.enrol();
+    let (worker, mut session) = Worker::join(&cluster, &leaf).await;
+    let mut service = Service::declare(&cluster, &[node]);
+    let (mut watch, mut known) = (worker.watch(0).await.unwrap(), Known::default());
+    known.take(&mut watch).await;
+    // Far more than the burst of four.
+    for _ in 0..50 {
+        service.step(None, [(0, node)]);
+        while known.replicas != service.on(node) {
+            known.take(&mut watch).await;
+        }
+        assert!(session.beat().await.unwrap().may_report_at_once);
+    }
+    // The worker is told to slow down before it is cut off.
+    let mut more = 0;
+    while session.beat().await.unwrap().may_report_at_once {
+        more += 1;
+        assert!(more < 50, "there is no limit");
     }
 }
 

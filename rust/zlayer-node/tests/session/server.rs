@@ -155,6 +155,7 @@ impl State {
             reconnect_spread_ms: 50,
             draining: false,
             move_to: String::new(),
+            may_report_at_once: false,
         }))
     }
 }

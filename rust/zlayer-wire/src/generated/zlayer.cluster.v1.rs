@@ -246,6 +246,9 @@ pub struct ReportStatusResponse {
     /// Empty: the worker stays. A worker that does not know this address, or can't reach that server, also stays.
     #[prost(string, tag = "7")]
     pub move_to: ::prost::alloc::string::String,
+    /// The rate limit has room for another report at once. Otherwise the worker keeps to ten a second.
+    #[prost(bool, tag = "8")]
+    pub may_report_at_once: bool,
 }
 /// Where a watch begins. Sent by the worker.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -119,7 +119,7 @@ impl LeaderRelay {
         let send = async {
             loop {
                 local.updated().await;
-                sleep(BATCH_DELAY).await;
+                let _ = timeout(BATCH_DELAY, local.hurried()).await;
                 if let Some(updates) = local.take_updates()
                     && sender.send(updates).is_err()
                 {

@@ -65,6 +65,8 @@ pub(crate) struct LocalSessions {
     inner: Mutex<Inner>,
     /// Notified when updates may be there.
     notify: Notify,
+    /// Notified when they are not to wait for more.
+    hurried: Notify,
 }
 
 #[derive(Default)]
@@ -321,6 +323,16 @@ impl LocalSessions {
     /// Wait until there may be updates.
     pub(crate) async fn updated(&self) {
         self.notify.notified().await;
+    }
+
+    /// Have the updates sent without waiting for more.
+    pub(crate) fn hurry(&self) {
+        self.hurried.notify_one();
+    }
+
+    /// Wait for a call of [`Self::hurry`].
+    pub(crate) async fn hurried(&self) {
+        self.hurried.notified().await;
     }
 
     /// Take the updates gathered so far; `None` if there are none.

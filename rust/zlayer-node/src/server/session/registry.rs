@@ -139,6 +139,13 @@ impl Registry {
         self.nodes().entry(node_id).or_default().usage.resources.note(resources);
     }
 
+    /// Take `count` reports off a node's rate limit, which is `per_second`.
+    pub(crate) fn allow_reports(&self, node_id: NodeId, count: usize, per_second: u32) {
+        if let Some(entry) = self.nodes().get(&node_id) {
+            entry.usage.reports.give_back(count, per_second);
+        }
+    }
+
     /// What this server observes of a node.
     pub(crate) fn observed(&self, node_id: NodeId) -> ObservedNode {
         let nodes = self.nodes();

@@ -17,6 +17,7 @@ use zlayer_core::liveness::{Ack, ConnectionEnd, Event, Handover, SessionId};
 use zlayer_core::node_address::Origin;
 use zlayer_core::record::FIRST_WORKER_ID;
 use zlayer_core::scheduling::NodeReport;
+use zlayer_core::time::MonoMs;
 use zlayer_wire::v1::{Hello, ReportStatusRequest, ReportStatusResponse};
 
 use super::call::{self, Deadline, QUOTED_MAX};
@@ -165,6 +166,10 @@ impl<I> ReportStream<I> {
         if let Some(replicas) = &report.replicas {
             let node = self.caller.connection.node_id;
             self.sessions.worker_reports.note(node, self.session, report_of(replicas));
+            // The outcomes of the worker's other tasks wait for this answer.
+            if ack.is_none() && !replicas.outcomes.is_empty() && self.may_report_at_once(now) {
+                self.sessions.local.hurry();
+            }
         }
         if ack.is_some() {
             self.sessions.metrics.beats.add(1);
@@ -333,7 +338,8 @@ impl<I> ReportStream<I> {
         // A worker that has just come is not sent away.
         let move_to = if self.last.replace(ack).is_some() { self.move_to() } else { String::new() };
         // For the next leader, whoever answers now.
-        self.caller.connection.note_ack(self.sessions.common.clock.now(), &ack);
+        let now = self.sessions.common.clock.now();
+        self.caller.connection.note_ack(now, &ack);
         ReportStatusResponse {
             seq,
             ttl_ms: ack.ttl_ms,
@@ -342,7 +348,15 @@ impl<I> ReportStream<I> {
             reconnect_spread_ms: ack.reconnect_spread_ms,
             draining: self.caller.connection.draining.load(Ordering::Relaxed),
             move_to,
+            may_report_at_once: self.may_report_at_once(now),
         }
+    }
+
+    /// Whether the next report would be answered without a delay.
+    fn may_report_at_once(&self, now: MonoMs) -> bool {
+        let rate = self.sessions.common.limits.beats_per_second_per_worker;
+        let used = (rate.saturating_mul(BURST_SECONDS) / 2).saturating_sub(1);
+        self.caller.usage.reports.wait_ms(now, rate, used) == 0
     }
 
     /// Address of the server that the worker is asked to move to; empty if it is to stay.

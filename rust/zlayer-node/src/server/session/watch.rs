@@ -26,6 +26,9 @@ const CATCH_UP_INTERVAL: Duration = Duration::from_millis(20);
 /// Looks until a revision counts as one that the cluster never had. Chosen: ten seconds.
 const CATCH_UP_LOOKS: u32 = 500;
 
+/// Reports that a replica may take beyond the rate limit: for the outcome of its task, and for its end.
+const REPORTS_PER_REPLICA: usize = 2;
+
 /// What a watch waits for before its first response.
 struct Opening {
     /// Revision that the worker has seen.
@@ -200,9 +203,24 @@ impl AssignmentStream {
         if let Some(last) = found.last_mut() {
             last.source_address = self.sessions.addresses.of(&self.connection).to_string();
         }
+        // Not in the first response: a worker could ask for the same history again and again.
+        if !is_first
+            && let Some(Kind::Delta(delta)) = found.first().and_then(|one| one.kind.as_ref())
+        {
+            self.allow_reports(delta.removed.len());
+        }
         self.progress = Progress::Sent(found.last().map_or(since, |last| last.revision));
         self.has_requests = true;
         self.parts = found.into();
+    }
+
+    /// Take the reports on replicas that have ended off the rate limit: the cluster asked for them.
+    fn allow_reports(&self, ended: usize) {
+        if ended > 0 {
+            let rate = self.sessions.common.limits.beats_per_second_per_worker;
+            let count = ended * REPORTS_PER_REPLICA;
+            self.sessions.registry.allow_reports(self.connection.node_id, count, rate);
+        }
     }
 }
 

@@ -157,7 +157,7 @@ impl Protocol {
             resources: hello_sent.resources,
             replicas: hello_sent.replicas,
             sent: hello_sent.sent,
-            paced: hello_sent.sent,
+            may_report_at_once: ack.may_report_at_once,
             leaving: hello_sent.leaving,
             watch_at: Some(now),
             watch_backoff: Backoff::new(Jitter::new(self.jitter.upto(u64::MAX))),

@@ -15,12 +15,8 @@ pub(super) const BEAT_MIN_MS: u64 = 20;
 /// of reports a second.
 const NEWS_GAP_MS: u64 = 110;
 
-/// Reports with outcomes of tasks that may come sooner than that after a quiet time: someone may wait for a short job. Derived:
-/// below the half of its burst from which on a server answers late.
-const BURST: u64 = 8;
-
-/// Least time between two of them.
-const BURST_GAP_MS: u64 = 2;
+/// The same for a report with outcomes of tasks, while the server allows it: someone may wait for a short job.
+const OUTCOMES_GAP_MS: u64 = 2;
 
 /// The link that carries the session.
 #[derive(Debug)]
@@ -38,8 +34,8 @@ pub(super) struct Primary {
     pub(super) replicas: u64,
     /// When the last report was sent.
     pub(super) sent: MonoMs,
-    /// When the last report would have been sent, had each one waited for [`NEWS_GAP_MS`].
-    pub(super) paced: MonoMs,
+    /// The last answer allowed the next report at once.
+    pub(super) may_report_at_once: bool,
     /// The last report said that the worker leaves.
     pub(super) leaving: bool,
     /// When to open the watch; None while it is open.
@@ -60,9 +56,8 @@ impl Primary {
         match self.beat {
             Beat::Planned { at } if replicas.0 != self.replicas => {
                 let has_outcomes = replicas.1.as_ref().is_some_and(|one| !one.outcomes.is_empty());
-                let gap_ms = if has_outcomes {
-                    let ahead_ms = self.paced.since(self.sent) + NEWS_GAP_MS;
-                    ahead_ms.saturating_sub(BURST * NEWS_GAP_MS).clamp(BURST_GAP_MS, NEWS_GAP_MS)
+                let gap_ms = if has_outcomes && self.may_report_at_once {
+                    OUTCOMES_GAP_MS
                 } else {
                     NEWS_GAP_MS
                 };
@@ -71,12 +66,6 @@ impl Primary {
             Beat::Planned { at } => Some(at),
             Beat::Sent { .. } => None,
         }
-    }
-
-    /// Note that a report is sent now.
-    pub(super) fn note_sent(&mut self, now: MonoMs) {
-        self.sent = now;
-        self.paced = self.paced.plus(NEWS_GAP_MS).clamp(now, now.plus(BURST * NEWS_GAP_MS));
     }
 }
 

@@ -163,7 +163,7 @@ impl Protocol {
         }
         let is_news = std::mem::replace(&mut primary.replicas, self.replicas.0) != self.replicas.0;
         let replicas = is_news.then(|| self.replicas.1.clone()).flatten();
-        primary.note_sent(now);
+        primary.sent = now;
         primary.seq += 1;
         primary.leaving = leaving;
         primary.beat = Beat::Sent { at: now, overdue: false };
@@ -202,6 +202,7 @@ impl Protocol {
         }
         let Beat::Sent { at, overdue } = primary.beat else { return };
         primary.beat = Beat::planned(now, at, ack, self.config.timing.ack_timeout_ms);
+        primary.may_report_at_once = ack.may_report_at_once;
         if primary.leaving {
             return self.leave_acked(now, ack, at, out);
         }

@@ -621,6 +621,7 @@ class ReportStatusResponse(_message.Message):
     RECONNECT_SPREAD_MS_FIELD_NUMBER: _builtins.int
     DRAINING_FIELD_NUMBER: _builtins.int
     MOVE_TO_FIELD_NUMBER: _builtins.int
+    MAY_REPORT_AT_ONCE_FIELD_NUMBER: _builtins.int
     seq: _builtins.int
     """`seq` of the request that is answered."""
     ttl_ms: _builtins.int
@@ -643,6 +644,8 @@ class ReportStatusResponse(_message.Message):
     """`host:port` of a server that has fewer workers: open a session there, and close this one after the first response.
     Empty: the worker stays. A worker that does not know this address, or can't reach that server, also stays.
     """
+    may_report_at_once: _builtins.bool
+    """The rate limit has room for another report at once. Otherwise the worker keeps to ten a second."""
     def __init__(
         self,
         *,
@@ -653,10 +656,11 @@ class ReportStatusResponse(_message.Message):
         reconnect_spread_ms: _builtins.int = ...,
         draining: _builtins.bool = ...,
         move_to: _builtins.str = ...,
+        may_report_at_once: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["draining", b"draining", "grace_ms", b"grace_ms", "move_to", b"move_to", "next_beat_in_ms", b"next_beat_in_ms", "reconnect_spread_ms", b"reconnect_spread_ms", "seq", b"seq", "ttl_ms", b"ttl_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["draining", b"draining", "grace_ms", b"grace_ms", "may_report_at_once", b"may_report_at_once", "move_to", b"move_to", "next_beat_in_ms", b"next_beat_in_ms", "reconnect_spread_ms", b"reconnect_spread_ms", "seq", b"seq", "ttl_ms", b"ttl_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

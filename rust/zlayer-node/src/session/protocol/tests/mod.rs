@@ -152,6 +152,7 @@ fn ack(seq: u64, next_beat_in_ms: u64) -> ReportStatusResponse {
         reconnect_spread_ms: 4_000,
         draining: false,
         move_to: String::new(),
+        may_report_at_once: false,
     }
 }
 

@@ -37,10 +37,10 @@ fn beats_at_the_time_that_the_server_gave_and_not_before() {
 }
 
 #[test]
-fn outcomes_of_tasks_are_reported_in_a_short_burst_and_then_at_the_usual_rate() {
+fn outcomes_of_tasks_are_reported_at_once_only_while_the_server_allows_it() {
     use zlayer_wire::v1::{ReplicaReport, TaskOutcome};
     let (mut bench, link, _) = Bench::connected(1, 1, 9_000);
-    let mut gaps = |outcomes: usize| -> Vec<u64> {
+    let mut gaps = |outcomes: usize, may_report_at_once: bool| -> Vec<u64> {
         bench.sleep(5_000);
         let outcomes = vec![TaskOutcome::default(); outcomes];
         let news = ReplicaReport { outcomes, ..ReplicaReport::default() };
@@ -48,16 +48,15 @@ fn outcomes_of_tasks_are_reported_in_a_short_burst_and_then_at_the_usual_rate() 
             bench.give(Input::Replicas(news.clone()));
             let gap = bench.sleep_until_asked(1_000).unwrap();
             let (_, report) = bench.take_report();
-            bench.ack(link, report.seq, 9_000);
+            let answer = ReportStatusResponse { may_report_at_once, ..ack(report.seq, 9_000) };
+            bench.give(Input::Acked(link, answer));
             gap
         };
         (0..12).map(gap).collect()
     };
-    assert_eq!(gaps(0)[1..], [110; 11]);
-    for _ in 0..2 {
-        let gaps = gaps(1);
-        assert_eq!((&gaps[1..8], &gaps[10..]), (&[2; 7][..], &[110; 2][..]), "{gaps:?}");
-    }
+    assert_eq!(gaps(0, true)[1..], [110; 11]);
+    assert_eq!(gaps(1, true)[1..], [2; 11]);
+    assert_eq!(gaps(1, false)[1..], [110; 11]);
 }
 
 #[test]
