@@ -266,13 +266,11 @@ impl Guard {
 
     fn tick(&mut self, now: Now) {
         // Each once: what is due again at once has its turn after the events that wait.
-        let due: Vec<String> = self
-            .due
-            .iter()
-            .take_while(|(at, _)| *at <= now.boot)
-            .map(|(_, name)| name.clone())
-            .collect();
-        for name in due {
+        let later = self.due.split_off(&(now.boot + 1, String::new()));
+        // Taken off the list here, so that the deadline of a replica that is gone can't stay due.
+        for (at, name) in std::mem::replace(&mut self.due, later) {
+            let Some(entry) = self.replicas.get_mut(&name) else { continue };
+            entry.due.take_if(|due| *due == at);
             self.notice_exit(now, &name);
             self.drive(now, &name, ReplicaEvent::Tick);
         }

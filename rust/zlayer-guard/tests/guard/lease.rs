@@ -3,7 +3,7 @@
 use rustix::process::Signal;
 use serde_json::json;
 
-use crate::harness::{Guarded, boot_ms, is_alive, script, signal, until, with};
+use crate::harness::{Guarded, boot_ms, is_alive, parent, script, signal, until, with};
 
 fn fenced(replica: &str) -> serde_json::Value {
     with(
@@ -123,4 +123,33 @@ fn a_guard_that_was_stopped_fences_as_soon_as_it_goes_on() {
     client.send(json!({"do": "lease", "until_boot_ms": boot_ms() + 3_600_000}));
     signal(guarded.pid, Signal::CONT);
     until("the replica is gone", || !is_alive(one));
+}
+
+#[test]
+fn a_lane_that_is_gone_leaves_no_deadline_that_keeps_the_guard_busy() {
+    let guarded = Guarded::start();
+    let mut client = guarded.connect();
+    let other = client.start(script("free.1", 1, "exec sleep 1000"));
+    let guard = parent(other["pid"].as_i64().expect("a pid") as i32).expect("a parent");
+    let until_boot_ms = boot_ms() + 3_000;
+    client.ask(json!({"do": "lease", "until_boot_ms": until_boot_ms}));
+    let policy = json!({"tasks": {"run": 1, "return_after_ms": 0}});
+    for name in ["forgotten.1", "replaced.1"] {
+        client.start(with(script(name, 1, "exec sleep 1000"), policy.clone()));
+        let ranges = json!([{"seq": 0, "first": 0, "count": 3, "attempt": 1}]);
+        let handed = json!({"ranges": ranges, "next_seq": 3});
+        client.ask(json!({"do": "tasks", "replica": name, "fence": 1, "handed": handed}));
+        client.stop(name, 1);
+        client.until(name, |state| state["phase"] == "ended");
+    }
+    // At the end of the lease, both would give back the tasks that have not started.
+    client.ask(json!({"do": "forget", "replica": "forgotten.1", "fence": 1}));
+    client.start(script("replaced.1", 2, "exec sleep 1000"));
+    until("the lease has ended", || boot_ms() > until_boot_ms);
+    let counters = || std::fs::read_to_string(format!("/proc/{guard}/io")).expect("it runs");
+    until("the guard reads nothing", || {
+        let before = counters();
+        std::thread::sleep(std::time::Duration::from_millis(300));
+        counters() == before
+    });
 }
