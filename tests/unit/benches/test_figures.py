@@ -66,7 +66,7 @@ def test_a_bar_is_met_up_to_one(
 
 def test_something_measures_every_bar() -> None:
     others = {"heartbeats", "raft-compare", "clients-compare", "failover", "reconnect-storm"}
-    others |= {"paced", "watches", "jobs"}
+    others |= {"paced", "watches", "jobs", "separate-runs"}
     assert {bar.source for bar in BARS} <= BENCHES.keys() | others
 
 

@@ -189,6 +189,7 @@ def costs(tmp_path_factory: pytest.TempPathFactory) -> dict[str, dict[str, Any]]
     return found
 
 
+@pytest.mark.timeout(600)  # The first one waits for the measurement of all files.
 @pytest.mark.parametrize("name", HOSTILE)
 def test_s25_a_hostile_file_gets_a_named_error_and_costs_little(
     costs: dict[str, dict[str, Any]], name: str

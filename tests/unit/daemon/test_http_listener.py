@@ -49,7 +49,9 @@ class Running:
     async def get(self, path: str, scope: Scope | None = None) -> httpx.Response:
         """A call over a connection of its own."""
         headers = self.api.bearer(scope) if scope else {}
-        async with httpx.AsyncClient(base_url=self.listener.url, timeout=20) as client:
+        # There is no TLS to verify, and loading the system's certificates takes longer than a call.
+        options = {"base_url": self.listener.url, "timeout": 20, "verify": False}
+        async with httpx.AsyncClient(**options) as client:
             return await client.get(path, headers=headers)
 
     def stream(self) -> socket.socket:
