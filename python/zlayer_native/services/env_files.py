@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import io
+import re
 from pathlib import Path
 from typing import Any
 
@@ -14,6 +15,8 @@ from zlayer_native.services.variables import fill
 #: Bytes of all variables; the core's limit.
 _BYTES_MAX = 32 << 10
 _FILES_MAX = 16
+#: `${NAME:-default}`, or its escape. The default may have plain references.
+_DEFAULT = re.compile(r"(\$?)\$\{(\w+):-((?:[^{}]|\$\{\w+\})*)\}", re.ASCII)
 
 
 def merge_env_files(data: dict[str, Any], folder: Path) -> list[Path]:
@@ -57,10 +60,22 @@ def _read(path: Path, found: dict[str, str]) -> None:
         if name is None or value is None:
             continue
         if len(value) <= _BYTES_MAX and not written.partition("=")[2].lstrip().startswith("'"):
-            value = fill(value, found)
+            value = fill(_with_defaults(value, found), found)
         size += len(value) + (-len(found[name]) if name in found else len(name))
         found[name] = value
         if size > _BYTES_MAX:
             raise ValueError(
                 f"{path}:{line}: the variables exceed {_BYTES_MAX >> 10} KiB: use `files`"
             )
+
+
+def _with_defaults(value: str, found: dict[str, str]) -> str:
+    """Replace each `${NAME:-default}` by `${NAME}`, or by the default if that is unset or empty."""
+
+    def chosen(match: re.Match[str]) -> str:
+        escape, name, default = match.groups()
+        if escape:
+            return match[0][1:]
+        return f"${{{name}}}" if found.get(name) else default
+
+    return _DEFAULT.sub(chosen, value)

@@ -86,6 +86,23 @@ def test_an_env_file_as_people_write_it(encoding: str, newline: str):
 
 
 @pytest.mark.parametrize(
+    ("written", "meant"),
+    [
+        ("${A:-x}", "a"),
+        ("${EMPTY:-x}", "x"),
+        ("${HOME:-/a b}/${LATER:-}", "/a b/"),
+        ('"${GONE:-${A}:${PORT_HTTP}}"', "a:${PORT_HTTP}"),
+        ("${LITERAL:-x}", "${A}"),
+        ("'${A:-x}'", "${A:-x}"),
+        ("$${A:-x}", "${A:-x}"),
+    ],
+)
+def test_a_default_in_an_env_file(written: str, meant: str):
+    Path("a.env").write_text(f"A=a\nEMPTY=\nLITERAL='${{A}}'\nB={written}\nLATER=1")
+    assert web("env_file: a.env").env["B"] == meant
+
+
+@pytest.mark.parametrize(
     "line", ["B='hunter2", "B hunter2", "hunter2", "B=" + "${A}" * 5000], ids=len
 )
 def test_a_bad_line_of_an_env_file_is_named_but_not_shown(line: str):
