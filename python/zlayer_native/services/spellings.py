@@ -24,6 +24,9 @@ _KEYS: dict[Path, dict[str, tuple[str, ...]]] = {
     (): {
         "exec": ("command", "cmd", "args", "entrypoint", "execstart"),
         "env": ("environment",),
+        "env_from_secret or files": ("secrets",),
+        "needs": ("dependson", "after", "requires"),
+        "a document for each service, with `name`, separated by ---": ("services",),
         "workdir": ("workingdir", "workingdirectory", "directory", "cwd"),
         "replicas": ("count", "instances", "numprocs", "scale"),
         "health": ("healthcheck", "check", "livenessprobe", "readinessprobe"),
