@@ -175,3 +175,4 @@ def test_lines_are_escaped_together_as_they_are_one_by_one(lines: str) -> None:
 def test_the_logs_of_a_removed_service_are_said_to_be_gone(zlayerd: Zlayerd) -> None:
     done = zlayerd("service", "logs", "gone", code=exits.NOT_FOUND)
     assert "if the service was removed, its logs went with it" in done.err
+    assert "if it is a job, run `zlayerd job logs gone`" in done.err

@@ -95,6 +95,7 @@ def logs(
                             getattr(part, "code", "") == "service_not_found" and not reader.cursors
                         ):
                             printer.note("if the service was removed, its logs went with it")
+                            printer.note(f"if it is a job, run `zlayerd job logs {name}`")
                         continue
                     print_blocks(form, reader.take(part), printer)
                     if do_follow:
