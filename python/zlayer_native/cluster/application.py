@@ -29,6 +29,7 @@ from zlayer_native.services.file_vars import suggestion
 from zlayer_native.services.local_files import resolve, resolve_inputs
 from zlayer_native.services.reading import Declared, checked, declared_twice
 from zlayer_native.services.repository import commit_of
+from zlayer_native.services.variables import address_warning, addresses_used
 
 if TYPE_CHECKING:
     from zlayer_native._bridge.generated.spec import VersionNote
@@ -78,6 +79,7 @@ class _Part:
     planned: Document = field(default_factory=dict)
     #: What the cluster has under its name; None if nothing.
     current: Document | None = None
+    warnings: list[str] = field(default_factory=list)
 
     def problem(self, key: str, text: str) -> ConfigProblem:
         if key == "message":
@@ -99,6 +101,8 @@ async def apply_all(
     parts = {name: parts[name] for name in await _order(backend, sources, parts) if name in parts}
     if problems := [bad for one in parts.values() if (bad := await _plan(backend, sources, one))]:
         raise sources.error(problems)
+    for part in parts.values():
+        await _check_addresses(backend, parts, part)
     new = [one for one in parts.values() if not (dry_run or one.planned.get("up_to_date"))]
     for packed in {one.sha256: one for part in new for one in part.uploads}.values():
         await backend.store(packed)
@@ -210,6 +214,19 @@ async def _plan(backend: ClusterBackend, sources: Sources, part: _Part) -> Confi
     return None
 
 
+async def _check_addresses(backend: ClusterBackend, parts: dict[str, _Part], part: _Part) -> None:
+    """Warn of addresses that its needs won't give once all parts are applied."""
+    own = part.declared.service
+    for need in (name for name in own.needs if addresses_used(own, name)):
+        other = parts.get(need)
+        found = other.current if other else await _find(backend, "services", need)
+        needed = {"kind": "job", "ports": {}, **(found["spec"] if found else {})}
+        if other:  # Without `replicas`, a service keeps its number.
+            needed |= other.declared.service.model_dump(include={"kind", "ports"})
+            needed |= other.declared.service.model_dump(include={"replicas"}, exclude_none=True)
+        part.warnings += filter(None, [address_warning(own, need, needed)])
+
+
 async def _carry_out(
     backend: ClusterBackend, part: _Part, *, follows: bool, dry_run: bool
 ) -> Applied:
@@ -223,6 +240,7 @@ async def _carry_out(
     elif action == "unchanged" and dry_run and follows and run is not None:
         action, run = "rerun", run + 1
     notes = [*(told for one in part.uploads for told in one.warnings), *answer["notes"]]
+    notes += part.warnings if action != "unchanged" else ()
     if dry_run:  # It was judged without the changes before it.
         notes = [told for told in notes if not _is_about_needs(told, own.needs)]
     notes += [f"node {one} gets the change when it is back" for one in answer.get("partial", ())]

@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
     from zlayer_native.services.workload import Workload
 
 #: `${NAME}`, or its escape `$${NAME}`.
 _REFERENCE = re.compile(r"(?P<escape>\$?)\$\{(?P<name>[A-Za-z_][A-Za-z0-9_]*)\}")
+#: The start of `${NAME:-default}` and the like, which only a shell would replace.
+_WITH_OPERATOR = re.compile(r"(?<!\$)\$\{[A-Za-z_][A-Za-z0-9_]*:?[-?+=]")
 #: `$PORT_HTTP`, which only a shell would replace.
 _BARE = re.compile(r"\$((?:PORT|ZLAYER|TASK|VOLUME)_[A-Z0-9_]+|REPLICA_ADDRESS\b)")
 #: Options after which a shell or an interpreter takes a script, with variables of its own.
@@ -85,12 +87,12 @@ def variable_warnings(service: Workload) -> Iterator[str]:
         *map(device_variable, service.resources.devices),
         *([GPU_INDICES] if "gpu" in service.resources.devices else []),
     }
-    given |= _of_needs(service)
+    given.update(*(addresses_used(service, need) for need in service.needs))
     for name, value in service.env.items():
         if left := _left(value, {*given, name}.__contains__):
             yield (
-                f"env.{name}: {left} is passed on as written; only this {service.noun}'s"
-                f" ${{PORT_…}} and ${{ZLAYER_…}}, and ${{{name}}} itself, are substituted"
+                f"env.{name}: {left} is passed on as written; only ${{NAME}} of a secret, of a"
+                f" variable that the cluster gives this {service.noun}, or of {name} is substituted"
             )
     known = {*given, *service.env, *_USUAL}
     for path, words in service._commands():
@@ -102,12 +104,28 @@ def variable_warnings(service: Workload) -> Iterator[str]:
             )
 
 
-def _of_needs(service: Workload) -> set[str]:
-    """Return the variables in its texts that a needed service may give."""
-    starts = tuple(f"{_upper(name)}_{what}" for name in service.needs for what in ("HOST", "PORT_"))
+def addresses_used(service: Workload, need: str) -> set[str]:
+    """Return the variables in its texts that have the form of this need's address."""
     texts = (*service.env.values(), *(word for _, words in service._commands() for word in words))
     names = (found["name"] for text in texts for found in _REFERENCE.finditer(text))
-    return {name for name in names if name.startswith(starts)}
+    return {name for name in names if re.fullmatch(f"{_upper(need)}_(HOST|PORT_.+)", name)}
+
+
+def address_warning(service: Workload, need: str, needed: Mapping[str, Any]) -> str | None:
+    """Warn of addresses in its texts that a need, declared as `needed`, does not give."""
+    used = addresses_used(service, need) - {*service.env, *service.env_from_secret}
+    given = [f"{_upper(need)}_{one}" for one in ("HOST", *map(port_variable, needed["ports"]))]
+    if needed["kind"] == "job":
+        why = "is a job, and has no address"
+    elif (count := needed.get("replicas") or 1) > 1:
+        why = f"has {count} replicas, and gives new dependants no address; use a route or discovery"
+    else:
+        used, why = used - {*given}, f"gives only {_listed(given)}"
+    return f"{_listed(sorted(used))}: {need} {why}" if used else None
+
+
+def _listed(names: Iterable[str]) -> str:
+    return ", ".join(f"${{{name}}}" for name in names)
 
 
 def script_positions(words: Sequence[str]) -> set[int]:
@@ -131,6 +149,7 @@ def script_positions(words: Sequence[str]) -> set[int]:
 def _left_in_command(words: tuple[str, ...], known: set[str]) -> str:
     text = " ".join(words)
     if any(_SCRIPT_OPTION.fullmatch(word) for word in words):
+        text = _WITH_OPERATOR.sub("", text)
         return _left(text, lambda name: name in known or not name.startswith(GIVEN_PREFIXES))
     bare = (found[0] for found in _BARE.finditer(text))
     return ", ".join(filter(None, (_left(text, known.__contains__), *bare)))
@@ -138,5 +157,7 @@ def _left_in_command(words: tuple[str, ...], known: set[str]) -> str:
 
 def _left(text: str, is_known: Callable[[str], bool]) -> str:
     """List the references of a text that stay as they are."""
-    names = (found for found in _REFERENCE.finditer(text) if not is_known(found["name"]))
-    return ", ".join(dict.fromkeys(found[0] for found in names))
+    plain = (found[0] for found in _REFERENCE.finditer(text) if not is_known(found["name"]))
+    # Without the default, which may be a password.
+    others = (f"{start}…}}" for start in _WITH_OPERATOR.findall(text))
+    return ", ".join(dict.fromkeys((*plain, *others)))

@@ -234,6 +234,24 @@ def test_an_order_can_be_turned_round_but_not_closed(
         remote.apply(written(tmp_path, job("y", "x")))
 
 
+@pytest.mark.parametrize(
+    ("keys", "told"),
+    [
+        ("ports: {sql: auto}", None),
+        ("ports: {sql: auto}\nreplicas: 2", "${A_B_HOST}, ${A_B_PORT_SQL}: a-b has 2 replicas"),
+        ("ports: {pg: auto}", "${A_B_PORT_SQL}: a-b gives only ${A_B_HOST}, ${A_B_PORT_PG}"),
+        ("kind: job", "${A_B_HOST}, ${A_B_PORT_SQL}: a-b is a job"),
+    ],
+)
+def test_an_address_that_a_need_does_not_give_is_pointed_out(
+    remote: zl.blocking.Connection, tmp_path: Path, keys: str, told: str | None
+):
+    user = "name: user\nneeds: [a-b]\nexec: [a, '${A_B_HOST}:${A_B_PORT_SQL}']"
+    folder = written(tmp_path, f"{user}\n---\nname: a-b\nexec: [a]\n{keys}")
+    notes = [note for note in remote.apply(folder, dry_run=True)[1].notes if "A_B" in note]
+    assert [note[: len(told or "")] for note in notes] == [told] * bool(told)
+
+
 def test_the_fixture_reports_a_refused_service_as_an_api_error(cluster: TemporaryCluster):
     with pytest.raises(ApiError, match="there is no service or job gone"):
         cluster.apply({"name": "lone", "exec": ["a"], "needs": ["gone"]})

@@ -111,6 +111,9 @@ def test_a_command_with_a_password_is_not_spelled_out(read: Read) -> None:
         ("health: {exec: [CMD, curl]}", "health.exec runs a program named CMD"),
         ("exec: [sleep,\u00a09]", "exec has a non-breaking space"),
         ("env: {A: b\u00a0}", "env.A has a non-breaking space"),
+        ("env: {A: '${B:-hunter2}'}", "env.A: ${B:-…} is passed on as written"),
+        ("exec: [web, '${ZLAYER_SLOT:?}']", "exec: ${ZLAYER_SLOT:?…} is passed on as written"),
+        ("needs: [db]\nenv: {A: '${DB_HOSTNAME}'}", "env.A: ${DB_HOSTNAME} is passed on"),
     ],
 )
 def test_what_is_valid_but_surprising_gets_a_warning(read: Read, typed: str, told: str) -> None:
@@ -120,3 +123,4 @@ def test_what_is_valid_but_surprising_gets_a_warning(read: Read, typed: str, tol
 
 def test_an_ordinary_service_gets_no_warning(read: Read) -> None:
     assert advise(read("exec: [sh, -c, 'a b']\nresources: {memory: 1MiB}\nrestart: always")) == []
+    assert advise(read("exec: [sh, -c, 'a ${PORT_B:-1}']")) == []
