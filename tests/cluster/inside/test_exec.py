@@ -63,6 +63,15 @@ def test_a_command_ends_as_in_a_shell(
     assert err in done.stderr
 
 
+def test_no_word_of_a_command_is_taken_for_an_option(caller: Caller) -> None:
+    for command in (("sed", "-i", "s/a/b/", "own"), ("echo", "--", "a"), ("echo", "a", "-t")):
+        code, out, err = caller.cli("exec", "web", *command)
+        assert (code, out) == (2, b"")
+        assert "put -- before the command" in err
+    assert caller.shown("exec", "web", "-i", "echo", "a") == "a\n"
+    assert caller.shown("exec", "web", "--", "echo", "--", "-i") == "-- -i\n"
+
+
 def test_the_exit_code_arrives_wherever_the_input_is_cut(caller: Caller) -> None:
     for size in range(0, len(BYTES), 100_003):
         done = caller.api.exec("web", ["head", "-c", str(size)], input=BYTES)

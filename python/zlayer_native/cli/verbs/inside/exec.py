@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from typing import Annotated
 
 import typer
@@ -37,6 +38,10 @@ def command(
     """
     from zlayer_native.cli.verbs.inside.terminal import converse
 
+    if sys.argv[-len(words) :] != words:  # The parser has taken some, as the -i of `sed -i`.
+        raise typer.BadParameter(
+            f"put -- before the command: zlayerd exec {target} -- {words[0]} …"
+        )
     has_input, signals = passes_input(interactive, terminal), Signals()
     if not has_input and has_unused_input():
         output.note("standard input is not passed to the command: add -i")
