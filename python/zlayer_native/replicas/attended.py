@@ -23,7 +23,7 @@ from typing import TYPE_CHECKING, Any, cast
 
 from zlayer_native.errors import ArtifactError, ZLayerError
 from zlayer_native.replicas import workdir
-from zlayer_native.services.lines import LEFT_FILES
+from zlayer_native.services.lines import LEFT_FILES, OUTPUTS_WAIT
 from zlayer_native.supervision import spawn
 
 if TYPE_CHECKING:
@@ -50,6 +50,10 @@ class _Lane:
     done: tuple[int, dict[str, Any]] = field(default=(-1, {}))
     #: Why the present step is tried again.
     trouble: str = ""
+    #: Whether the guard has ended it, as after a cancellation.
+    has_ended: bool = False
+    #: Whether its log says that the outputs of the present task wait for room.
+    has_told: bool = False
 
 
 class AttendedLanes:
@@ -136,6 +140,8 @@ class AttendedLanes:
         """Return the lanes with the tasks that may start; forget those that are gone."""
         for fence in self._lanes.keys() - states.keys() - {one["fence"] for one in assigned}:
             self._drop(fence)
+        for fence in self._lanes.keys() & states.keys():
+            self._lanes[fence].has_ended = states[fence]["phase"] == "ended"
         return [self._limited(one, states.get(one["fence"])) for one in assigned]
 
     def _limited(self, assigned: AssignedLane, state: Mapping[str, Any] | None) -> AssignedLane:
@@ -215,14 +221,32 @@ class AttendedLanes:
     async def _finish(self, lane: _Lane, outcome: TaskOutcome) -> None:
         additions: dict[str, Any] = {}
         if lane.facts["outputs"]:
-            additions = await self._store(lane.facts, outcome)
+            additions = await self._store_if_room(lane, outcome)
         elif lane.facts["is_own"] and outcome["end"] != "interrupted":
             folder, since = Path(lane.facts["folder"]), lane.facts["since"]
             if not lane.facts["artifact"]:  # Which is unpacked just before.
                 since -= _FILE_CLOCK_SECS
             if names := await asyncio.to_thread(workdir.new_files, folder, since):
                 await self._write_log(outcome["fence"], f"{LEFT_FILES}{names}\n")
-        lane.done = outcome["seq"], additions
+        lane.done, lane.has_told = (outcome["seq"], additions), False
+
+    async def _store_if_room(self, lane: _Lane, outcome: TaskOutcome) -> dict[str, Any]:
+        """Store outputs. A full disk is waited for, but does not keep a stopped lane's place."""
+        from zlayer_native.replicas.preparing.failure import Failure
+
+        try:
+            return await self._store(lane.facts, outcome)
+        except Failure as error:
+            if error.blame != "disk":
+                raise
+            if lane.has_ended:
+                lost = f"outputs of task {outcome['first']} are lost: {error}\n"
+                await self._write_log(outcome["fence"], lost)
+                return {"end": "interrupted"} if outcome["end"] == "succeeded" else {}
+            if not lane.has_told:
+                lane.has_told = True
+                await self._write_log(outcome["fence"], f"{OUTPUTS_WAIT}{error}\n")
+            raise
 
     async def _store(self, facts: Mapping[str, Any], outcome: TaskOutcome) -> dict[str, Any]:
         from zlayer_native.replicas.preparing.failure import Failure

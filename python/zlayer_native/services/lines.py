@@ -15,6 +15,9 @@ ENDED = "ended: "
 #: Begins a worker's line about the files that a task has left, and that nobody fetches.
 LEFT_FILES = "left files that are not kept: "
 
+#: Begins a worker's line about outputs that can't be stored until its disk has room.
+OUTPUTS_WAIT = "the outputs wait for room on the node's disk, and a cancel loses them: "
+
 #: Seconds after which a follower shows a line that has no end yet.
 WAIT_SECS = 1.0
 

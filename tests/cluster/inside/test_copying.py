@@ -196,9 +196,30 @@ def test_a_full_disk_of_the_replica_keeps_the_old_file(
 ) -> None:
     (near / "file").write_bytes(BYTES)
     caller.sh("web", f"echo old >{root}/small/file")
-    with pytest.raises(Refused, match=r"web\.0: .*(No space left|Wrote only)"):
+    with pytest.raises(Refused, match=r"web\.0: .*(No space left|the disk is full)"):
         caller.api.cp(near / "file", f"web:{root}/small")
     assert caller.sh("web", f"cd {root}/small; ls -A; cat file") == "file\nold\n"
+
+
+@AS_ROOT
+def test_outputs_wait_for_room_on_a_full_disk_until_their_run_is_cancelled(
+    caller: Caller, near: Path
+) -> None:
+    packed_in = "../../tasks"
+    caller.sh("web", f"mkdir -p {packed_in}; mount -t tmpfs -o size=1m none {packed_in}")
+    words = ("--fetch", "model", "--", "sh", "-c", "head -c 1500000 /dev/zero >model")
+    with (
+        caller.started("run", "--name", "given-up", *words, cwd=near) as given_up,
+        caller.started("run", *words, cwd=near) as patient,
+    ):
+        for run in (given_up, patient):
+            assert run.stderr is not None
+            assert any(b"No space left on device" in line for line in run.stderr)
+        caller.shown("job", "cancel", "given-up")
+        assert caller.ended("given-up")["run"]["state"] == "cancelled"
+        caller.sh("web", f"mount -o remount,size=8m {packed_in}")
+        assert patient.wait(PATIENCE) == 0
+    assert (near / "model").stat().st_size == 1_500_000
 
 
 def test_a_full_disk_of_the_caller_keeps_the_old_file(

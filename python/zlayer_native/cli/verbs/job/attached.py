@@ -24,7 +24,14 @@ from zlayer_native.jobs import runs
 from zlayer_native.jobs.output_reader import RunOutputReader
 from zlayer_native.jobs.restarts import is_restart_note
 from zlayer_native.process import exits
-from zlayer_native.services.lines import LEFT_FILES, MISSING, Piece, RawPiece, is_progress_bar
+from zlayer_native.services.lines import (
+    LEFT_FILES,
+    MISSING,
+    OUTPUTS_WAIT,
+    Piece,
+    RawPiece,
+    is_progress_bar,
+)
 
 if TYPE_CHECKING:
     from zlayer_native.jobs.output_part import RunOutput
@@ -144,6 +151,8 @@ class AttachedRun:
             self._printer.note(f"{block['replica']}{where}: output is missing: {block['text']}")
         elif is_restart_note(block):
             self._printer.note(f"{block['replica']}: {block['text']}")
+        elif block["stream"] == "guard" and block["text"].startswith(OUTPUTS_WAIT):
+            self._printer.note(f"{self._name} on {block['node_name']}: {block['text']}")
         elif block["stream"] == "guard" and block["text"].startswith(LEFT_FILES):
             if sys.stderr.isatty():
                 self._printer.note(f"{self._name} {block['text']}; --fetch PATH brings one here")
