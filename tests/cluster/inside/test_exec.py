@@ -265,11 +265,12 @@ def test_run_takes_a_services_variables_a_node_and_hard_limits(caller: Caller) -
 
 
 def test_run_says_on_a_terminal_which_files_it_leaves(caller: Caller) -> None:
-    words = ("run", "--", "touch", "model.pt")
-    with caller.terminal(*words) as screen:
-        assert screen.end() == 0
-        assert "left files that are not kept: model.pt; --fetch" in screen.text
-    code, _, err = caller.cli(*words)
+    words = ("--", "touch", "model.pt")
+    for options in ((), ("-it",)):
+        with caller.terminal("run", *options, *words) as screen:
+            assert screen.end() == 0
+            assert "left files that are not kept: model.pt; --fetch" in screen.text
+    code, _, err = caller.cli("run", *words)
     assert (code, "model.pt" in err) == (0, False)
 
 

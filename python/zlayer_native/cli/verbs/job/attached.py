@@ -238,3 +238,13 @@ class InteractiveRun(AttachedRun):
             except ApiError as failed:
                 error.add_note(failed.__notes__[-1])
             raise
+        self._deadline = 0  # Only the worker's remarks are left to read: no gap in them counts.
+        super()._print_output()
+        self._reader.has_gap = False
+
+    def _pass_on(self, pieces: Iterable[Piece]) -> None:
+        """Leave out the logged output: it is that of the installation, which is long over."""
+
+    def _print(self, block: Piece, *, with_lines: bool) -> None:
+        if block["stream"] == "guard":
+            super()._print(block, with_lines=with_lines)
