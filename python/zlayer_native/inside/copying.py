@@ -72,6 +72,8 @@ async def _data(command: Command, label: str) -> AsyncGenerator[bytes]:
                 errors = (errors + data)[:_ERROR_MAX]
     if command.code:
         why = errors.decode(errors="replace").strip().partition("\n")[0]
+        if "Wrote only" in why:  # GNU tar gives no reason for a short write.
+            why = f"the disk is full, or a quota is used up ({why})"
         raise Refused(f"{label}: {why or f'the copy ended with {command.code}'}", code="failed")
 
 
