@@ -169,9 +169,12 @@ def test_a_cancelled_task_keeps_what_it_saved_on_its_signal(caller: Caller, tmp_
     )
     assert caller.cli("job", "apply", "-f", tmp_path / "job.json")[0] == 0
     eventually((tmp_path / "up").exists, within=PATIENCE, what="the task runs")
-    assert caller.cli("job", "cancel", "cut")[0] == 0
-    assert "cancelled" in caller.cli("job", "wait", "cut")[2]
-    assert fetched(caller, "cut", tmp_path) == {"0/model": "saved\n"}
+    code, out, err = caller.cli("job", "cancel", "cut", "--wait")
+    assert (code, "cut: run 1 cancelled" in out.decode() + err) == (0, True)
+    assert (
+        f"task to {tmp_path}/cut/0" in caller.cli("job", "get", "cut", "--to", tmp_path / "cut")[2]
+    )
+    assert tree(tmp_path / "cut") == {"0/model": "saved\n"}
 
 
 def test_a_changed_step_reaches_one_that_is_declared_before_it(

@@ -225,7 +225,8 @@ def cancel(
         display.change(form, answer, f"{name}: {said}")
         for one in kept if wait else ():
             if one["state"] == "cancelling" and run in (None, one["run"]):
-                waiting.wait_for_end(api, name, one["run"], limit)
+                ended = waiting.wait_for_end(api, name, one["run"], limit)["run"]
+                output.note(f"{name}: run {ended['run']} {ended['state']}")
 
 
 def remove(

@@ -199,7 +199,9 @@ def get(
         job, tasks, warnings = complete(fetch(backend_of(api), name, to, task, run))
     for warning in warnings:
         output.note(warning)
-    output.note(f"{name}: wrote the outputs of {len(tasks)} task{'s' * (len(tasks) != 1)} to {to}")
+    where = to if task is not None else to / ("INDEX" if tasks[1:] else str(tasks[0]))
+    count = f"{len(tasks)} task{'s' * (len(tasks) != 1)}"
+    output.note(f"{name}: wrote the outputs of {count} to {where}/")
     if (state := (job["task"] or job["run"])["state"]) != "succeeded":
         told = runs.progress(job["run"]) if task is None else f"task {task} {state}"
         output.note(f"{name}: {told}")
