@@ -165,6 +165,14 @@ impl Rollout {
         true
     }
 
+    /// Forget an update that was rolled back: the version that runs is the one that is wanted.
+    pub(crate) fn withdraw(&mut self) {
+        if self.phase == Phase::RolledBack {
+            (self.to, self.from, self.goes_back) = (self.target(), None, false);
+            self.phase = Phase::Done;
+        }
+    }
+
     /// The version that [`Rollout::roll_back`] returns to; none if there is none, or if it is on its way there.
     pub fn former(&self) -> Option<u64> {
         self.from.filter(|_| !self.goes_back)

@@ -402,6 +402,11 @@ impl Planner {
             let memory = self.services.entry(service.name.clone()).or_default();
             memory.last_failure = what.or(memory.last_failure.take());
         }
+        let is_applied =
+            request.as_ref().is_some_and(|one| matches!(one.verb, ServiceVerb::Apply { .. }));
+        if is_applied && service.withdraws_update() {
+            change.rollout.withdraw();
+        }
         let memory = self.services.entry(service.name.clone()).or_default();
         // They move with the next decisions, as many at a time as an update may change.
         change.leave = leave.into_iter().filter(|fence| !change.stop.contains(fence)).collect();

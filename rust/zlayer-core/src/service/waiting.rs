@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use crate::job::{JobVerb, RunState};
 use crate::needs::{NeedsState, NeedsStep};
+use crate::rollout::Phase;
 use crate::time::UnixMs;
 
 use super::error::{ServiceError, invalid};
@@ -37,7 +38,15 @@ impl ServiceRecord {
             && last
                 .is_some_and(|run| matches!(run.state(), RunState::Failed | RunState::Cancelled));
         let is_stuck = has_failed || self.waiting.is_some() || self.rollout.is_held();
-        outline(self) == outline(after) && !is_stuck
+        outline(self) == outline(after) && !is_stuck && !after.withdraws_update()
+    }
+
+    /// Whether the declaration that has just been applied withdraws an update that was rolled back. It can't if both
+    /// declare the same, as when a secret's new value has failed.
+    pub(crate) fn withdraws_update(&self) -> bool {
+        self.rollout.phase == Phase::RolledBack
+            && self.spec(self.declared()) == self.spec(self.rollout.target())
+            && self.spec(self.declared()) != self.spec(self.rollout.to)
     }
 
     /// Whether its first version waits for its needs, so that it has no replicas.
