@@ -1,6 +1,9 @@
 """`ZlayerCluster` with the real Dask, from a real notebook kernel."""
 
+import asyncio
+import logging
 import re
+import socket
 import sys
 from importlib import metadata
 from pathlib import Path
@@ -11,6 +14,7 @@ from jupyter_client.manager import start_new_kernel
 
 from tests.harness import eventually
 from zlayer_native import blocking
+from zlayer_native.dask.jobs import DaskJobs
 from zlayer_native.pytest_plugin import TemporaryCluster
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(400)]
@@ -101,6 +105,28 @@ def test_what_can_not_start_says_why_and_leaves_nothing(notebook, api):
     cell = f"with {manager} as c: c.wait_for_workers(1)"
     assert "PYTHONHASHSEED must be" in notebook(cell, "error")
     assert left(api) == []
+
+
+async def test_a_node_that_can_not_install_the_packages_is_reported(api, tmp_path):
+    seen = []
+    handler = logging.Handler()
+    handler.emit = lambda record: seen.append(str(vars(record)))
+    (logger := logging.getLogger("distributed.deploy.zlayer")).addHandler(handler)
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        index = f"--index-url http://127.0.0.1:{closed.getsockname()[1]}/"
+        (tmp_path / "requirements.txt").write_text(f"{index}\ndask[distributed]\n")
+        jobs = DaskJobs({}, "python3", {"artifact": tmp_path, "requirements": "requirements.txt"})
+        try:
+            await jobs.open()
+            await jobs.cluster.jobs.apply(job := jobs.declare("scheduler", {}))
+            async with asyncio.timeout(WAIT):
+                while not any("node fault" in one for one in seen):
+                    assert await jobs.check(job.name)
+                    await asyncio.sleep(0.2)
+        finally:
+            logger.removeHandler(handler)
+            await jobs.close()
 
 
 def test_packages_have_the_callers_versions_unless_they_name_one(notebook):

@@ -17,6 +17,7 @@ from distributed.comm import connect as dial
 from distributed.core import rpc
 from distributed.deploy.spec import ProcessInterface
 
+from zlayer_native.cluster.jobs.model import JobView
 from zlayer_native.dask import program
 from zlayer_native.errors import JobFailed, JobNotFound, Refused, ZLayerError
 from zlayer_native.inside.ports import PortForward
@@ -24,6 +25,7 @@ from zlayer_native.jobs.declaration import Job
 from zlayer_native.log import get_logger
 from zlayer_native.remote import reaper
 from zlayer_native.remote.connection import connect
+from zlayer_native.replicas.status import NODE_FAULT
 from zlayer_native.supervision import spawn
 
 _NAME = re.compile(r"zlayer-dask-[0-9a-f]{8}")
@@ -86,7 +88,8 @@ class DaskJobs:
         Raises:
             JobFailed: it has failed or was cancelled; the message has its last output.
         """
-        job = await self.cluster.jobs.get(name)
+        shown = await self.cluster._backend.show("jobs", name, max_lanes=1)
+        job = JobView.of(shown)
         if (run := job.run) is None or run.state == "succeeded":
             return False
         if run.ended_ms is not None:
@@ -95,9 +98,12 @@ class DaskJobs:
                 lines += [line.text async for line in self.cluster.jobs.logs(name, tail=20)]
             raise JobFailed("\n".join(lines), run=run.run, state=run.state)
         is_late = datetime.now(UTC).timestamp() - run.created_ms / 1000 > _QUIET_SECS
-        if is_late and not run.running and run.message and run.message not in self._reasons:
-            self._reasons.add(run.message)
-            _log.warning("a Dask job is waiting", job=name, reason=run.message)
+        # A task counts as running while its node tries again and again to prepare it.
+        faults = (one["detail"] for one in shown["lanes"] if one["detail"].startswith(NODE_FAULT))
+        reason = next(faults, None) if run.running else run.message
+        if is_late and reason and (kind := re.sub(r"[\d.]+", "", reason)) not in self._reasons:
+            self._reasons.add(kind)
+            _log.warning("a Dask job is waiting", job=name, reason=reason)
         return True
 
 
