@@ -84,7 +84,7 @@ def _problem(
         known, key = tuple(block.model_fields), str(path[-1])
         elsewhere = {} if key in known else _places(root, noun)
         owner = f"a {noun}" if block is root else f"the block {path[-2]}"
-        if ours := spellings.our_key(path, noun):
+        if ours := spellings.our_key(path, noun, has_image="image" in data):
             return ConfigProblem(path, f"unknown key, did you mean {ours}?", f"a key of {owner}")
         return ConfigProblem(path, *unknown_key(key, known, owner=owner, elsewhere=elsewhere))
     value = look_up(data, path)

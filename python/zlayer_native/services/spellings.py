@@ -83,12 +83,14 @@ _SHELL_SYNTAX = re.compile(r"[|&;<>`*\n]|\$(?!\{)|^\w+=")
 _COMMAND_CHARACTERS_MAX = 200
 
 
-def our_key(path: Path, noun: str) -> str | None:
+def our_key(path: Path, noun: str, *, has_image: bool = False) -> str | None:
     """Return what to write for another tool's key; None if the key is not known."""
     typed = re.sub("[-_]", "", str(path[-1])).lower()
     known = _KEYS.get(path[:-1], {})
     if noun == "job":
         known = known | _JOB_KEYS.get(path[:-1], {})
+    if has_image and len(path) == 1:  # `exec` would drop the image's entrypoint.
+        known = {"args": ("command", "cmd")} | known
     return next((ours for ours, theirs in known.items() if typed in theirs), None)
 
 

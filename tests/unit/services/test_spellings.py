@@ -68,6 +68,7 @@ def test_only_a_plain_merge_key_merges(read: Read) -> None:
         ("env: [A=b]", "env: got a list (expected a block of keys, such as {NAME: value"),
         ("ports: ['80:80']", "such as {http: 8080"),
         ("command: [web]", "command: unknown key, did you mean exec?"),
+        ("image: redis\ncommand: [web]", "command: unknown key, did you mean args?"),
         ("environment: {}", "did you mean env?"),
         ("depends_on: [db]", "did you mean needs?"),
         ("secrets: [db]", "did you mean env_from_secret or files?"),
