@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import random
-from typing import TYPE_CHECKING, Any
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, Any, cast
 
 from zlayer_native._bridge.documents import parse
 from zlayer_native.errors import InvalidRequest, Refused, Unreachable
@@ -47,6 +48,7 @@ async def pin_image(core: Server, spec: Any, actor: str) -> None:
                     with await open_stream(core, node["id"], "image", actor) as stream:
                         await stream.send({"image": name, "login": login})
                         image["digests"] = (await stream.receive())[0]["digests"]
+                        _check_architectures(core, image, spec["place"])
                         return
                 except (Refused, Unreachable) as error:
                     if error.code == "invalid":
@@ -57,18 +59,37 @@ async def pin_image(core: Server, spec: Any, actor: str) -> None:
     raise Refused(f"image: {why}; {_WAY_OUT}", code="image_unresolved")
 
 
+def _check_architectures(core: Server, image: Any, place: Any) -> None:
+    """Refuse an image that no node can run, unless `arch` says that such a node is awaited."""
+    seen = set()
+    for page in _pages(core):
+        seen |= {one["inventory"]["arch"] for one in page if one["inventory"]}
+        if place["arch"] or seen & image["digests"].keys():
+            return
+    built, present = " and ".join(image["digests"]), " and ".join(sorted(seen))
+    raise InvalidRequest(
+        f"image: {image['reference']} is built for {built}, and the nodes are {present}:"
+        " build it for them, or set arch in its file to wait for such a node",
+        code="invalid",
+    )
+
+
+def _pages(core: Server, **query: Any) -> Iterator[list[Any]]:
+    after = 0
+    while page := parse(core.nodes(cast("Any", query | {"after_id": after})))["items"]:
+        yield page
+        after = page[-1]["id"]
+
+
 def _able_nodes(core: Server, place: Any) -> list[Any]:
     """Return some nodes that the service could be placed on: no other may see its login."""
-    selector, after = ",".join(filter(None, (place["selector"], _of_project(core)))), 0
-    while page := parse(core.nodes({"states": ["Ready"], "selector": selector, "after_id": after}))[
-        "items"
-    ]:
+    selector = ",".join(filter(None, (place["selector"], _of_project(core))))
+    for page in _pages(core, states=["Ready"], selector=selector):
         able = [
             one for one in page if (has := one["inventory"]) and has.get("containers") == "images"
         ]
         if able := [one for one in able if place.get("node") in (None, one["id"])]:
             return able
-        after = page[-1]["id"]
     return []
 
 

@@ -2,6 +2,7 @@
 
     work/<kind>  ->  /run/zlayer-XXXXXXXX/    the worker's; others may only pass through
                          <fence>/             for the replica's user alone
+                             files/           for all users of its image, which mounts it
 
 The link lets the next worker process find the folders: replicas outlive the daemon.
 """
@@ -67,6 +68,15 @@ class PrivateFolders:
                 if path.is_relative_to(self._folder):
                     let_users_through(self._folder, self._data_dir, always=True)
             return path
+
+    def write_for_image(self, fence: int, files: Mapping[str, bytes]) -> Path:
+        """Make a folder that all users of an image can read, and no other of the host. Blocks."""
+        (path := self.write(fence, {}, None) / "files").mkdir()
+        path.chmod(0o755)
+        for name, content in files.items():
+            (path / name).write_bytes(content)
+            (path / name).chmod(0o444)
+        return path
 
     def fences(self) -> set[int]:
         """Return the replicas that have a folder, including those of an earlier process."""

@@ -62,7 +62,10 @@ class SecretsProvider:
         }
         folders = self._folders = self._folders or self._open_folders()
         try:
-            path = await asyncio.to_thread(folders.write, fence, contents, ids)
+            if spec.get("image") and ids is None:  # Its entrypoint may change to another user.
+                path = await asyncio.to_thread(folders.write_for_image, fence, contents)
+            else:
+                path = await asyncio.to_thread(folders.write, fence, contents, ids)
         except OSError as error:
             told = f"{NODE_FAULT}its files can't be written: {error}"
             raise CannotStart(told, is_early=True, cause="node") from None

@@ -6,6 +6,7 @@ import json
 import os
 import shutil
 import subprocess
+import sys
 from pathlib import Path
 
 import httpx
@@ -13,9 +14,11 @@ import pytest
 
 from tests.cluster.containers.registry import ARCH, LOGIN, Registry, busybox, with_libraries
 from tests.cluster.containers.rig import MARKS, Rig
+from tests.cluster.inside.caller import write_tree
 from tests.harness import eventually
 from tests.patience import PATIENCE
 from tests.ports import free_port
+from zlayer_native.replicas.containers import copy_program
 
 pytestmark = MARKS
 
@@ -93,6 +96,21 @@ def test_postgresql_keeps_its_data_in_a_volume(rig: Rig, worker: str) -> None:
     rig.end(name)
 
 
+def test_a_program_that_leaves_root_keeps_its_files_and_artifact(rig: Rig, tmp_path: Path) -> None:
+    image = rig.registry.push("drops:1", busybox(), with_libraries("setpriv"))
+    service = {"name": "drops", "image": image, "exec": ["sleep", "600"], **rig.on("root")}
+    service |= {"artifact": str(write_tree(tmp_path, {"site/page": "page"}))}
+    rig.api.services.apply(service | {"files": {"conf": {"text": "conf"}}})
+    rig.wait_for("drops", "'state': 'healthy'")
+    paths = rig.sh("drops", "echo $REPLICA_FILES/conf $PWD/site/page").split()
+    read = ["/bin/setpriv", "--reuid=1234", "--regid=1235", "--clear-groups", "cat", *paths]
+    assert rig.api.exec("drops", read).stdout == b"confpage"
+    on_the_host = subprocess.run(["setpriv", *read[1:]], capture_output=True, check=False)
+    assert on_the_host.stdout == b""
+    assert all(Path(one).is_file() for one in paths)
+    rig.end("drops")
+
+
 def test_a_version_keeps_its_digest_when_the_tag_moves(rig: Rig) -> None:
     rig.on("root"), rig.on("user")
     keys = {"image": rig.registry.push("app:1", busybox(), {"/v": b"1"})}
@@ -120,6 +138,12 @@ def test_run_with_an_image(rig: Rig) -> None:
     assert "the image has no entrypoint and no command" in err
 
 
+def test_cp_says_that_a_container_has_just_ended(tmp_path: Path) -> None:
+    command = [sys.executable, "-P", copy_program.__file__, tmp_path, "from", "file"]
+    done = subprocess.run(command, capture_output=True, check=False)
+    assert (done.returncode, done.stderr) == (1, b"its program is not running\n")
+
+
 def test_a_private_image_is_only_for_those_with_its_login(rig: Rig) -> None:
     rig.api.secrets.put("good", f"\ufeff{LOGIN}\r\n")
     rig.api.secrets.put("bad", "ada:guess")
@@ -130,6 +154,8 @@ def test_a_private_image_is_only_for_those_with_its_login(rig: Rig) -> None:
             assert why in rig.put("jobs", "refused", image_secret=secret, **keys).text
             cached = keys | {"image": rig.pinned(keys["image"]), "image_secret": secret}
             assert why in str(rig.job(f"cached-{secret}".lower(), "true", **cached))
+        rig.api.secrets.put("kept", json.dumps({"auths": {private.host: {}}, "credsStore": "pass"}))
+        assert "credential helper" in rig.put("jobs", "refused", image_secret="kept", **keys).text
         assert "no secret none" in rig.put("jobs", "refused", image_secret="none", **keys).text
     assert subprocess.call(["grep", "-rqs", "-e", LOGIN, "-e", "YWRhOm9wZW4", rig.cluster.root])
 
@@ -157,7 +183,11 @@ def test_bad_input_changes_nothing(rig: Rig, keys: dict[str, object], why: str) 
 
 def test_an_image_of_another_architecture(rig: Rig) -> None:
     image = rig.registry.push("foreign:1", busybox(), arches=["s390x"])
-    assert "arch: wants s390x" in rig.put("services", "foreign", image=image, **rig.on("root")).text
+    refused = rig.put("services", "foreign", image=image, **rig.on("root"))
+    assert refused.status_code == 400
+    assert "foreign:1 is built for s390x, and the nodes are " in refused.text
+    waiting = rig.put("services", "foreign", image=image, arch="s390x", **rig.on("root"))
+    assert "arch: wants s390x" in waiting.text
     rig.declare("services", "foreign", "true", image=rig.pinned(image), **rig.on("root"))
     rig.wait_for("foreign", "is built for s390x")
     rig.end("foreign")
@@ -192,7 +222,7 @@ def test_the_cache_has_a_bound_and_keeps_what_is_in_use_across_a_restart(rig: Ri
     rig.start("small", "services.image_cache_size=20MiB")
     assert rig.output("brief", "echo runs", **keys("brief", 10)) == "runs"
     rig.declare("services", "huge", "true", **keys("huge", 21))
-    rig.wait_for("huge", "larger than this node's services.image_cache_size")
+    rig.wait_for("huge", "larger than this node's services.image_cache_size of 20MiB")
     rig.end("huge")
     eventually(lambda: stored() == {"used.bin"}, within=PATIENCE, what=lambda: str(stored()))
     assert int(rig.sh("used", "wc -c </used.bin")) == 10 << 20

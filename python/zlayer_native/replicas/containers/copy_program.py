@@ -87,7 +87,10 @@ def _merge(source: Path, to: Path) -> None:
 
 if __name__ == "__main__":
     try:
-        _enter(sys.argv[1])
+        try:
+            _enter(sys.argv[1])
+        except (FileNotFoundError, ProcessLookupError):
+            sys.exit("its program is not running")
         if sys.argv[2] == "from":
             _send(sys.argv[3])
         else:

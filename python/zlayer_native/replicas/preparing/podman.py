@@ -14,6 +14,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
+from zlayer_native.config.sizes import size_text
 from zlayer_native.replicas.containers.oci import in_memory
 from zlayer_native.replicas.preparing import trees
 from zlayer_native.replicas.preparing.failure import Failure
@@ -113,7 +114,10 @@ class _Podman:
         if not text.startswith("{") and ":" in text:
             return {self._registry: {"auth": base64.b64encode(text.encode()).decode()}}
         with contextlib.suppress(ValueError, TypeError, KeyError):
-            return dict(json.loads(text)["auths"])
+            if any((logins := dict(json.loads(text)["auths"])).values()):
+                return logins
+            why = "the secret's config.json has no login, as when Docker uses a credential helper"
+            raise Failure(f"{why}: store USER:PASSWORD instead", "version")
         raise Failure("the secret must be USER:PASSWORD, or Docker's config.json", "version")
 
     def _failure(self, text: str) -> Failure:
@@ -169,7 +173,7 @@ def pull(
 ) -> dict[str, Any]:
     """Pull an image; return its `id`, `size`, `layers` and `config`. `output` gets the progress."""
     name, seen, since = image.partition("@")[0], 0, time.monotonic()
-    limit = f"this node's services.image_cache_size of {max_bytes} bytes"
+    limit = f"this node's services.image_cache_size of {size_text(max_bytes)}"
     too_large = Failure(f"{name} is larger than {limit}", "unsupported")
 
     def watch(pid: int) -> None:

@@ -92,6 +92,10 @@ class Programs:
         async with self._sorting_failures(), self._local_steps:
             own = self._cache.new_copy(replica["fence"])
             if built is None and code is None:
+                if replica["spec"].get("image") and ids is None:
+                    # Its entrypoint may change to another user. The outer folder stays closed.
+                    (own := own / "source").mkdir()
+                    own.chmod(0o755)
                 owner = None if ids is None else [ids.uid, ids.gid]
                 await run_step("copy", {"source": tree, "target": own, "owner": owner})
                 return additions._replace(folder=own)
