@@ -5,7 +5,7 @@ use zlayer_node::AdminRequest;
 use zlayer_node::refusal::SessionRefusal;
 use zlayer_node::session::WorkerSession;
 
-use crate::fleet::{Fleet, session, until};
+use crate::fleet::{Fleet, json, session, until};
 use crate::proxy::Proxy;
 use crate::raw_session::RawSession;
 
@@ -129,6 +129,11 @@ fn a_new_leader_divides_the_reconnect_spread_by_all_servers_with_the_lost_one() 
     let mut fleet = Fleet::steady(3);
     let jti = fleet.token();
     let leaves: Vec<_> = (0..6).map(|_| fleet.enrol(&jti).1).collect();
+    // A server counts only once the cluster has recorded where workers reach it.
+    until("all servers are advertised", || {
+        let members = json(&fleet.server(fleet.leader()).members_json());
+        members["items"].as_array().unwrap().iter().all(|one| one["worker_addr"] != "")
+    });
     fleet.kill(fleet.leader());
     until("an answer", || {
         let answer =
