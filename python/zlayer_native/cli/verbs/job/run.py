@@ -307,6 +307,10 @@ def _look_up(api: Api, job: dict[str, Any], node: str | None, like: str | None) 
                 key: service[key] for key in _OF_CONTAINER if key in service.keys() - job.keys()
             }
         job["ports"] = dict.fromkeys(service["ports"], "auto")  # Its variables may name them.
+        if volumes := ", ".join(service.get("volumes", ())):
+            output.note(
+                f"the task lacks the volumes of {like} ({volumes}): `zlayerd exec` has them"
+            )
 
 
 def _inputs(file: Path | None, count: int) -> tuple[dict[str, Any], Any]:
