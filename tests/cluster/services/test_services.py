@@ -153,10 +153,10 @@ def test_a_version_that_does_not_serve_is_rolled_back(fleet: Fleet):
     assert "no such table" in zlayerd("service", "logs", "web", "--previous")
     assert "no such table" not in zlayerd("service", "logs", "web")
     # The file is reverted: all is as declared again, without a restart.
-    assert fleet.cluster.get("/api/v1/services/web")["health"] == "failed"
+    assert fleet.cluster.get("/api/v1/services/web")["verdict"]["health"] == "failed"
     zlayerd("apply", "-f", str(fleet.declare()), "--wait")
     shown = fleet.cluster.get("/api/v1/services/web")
-    assert (shown["health"], shown["phase"], shown["version"]) == ("ok", "done", 1)
+    assert (shown["verdict"]["health"], shown["phase"], shown["version"]) == ("ok", "done", 1)
     assert {one["fence"] for one in fleet.wait_healthy(3)} == {one["fence"] for one in before}
     # What fits nowhere says why, node by node.
     big = fleet.declare(name="big", resources={"memory": "900TiB"})
