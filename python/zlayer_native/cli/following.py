@@ -7,8 +7,11 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import signal
 import sys
-from collections.abc import AsyncGenerator, Coroutine, Generator, Iterator
+import threading
+from collections.abc import AsyncGenerator, Awaitable, Coroutine, Generator, Iterator
+from types import FrameType
 from typing import Any, TypeVar
 
 from zlayer_native.api_client.backend import HttpBackend
@@ -45,14 +48,49 @@ def _end_tasks(loop: asyncio.AbstractEventLoop, cause: BaseException | None) -> 
                 raise
 
 
+def _step(loop: asyncio.AbstractEventLoop, work: Awaitable[_T]) -> _T:
+    """Run the loop until the work ends. The first interrupt cancels it, and is raised afterwards.
+
+    Raised inside the loop, an interrupt can drop the callback that wakes a task, which then never
+    ends. A second interrupt is raised at once, in case the work blocks.
+    """
+    task = asyncio.ensure_future(work, loop=loop)
+    interrupts: list[KeyboardInterrupt] = []
+    handlers = {
+        number: handler
+        for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
+        if callable(handler := signal.getsignal(number))
+        and threading.current_thread() is threading.main_thread()
+    }
+
+    def defer(number: int, frame: FrameType | None) -> None:
+        try:
+            handlers[signal.Signals(number)](number, frame)
+        except KeyboardInterrupt as interrupt:
+            interrupts.append(interrupt)
+            if len(interrupts) > 1:
+                raise
+            loop.call_soon_threadsafe(task.cancel)
+
+    try:
+        for number in handlers:
+            signal.signal(number, defer)
+        return loop.run_until_complete(task)
+    finally:
+        for number, handler in handlers.items():
+            signal.signal(number, handler)
+        if interrupts:
+            raise interrupts[-1] from None
+
+
 def complete(work: Coroutine[Any, Any, _T]) -> _T:
     """Run a coroutine to its end."""
     with _loop() as loop:
-        return loop.run_until_complete(work)
+        return _step(loop, work)
 
 
 def each(items: AsyncGenerator[_T]) -> Generator[_T]:
     """Yield what an asynchronous generator yields."""
     with _loop() as loop, contextlib.suppress(StopAsyncIteration):
         while True:
-            yield loop.run_until_complete(anext(items))
+            yield _step(loop, anext(items))
