@@ -117,6 +117,21 @@ def job(running: Cluster, tmp_path: Path) -> Iterator[Job]:
 
 
 @pytest.mark.parametrize(
+    ("words", "printed", "is_warned"),
+    [
+        ("echo a --ttl 20s", "a", True),
+        ("--ttl 20s echo a", "a", False),
+        ("-- echo --ttl", "--ttl", False),
+        ("echo -- --ttl", "--ttl", False),
+    ],
+)
+def test_options_that_the_command_does_not_get_are_pointed_out(running, words, printed, is_warned):
+    done = running.cli_result("lock", "options", *words.split())
+    assert (done.returncode, done.stdout.strip()) == (0, printed), done.stderr
+    assert ("options after echo were taken" in done.stderr) is is_warned
+
+
+@pytest.mark.parametrize(
     ("kill", "number"),
     [
         (os.kill, signal.SIGKILL),

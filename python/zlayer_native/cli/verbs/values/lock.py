@@ -88,6 +88,12 @@ def _run(
 ) -> None:
     ttl_secs = options.seconds(ttl, "--ttl")
     stop_secs = options.seconds(stop_timeout, "--stop-timeout")
+    typed, passed = ([word for word in words if word != "--"] for words in (sys.argv, command))
+    if typed[len(typed) - len(passed) :] != passed:
+        output.note(
+            f"options after {command[0]} were taken as zlayerd's own: put those first, and then"
+            " -- before the command"
+        )
     guard = find_guard()
     with remote.connect(min(remote.timeout, ttl_secs / 3)) as api:
         try:
