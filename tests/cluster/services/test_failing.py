@@ -65,6 +65,19 @@ def test_a_fixed_port_keeps_its_node_through_an_update_and_a_rollback(running: C
     assert healthy_on(service) == nodes[:1]
 
 
+def test_the_same_file_does_not_clear_a_restart_that_has_failed(running: Cluster):
+    broken = running.root / "broken"
+    script = ["sh", "-c", f"[ -e {broken} ] && exit 1; exec sleep 600"]
+    keys: dict[str, Any] = {"exec": script, "update": {"healthy_for": "2s"}}
+    assert apply(running, "fragile", "--wait", **keys).returncode == 0
+    broken.touch()
+    failed = running.cli_result("service", "restart", "fragile", "--wait", "--timeout", "90s")
+    assert failed.returncode == 3, failed.stderr
+    wait(running, "fragile", lambda found: found["phase"] == "rolled_back")
+    assert apply(running, "fragile", **keys).returncode == 0
+    assert running.get("/api/v1/services/fragile")["phase"] == "rolled_back"
+
+
 def test_a_first_version_ends_the_wait_and_comes_up_with_its_database(running: Cluster):
     database = running.root / "database"
     script = ["sh", "-c", f"[ -e {database} ] && exec sleep 600; exit 1"]
