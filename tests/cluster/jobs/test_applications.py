@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -155,6 +156,12 @@ def test_the_life_of_an_application(
     remote.services.wait(remote.services.restart("db"), LONG_PATIENCE)
     expect("web two {db}")
     assert order[-1] != order[-2]
+
+    # `migrate` needs db too, but has ended.
+    command = [sys.executable, "-m", "zlayer_native.cli", "service", "rm", "--yes"]
+    for name, told in (("db", ["db: still needed by web"]), ("web", [])):
+        done = subprocess.run([*command, name], capture_output=True, text=True, check=True)
+        assert re.findall(r"\w+: still needed by [^:]+", done.stderr) == told
 
 
 def test_a_pipeline_runs_without_its_caller_and_again_with_new_inputs(

@@ -212,6 +212,10 @@ def remove(
             confirm(f"Remove service {name} and stop its {running} replicas?")
         answer = api.delete(path)
         output.outcome(form, answer, name, f"{name}: being removed, {answer['stop']} to stop")
+        if not output.is_document(form):
+            # Older servers also give advice on updates here.
+            notes = [note for note in answer["notes"] if note.startswith("still needed")]
+            service_output.draw_notes({**answer, "notes": notes})
         if wait:
             wait_until_gone(api, name, limit)
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crate::command::Refusal;
 use crate::event_record::EventKind;
 use crate::needs::{Needs, NeedsStep};
-use crate::qualified_name::{local_name, sibling};
+use crate::qualified_name::{local_name, project_of, sibling};
 use crate::service::{Intent, ServiceRecord};
 use crate::state::control_state::State;
 use crate::state::rules;
@@ -16,6 +16,16 @@ impl State {
     pub fn needed(&self, by: &ServiceRecord, name: &str) -> Option<&ServiceRecord> {
         let found = self.service(&sibling(&by.name, name)).map(Arc::as_ref);
         found.filter(|one| one.intent != Intent::Remove)
+    }
+
+    /// Return the names of the services and scheduled jobs that need this one.
+    pub fn dependents<'a>(&'a self, of: &'a ServiceRecord) -> impl Iterator<Item = &'a str> {
+        let own = local_name(&of.name);
+        self.services_in(project_of(&of.name), "")
+            .filter(|one| one.intent != Intent::Remove)
+            .filter(|one| one.job_spec().is_none_or(|job| job.schedule.is_some()))
+            .filter(move |one| one.needs_of(one.declared()).iter().any(|name| name == own))
+            .map(|one| local_name(&one.name))
     }
 
     /// Check the needs of a declaration. A dry run may name what an earlier file of the same command would make.

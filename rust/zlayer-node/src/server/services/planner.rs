@@ -167,6 +167,10 @@ impl SharedPlanner {
                     job.describe_change(state, request, &decision, &mut document);
                 });
             }
+            if matches!(request.verb, ServiceVerb::Remove) {
+                let note = state.with_state(|state| document::dependents(state, &decision.service));
+                document.notes.extend(note);
+            }
             Ok((decision, document))
         });
         let (decision, document) = decided?;
