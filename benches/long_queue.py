@@ -1,6 +1,7 @@
 """A queue of 10,000 runs in 100 projects: a submission, and `zlayerd queue` beside `status`.
 
-One server, and one worker that has room for one run. Prints one JSON object.
+One server, and one worker that has room for one run. A submission is a whole request: HTTP, the
+decision, and its commit. `first_submit` is one while the queue is short. Prints one JSON object.
 """
 
 from __future__ import annotations
@@ -34,13 +35,15 @@ def main() -> None:
         cluster.start_workers(["worker"])
         for number in range(PROJECTS):
             cluster.change("POST", "/api/v1/projects", {"name": f"p{number}"})
-        list(pool.map(submit, range(RUNS)))
+        first = median(map(submit, range(PROJECTS)))
+        list(pool.map(submit, range(PROJECTS, RUNS)))
         env = {"ZLAYER_ADDR": cluster.addresses.api, "ZLAYER_TOKEN_FILE": str(cluster.token_file)}
         rounds = [
             {"submit": submit(number), **{one: timed(one, env)[0] for one in ("queue", "status")}}
             for number in range(RUNS, RUNS + ROUNDS)
         ]
-    print(json.dumps({name: round(median(one[name] for one in rounds), 1) for name in rounds[0]}))
+    medians = {name: round(median(one[name] for one in rounds), 1) for name in rounds[0]}
+    print(json.dumps({"first_submit": round(first, 1), **medians}))
 
 
 if __name__ == "__main__":
