@@ -54,7 +54,7 @@ def _step(loop: asyncio.AbstractEventLoop, work: Awaitable[_T]) -> _T:
     Raised inside the loop, an interrupt can drop the callback that wakes a task, which then never
     ends. A second interrupt is raised at once, in case the work blocks.
     """
-    task = asyncio.ensure_future(work, loop=loop)
+    interrupted = loop.create_future()
     interrupts: list[KeyboardInterrupt] = []
     handlers = {
         number: handler
@@ -70,12 +70,17 @@ def _step(loop: asyncio.AbstractEventLoop, work: Awaitable[_T]) -> _T:
             interrupts.append(interrupt)
             if len(interrupts) > 1:
                 raise
-            loop.call_soon_threadsafe(task.cancel)
+            loop.call_soon_threadsafe(interrupted.cancel)
+
+    async def run() -> _T:
+        if task := asyncio.current_task():
+            interrupted.add_done_callback(lambda _: task.cancel())
+        return await work
 
     try:
         for number in handlers:
             signal.signal(number, defer)
-        return loop.run_until_complete(task)
+        return loop.run_until_complete(run())
     finally:
         for number, handler in handlers.items():
             signal.signal(number, handler)
