@@ -54,7 +54,7 @@ def _step(loop: asyncio.AbstractEventLoop, work: Awaitable[_T]) -> _T:
     Raised inside the loop, an interrupt can drop the callback that wakes a task, which then never
     ends. A second interrupt is raised at once, in case the work blocks.
     """
-    interrupted = loop.create_future()
+    tasks: list[asyncio.Task[Any]] = []
     interrupts: list[KeyboardInterrupt] = []
     handlers = {
         number: handler
@@ -70,11 +70,16 @@ def _step(loop: asyncio.AbstractEventLoop, work: Awaitable[_T]) -> _T:
             interrupts.append(interrupt)
             if len(interrupts) > 1:
                 raise
-            loop.call_soon_threadsafe(interrupted.cancel)
+            loop.call_soon_threadsafe(cancel)
+
+    def cancel() -> None:
+        for task in tasks:
+            task.cancel()
 
     async def run() -> _T:
-        if task := asyncio.current_task():
-            interrupted.add_done_callback(lambda _: task.cancel())
+        tasks.extend(filter(None, [asyncio.current_task()]))
+        if interrupts:
+            cancel()
         return await work
 
     try:
