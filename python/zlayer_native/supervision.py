@@ -10,6 +10,8 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import functools
+import os
+import signal
 from asyncio.subprocess import Process
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
 from os import PathLike
@@ -143,9 +145,27 @@ async def start_process(*command: str | PathLike[str], **options: Any) -> Proces
     try:
         return await asyncio.shield(starting)
     except asyncio.CancelledError:
-        while starting.cancel():
-            await asyncio.wait([starting], timeout=0.5)
+        if not starting.cancelling():
+            starting.cancel()
+        while not (await asyncio.wait([starting], timeout=0.5))[0]:
+            starting.cancel()
         if not starting.cancelled() and starting.exception() is None:
-            with contextlib.suppress(ProcessLookupError):
-                starting.result().kill()
+            await end_process(starting.result())
         raise
+
+
+async def end_process(child: Process) -> None:
+    """Kill a process unless it has ended, and close its pipes.
+
+    Pipes that outlive their event loop print an error when they are collected. A process that the
+    kernel holds, as a GPU driver can, is not waited for beyond a second.
+    """
+    try:
+        if child.returncode is None:
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(child.pid, signal.SIGKILL)  # `kill` could reap it ahead of asyncio.
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(1):
+                    await child.wait()
+    finally:
+        child._transport.close()  # type: ignore[attr-defined]

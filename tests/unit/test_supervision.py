@@ -126,3 +126,28 @@ for turns in range(6):
 
 def test_a_program_ends_while_a_process_is_being_started() -> None:
     subprocess.run([sys.executable, "-c", _ENDS_AT_ONCE], check=True, timeout=60)
+
+
+_ENDS_BEFORE_ITS_CHILD = """
+import asyncio, gc, pathlib, sys
+from zlayer_native.replicas import guard_program
+from zlayer_native.supervision import start
+
+async def main(begun):
+    holds_the_pipe = f"(sleep 0.2; : >{begun}; while kill -0 $PPID; do sleep 0.1; done) &"
+    guard_program._command = lambda *_: ["sh", "-c", holds_the_pipe]
+    task = start(guard_program.start_guard(begun))
+    while not begun.exists():
+        await asyncio.sleep(0.01)
+    for _ in range(20):  # Its pipes are connected.
+        await asyncio.sleep(0)
+
+asyncio.run(main(pathlib.Path(sys.argv[1])))
+gc.collect()
+"""
+
+
+def test_a_program_that_ends_before_its_child_prints_no_error(tmp_path: Path) -> None:
+    command = [sys.executable, "-c", _ENDS_BEFORE_ITS_CHILD, str(tmp_path / "begun")]
+    ended = subprocess.run(command, capture_output=True, text=True, check=True, timeout=60)
+    assert ended.stderr == ""

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import importlib.util
 import json
 import os
@@ -14,12 +13,10 @@ from typing import Any, TypeAlias
 from zlayer_native.errors import ZLayerError
 from zlayer_native.log import get_logger
 from zlayer_native.machine.interpreter import find_interpreter
-from zlayer_native.supervision import start_process
+from zlayer_native.supervision import end_process, start_process
 
 #: Wait for the driver, seconds. Chosen: it may take two for each GPU that nobody uses yet.
 _DRIVER_SECS = 30.0
-#: Wait for the end of a program that was killed, seconds.
-_KILL_SECS = 1.0
 #: Is there where the driver is loaded.
 _CONTROL_DEVICE = Path("/dev/nvidiactl")
 
@@ -111,18 +108,8 @@ async def _ask(secs: float) -> bytes:
             " restart"
         ) from None
     finally:
-        if child.returncode is None:
-            await _kill(child)
+        await end_process(child)
     if child.returncode != 0:
         last = errors.decode(errors="replace").strip().rpartition("\n")[2]
         raise ZLayerError(f"the NVML helper process exited with {child.returncode}: {last}")
     return answer
-
-
-async def _kill(child: asyncio.subprocess.Process) -> None:
-    """Kill the program; one that the kernel holds ends when the driver lets it."""
-    with contextlib.suppress(ProcessLookupError):
-        child.kill()
-    with contextlib.suppress(TimeoutError):
-        async with asyncio.timeout(_KILL_SECS):
-            await child.wait()

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from zlayer_native.errors import ZLayerError
 from zlayer_native.machine import soft_limits
-from zlayer_native.supervision import start_process
+from zlayer_native.supervision import end_process, start_process
 
 #: Names another program, for packagers that keep programs elsewhere. Replicas find their guard's
 #: own name in ZLAYER_GUARD.
@@ -54,7 +54,10 @@ async def start_guard(folder: Path, *, cgroup: str = "auto") -> None:
         stdout=asyncio.subprocess.DEVNULL,
         stderr=asyncio.subprocess.PIPE,
     )
-    _, said = await child.communicate()
+    try:
+        _, said = await child.communicate()
+    finally:
+        await end_process(child)
     if child.returncode != 0:
         text = said.decode(errors="replace").strip().removeprefix("zlayer-guard: ")
         raise ZLayerError(f"the guard did not start: {text}")

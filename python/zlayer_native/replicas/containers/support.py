@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 from zlayer_native.log import get_logger
 from zlayer_native.replicas.account import Ids
 from zlayer_native.replicas.workdir import delete_tree
-from zlayer_native.supervision import start_process
+from zlayer_native.supervision import end_process, start_process
 
 if TYPE_CHECKING:
     from zlayer_native._bridge.generated.inventory import ContainerSupport
@@ -94,9 +94,7 @@ async def _test(folder: Path, *, with_overlay: bool) -> str:
                     await child.communicate()
             raise
         finally:
-            if child.returncode is None:
-                with contextlib.suppress(ProcessLookupError):
-                    child.kill()
+            await end_process(child)
     except OSError as error:
         return str(error) or f"a test container did not end within {_TEST_SECS} s"
     last = said.decode(errors="replace").strip().rpartition("\n")[2]
