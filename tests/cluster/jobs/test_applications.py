@@ -158,9 +158,11 @@ def test_the_life_of_an_application(
     assert order[-1] != order[-2]
 
     # `migrate` needs db too, but has ended.
-    command = [sys.executable, "-m", "zlayer_native.cli", "service", "rm", "--yes"]
-    for name, told in (("db", ["db: still needed by web"]), ("web", [])):
-        done = subprocess.run([*command, name], capture_output=True, text=True, check=True)
+    command = [sys.executable, "-m", "zlayer_native.cli"]
+    for noun, name in (("service", "db"), ("job", "migrate"), ("service", "web")):
+        words = [*command, noun, "rm", "--yes", name]
+        done = subprocess.run(words, capture_output=True, text=True, check=True)
+        told = [] if name == "web" else [f"{name}: still needed by web"]
         assert re.findall(r"\w+: still needed by [^:]+", done.stderr) == told
 
 

@@ -8,7 +8,7 @@ use zlayer_core::record::NodeId;
 use zlayer_core::scheduling::{
     Decision, NodeReport, Planner, ServiceMemory, ServiceRequest, Undecided,
 };
-use zlayer_core::service::{ServiceRecord, ServiceVerb};
+use zlayer_core::service::{Intent, ServiceRecord, ServiceVerb};
 use zlayer_core::state::State;
 use zlayer_core::time::MonoMs;
 use zlayer_core::verdict::{ClusterFacts, ClusterHealth, Survey};
@@ -167,7 +167,7 @@ impl SharedPlanner {
                     job.describe_change(state, request, &decision, &mut document);
                 });
             }
-            if matches!(request.verb, ServiceVerb::Remove) {
+            if decision.service.intent == Intent::Remove {
                 let note = state.with_state(|state| document::dependents(state, &decision.service));
                 document.notes.extend(note);
             }
