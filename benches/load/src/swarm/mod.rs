@@ -11,7 +11,7 @@ use futures_util::stream;
 use tokio::time::{interval, sleep, timeout};
 
 pub(crate) use self::watches::watch;
-use self::workers::{LEAVE_TIMEOUT, Session, Swarm, stop_all};
+use self::workers::{LEAVE_TIMEOUT, Session, Swarm, stop_after};
 use crate::connect::{OpenPlan, open_all};
 use crate::enroll::Worker;
 use crate::error::LoadError;
@@ -128,8 +128,8 @@ impl Swarm {
         let mut connections = Vec::with_capacity(self.workers.len());
         while connections.len() < self.workers.len() {
             let count = HANDED_OVER_AT_ONCE.min(self.workers.len() - connections.len());
-            connections.extend(self.open(connections.len(), count, true).await?);
-            stop_all(sessions.by_ref().take(count).collect()).await;
+            let opening = self.open(connections.len(), count, true);
+            connections.extend(stop_after(sessions.by_ref().take(count).collect(), opening).await?);
         }
         Ok(connections)
     }

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use futures_util::{Stream, StreamExt, stream};
-use tokio::sync::{Semaphore, mpsc, watch};
+use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Interval, MissedTickBehavior, interval, timeout};
 use zlayer_node::clock::Clock;
@@ -39,7 +40,9 @@ pub(super) struct Swarm {
 /// A running session.
 pub(super) struct Session {
     control: Control,
-    task: JoinHandle<bool>,
+    /// Ends with the session, or returns it unfinished when it is told to `pause`.
+    task: JoinHandle<Option<BoxFuture<'static, bool>>>,
+    pause: oneshot::Sender<()>,
     /// For requests beside the session, as a worker makes them.
     pub(super) connection: watch::Receiver<Connection>,
 }
@@ -121,7 +124,15 @@ impl Swarm {
         let counter = Counter::new(Arc::clone(&self.counts), permit, replicas);
         let connection = counter.connection();
         let session = run(self.prepare(worker, incarnation), self.clock, control.clone(), counter);
-        Some(Session { control, task: tokio::spawn(session), connection })
+        let (pause, paused) = oneshot::channel();
+        let task = tokio::spawn(async move {
+            let mut session: BoxFuture<'static, bool> = Box::pin(session);
+            tokio::select! {
+                Ok(()) = paused => Some(session),
+                _ = &mut session => None,
+            }
+        });
+        Some(Session { control, task, pause, connection })
     }
 
     /// End sessions in the way that the options ask for.
@@ -169,6 +180,23 @@ async fn leave_all(sessions: Vec<Session>) {
     };
     // An unanswered goodbye is no figure of the run.
     let _ = timeout(LEAVE_TIMEOUT, leaving).await;
+}
+
+/// Keep the sessions connected but silent during `work`, then end them without a word to the servers.
+///
+/// A session that went on would be told that its successor has replaced it, dial again and replace that one.
+pub(super) async fn stop_after<T>(sessions: Vec<Session>, work: impl Future<Output = T>) -> T {
+    let mut paused = Vec::with_capacity(sessions.len());
+    for Session { control, task, pause, .. } in sessions {
+        let _ = pause.send(()); // It may have ended.
+        paused.extend(task.await.ok().flatten());
+        control.stop();
+    }
+    let outcome = work.await;
+    for session in paused {
+        session.await;
+    }
+    outcome
 }
 
 /// End sessions without a word to the servers.

@@ -6,6 +6,7 @@ use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use futures_util::stream::{self, BoxStream};
 use futures_util::{Stream, StreamExt};
@@ -18,6 +19,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Runtime;
 use tokio_rustls::LazyConfigAcceptor;
 use tonic::{Request, Response, Status, Streaming};
+use zlayer_node::refusal::SessionRefusal;
 use zlayer_wire::v1::control_plane_service_server::{
     ControlPlaneService, ControlPlaneServiceServer,
 };
@@ -49,6 +51,10 @@ pub(crate) struct Seen {
     pub(crate) watches: usize,
     /// The next calls that are answered with "come back soon".
     pub(crate) busy: usize,
+    /// How long the answer to a hello takes.
+    pub(crate) hello_time: Duration,
+    /// The newest session of each process. Reports of older ones are refused.
+    newest: HashMap<u64, u64>,
 }
 
 pub(crate) struct State {
@@ -232,10 +238,19 @@ impl EnrollmentService for Service {
 }
 
 impl State {
-    fn answer(&self, report: &ReportStatusRequest) -> ReportStatusResponse {
+    /// Answer a report of `session`, which is its process and number from the hello on.
+    fn answer(
+        &self,
+        session: &mut (u64, u64),
+        report: &ReportStatusRequest,
+    ) -> Result<ReportStatusResponse, Status> {
         let mut seen = self.seen();
-        if report.hello.is_some() {
+        if let Some(hello) = &report.hello {
             seen.hellos += 1;
+            *session = (hello.incarnation, seen.hellos);
+            seen.newest.insert(session.0, session.1);
+        } else if seen.newest[&session.0] != session.1 {
+            return Err(SessionRefusal::Replaced.status());
         } else if report.leaving {
             seen.goodbyes += 1;
         } else {
@@ -243,13 +258,13 @@ impl State {
         }
         let (ttl_ms, grace_ms) = (10_000, 10_000);
         let next_beat_in_ms = NEXT_BEAT_MS;
-        ReportStatusResponse {
+        Ok(ReportStatusResponse {
             seq: report.seq,
             ttl_ms,
             grace_ms,
             next_beat_in_ms,
             ..Default::default()
-        }
+        })
     }
 }
 
@@ -262,8 +277,17 @@ impl ControlPlaneService for Service {
         request: Request<Streaming<ReportStatusRequest>>,
     ) -> Result<Response<Self::ReportStatusStream>, Status> {
         let state = Arc::clone(&self.0);
-        let acks =
-            request.into_inner().map(move |report| report.map(|report| state.answer(&report)));
+        let mut session = (0, 0);
+        let acks = request.into_inner().then(move |report| {
+            let ack = report.and_then(|report| state.answer(&mut session, &report));
+            let hello_time = state.seen().hello_time;
+            async move {
+                if ack.as_ref().is_ok_and(|ack| ack.seq == 1) {
+                    tokio::time::sleep(hello_time).await;
+                }
+                ack
+            }
+        });
         Ok(Response::new(acks.boxed()))
     }
 

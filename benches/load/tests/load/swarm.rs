@@ -1,5 +1,7 @@
 //! Runs of the swarm.
 
+use std::time::Duration;
+
 use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, NEXT_BEAT_MS, TOKEN};
@@ -59,6 +61,14 @@ fn a_swarm_enrols_connects_beats_and_leaves() {
     assert!(number(&report["server_rss_bytes_per_worker"]) > 0.0);
     assert_eq!((&report["false_suspects"], &report["false_expiries"]), (&json!(0), &json!(0)));
     assert!(number(&report["machine"]["cores"]) >= 1.0);
+}
+
+#[test]
+fn a_paced_session_does_not_dial_again_while_its_successor_opens() {
+    let cluster = Cluster::start();
+    cluster.state.seen().hello_time = Duration::from_millis(3 * NEXT_BEAT_MS);
+    run(&options(&cluster, 5)).unwrap();
+    assert_eq!(cluster.state.seen().hellos, 10);
 }
 
 #[test]
