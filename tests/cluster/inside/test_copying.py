@@ -203,11 +203,13 @@ def test_a_full_disk_of_the_replica_keeps_the_old_file(
 
 @AS_ROOT
 def test_outputs_wait_for_room_on_a_full_disk_until_their_run_is_cancelled(
-    caller: Caller, near: Path
+    caller: Caller, near: Path, far: Path
 ) -> None:
     packed_in = "../../tasks"
     caller.sh("web", f"mkdir -p {packed_in}; mount -t tmpfs -o size=1m none {packed_in}")
-    words = ("--fetch", "model", "--", "sh", "-c", "head -c 1500000 /dev/zero >model")
+    # They wait for each other: no task can start while the other's archive fills the disk.
+    meet = f"mktemp -p {far} >/dev/null; until [ $(ls {far} | wc -l) -ge 2 ]; do sleep 0.05; done"
+    words = ("--fetch", "model", "--", "sh", "-c", f"{meet}; head -c 1500000 /dev/zero >model")
     with (
         caller.started("run", "--name", "given-up", *words, cwd=near) as given_up,
         caller.started("run", *words, cwd=near) as patient,
