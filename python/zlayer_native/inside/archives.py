@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import contextlib
+import filecmp
 import glob
 import os
 import stat
 import tarfile
 import tempfile
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Container, Iterable, Iterator
 from pathlib import Path, PurePosixPath
 from typing import IO
 
@@ -18,6 +19,8 @@ _CHUNK_BYTES = 512 << 10
 #: Most files, folders and links of an archive.
 ENTRIES_MAX = 1_000_000
 END = bytes(2 * tarfile.BLOCKSIZE)
+#: In place of the owner's name: a file that a task has left as its artifact had it.
+_UNCHANGED = "zlayer:unchanged"
 
 
 def _refused(why: str) -> Refused:
@@ -93,8 +96,10 @@ def _check_link(root: Path, link: Path, name: str) -> None:
         )
 
 
-def pack(root: Path, found: dict[str, os.stat_result], prefix: str = "") -> Iterator[bytes]:
-    """Yield the archive of these entries, without its `END`.
+def pack(
+    root: Path, found: dict[str, os.stat_result], prefix: str = "", unchanged: Container[str] = ()
+) -> Iterator[bytes]:
+    """Yield the archive of these entries, without its `END`. `unpack` returns the `unchanged`.
 
     Raises:
         Refused: a file became shorter while it was read.
@@ -108,7 +113,7 @@ def pack(root: Path, found: dict[str, os.stat_result], prefix: str = "") -> Iter
         elif stat.S_ISLNK(facts.st_mode):
             member.type, member.linkname = tarfile.SYMTYPE, str((root / name).readlink())
         else:
-            member.size = facts.st_size
+            member.size, member.uname = facts.st_size, _UNCHANGED * (name in unchanged)
         yield member.tobuf(tarfile.GNU_FORMAT)
         if left := member.size:
             with (root / name).open("rb") as file:
@@ -130,13 +135,19 @@ def staging(folder: Path) -> Iterator[Path]:
         raise Refused(f"can't write to {folder}: {error.strerror}", code="failed") from None
 
 
-def unpack(file: IO[bytes], folder: Path, root: Callable[[Path], Path] = lambda own: own) -> None:
+def unpack(
+    file: IO[bytes], folder: Path, root: Callable[[Path], Path] = lambda own: own
+) -> list[str]:
     """Unpack an archive into an empty folder. Links must stay below its `root`.
+
+    Returns:
+        The names of the files that were packed as unchanged.
 
     Raises:
         Refused: it is malformed, or leads outside.
     """
     links: dict[Path, str] = {}
+    unchanged = []
     try:
         with tarfile.open(fileobj=file, mode="r|", bufsize=_CHUNK_BYTES) as archive:
             for count, member in enumerate(archive):
@@ -148,6 +159,8 @@ def unpack(file: IO[bytes], folder: Path, root: Callable[[Path], Path] = lambda 
                     links[path] = member.linkname  # Last, so that nothing is written through one.
                 else:
                     _extract(archive, member, folder, path)
+                if member.isfile() and member.uname == _UNCHANGED:
+                    unchanged.append(member.name)
     except tarfile.TarError as error:
         raise _refused(f"the archive is incomplete or malformed: {error}") from None
     for path, target in links.items():
@@ -156,6 +169,14 @@ def unpack(file: IO[bytes], folder: Path, root: Callable[[Path], Path] = lambda 
         path.symlink_to(target)
     for path in links:
         _check_link(root(folder), path, str(path.relative_to(folder)))
+    return unchanged
+
+
+def is_same_file(one: Path, other: Path) -> bool:
+    """Whether both are regular files that can be read, and have the same bytes."""
+    with contextlib.suppress(OSError):
+        return filecmp.cmp(one, other, shallow=False)
+    return False
 
 
 def _below(folder: Path, name: str) -> Path:

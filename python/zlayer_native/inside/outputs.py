@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
+import os
+from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
@@ -24,6 +26,39 @@ class Fetched(NamedTuple):
     warnings: list[str]
 
 
+def _more(paths: list[Path]) -> str:
+    return f" and {len(paths) - 1} more" * (len(paths) > 1)
+
+
+class _Remarks:
+    """What a person would not expect of the outputs of a run."""
+
+    def __init__(self, job: Document) -> None:
+        self._patterns: list[str] = job["spec"].get("outputs", [])
+        if job["run"]["version"] != job["version"]:  # That run may have had others.
+            self._patterns = []
+        self._unmatched, self._unwritten = {*self._patterns}, set[str]()
+        self._kept: list[Path] = []
+
+    def review(self, files: Path, unchanged: list[str], folder: Path) -> None:
+        """Note a task's files. One that it did not change replaces none, which may be newer."""
+        self._unmatched -= {one for one in [*self._unmatched] if archives.matches(files, one)}
+        self._unwritten |= {*map(os.path.normpath, self._patterns)}.intersection(unchanged)
+        for name in unchanged:
+            new, old = files / name, folder / name
+            if old.is_file():
+                self._kept += [] if archives.is_same_file(new, old) else [old]
+                new.unlink()
+
+    def texts(self) -> Iterator[str]:
+        """Yield the warnings."""
+        yield from (f"no file matched {one}" for one in sorted(self._unmatched))
+        for name in sorted(self._unwritten):
+            yield f"the task did not change {name}: it is the file that was uploaded"
+        if kept := sorted(self._kept):
+            yield f"not replaced by the uploaded copy, which differs: {kept[0]}{_more(kept)}"
+
+
 async def fetch(
     backend: Backend, name: str, to: Path, task: int | None, run: int | None
 ) -> Fetched:
@@ -41,18 +76,17 @@ async def fetch(
             why = "name them with the key `outputs`, or with `zlayerd run --fetch`"
         which = name if task is None else f"task {task} of {name}"
         raise Refused(f"{which} has no stored outputs: {why}", code="no_outputs")
-    waiting, unmatched = iter(wanted), set(job["spec"].get("outputs", ()))
+    waiting, remarks = iter(wanted), _Remarks(job)
 
     async def download() -> None:
         for index in waiting:
             folder = to if task is not None else to / str(index)
-            await _fetch_one(backend, stored[index]["sha256"], folder, unmatched)
+            await _fetch_one(backend, stored[index]["sha256"], folder, remarks)
 
     await all_of(*(download() for _ in range(_DOWNLOADS_MAX)))
-    warnings = [f"{name}: no file matched {one}" for one in sorted(unmatched)]
+    warnings = [f"{name}: {one}" for one in remarks.texts()]
     if task is None and (stale := await asyncio.to_thread(_stale_folders, job, to)):
-        more = f" and {len(stale) - 1} more" * (len(stale) > 1)
-        warnings.append(f"{name}: not from this run, and left in place: {stale[0]}/{more}")
+        warnings.append(f"{name}: not from this run, and left in place: {stale[0]}/{_more(stale)}")
     return Fetched(job, wanted, warnings)
 
 
@@ -65,8 +99,8 @@ def _stale_folders(job: Document, to: Path) -> list[Path]:
     )
 
 
-async def _fetch_one(backend: Backend, sha256: str, folder: Path, unmatched: set[str]) -> None:
-    """Download one archive, and take the patterns that it has files for out of `unmatched`."""
+async def _fetch_one(backend: Backend, sha256: str, folder: Path, remarks: _Remarks) -> None:
+    """Download one archive, and move its files into a folder."""
     try:
         await asyncio.to_thread(folder.mkdir, parents=True, exist_ok=True)
     except OSError as error:
@@ -80,8 +114,7 @@ async def _fetch_one(backend: Backend, sha256: str, folder: Path, unmatched: set
                 raise ArtifactError(f"the download of {sha256} is damaged", reason="corrupt")
             file.seek(0)
             (files := staged / "files").mkdir()
-            archives.unpack(file, files)
-            unmatched.difference_update([p for p in [*unmatched] if archives.matches(files, p)])
+            remarks.review(files, archives.unpack(file, files), folder)
             archives.publish(files, folder.resolve())
 
         await asyncio.to_thread(store)

@@ -256,6 +256,7 @@ class AttendedLanes:
         file = self._files / f"{fence}.tar"
         what = {"folder": facts["folder"], "patterns": facts["outputs"], "ids": facts["ids"]}
         what["below"] = facts.get("below", "")
+        what["artifact"] = facts["artifact"] if facts["is_own"] else None
         how = {"file": file, "max_bytes": self._max_bytes, "has_succeeded": has_succeeded}
         how["fence"] = fence
         try:

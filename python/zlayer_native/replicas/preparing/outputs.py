@@ -25,10 +25,12 @@ def collect(
     max_bytes: int,
     has_succeeded: bool,
     below: str = "",
+    artifact: str | None = None,
 ) -> dict[str, Any] | None:
     """Write the archive of the outputs with the task's rights; return its hash and size.
 
-    Returns None if a task that has failed left none. The task started in `folder/below`.
+    Returns None if a task that has failed left none. The task started in `folder/below`, which
+    was a copy of the folder `artifact` if there is one.
     If only some are missing or refused, the others are packed, and `problem` says what is wrong.
 
     Raises:
@@ -51,7 +53,12 @@ def collect(
                 raise Refused(f"they have {size} bytes, and {limit}")
             if not (found or has_succeeded):
                 return None
-            for chunk in archives.pack(root, found):
+            unchanged = {
+                name
+                for name in found
+                if artifact and archives.is_same_file(root / name, Path(artifact, name))
+            }
+            for chunk in archives.pack(root, found, unchanged=unchanged):
                 digest.update(chunk)
                 archive.write(chunk)
         except Refused as error:
