@@ -92,7 +92,7 @@ _MAP: tuple[tuple[type[errors.ZLayerError], int, str, str], ...] = (
         "`zlayerd service inspect` lists the versions that are kept",
     ),
     (errors.ProjectNotFound, 404, "project_not_found", "list them with `zlayerd project ls`"),
-    (errors.NotOwner, 409, "not_owner", "nothing was changed; --force cancels it all the same"),
+    (errors.NotOwner, 409, "not_owner", "nothing was changed; --force does it all the same"),
     (errors.VolumeNotFound, 404, "volume_not_found", "list the volumes with `zlayerd volume ls`"),
     (errors.JobNotFound, 404, "job_not_found", "list the jobs with `zlayerd job ls`"),
     (errors.SecretNotFound, 404, "secret_not_found", "list the secrets with `zlayerd secret ls`"),

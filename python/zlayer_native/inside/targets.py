@@ -54,11 +54,19 @@ async def find(backend: Backend, target: str) -> Target:
         if service := await _show(backend, "services", name):
             views = [one for one in service["replicas"] if index in (None, one["slot"])]
             return _running(target, name, views, "service")
-        if job := await _show(backend, "jobs", name, task=index, max_lanes=10_000):
+        if job := await _running_job(backend, name, index):
             views = [one for one in job["lanes"] if one["task"] is not None]
             return _running(target, name, [v for v in views if index in (None, v["task"])], "job")
     why = f"there is no service or job {target}: see `zlayerd service ls` and `zlayerd job ls`"
     raise ServiceNotFound(why, code="service_not_found")
+
+
+async def _running_job(backend: Backend, name: str, task: int | None) -> Document | None:
+    """Return a job with its newest run that has tasks running, or else with its newest."""
+    if not (job := await _show(backend, "jobs", name, max_lanes=0)):
+        return None
+    run = next((one["run"] for one in job["runs"] if one["running"]), None)
+    return await _show(backend, "jobs", name, run=run, task=task, max_lanes=10_000)
 
 
 async def _show(backend: Backend, kind: Kind, name: str, **query: int | None) -> Document | None:

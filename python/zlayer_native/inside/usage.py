@@ -106,14 +106,19 @@ def _check_count(count: int, most: int, what: str) -> None:
 
 def _row(workload: Document, view: Document) -> ReplicaUsage:
     asked = workload["spec"]["resources"]
+    cpu, memory = asked["cpu"], units.byte_count(asked["memory"])
+    gpus = asked["devices"].get("gpu", 0)
+    if own := (workload.get("run") or {}).get("resources"):  # The spec may be a later one.
+        cpu, memory = own["cpu_millicores"] / 1000, own["memory_bytes"]
+        gpus = own["devices"].get("gpu", 0) / 1000
     return {
         "name": f"{workload['name']}.{view.get('task', view['slot'])}",
         "node": view["node_name"],
         "node_id": view["node_id"],
         "cpu": None,
         "memory_bytes": None,
-        "asked_cpu": asked["cpu"],
-        "asked_memory_bytes": units.byte_count(asked["memory"]),
-        "gpus": asked["devices"].get("gpu", 0),
+        "asked_cpu": cpu,
+        "asked_memory_bytes": memory,
+        "gpus": gpus,
         "detail": "",
     }

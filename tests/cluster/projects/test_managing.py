@@ -119,6 +119,19 @@ def test_another_owners_run_is_cancelled_only_by_force(admin):
     assert jobs.list() == []
 
 
+def test_another_owners_outputs_are_neither_hidden_nor_deleted_silently(admin, tmp_path):
+    admin.ask("POST", "projects", {"name": "clash"})
+    eve, joe = admin.invite("eve", "clash"), admin.invite("joe", "clash")
+    job = {"name": "exp", "exec": ["touch", "out"], "outputs": ["out"]}
+    eve.api.jobs.wait(eve.api.jobs.apply(job))
+    joe.api.jobs.wait(change := joe.api.jobs.apply({**job, "retries": 1}))
+    assert change.notes[0].startswith("run 1 belongs to eve, who needs `--run 1` to see it")
+    assert "of run 2, by joe, to" in eve.cli("job", "get", "exp", "--to", str(tmp_path))[1]
+    with pytest.raises(NotOwner, match="delete run 1 of exp, which belongs to eve"):
+        joe.api.jobs.remove("exp")
+    joe.api.jobs.remove("exp", force=True)
+
+
 def test_hints_stay_in_the_project(admin):
     admin.ask("POST", "projects", {"name": "far"})
     told = admin.cli("job", "ls", "--project", "far")[1]

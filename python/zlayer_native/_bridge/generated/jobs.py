@@ -76,6 +76,8 @@ class RunSummary(TypedDict):
     run: int
     version: int
     state: RunState
+    resources: NotRequired[Amounts]
+    """What each of its tasks reserves."""
     by: str
     """Who started the run; empty for a scheduled run."""
     scheduled_ms: int | None

@@ -262,7 +262,10 @@ class ServiceChanged(TypedDict):
     notes: list[str]
     """Human-readable notes."""
     cancelled: NotRequired[list[int]]
-    """For a job, the runs that a new version cancelled because they had not started."""
+    """
+    For a job, the runs that the change cancelled. A new version cancels those that had not
+    started.
+    """
     partial: NotRequired[list[int]]
     """
     In mode `static`, ids of the nodes that have not received the change yet; they receive it

@@ -30,7 +30,7 @@ class JobChange:
         reasons: why the run's tasks can't be placed on nodes.
         notes: human-readable remarks, such as that a gang can never fit.
         partial: ids of the nodes that do not have the change yet; only in static mode.
-        cancelled: numbers of the queued runs that a new version cancelled.
+        cancelled: numbers of the runs that it cancelled; a new version cancels queued ones.
     """
 
     name: str

@@ -168,8 +168,8 @@ pub enum Refusal {
         /// The first few things of each kind.
         contents: String,
     },
-    /// The change would end another owner's run.
-    #[error("this would cancel run {run} of {name}, which belongs to {owner}")]
+    /// The change would end another owner's run, or delete its outputs.
+    #[error("this would cancel or delete run {run} of {name}, which belongs to {owner}")]
     NotOwner {
         /// Name of the job.
         name: String,

@@ -162,6 +162,12 @@ impl fmt::Display for Halt {
 }
 
 impl RunRecord {
+    /// Whether its owner would miss it: it is meant to go on, or has outputs.
+    pub fn is_wanted(&self) -> bool {
+        let has_outputs = self.history.as_ref().is_some_and(|history| !history.outputs.is_empty());
+        has_outputs || self.ended_ms.is_none() && self.halt.is_none()
+    }
+
     /// Make a run that has not begun.
     pub fn new(version: u64, count: u32, at_ms: UnixMs, by: &str) -> Self {
         Self {

@@ -63,6 +63,9 @@ pub(crate) struct RunSummary {
     /// The note of that version.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) note: Option<Box<VersionNote>>,
+    /// What each of its tasks reserves.
+    #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
+    pub(crate) resources: Amounts,
     /// Who started the run; empty for a scheduled run.
     pub(crate) by: String,
     /// The time for which the run was scheduled.

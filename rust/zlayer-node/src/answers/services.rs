@@ -110,7 +110,7 @@ pub(crate) struct ServiceChanged {
     /// For a job, the run that the change created or affected.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) run: Option<u64>,
-    /// For a job, the runs that a new version cancelled because they had not started.
+    /// For a job, the runs that the change cancelled. A new version cancels those that had not started.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) cancelled: Vec<u64>,
 }

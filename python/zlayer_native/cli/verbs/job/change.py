@@ -30,7 +30,9 @@ if TYPE_CHECKING:
     from zlayer_native.jobs.declaration import Job
     from zlayer_native.services.reading import Declared
 
-_Force = Annotated[bool, typer.Option("--force", help="Also cancel the runs of other owners.")]
+_Force = Annotated[
+    bool, typer.Option("--force", help="Also if this affects the runs of other owners.")
+]
 
 
 def apply(
@@ -216,17 +218,28 @@ def cancel(
     """
     limit = time_limit(timeout)
     with remote.connect() as api:
-        answer = api.post(f"{path_of(name)}/cancel", given(run=run), _forced(force))
+        try:
+            answer = api.post(f"{path_of(name)}/cancel", given(run=run), _forced(force))
+        except ApiError as error:
+            if error.code == "not_owner" and run is None:
+                error.add_note(
+                    f"--run N cancels only one; `zlayerd job ls {name}` shows the owners"
+                )
+            raise
         kept = api.get(path_of(name), {"max_lanes": 0})["runs"]
-        state = next((one["state"] for one in kept if one["run"] == answer["run"]), None)
-        said = f"run {answer['run']} {state}" if state else "no run to cancel"
-        if state in ("succeeded", "failed"):
-            said = f"no run to cancel: run {answer['run']} has already {state}"
-        display.change(form, answer, f"{name}: {said}")
+        display.change(form, answer, f"{name}: {_cancelled(answer, kept)}")
         for one in kept if wait else ():
             if one["state"] == "cancelling" and run in (None, one["run"]):
                 ended = waiting.wait_for_end(api, name, one["run"], limit)["run"]
                 output.note(f"{name}: run {ended['run']} {ended['state']}")
+
+
+def _cancelled(answer: dict[str, Any], kept: list[dict[str, Any]]) -> str:
+    meant = answer.get("cancelled") or [answer["run"]]  # Releases before 0.2.0 name only one.
+    states = {one["run"]: one["state"] for one in reversed(kept) if one["run"] in meant}
+    if (state := states.get(answer["run"])) in ("succeeded", "failed"):
+        return f"no run to cancel: run {answer['run']} has already {state}"
+    return ", ".join(f"run {run} {state}" for run, state in states.items()) or "no run to cancel"
 
 
 def remove(

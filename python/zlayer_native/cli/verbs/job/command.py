@@ -201,6 +201,8 @@ def get(
         output.note(warning)
     where = to if task is not None else to / ("INDEX" if tasks[1:] else str(tasks[0]))
     count = f"{len(tasks)} task{'s' * (len(tasks) != 1)}"
+    if len({one["by"] for one in job["runs"]} - {""}) > 1:
+        count += f" of run {job['run']['run']}, by {job['run']['by'] or 'the schedule'},"
     output.note(f"{name}: wrote the outputs of {count} to {where}/")
     if (state := (job["task"] or job["run"])["state"]) != "succeeded":
         told = runs.progress(job["run"]) if task is None else f"task {task} {state}"

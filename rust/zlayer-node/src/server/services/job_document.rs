@@ -93,7 +93,9 @@ impl<'a> JobDocument<'a> {
             let shown = shown.filter(|shown| shown.run == number).map(|it| it.message.clone());
             detail(run, shown.unwrap_or_else(|| self.run(number, run).message))
         });
-        Some(verdict.with_detail(detail))
+        // A healthy job has nothing to say of a run that is under way, but the one after it waits.
+        let waiting = shown.filter(|run| verdict.reason.is_empty() && run.ended_ms.is_none());
+        Some(verdict.with_detail(detail.or_else(|| waiting?.message.clone())))
     }
 
     /// The job with one run in full.
@@ -164,7 +166,8 @@ impl<'a> JobDocument<'a> {
         let is_planned = spec.schedule.is_some() && matches!(verb, ServiceVerb::Apply { .. });
         let run = self.job.runs.get(&number).filter(|_| !is_planned);
         answer.run = run.map(|_| number);
-        (answer.cancelled, answer.notes) = run_ends::replaced_runs(state, self.service, request);
+        (answer.cancelled, answer.notes) = run_ends::cancelled_runs(state, self.service, request);
+        answer.notes.extend(run_ends::hidden_run(state, self.service, request));
         answer.notes.extend(self.gang_warning(decision.change.starts().map(|new| new.grant.node)));
         let unmet = run.filter(|run| run.waits_for_needs() || run.failed_need().is_some());
         answer.notes.extend(unmet.and_then(|run| self.message(number, run, 0)));
@@ -192,11 +195,13 @@ impl<'a> JobDocument<'a> {
         let names = &self.planner.fleet().names;
         let remarks = self.memory.into_iter().flat_map(|memory| &memory.remarks);
         let notes = remarks.filter(|(of, ..)| *of == number);
+        let spec = self.service.spec(run.version);
         RunSummary {
             run: number,
             version: run.version,
             state: run.state(),
             note: self.service.versions.get(&run.version).and_then(|one| one.note.clone()),
+            resources: spec.map(|spec| Amounts::of(&spec.place, 1)).unwrap_or_default(),
             by: run.by.clone(),
             scheduled_ms: run.scheduled_ms,
             created_ms: run.created_ms,

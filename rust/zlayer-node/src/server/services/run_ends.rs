@@ -41,22 +41,43 @@ fn applied_by(name: &str) -> String {
     if name.is_empty() { String::new() } else { format!(", applied by {name}") }
 }
 
-/// Return the queued runs that a declaration cancels, and a note about each. `service` is the job with the request carried out.
-pub(super) fn replaced_runs(
+/// Warn that a declaration starts a run after another owner's, which is under way or has outputs.
+pub(super) fn hidden_run(
+    state: &State,
+    service: &ServiceRecord,
+    request: &ServiceRequest,
+) -> Option<String> {
+    let (before, after) = (state.service(&service.name)?.job.as_ref()?, service.job.as_ref()?);
+    let (number, newest) = (before.last_run, after.last_run);
+    let run = after.runs.get(&number).filter(|run| run.is_wanted())?;
+    let owner = service.owner_of(run);
+    let is_apply = matches!(request.verb, ServiceVerb::Apply { .. });
+    (is_apply && newest != number && !owner.is_empty() && owner != request.actor).then(|| {
+        format!(
+            "run {number} belongs to {owner}, who needs `--run {number}` to see it after run \
+             {newest}; if this is other work, give your job another name"
+        )
+    })
+}
+
+/// Return the runs that a request cancels; of a declaration, also a note about each. `service` is the job with the request
+/// carried out.
+pub(super) fn cancelled_runs(
     state: &State,
     service: &ServiceRecord,
     request: &ServiceRequest,
 ) -> (Vec<u64>, Vec<String>) {
     let before = state.service(&service.name).and_then(|before| before.job.as_ref());
-    let (ServiceVerb::Apply { .. }, Some(before), Some(after)) =
-        (&request.verb, before, &service.job)
-    else {
+    let (Some(before), Some(after)) = (before, &service.job) else {
         return (Vec::new(), Vec::new());
     };
     let replaced = before.unfinished().filter(|(number, run)| {
         let is_cancelled = |run: &RunRecord| run.halt == Some(Halt::Cancelled);
         !is_cancelled(run) && after.runs.get(number).is_some_and(|run| is_cancelled(run))
     });
+    if !matches!(request.verb, ServiceVerb::Apply { .. }) {
+        return (replaced.map(|(number, _)| number).collect(), Vec::new());
+    }
     let (name, did) = (&service.name, if request.dry_run { "would cancel" } else { "cancelled" });
     let note = |(number, run): (u64, &RunRecord)| {
         let by = match (run.scheduled_ms, run.by.as_str()) {
