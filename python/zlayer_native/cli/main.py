@@ -17,6 +17,37 @@ from zlayer_native.process import exits
 COMPLETE_VARIABLE = "_ZLAYERD_COMPLETE"
 
 
+#: What users of Slurm and Compose type, and its name here. docs/coming-from.md has more.
+_VERBS_ELSEWHERE = {
+    "sbatch": "run --detach",
+    "srun": "run",
+    "squeue": "queue",
+    "sinfo": "node ls",
+    "scancel": "job cancel",
+    "cancel": "job cancel",
+    "up": "apply",
+    "down": "service rm",
+    "ps": "service ls` or `zlayerd job ls",
+    "logs": "service logs` or `zlayerd job logs",
+}
+_RUN_OPTIONS_ELSEWHERE = {
+    "--array": "--count",
+    "--gres": "--gpu",
+    "--cpus-per-task": "--cpu",
+    "--dependency": "--needs",
+    "--job-name": "--name",
+    "--nodelist": "--node",
+    "--pty": "-it",
+}
+
+
+class _Verbs(TyperGroup):
+    def resolve_command(self, ctx: Any, args: list[str]) -> Any:
+        if (ours := _VERBS_ELSEWHERE.get(args[0])) and not ctx.resilient_parsing:
+            ctx.fail(f"No such command {args[0]!r}. Did you mean `{PROGRAM} {ours}`?")
+        return super().resolve_command(ctx, args)
+
+
 class _Verb(TyperCommand):
     """Verb whose module is imported when the verb is used: `--help` stays quick."""
 
@@ -32,12 +63,18 @@ class _Verb(TyperCommand):
         name_variables(command, str(self.name))
         if not extra.get("resilient_parsing"):  # Not while a shell asks for words.
             check_repeats(command, args, parent)
-        return command.make_context(info_name, args, parent=parent, **extra)
+        try:
+            return command.make_context(info_name, args, parent=parent, **extra)
+        except Exception as error:  # Its class is click's or typer's, depending on the version.
+            ours = _RUN_OPTIONS_ELSEWHERE.get(getattr(error, "option_name", ""))
+            if ours and self.name == "run":
+                vars(error)["possibilities"] = [ours]
+            raise
 
 
 def command() -> TyperGroup:
     """Build the command line; the verbs' modules are not imported."""
-    return TyperGroup(
+    return _Verbs(
         name=PROGRAM,
         help=SUMMARY,
         commands={name: _Verb(name, module, summary) for name, module, summary in VERBS},

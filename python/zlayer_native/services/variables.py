@@ -98,10 +98,10 @@ def variable_warnings(service: Workload) -> Iterator[str]:
     for path, words in service._commands():
         if left := _left_in_command(words, known):
             key = ".".join(map(str, path))
-            yield (
-                f"{key}: {left} is passed on as written; write ${{NAME}} with the name of one of"
-                f" this {service.noun}'s ports or variables"
-            )
+            way = f"${{NAME}} with the name of one of this {service.noun}'s ports or variables"
+            if (bare := _BARE.fullmatch(left)) and bare[1] in known:
+                way = f"${{{bare[1]}}}"
+            yield f"{key}: {left} is passed on as written; write {way}"
 
 
 def addresses_used(service: Workload, need: str) -> set[str]:

@@ -84,6 +84,30 @@ def test_each_attempt_starts_in_a_clean_copy_of_the_artifact(
     assert tree(here) == {"0/log": "shipped\n0\n", "1/log": "shipped\n1\n"}
 
 
+def test_a_file_that_the_task_did_not_change_replaces_no_local_one(
+    caller: Caller, tmp_path: Path
+) -> None:
+    shipped = {"r/edited": "old", "r/written": "old", "r/deleted": "old", "model": "old"}
+    here = write_tree(tmp_path / "here", shipped)
+    os.utime(here / "model", (1000, 1000))
+    # The worker is this machine, so the task can stand in for the person who works meanwhile.
+    script = f"printf mine >{here}/r/edited; rm {here}/r/deleted; printf new >r/written"
+    words = ("--artifact", ".", "--fetch", "r", "--fetch", "./model")
+    code, _, err = caller.cli("run", *words, "--", "sh", "-c", script, cwd=here)
+    assert (code, tree(here)) == (0, shipped | {"r/edited": "mine", "r/written": "new"})
+    assert (here / "model").stat().st_mtime == 1000
+    assert "the task did not change model: it is the file that was uploaded" in err
+    assert err.endswith("not replaced by the uploaded copy, which differs: r/edited")
+
+
+def test_run_says_what_a_local_script_lacks(caller: Caller, tmp_path: Path) -> None:
+    write_tree(tmp_path, {"job.sh": "#!/bin/sh\n#SBATCH --mem 1G\nexit 2\n"})
+    directives, shipping = "the #SBATCH lines of job.sh are not read", "add `--artifact .`"
+    for words in ((), ("--artifact", ".")):
+        err = caller.cli("run", *words, "--", "sh", "job.sh", cwd=tmp_path)[2]
+        assert (directives in err, shipping in err) == (True, not words), err
+
+
 def test_a_workdir_is_never_cleaned(caller: Caller, tmp_path: Path) -> None:
     own = write_tree(tmp_path / "own", {"kept": "kept"})
     keys = {"count": 2, "parallel": 1, "outputs": ["out"], "workdir": str(own)}

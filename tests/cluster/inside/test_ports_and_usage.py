@@ -11,6 +11,7 @@ import socket
 import sys
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import pytest
 
@@ -163,6 +164,40 @@ def test_top_counts_the_children_and_gpus_are_shown_with_their_holders(caller: C
     caller.remove("services", "train")
     with pytest.raises(zl.ServiceNotFound, match="there is no service or job nothing"):
         caller.api.usage("echo", "nothing")
+
+
+def test_a_run_is_found_while_a_later_one_waits_for_it(caller: Caller) -> None:
+    caller.declare("jobs", "edited", "exec sleep 600", count=2, resources={"cpu": 0.1})
+    eventually(
+        lambda: all(caller.cli("exec", f"edited.{n}", "--", "true")[0] == 0 for n in (0, 1)),
+        within=PATIENCE,
+        what="both tasks run",
+    )
+    caller.declare("jobs", "edited", "true", resources={"cpu": 0.2, "devices": {"gpu": 1}})
+    assert caller.sh("edited.1", "echo in") == "in\n"
+    assert [(one.asked_cpu, one.gpus) for one in caller.api.usage("edited")] == [(0.1, 0)] * 2
+    assert "waiting for the end of run 1" in caller.shown("job", "ls")
+    _, out, err = caller.cli("job", "cancel", "edited", "--wait")
+    assert re.search(r"edited: run 1 cancel\w+, run 2 cancel\w+", out.decode() + err)
+    caller.remove("jobs", "edited")
+
+
+def test_a_port_of_a_run_can_be_forwarded(caller: Caller, tmp_path: Path) -> None:
+    words = ("--name", "notebook", "--port", "main", "--workdir", tmp_path)
+    caller.shown("run", "-d", *words, "--", sys.executable, "-c", SERVER)
+
+    def echoes() -> bool:
+        with (
+            contextlib.suppress(Refused, OSError),
+            caller.api.port_forward("notebook", "main") as forward,
+            socket.create_connection(("127.0.0.1", forward.port), PATIENCE) as connection,
+        ):
+            connection.sendall(b"ex")
+            return connection.recv(1) == b"x"
+        return False
+
+    eventually(echoes, within=PATIENCE, what="the task answers")
+    caller.remove("jobs", "notebook")
 
 
 def test_job_ps_shows_what_the_tasks_have_used(caller: Caller) -> None:

@@ -24,6 +24,19 @@ def test_a_dropped_value_is_not_dropped_silently(zlayerd: Zlayerd) -> None:
     assert "warning" not in zlayerd("node", "ls", "-l", "a=b", "-l", "c=d").err
 
 
+@pytest.mark.parametrize(
+    ("words", "told"),
+    [
+        ("sbatch job.sh", "Did you mean `zlayerd run --detach`?"),
+        ("logs web", "`zlayerd service logs` or `zlayerd job logs`"),
+        ("run --array 0-3 true", "--count"),
+        ("run -n 0-3 true", "'0-3' is not a number of tasks"),
+    ],
+)
+def test_the_habits_of_other_tools_get_a_pointer(zlayerd: Zlayerd, words: str, told: str) -> None:
+    assert told in " ".join(zlayerd(*words.split(), code=2).err.split())
+
+
 def test_a_daemon_warns_of_dropped_values(capsys: pytest.CaptureFixture[str]) -> None:
     given = parse_options(["-c", "a", "--config", "b", "--server", "x", "--server", "y"])
     assert (given.config, given.servers) == ("b", ["x", "y"])

@@ -23,6 +23,7 @@ from zlayer_native.cli.connection_options import ChangingRemote
 from zlayer_native.cli.verbs.inside.options import Interactive, Terminal, passes_input
 from zlayer_native.cli.verbs.inside.signals import Signals
 from zlayer_native.cli.verbs.inside.unused_input import has_unused_input
+from zlayer_native.cli.verbs.job import local_files
 from zlayer_native.cli.verbs.job.attached import AttachedRun, InteractiveRun
 from zlayer_native.cli.verbs.job.lookup import path_of
 from zlayer_native.cli.verbs.service.display import draw_notes
@@ -48,16 +49,27 @@ _OPTIONS = {
     "place.max_per_node": "--max-per-node",
     "outputs": "--fetch",
     "image_secret": "--image-secret",
+    "ports": "--port",
 }
 #: Keys that `--like` takes from a service, beside its variables.
 _OF_SERVICE = ("artifact", "requirements", "files", "user", "workdir", "umask", "os", "arch")
 _OF_CONTAINER = ("image", "image_digests", "image_secret", "sandbox")
+#: Exit codes of interpreters and shells that can't find a file.
+_FAILED = (1, 2, 127)
 #: Log files of 10 MiB for a single task: it may write an archive faster than that is read.
 _LOG_FILES = 50
 
 
 def _option(metavar: str, help_text: str, *names: str) -> Any:
     return typer.Option(*names, metavar=metavar, help=help_text)
+
+
+def _count(word: str | int) -> int:
+    try:
+        return int(word)
+    except ValueError:
+        why = f"{word!r} is not a number of tasks; 4 runs them with TASK_INDEX 0 to 3"
+        raise typer.BadParameter(why) from None
 
 
 @app.command(context_settings={"allow_interspersed_args": False})
@@ -70,7 +82,14 @@ def run(
         ),
     ] = None,
     count: Annotated[
-        int, _option("N", "Number of tasks; each gets its index in TASK_INDEX.", "--count", "-n")
+        int,
+        typer.Option(
+            "--count",
+            "-n",
+            metavar="N",
+            parser=_count,
+            help="Number of tasks; each gets its index in TASK_INDEX.",
+        ),
     ] = 1,
     each: Annotated[
         Path | None, _option("FILE", "Run one task for each line, which it gets in TASK_INPUT.")
@@ -133,6 +152,13 @@ def run(
     secret: Annotated[
         list[str] | None,
         _option("NAME=SECRET", "Set an environment variable from a secret; repeatable."),
+    ] = None,
+    port: Annotated[
+        list[str] | None,
+        _option(
+            "NAME[=NUMBER]",
+            "Declare a port for `port-forward`; the task gets it in PORT_<NAME>. Repeatable.",
+        ),
     ] = None,
     artifact: Annotated[
         Path | None,
@@ -248,6 +274,8 @@ def run(
     job |= {
         key: value for key, value in {"outputs": fetch, "interactive": has_caller}.items() if value
     }
+    if port:
+        job["ports"] = dict(map(_port, port))
     if preemptible:
         job["preemptible"] = True
     contained = {"image": image, "image_secret": image_secret, "sandbox": sandbox or None}
@@ -258,6 +286,7 @@ def run(
         artifact = Path(requirements)  # No list can hold it.
     chosen = name or f"run-{os.urandom(5).hex()}"
     has_input = passes_input(interactive, terminal)
+    local_files.note_directives(command or ())
     with remote.connect() as api, contextlib.nullcontext() if has_input else _noting_unused_input():
         _look_up(api, job, node, like)
         if artifact is not None:
@@ -284,6 +313,8 @@ def run(
                     api, chosen, told=told, has_input=has_input, has_terminal=terminal
                 )
             code = attached.follow(signals)
+        if code in _FAILED and not any(map(job.get, ("artifact", "workdir", "image"))):
+            local_files.note_not_shipped(command or ())
         if fetch:
             _fetch(api, chosen, count, has_failed=code != 0)
     raise SystemExit(code)
@@ -306,7 +337,8 @@ def _look_up(api: Api, job: dict[str, Any], node: str | None, like: str | None) 
             job |= {
                 key: service[key] for key in _OF_CONTAINER if key in service.keys() - job.keys()
             }
-        job["ports"] = dict.fromkeys(service["ports"], "auto")  # Its variables may name them.
+        # Its variables may name them.
+        job["ports"] = dict.fromkeys(service["ports"], "auto") | job.get("ports", {})
         if volumes := ", ".join(service.get("volumes", ())):
             output.note(
                 f"the task lacks the volumes of {like} ({volumes}): `zlayerd exec` has them"
@@ -365,6 +397,12 @@ def _noting_unused_input() -> Iterator[None]:
     yield
     if not is_told and has_unused_input():
         output.note(told)
+
+
+def _port(word: str) -> tuple[str, int | str]:
+    """Read `NAME`, `NAME=NUMBER` or `NUMBER`."""
+    name, _, number = (f"p{word}={word}" if word.isdecimal() else word).partition("=")
+    return name, int(number) if number.isdecimal() and len(number) < 10 else number or "auto"
 
 
 def _gpus(gpu: str | None) -> dict[str, str]:

@@ -1,0 +1,33 @@
+"""Remarks on files of this machine that the command of `run` names."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+from collections.abc import Iterator, Sequence
+
+from zlayer_native.cli import output
+
+#: Bytes of a script in which its directives are looked for.
+_HEAD_BYTES = 4096
+
+
+def _named(words: Sequence[str]) -> Iterator[str]:
+    # Path.is_file raises for a word that is too long to be a name.
+    return (word for word in words if os.path.isfile(word))  # noqa: PTH113
+
+
+def note_directives(words: Sequence[str]) -> None:
+    """Say that the options in a script for Slurm have no effect."""
+    for name in _named(words[:2]):
+        with contextlib.suppress(OSError), open(name, "rb") as script:  # noqa: PTH123
+            if b"\n#SBATCH " in b"\n" + script.read(_HEAD_BYTES):
+                output.note(f"the #SBATCH lines of {name} are not read: give options to `run`")
+
+
+def note_not_shipped(words: Sequence[str]) -> None:
+    """Say that a task without an artifact lacked a file of the current folder."""
+    for name in _named(words):
+        if not name.startswith(("/", "..")):
+            output.note(f"{name} is here, but the task did not have it: add `--artifact .`")
+            return
