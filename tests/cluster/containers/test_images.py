@@ -122,7 +122,8 @@ def test_a_version_keeps_its_digest_when_the_tag_moves(rig: Rig) -> None:
     rig.shown("service", "scale", "app=2", "--wait")
     assert [rig.sh(f"app.{slot}", "cat /v") for slot in (0, 1)] == ["1", "1"]
     assert rig.shown("run", "--like", "app", "cat", "/v") == "1"
-    rig.declare("services", "app", "exec sleep 600", **keys)
+    notes = rig.put("services", "app", exec=["sh", "-c", "exec sleep 600"], **keys).json()["notes"]
+    assert any(f"the tag {keys['image']} has moved from sha256:" in one for one in notes), notes
     rig.shown("service", "scale", "app=1", "--wait")
     assert rig.sh("app", "cat /v") == "2"
     rig.end("app")

@@ -58,6 +58,21 @@ def test_a_volume_outlives_versions_and_its_service_until_it_is_removed(operator
     started(operator, "kept", 1)
 
 
+def test_a_change_says_what_its_counts_do_not(operator: Operator, tmp_path: Path) -> None:
+    def notes(*words: str) -> str:
+        return " ".join(operator.shown("service", *words, "--wait")["notes"])
+
+    for version in "123":
+        (tmp_path / "version").write_text(version)
+        operator.deploy("told", **KEYS, artifact=str(tmp_path))
+    first, again = notes("rollback", "told"), notes("rollback", "told")
+    assert "1 to be replaced with version 2" in first
+    assert "nothing changes" not in first
+    assert "already rolled back to version 2; `--to 1` goes further back" in again
+    assert "its volumes stay" in notes("rm", "told", "--yes")
+    operator.zlayerd("volume", "rm", "told.0.data", "--yes")
+
+
 def test_a_slot_waits_for_the_node_of_its_volume(operator: Operator) -> None:
     def says(text: str) -> None:
         def message() -> str:

@@ -133,7 +133,7 @@ def rollback(
             "--to",
             metavar="VERSION",
             min=1,
-            help="Version to roll back to; defaults to the previous version.",
+            help="Version to roll back to; defaults to the one that ran before.",
         ),
     ] = None,
     wait: Wait = False,
@@ -214,7 +214,9 @@ def remove(
         output.outcome(form, answer, name, f"{name}: being removed, {answer['stop']} to stop")
         if not output.is_document(form):
             # Older servers also give advice on updates here.
-            notes = [note for note in answer["notes"] if note.startswith("still needed")]
+            notes = [
+                note for note in answer["notes"] if note.startswith(("still needed", "its vol"))
+            ]
             service_output.draw_notes({**answer, "notes": notes})
         if wait:
             wait_until_gone(api, name, limit)

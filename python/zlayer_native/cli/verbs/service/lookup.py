@@ -147,7 +147,12 @@ def _progress(service: dict[str, Any]) -> str:
         return f"{service['name']}: {waiting['text']}"
     phase = "waiting" if service["phase"] == "done" else service["phase"]
     told = f"{service['name']}: {phase}, {service['ready']} of {service['wanted']} ready"
-    if service["pending"] and service["reasons"]:
+    # A node that has room explains nothing: the replica waits for its turn.
+    if (
+        service["pending"]
+        and service["reasons"]
+        and service["reasons"][0]["reason"] != "not_chosen"
+    ):
         reason = rollout.reason_text(service["reasons"][0])
         return f"{told}, {service['pending']} without a node: {reason}"
     if preparing := rollout.preparations(service):

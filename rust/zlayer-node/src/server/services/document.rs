@@ -8,7 +8,6 @@ use zlayer_core::record::NodeId;
 use zlayer_core::rollout::{HoldReason, OnFailure, Order, Phase, Stage, WaitFor};
 use zlayer_core::scheduling::{Decision, FleetState, ReplicaState, ServiceMemory, Wanted};
 use zlayer_core::service::{Intent, Kind, ReplicaRecord, ServiceRecord, ServiceVerb, Spec};
-use zlayer_core::state::State;
 use zlayer_core::time::MonoMs;
 use zlayer_core::verdict::Verdict;
 
@@ -54,19 +53,6 @@ pub(super) fn change(
         run: None,
         cancelled: Vec::new(),
     }
-}
-
-/// The warning for the removal of something that others need.
-pub(super) fn dependents(state: &State, service: &ServiceRecord) -> Option<String> {
-    let mut all = state.dependents(service);
-    let names: Vec<&str> = all.by_ref().take(10).collect();
-    let more = if all.next().is_some() { " and others" } else { "" };
-    (!names.is_empty()).then(|| {
-        format!(
-            "still needed by {}{more}: apply it again, or take it out of their `needs`",
-            names.join(", ")
-        )
-    })
 }
 
 /// Replicas that are wanted once a change is made: of a service of one replica on each node, as many as there are slots.
@@ -244,7 +230,10 @@ pub(super) fn message(
         WaitFor::Health { .. } => !service.rollout.keeps_trying() || memory.last_failure.is_none(),
         _ => true,
     });
-    let awaited = awaited.map(|wait| wait.describe(&service.name, &fleet.names, now));
+    let awaited = awaited.map(|wait| match wait.what {
+        WaitFor::Decision(why) => why.to_string(),
+        _ => wait.describe(&service.name, &fleet.names, now),
+    });
     let shortage = shortage.map(|shortage| format!("waiting for room: {shortage}"));
     let failure = match service.rollout.phase {
         // Slots may wait because their nodes have failed them.

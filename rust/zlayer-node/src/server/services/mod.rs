@@ -15,6 +15,7 @@ pub(super) mod planner;
 pub(super) mod queue_queries;
 mod quota;
 mod reasons;
+mod remarks;
 mod run_ends;
 pub(super) mod scheduler;
 pub(super) mod state;

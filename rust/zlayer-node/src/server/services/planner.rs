@@ -8,7 +8,7 @@ use zlayer_core::record::NodeId;
 use zlayer_core::scheduling::{
     Decision, NodeReport, Planner, ServiceMemory, ServiceRequest, Undecided,
 };
-use zlayer_core::service::{Intent, ServiceRecord, ServiceVerb};
+use zlayer_core::service::{ServiceRecord, ServiceVerb};
 use zlayer_core::state::State;
 use zlayer_core::time::MonoMs;
 use zlayer_core::verdict::{ClusterFacts, ClusterHealth, Survey};
@@ -17,6 +17,7 @@ use zlayer_raft::{LeaderId, StateView};
 use super::document;
 use super::job_document::JobDocument;
 use super::quota::ServiceQuota;
+use super::remarks;
 use super::table::ServiceItems;
 use super::verdicts::Judge;
 use crate::answers::jobs::{JobView, JobsPage};
@@ -167,10 +168,9 @@ impl SharedPlanner {
                     job.describe_change(state, request, &decision, &mut document);
                 });
             }
-            if decision.service.intent == Intent::Remove {
-                let note = state.with_state(|state| document::dependents(state, &decision.service));
-                document.notes.extend(note);
-            }
+            let said =
+                state.with_state(|state| remarks::on_change(state, &decision, &request.verb));
+            document.notes.extend(said);
             Ok((decision, document))
         });
         let (decision, document) = decided?;

@@ -1,0 +1,71 @@
+//! What a person would not expect of a change, judged by the state before it.
+
+use zlayer_core::rollout::Phase;
+use zlayer_core::scheduling::Decision;
+use zlayer_core::service::{Intent, ServiceRecord, ServiceVerb};
+use zlayer_core::state::State;
+
+/// Return the remarks on a change that `state` does not have yet.
+pub(super) fn on_change(state: &State, decision: &Decision, verb: &ServiceVerb) -> Vec<String> {
+    let after = &decision.service;
+    let Some(before) = state.service(&after.name) else { return Vec::new() };
+    let remarks = match verb {
+        _ if after.intent == Intent::Remove => [dependents(state, after), kept_volumes(after)],
+        ServiceVerb::Apply { .. } => [moved_tag(before, after), replacements(decision)],
+        ServiceVerb::RollBack { to: None } => [repeated_rollback(before), replacements(decision)],
+        ServiceVerb::RollBack { .. } | ServiceVerb::Restart => [None, replacements(decision)],
+        _ => [None, None],
+    };
+    remarks.into_iter().flatten().collect()
+}
+
+/// The warning for the removal of something that others need.
+fn dependents(state: &State, service: &ServiceRecord) -> Option<String> {
+    let mut all = state.dependents(service);
+    let names: Vec<&str> = all.by_ref().take(10).collect();
+    let more = if all.next().is_some() { " and others" } else { "" };
+    (!names.is_empty()).then(|| {
+        format!(
+            "still needed by {}{more}: apply it again, or take it out of their `needs`",
+            names.join(", ")
+        )
+    })
+}
+
+fn kept_volumes(service: &ServiceRecord) -> Option<String> {
+    let has_any = service.spec(service.rollout.target()).ok()?.has_named_volumes();
+    has_any.then(|| "its volumes stay: `zlayerd volume ls` lists them".to_owned())
+}
+
+/// Explain a new version that the file does not show.
+fn moved_tag(before: &ServiceRecord, after: &ServiceRecord) -> Option<String> {
+    let old = before.spec(before.declared()).ok()?.image.as_ref()?;
+    let new = after.spec(after.declared()).ok()?.image.as_ref()?;
+    let (arch, digest) =
+        new.digests.iter().find(|(arch, one)| old.digests.get(*arch) != Some(one))?;
+    let was = old.digests.get(arch).filter(|_| old.reference == new.reference)?;
+    Some(format!("the tag {} has moved from {was} to {digest}", new.reference))
+}
+
+fn repeated_rollback(before: &ServiceRecord) -> Option<String> {
+    let version = before.rollout.target();
+    (before.declared() == version && before.rollout.former().is_none()).then(|| {
+        let older = before.versions.range(..version).next_back();
+        let way = older.map(|(older, _)| format!("; `--to {older}` goes further back"));
+        format!(
+            "nothing changes: it was already rolled back to version {version}{}",
+            way.unwrap_or_default()
+        )
+    })
+}
+
+/// Say that replicas will be replaced, if the first step starts and stops none: their nodes prepare the version first.
+fn replacements(Decision { service, change, .. }: &Decision) -> Option<String> {
+    let target = service.rollout.target();
+    let count =
+        service.replicas().filter(|(_, one)| one.version != target && !one.stopping).count();
+    let is_under_way = matches!(service.rollout.phase, Phase::Rolling | Phase::RollingBack);
+    let is_quiet = change.starts().next().is_none() && change.stop.is_empty();
+    (count > 0 && is_under_way && is_quiet && service.intent == Intent::Run)
+        .then(|| format!("{count} to be replaced with version {target}"))
+}
