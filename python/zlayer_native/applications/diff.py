@@ -16,6 +16,16 @@ def difference(
     # The cluster fills this key in.
     old = {key: one for key, one in old.items() if key != "image_digests" or key in new}
     before, after = (
-        yaml.safe_dump(one, sort_keys=False).splitlines() if one else [] for one in (old, new)
+        yaml.safe_dump(one, sort_keys=False).splitlines() if one else []
+        for one in (_in_order_of(new, old), new)
     )
     return [*difflib.unified_diff(before, after, *labels, lineterm="")]
+
+
+def _in_order_of(model: Any, value: Any) -> Any:
+    """Let the keys that two maps share have the same order, at any depth: theirs means nothing."""
+    if not (isinstance(model, Mapping) and isinstance(value, Mapping)):
+        return value
+    shared = (key for key in model if key in value)
+    keys = [next(shared) if key in model else key for key in value]
+    return {key: _in_order_of(model.get(key), value[key]) for key in keys}

@@ -36,6 +36,9 @@ _TELLING_KEYS = {
     "needs",
     "ports",
     "vars",
+    "command",
+    "entrypoint",
+    "health",
 }
 #: The same for a file that can't be parsed.
 _TELLING_TEXT = re.compile(rb'^\W{0,3}(name|exec|kind):|"(exec|python|image)"\s*:', re.MULTILINE)
@@ -72,7 +75,10 @@ class Sources:
         variables, taken = FileVars(values), {*map(os.path.realpath, var_files)}
         for path in paths:
             if not (found := [*self._read(path, taken)]):
-                raise ConfigError(f"{documents.name_of(path)}: contains no service or job")
+                told = f"{documents.name_of(path)}: contains no service or job"
+                if any("compose" in Path(one).name for one in self.skipped):
+                    told += "; Compose files are not read: write a document for each service"
+                raise ConfigError(told)
             for one in found:
                 self._add(one, variables)
         own = (str(file) for one in self.documents for file in (one.path, *one.env_files))
@@ -146,9 +152,19 @@ def _declarations(file: str) -> list[Document | ConfigProblem]:
         if isinstance(one, ConfigProblem):
             if _may_declare(file):
                 return found
-        elif "exec" in one.data or ("name" in one.data and _TELLING_KEYS & one.data.keys()):
+        elif _is_declaration({_unscrambled(str(key)) for key in one.data}):
             return found
     return []
+
+
+def _is_declaration(keys: set[str]) -> bool:
+    return "exec" in keys or ("name" in keys and not keys.isdisjoint(_TELLING_KEYS))
+
+
+def _unscrambled(key: str) -> str:
+    """Read a slip of the fingers as the key that is meant: it must not get a file skipped."""
+    is_meant = (one for one in ("name", "exec", "image") if sorted(key) == sorted(one))
+    return next(is_meant, "exec" if key in ("exe", "execs", "excec") else key)
 
 
 def _may_declare(file: str) -> bool:

@@ -91,6 +91,9 @@ def _problem(
     if kind in _SHAPES:
         example = f", such as {spellings.MAPS[path]}" if path in spellings.MAPS else ""
         return ConfigProblem(path, f"got {shown(value)}", f"a block of keys{example}")
+    if kind == "tuple_type":
+        meant = spellings.as_words(value) if path == ("args",) else None
+        return ConfigProblem(path, f"got {shown(value)}", f"a list: {meant}" if meant else "a list")
     return ConfigProblem(path, f"got {shown(value)}: {message}")
 
 

@@ -54,4 +54,4 @@ def env_values(document: Any) -> Iterator[str]:
 def program_name(word: str) -> str:
     """Return the first word of `exec` without the arguments that it may have by mistake."""
     name, *arguments = word.split(maxsplit=1) or [word]
-    return f"{name} {HIDDEN}" if arguments else word
+    return f"{name} (its arguments are left out)" if arguments else word

@@ -23,7 +23,10 @@ RESTART_POLICIES = {
 _KEYS: dict[Path, dict[str, tuple[str, ...]]] = {
     (): {
         "exec": ("command", "cmd", "args", "entrypoint", "execstart"),
+        "name": ("containername",),
         "env": ("environment",),
+        "ports": ("expose",),
+        "replicas, resources or update": ("deploy",),
         "env_from_secret or files": ("secrets",),
         "needs": ("dependson", "after", "requires"),
         "a document for each service, with `name`, separated by ---": ("services",),

@@ -28,12 +28,14 @@ def _without_dot(name: str) -> str:
 
 def _by_name(volumes: Any) -> Any:
     """Read a name without a value as a named volume, and explain the forms of other tools."""
+    told = f"got {shown(volumes)}"
     if isinstance(volumes, dict):
         volumes = {name: {} if is_null(one) else one for name, one in volumes.items()}
-        if not any(isinstance(one, str) for one in volumes.values()):
+        if (name := next((key for key in volumes if isinstance(volumes[key], str)), None)) is None:
             return volumes
-    expected = "volumes by name, such as {data: {}, models: {host: /data/models}}"
-    raise field_error(f"got {shown(volumes)}", expected)
+        told = f"got {shown(volumes[name])} for {shown(name)}"
+    expected = "volumes by name, such as {data: {at: /data}, models: {host: /data/models}}"
+    raise field_error(told, expected)
 
 
 class Volume(Block):

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from zlayer_native import ConfigError, Job, read_jobs, read_services
+from zlayer_native.applications.diff import difference
 from zlayer_native.applications.order import Cycle, in_order
 from zlayer_native.applications.sources import Sources
 from zlayer_native.replicas.lanes import filled_command
@@ -169,6 +170,28 @@ def test_other_files_of_a_folder_are_skipped_but_no_broken_declaration():
     sources = Sources(["."], {}, [])
     assert sources.skipped == [*others]
     assert "broken.yaml:" in str(sources.error(sources.problems))
+
+
+@pytest.mark.parametrize(
+    "text", ["name: b\ncommand: [a]", "name: b\nexce: [a]", "nmae: b\nimage: a", "name: b\nexe: a"]
+)
+def test_a_mistyped_declaration_is_not_skipped(text):
+    Path("app.yaml").write_text(WEB)
+    Path("b.yaml").write_text(text)
+    sources = Sources(["."], {}, [])
+    assert (sources.skipped, len(sources.documents)) == ([], 2)
+
+
+def test_a_compose_file_alone_gets_a_hint():
+    Path("compose.yaml").write_text("services: {}")
+    with pytest.raises(ConfigError, match="Compose files are not read"):
+        Sources(["."], {}, [])
+
+
+def test_the_order_of_keys_is_no_difference():
+    old = {"volumes": {"h": {"at": "/h", "gone": 1, "host": "/a"}}}
+    lines = difference(old, {"volumes": {"h": {"host": "/a", "at": "/h"}}}, ("old", "new"))
+    assert [line for line in lines[3:] if line[0] != " "] == ["-    gone: 1"]
 
 
 def test_needs_go_first_and_the_rest_stays_in_order():

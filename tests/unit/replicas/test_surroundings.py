@@ -190,7 +190,7 @@ def test_errors_call_programs_by_their_names_without_variables(tmp_path):
     health = {"exec": ["check-${KEY}"]}
     wanted = replica(7, exec=["run --key=${KEY}"], env={"KEY": "s3cret"}, health=health)
     assert guard_spec(wanted, tmp_path, 1000)["written"] == {
-        "run --key=s3cret": "run (left out)",
+        "run --key=s3cret": "run (its arguments are left out)",
         "check-s3cret": "check-${KEY}",
     }
     assert "written" not in guard_spec(wanted, tmp_path, 1000, version=1)
