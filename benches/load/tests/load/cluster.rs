@@ -53,7 +53,9 @@ pub(crate) struct Seen {
     pub(crate) busy: usize,
     /// How long the answer to a hello takes.
     pub(crate) hello_time: Duration,
-    /// The newest session of each process. Reports of older ones are refused.
+    /// Whether the reports of a session are refused once its process has a newer one.
+    pub(crate) refuses_replaced: bool,
+    /// The newest session of each process.
     newest: HashMap<u64, u64>,
 }
 
@@ -249,7 +251,7 @@ impl State {
             seen.hellos += 1;
             *session = (hello.incarnation, seen.hellos);
             seen.newest.insert(session.0, session.1);
-        } else if seen.newest[&session.0] != session.1 {
+        } else if seen.refuses_replaced && seen.newest[&session.0] != session.1 {
             return Err(SessionRefusal::Replaced.status());
         } else if report.leaving {
             seen.goodbyes += 1;

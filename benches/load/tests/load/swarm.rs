@@ -66,6 +66,7 @@ fn a_swarm_enrols_connects_beats_and_leaves() {
 #[test]
 fn a_paced_session_does_not_dial_again_while_its_successor_opens() {
     let cluster = Cluster::start();
+    cluster.state.seen().refuses_replaced = true;
     cluster.state.seen().hello_time = Duration::from_millis(3 * NEXT_BEAT_MS);
     run(&options(&cluster, 5)).unwrap();
     assert_eq!(cluster.state.seen().hellos, 10);
