@@ -254,7 +254,7 @@ class ProjectInUse(Refused):
 
 
 class NotOwner(Refused):
-    """The change would cancel another owner's run; `force=True` allows that."""
+    """The change would cancel or delete another owner's run; `force=True` allows that."""
 
 
 class JobNotFound(Refused):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import difflib
 import os
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -40,7 +41,9 @@ _TELLING_KEYS = {
     "entrypoint",
     "health",
 }
-#: The same for a file that can't be parsed.
+#: One wrong letter of four.
+_TYPO_LIKENESS = 0.75
+#: The telling keys of a file that can't be parsed.
 _TELLING_TEXT = re.compile(rb'^\W{0,3}(name|exec|kind):|"(exec|python|image)"\s*:', re.MULTILINE)
 
 
@@ -152,19 +155,20 @@ def _declarations(file: str) -> list[Document | ConfigProblem]:
         if isinstance(one, ConfigProblem):
             if _may_declare(file):
                 return found
-        elif _is_declaration({_unscrambled(str(key)) for key in one.data}):
+        elif _is_declaration({*map(str, one.data)}):
             return found
     return []
 
 
 def _is_declaration(keys: set[str]) -> bool:
-    return "exec" in keys or ("name" in keys and not keys.isdisjoint(_TELLING_KEYS))
+    """Judge by the keys, also by mistyped ones: a typo must not get a file skipped."""
 
+    def has(key: str) -> bool:
+        return key in keys or bool(difflib.get_close_matches(key, keys, 1, _TYPO_LIKENESS))
 
-def _unscrambled(key: str) -> str:
-    """Read a slip of the fingers as the key that is meant: it must not get a file skipped."""
-    is_meant = (one for one in ("name", "exec", "image") if sorted(key) == sorted(one))
-    return next(is_meant, "exec" if key in ("exe", "execs", "excec") else key)
+    if "exec" in keys:
+        return True
+    return has("name") and (not keys.isdisjoint(_TELLING_KEYS) or has("exec") or has("image"))
 
 
 def _may_declare(file: str) -> bool:

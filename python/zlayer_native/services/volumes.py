@@ -34,7 +34,10 @@ def _by_name(volumes: Any) -> Any:
         if (name := next((key for key in volumes if isinstance(volumes[key], str)), None)) is None:
             return volumes
         told = f"got {shown(volumes[name])} for {shown(name)}"
-    expected = "volumes by name, such as {data: {at: /data}, models: {host: /data/models}}"
+    expected = (
+        "volumes by name, such as {data: {}, models: {host: /data/models}};"
+        " in an image or a sandbox, `at` says where one appears"
+    )
     raise field_error(told, expected)
 
 

@@ -67,8 +67,8 @@ def test_a_change_says_what_its_counts_do_not(operator: Operator, tmp_path: Path
         operator.deploy("told", **KEYS, artifact=str(tmp_path))
     first, again = notes("rollback", "told"), notes("rollback", "told")
     assert "1 to be replaced with version 2" in first
-    assert "nothing changes" not in first
-    assert "already rolled back to version 2; `--to 1` goes further back" in again
+    assert "made already" not in first
+    assert "a rollback to version 2 was made already, and this goes no further" in again
     assert "its volumes stay" in notes("rm", "told", "--yes")
     operator.zlayerd("volume", "rm", "told.0.data", "--yes")
 

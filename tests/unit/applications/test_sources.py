@@ -173,7 +173,15 @@ def test_other_files_of_a_folder_are_skipped_but_no_broken_declaration():
 
 
 @pytest.mark.parametrize(
-    "text", ["name: b\ncommand: [a]", "name: b\nexce: [a]", "mane: b\nimage: a", "name: b\nexe: a"]
+    "text",
+    [
+        "name: b\ncommand: [a]",
+        "name: b\nexce: [a]",
+        "namr: b\nimage: a",
+        "name: b\nexex: [a]",
+        "name: b\nimagr: a",
+        "name: b\nexe: a",
+    ],
 )
 def test_a_mistyped_declaration_is_not_skipped(text):
     Path("app.yaml").write_text(WEB)

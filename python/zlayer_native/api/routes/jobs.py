@@ -88,7 +88,7 @@ class JobLogsParameters(RunParameters):
 class Forcing(parsing.Parameters):
     """Whose runs a change may cancel."""
 
-    #: Also cancel the runs of other owners. The project `default` and the scope admin need none.
+    #: Also end or delete other owners' runs. The project `default` and the scope admin need none.
     force: fields.Switch = False
 
 

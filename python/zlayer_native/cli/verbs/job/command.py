@@ -184,8 +184,9 @@ def get(
 ) -> None:
     """Download the outputs of a run's tasks, each into a folder named by its index.
 
-    Files of the same name are replaced. The exit code is 3 if some tasks have not succeeded, or
-    not yet; the outputs of those that failed are written too.
+    Files of the same name are replaced, but not with a file of the artifact that the task did not
+    change. The exit code is 3 if some tasks have not succeeded, or not yet; the outputs of those
+    that failed are written too.
 
     Examples:
         zlayerd job get sweep --to results/

@@ -157,7 +157,8 @@ def run(
         list[str] | None,
         _option(
             "NAME[=NUMBER]",
-            "Declare a port for `port-forward`; the task gets it in PORT_<NAME>. Repeatable.",
+            "Declare a port for `port-forward`; the task gets it in PORT_<NAME>. A number alone"
+            " will do. Repeatable.",
         ),
     ] = None,
     artifact: Annotated[

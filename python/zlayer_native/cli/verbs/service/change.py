@@ -215,7 +215,7 @@ def remove(
         if not output.is_document(form):
             # Older servers also give advice on updates here.
             notes = [
-                note for note in answer["notes"] if note.startswith(("still needed", "its vol"))
+                note for note in answer["notes"] if note.startswith(("still needed", "its volumes"))
             ]
             service_output.draw_notes({**answer, "notes": notes})
         if wait:

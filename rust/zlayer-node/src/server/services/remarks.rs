@@ -47,14 +47,14 @@ fn moved_tag(before: &ServiceRecord, after: &ServiceRecord) -> Option<String> {
     Some(format!("the tag {} has moved from {was} to {digest}", new.reference))
 }
 
+/// It names no version to go to: the one before may be one that failed.
 fn repeated_rollback(before: &ServiceRecord) -> Option<String> {
     let version = before.rollout.target();
     (before.declared() == version && before.rollout.former().is_none()).then(|| {
-        let older = before.versions.range(..version).next_back();
-        let way = older.map(|(older, _)| format!("; `--to {older}` goes further back"));
         format!(
-            "nothing changes: it was already rolled back to version {version}{}",
-            way.unwrap_or_default()
+            "a rollback to version {version} was made already, and this goes no further; \
+             choose another with `--to`: `zlayerd service inspect {}` lists them",
+            before.name
         )
     })
 }
