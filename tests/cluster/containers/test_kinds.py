@@ -80,6 +80,9 @@ def test_exec(rig: Rig, web: str) -> None:
 
 def test_a_terminal(rig: Rig, web: str) -> None:
     script = "trap 'stty size' WINCH; trap 'echo bye; exit 7' INT; stty size; read a </dev/tty"
+    if not web.startswith("plain"):
+        # `crun exec` starts the program first, and then sets the size, which sends SIGWINCH.
+        script = f'until [ "$(stty size 2>&1)" = "40 120" ]; do :; done; {script}'
     with rig.terminal("exec", "-t", web, "--", "sh", "-c", f"{script}; echo =$a; {LOOP}") as screen:
         screen.read("40 120")
         screen.type("hellp\x7fo\r")

@@ -94,7 +94,8 @@ def test_gpus_come_from_the_cdi_file_as_it_is_now(tmp_path: Path) -> None:
     hook = {
         "hookName": "createContainer",
         "path": "/bin/sh",
-        "args": ["sh", "-c", f"echo hook >>{driver}"],
+        # Like NVIDIA's, it reads the container's state: crun before 1.17 needs that of a hook.
+        "args": ["sh", "-c", f"cat >/dev/null; echo hook >>{driver}"],
     }
     shared = {"env": ["A=b"], "hooks": [hook]}
     shared["mounts"] = [{"hostPath": str(driver), "containerPath": "/driver"}]
