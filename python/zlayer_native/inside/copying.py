@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import io
+import re
 import tarfile
 from collections.abc import AsyncGenerator, Callable, Iterator
 from pathlib import Path
@@ -22,6 +23,8 @@ OnProgress: TypeAlias = Callable[[int, int | None], None]
 
 #: Characters of a tool's error that are shown.
 _ERROR_MAX = 1000
+#: What the replica's tools call a copy until it is complete.
+_STAGED = r"(?<=^tar: )data|[^\s'\u2018]*\.zlayer-\w+/data(?:/\.(?=/))?"
 
 
 async def copy(
@@ -61,7 +64,7 @@ def _name_in_folder(path: str) -> str:
     return "" if name in (".", "..") else name
 
 
-async def _data(command: Command, label: str) -> AsyncGenerator[bytes]:
+async def _data(command: Command, label: str, sent: str = "") -> AsyncGenerator[bytes]:
     """Yield a command's standard output; raise with its standard error if it fails."""
     errors = b""
     async with contextlib.aclosing(command.output()) as output:
@@ -72,6 +75,8 @@ async def _data(command: Command, label: str) -> AsyncGenerator[bytes]:
                 errors = (errors + data)[:_ERROR_MAX]
     if command.code:
         why = errors.decode(errors="replace").strip().partition("\n")[0]
+        if sent:
+            why = re.sub(_STAGED, lambda _: sent, why)
         if "Wrote only" in why:  # GNU tar gives no reason for a short write.
             why = f"the disk is full, or a quota is used up ({why})"
         raise Refused(f"{label}: {why or f'the copy ended with {command.code}'}", code="failed")
@@ -101,7 +106,7 @@ async def _send(
         # A folder may be given a new name that ends with a slash.
         path = (path.rstrip("/") or "/") if S_ISDIR(found[""].st_mode) else path
         request = {"to": path, "name": _name_in_folder(source)}
-        async for _ in _data(Command(stream, request, inputs()), target.label):
+        async for _ in _data(Command(stream, request, inputs()), target.label, str(root)):
             pass
 
 

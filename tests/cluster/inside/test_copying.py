@@ -183,8 +183,10 @@ def test_a_copy_has_the_rights_of_the_replicas_account(
     folder = write_tree(root / "of-root", files := {"open": "open", "private": "private"})
     (folder / "private").chmod(0o600)
     for ends in ((f"modest:{folder}", near), (folder / "private", f"modest:{folder}/open")):
-        with pytest.raises(Refused, match="Permission denied"):
+        with pytest.raises(Refused, match="Permission denied") as refused:
             caller.api.cp(*ends)
+        assert ".zlayer-" not in str(refused.value)
+    assert str(refused.value) == f"modest.0: cannot write in {folder}: Permission denied"
     assert (tree(folder), names_in(near)) == (files, [])
     caller.api.cp(folder, "modest:")
     owners = caller.sh("modest", "stat -c %u of-root of-root/private")
@@ -196,8 +198,9 @@ def test_a_full_disk_of_the_replica_keeps_the_old_file(
 ) -> None:
     (near / "file").write_bytes(BYTES)
     caller.sh("web", f"echo old >{root}/small/file")
-    with pytest.raises(Refused, match=r"web\.0: .*(No space left|the disk is full)"):
+    with pytest.raises(Refused, match=r"web\.0: .*(No space left|the disk is full)") as refused:
         caller.api.cp(near / "file", f"web:{root}/small")
+    assert f"{near}/file" in str(refused.value)
     assert caller.sh("web", f"cd {root}/small; ls -A; cat file") == "file\nold\n"
 
 

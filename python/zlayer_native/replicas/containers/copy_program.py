@@ -62,7 +62,10 @@ def _receive(path: str, name: str) -> None:
     folder = to if to.is_dir() else to.parent
     if not folder.is_dir():
         sys.exit(f"there is no folder {folder}")
-    stage = Path(tempfile.mkdtemp(prefix=".zlayer-", dir=folder))
+    try:
+        stage = Path(tempfile.mkdtemp(prefix=".zlayer-", dir=folder))
+    except OSError as error:
+        sys.exit(f"cannot write in {folder}: {error.strerror}")
     try:
         with tarfile.open(fileobj=sys.stdin.buffer, mode="r|", bufsize=_BUFFER_BYTES) as archive:
             # The caller may write wherever the replica may, and the files become the replica's.

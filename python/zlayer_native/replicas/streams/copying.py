@@ -37,7 +37,8 @@ to=$1
 if [ -d "$to" ]; then to=$to/$2; fi
 if [ -d "$to" ]; then folder=$to; else folder=${to%/*}; fi
 [ -d "$folder/" ] || { printf 'there is no folder %s\\n' "${folder#./}" >&2; exit 1; }
-stage=$(mktemp -d "$folder/.zlayer-XXXXXX")
+stage=$(mktemp -d "$folder/.zlayer-XXXXXX" 2>&1) ||
+    { printf 'cannot write in %s: %s\\n' "${folder#./}" "${stage##*: }" >&2; exit 1; }
 trap 'rm -rf "$stage"' EXIT
 trap 'exit 1' TERM HUP PIPE
 tar -C "$stage" -b 256 -xof -
