@@ -62,11 +62,14 @@ async def find(backend: Backend, target: str) -> Target:
 
 
 async def _running_job(backend: Backend, name: str, task: int | None) -> Document | None:
-    """Return a job with its newest run that has tasks running, or else with its newest."""
+    """Return a job with its newest run in which the task has a lane, or else with its newest."""
     if not (job := await _show(backend, "jobs", name, max_lanes=0)):
         return None
-    run = next((one["run"] for one in job["runs"] if one["running"]), None)
-    return await _show(backend, "jobs", name, run=run, task=task, max_lanes=10_000)
+    for run in [one["run"] for one in job["runs"] if one["running"]]:
+        shown = await _show(backend, "jobs", name, run=run, task=task, max_lanes=10_000)
+        if shown and any(task in (None, one["task"]) for one in shown["lanes"]):
+            return shown
+    return await _show(backend, "jobs", name, task=task, max_lanes=10_000)
 
 
 async def _show(backend: Backend, kind: Kind, name: str, **query: int | None) -> Document | None:

@@ -177,9 +177,26 @@ def test_a_run_is_found_while_a_later_one_waits_for_it(caller: Caller) -> None:
     assert caller.sh("edited.1", "echo in") == "in\n"
     assert [(one.asked_cpu, one.gpus) for one in caller.api.usage("edited")] == [(0.1, 0)] * 2
     assert "waiting for the end of run 1" in caller.shown("job", "ls")
+    code, _, err = caller.cli("job", "cancel", "edited.1")
+    assert code == 1
+    assert "one task can't be cancelled; `zlayerd job cancel edited` stops all" in err
     _, out, err = caller.cli("job", "cancel", "edited", "--wait")
     assert re.search(r"edited: run 1 cancel\w+, run 2 cancel\w+", out.decode() + err)
     caller.remove("jobs", "edited")
+
+
+def test_a_task_is_found_in_the_earlier_of_two_runs(caller: Caller) -> None:
+    keys = {"schedule": {"cron": "0 0 29 2 *", "overlap": "allow"}, "resources": {"cpu": 0.1}}
+    for count in (2, 1):
+        caller.declare("jobs", "twice", "exec sleep 600", count=count, env={"OF": count}, **keys)
+        caller.shown("job", "trigger", "twice")
+        eventually(
+            lambda n=count: caller.cli("exec", "twice.0", "--", "printenv", "OF")[1] == b"%d\n" % n,
+            within=PATIENCE,
+            what="the newest run is entered",
+        )
+    assert caller.sh("twice.1", "echo $OF") == "2\n"
+    caller.remove("jobs", "twice")
 
 
 def test_a_port_of_a_run_can_be_forwarded(caller: Caller, tmp_path: Path) -> None:

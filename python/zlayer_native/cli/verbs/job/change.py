@@ -225,6 +225,9 @@ def cancel(
                 error.add_note(
                     f"--run N cancels only one; `zlayerd job ls {name}` shows the owners"
                 )
+            job, _, index = name.rpartition(".")
+            if error.code == "job_not_found" and job and index.isdecimal():
+                error.add_note(f"one task can't be cancelled; `zlayerd job cancel {job}` stops all")
             raise
         kept = api.get(path_of(name), {"max_lanes": 0})["runs"]
         display.change(form, answer, f"{name}: {_cancelled(answer, kept)}")
