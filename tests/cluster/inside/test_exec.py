@@ -6,6 +6,7 @@ import os
 import pwd
 import random
 import signal
+import sys
 import termios
 from collections.abc import Iterator
 from pathlib import Path
@@ -226,6 +227,12 @@ def test_the_escape_ends_a_session_and_the_screen_is_restored(caller: Caller) ->
         assert screen.end() == 1
         assert "\x1b[?1049l\x1b[?25h\x1b[m" in screen.text
         assert "ended with ~." in screen.text
+
+
+def test_a_run_that_fails_for_want_of_input_names_the_option(caller: Caller) -> None:
+    for program, is_named in (("input()", True), ("1 / 0", False)):
+        code, _, err = caller.cli("run", "--", sys.executable, "-c", program)
+        assert (code, "`zlayerd run -it` passes on" in err) == (1, is_named)
 
 
 def test_an_interactive_run_is_cancelled_when_its_caller_dies(caller: Caller) -> None:

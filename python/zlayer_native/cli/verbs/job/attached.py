@@ -42,6 +42,8 @@ _QUIET_SECS = 1.0
 _PATIENCE_SECS = 15.0
 #: Seconds for the cancellation of an interactive run whose stream has ended.
 _CANCEL_SECS = 3.0
+#: How Python ends at `breakpoint()` and at `input()` when there is no input.
+_NO_INPUT = (b"BdbQuit\n", b"EOFError: EOF when reading a line\n")
 
 
 class AttachedRun:
@@ -61,6 +63,7 @@ class AttachedRun:
         #: When to stop waiting for output that can't be read.
         self._deadline: float | None = None
         self._is_altered = False
+        self._last_errors = b""
 
     def follow(self, signals: Signals) -> int:
         """Follow the run, and cancel it if this process is asked to end; return the exit code."""
@@ -138,8 +141,11 @@ class AttachedRun:
                 continue
             data = piece.get("data")
             raw = cast("RawPiece", piece).get("raw")
-            stream.buffer.write(raw or (base64.b64decode(data) if data else piece["text"].encode()))
+            raw = raw or (base64.b64decode(data) if data else piece["text"].encode())
+            stream.buffer.write(raw)
             stream.flush()
+            if stream is sys.stderr:
+                self._last_errors = (self._last_errors + raw[-64:])[-64:]
             if not data and "\ufffd" in piece["text"] and not self._is_altered:
                 self._is_altered = self._reader.has_gap = True
                 told = "bytes that are not UTF-8 were replaced: upgrade the servers to 0.2.0"
@@ -194,6 +200,8 @@ class AttachedRun:
             waiting.report(job)
         elif not (isinstance(failures[0]["end"], dict) and "exit" in failures[0]["end"]):
             output.note(f"{self._name}: {failures[0]['text']}")
+        elif self._last_errors.endswith(_NO_INPUT):
+            output.note(f"{self._name}: it asked for input, which `zlayerd run -it` passes on")
         return runs.exit_code(failures[0]["end"]) if has_failed else exits.DEGRADED
 
 
