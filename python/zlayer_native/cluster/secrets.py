@@ -41,7 +41,8 @@ class SecretChange:
         name: name of the secret.
         version: number of values that it has had.
         changed: False if it had this value already.
-        restarted: names of the services that got a new version, and now replace their replicas.
+        restarted: names of the services and jobs that got a new version; services now replace
+            their replicas.
     """
 
     name: str

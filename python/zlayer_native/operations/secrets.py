@@ -37,7 +37,7 @@ class SecretStored(TypedDict):
     version: int
     #: False if the secret already had this value.
     changed: bool
-    #: Names of the services that got a new version and are now replacing their replicas.
+    #: Names of the services and jobs that got a new version; services now replace their replicas.
     restarted: list[str]
 
 

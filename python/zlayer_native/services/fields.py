@@ -18,6 +18,7 @@ from zlayer_native.config.fields import whole
 from zlayer_native.config.reporting.field_errors import field_error
 from zlayer_native.config.reporting.origins import UntypedText
 from zlayer_native.config.reporting.problems import shown
+from zlayer_native.config.reporting.redaction import looks_secret
 from zlayer_native.errors import ConfigError
 from zlayer_native.services import spellings, units
 
@@ -156,6 +157,21 @@ def _words(value: object) -> tuple[str, ...]:
     return words
 
 
+def _account(value: object) -> str:
+    text = _text(value, labels.NAME_EXPECTED)
+    if looks_secret(text) or not all(map(labels.is_name, text.split(":", 1))):
+        raise field_error(f"{shown(text)} is not a name", labels.NAME_EXPECTED)
+    return text
+
+
+def _build(value: object) -> tuple[str, ...]:
+    is_folder = isinstance(value, str) and re.fullmatch(r"\.\.?|\S*/", value)
+    if is_folder or (isinstance(value, dict) and {"context", "dockerfile"} & value.keys()):
+        expected = "a command to run in the artifact; or push the image, and name it in `image`"
+        raise field_error("no image is built here", expected)
+    return _words(value)
+
+
 def _function(value: object) -> str:
     text = _text(value)
     module, colon, name = text.partition(":")
@@ -259,6 +275,8 @@ HeaderName = Annotated[str, BeforeValidator(_header_name)]
 HeaderValue = Annotated[str, BeforeValidator(_header_value)]
 IpAddress = Annotated[str, BeforeValidator(_ip_address)]
 Words = Annotated[tuple[str, ...], BeforeValidator(_words)]
+Account = Annotated[str, BeforeValidator(_account)]
+Build = Annotated[tuple[str, ...], BeforeValidator(_build)]
 Function = Annotated[str, BeforeValidator(_function)]
 Variable = Annotated[str, BeforeValidator(_variable)]
 LabelKey = Annotated[str, BeforeValidator(_label_key)]

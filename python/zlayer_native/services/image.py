@@ -33,6 +33,8 @@ def image_errors(keys: Mapping[str, Any]) -> Iterator[tuple[Path, PydanticCustom
     if keys["image"] is None:
         for key in filter(keys.get, ("args", "image_secret", "image_digests")):
             yield (key,), field_error("there is no image", "image beside it")
+        if ":" in (keys["user"] or ""):
+            yield ("user",), field_error("a group can be set only in an image", "an account's name")
         return
     for key in filter(keys.get, ("python", "requirements")):
         told = "the worker's Python can't run in an image"

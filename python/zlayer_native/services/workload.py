@@ -16,7 +16,9 @@ from zlayer_native.services.artifact import Artifact, from_text
 from zlayer_native.services.blocks import Block, Disconnect, Logs, Place, Resources, Stop
 from zlayer_native.services.fields import (
     AbsolutePath,
+    Account,
     Arch,
+    Build,
     Function,
     Mode,
     Os,
@@ -69,7 +71,7 @@ class Workload(Block):
         image_digests: what the image's tag stood for, by architecture; the cluster fills it in.
         sandbox: replicas see only the host's system folders, read-only, and their own.
         user: the account that replicas run as, with its groups and home folder; by default the
-            worker's own.
+            worker's own. In an image also `USER:GROUP`.
         workdir: working directory, as an absolute path; by default a folder for each slot.
         umask: octal digits such as `027`.
         needs: services that must be healthy, and jobs that must have succeeded, before it starts.
@@ -96,7 +98,7 @@ class Workload(Block):
         Artifact | None, BeforeValidator(from_text, json_schema_input_type=Artifact | str | None)
     ] = None
     requirements: Requirements | None = None
-    build: Words | None = None
+    build: Build | None = None
     exec: Words | None = None
     python: Function | None = None
     image: Reference | None = None
@@ -104,7 +106,7 @@ class Workload(Block):
     image_secret: SecretName | None = None
     image_digests: dict[Arch, Reference] = Field(default_factory=dict)
     sandbox: Switch = False
-    user: Name | None = None
+    user: Account | None = None
     workdir: AbsolutePath | None = None
     umask: Mode | None = None
     needs: Annotated[tuple[Name, ...], BeforeValidator(as_list)] = ()

@@ -53,6 +53,8 @@ def test_the_images_settings_and_layers_hold(rig: Rig, worker: str) -> None:
     assert said == f"${{HOME}} 1234:1235 /home/app /home/app {rest}"
     said = rig.output(f"set-{worker}", args=["${TASK_INDEX}"], user="root", workdir="/new", **keys)
     assert said == f"0 0:0 /root /new {rest}"
+    said = rig.output(f"ids-{worker}", user="1234:50", **keys)
+    assert said == f"${{HOME}} 1234:50 /home/app /home/app {rest}"
 
 
 def test_nginx_without_a_shell(rig: Rig, tmp_path: Path) -> None:

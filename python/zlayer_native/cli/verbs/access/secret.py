@@ -56,7 +56,7 @@ def put(
         done = api.put(secret_path(name), body)
     told = f"{name}: {'stored as' if done['changed'] else 'unchanged at'} version {done['version']}"
     if done["restarted"]:
-        told += f"; updating {', '.join(done['restarted'])}"
+        told += f"; new version of {', '.join(done['restarted'])}"
     output.outcome(form, done, name, told)
 
 

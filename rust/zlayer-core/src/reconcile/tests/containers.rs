@@ -16,6 +16,14 @@ fn with_image(reference: &str, arches: &[&str]) -> Spec {
 }
 
 #[test]
+fn only_an_image_takes_a_group() {
+    let takes = |user: &str, spec: Spec| Spec { user: Some(user.into()), ..spec }.check().is_ok();
+    let image = || with_image("redis", &["x86_64"]);
+    assert!(takes("1000:50", image()) && takes("1000", spec()));
+    assert!(!takes("1000:50", spec()) && !takes("app:", image()) && !takes("a:b:c", image()));
+}
+
+#[test]
 fn a_node_gets_only_what_it_can_run() {
     let mut fleet = Fleet::default();
     for (id, containers) in (1..).zip([NoCrun, Failed, NoOverlay, NoPodman, Images]) {
