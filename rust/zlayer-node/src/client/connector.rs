@@ -78,7 +78,7 @@ impl Connector {
                 () = connection.ended() => break false,
                 Ok(()) = self.identity.changed() => break true,
                 () = self.slot.useless() => {
-                    self.servers.advance();
+                    self.servers.leave(&self.servers.next(), &mut self.jitter);
                     break true;
                 }
                 told = &mut asking => {
@@ -123,7 +123,11 @@ impl Connector {
             };
             tracing::debug!(%server, why, "a server can't be reached");
             self.error.send_replace(format!("{server}: {why}"));
-            self.servers.advance();
+            if dials == 0 {
+                self.servers.leave(&server, &mut self.jitter);
+            } else {
+                self.servers.advance();
+            }
             dials += 1;
             if dials % self.servers.count() == 0 {
                 let rounds = (dials / self.servers.count()).min(10);

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::backoff::Jitter;
 use super::options::{SERVERS_MAX, parse_server};
 
 /// The configured servers, then those that the cluster told of, each once.
@@ -43,6 +44,16 @@ impl Servers {
         let at = self.all.iter().position(|server| *server == self.next);
         let next = at.map_or(0, |at| (at + 1) % self.all.len());
         self.next = Arc::clone(&self.all[next]);
+    }
+
+    /// Begin a round at any other server, and end it with `lost`. If all who lose a server went on to the one after it, that
+    /// one would get twice its share.
+    pub(crate) fn leave(&mut self, lost: &str, jitter: &mut Jitter) {
+        let at = self.all.iter().position(|server| **server == *lost);
+        self.all.rotate_left(at.map_or(0, |at| at + 1));
+        let others = self.all.len() - usize::from(at.is_some());
+        self.all[..others].rotate_left(jitter.upto(others.saturating_sub(1) as u64) as usize);
+        self.next = Arc::clone(&self.all[0]);
     }
 
     /// Dial this server next.
@@ -104,6 +115,21 @@ mod tests {
     fn configured_servers_come_first_and_each_one_once() {
         let mut servers = Servers::new(&texts(&["c:1", "a:1"]), &texts(&["a:1", "b:1"]), |_| 0);
         assert_eq!(dials(&mut servers, 4), ["c:1", "a:1", "b:1", "c:1"]);
+    }
+
+    #[test]
+    fn a_lost_server_is_the_last_of_the_next_round() {
+        for (listed, lost) in [("a:1 b:1 c:1 d:1", "b:1"), ("a:1", "a:1")] {
+            let listed = texts(&listed.split(' ').collect::<Vec<_>>());
+            for seed in 0..20 {
+                let mut servers = Servers::new(&listed, &[], |_| 0);
+                servers.leave(lost, &mut Jitter::new(seed));
+                let mut round = dials(&mut servers, listed.len());
+                assert_eq!(round[listed.len() - 1], lost);
+                round.sort();
+                assert_eq!(round, listed);
+            }
+        }
     }
 
     #[test]

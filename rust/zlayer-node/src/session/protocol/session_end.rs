@@ -71,7 +71,7 @@ impl Protocol {
         };
         let leaving = self.status.state == SessionState::Leaving;
         let wait_ms = if leaving { 0 } else { self.backoff.after_loss(spread_ms) };
-        self.servers.advance();
+        self.servers.leave(&primary.server, &mut self.jitter);
         let until = now.plus(wait_ms);
         self.candidate = Some(Candidate::waiting(planned.map_or(until, |at| at.min(until))));
     }

@@ -182,7 +182,9 @@ impl Protocol {
     /// Dial another server because the primary does not answer, though it may still do so.
     fn ack_overdue(&mut self, now: MonoMs, why: String, out: &mut Vec<Effect>) {
         self.announce_loss(why, out);
-        self.servers.advance();
+        if let Some(primary) = &self.primary {
+            self.servers.leave(&primary.server, &mut self.jitter);
+        }
         self.dial_soon(now);
     }
 

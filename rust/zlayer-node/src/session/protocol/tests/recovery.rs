@@ -15,7 +15,8 @@ fn a_beat_without_an_answer_is_repeated_over_the_next_server_well_within_the_gra
     assert_eq!(bench.sleep_until_asked(60_000), Some(ack_timeout_ms()));
     let effects = bench.take();
     let why = format!("no answer to a heartbeat within {} ms", ack_timeout_ms());
-    let next = (server + 1) % 3;
+    let next = number(&bench.protocol.servers.next());
+    assert_ne!(next, server);
     let new = LinkId(old.0 + 1);
     let gone = Effect::Emit(SessionEvent::Disconnected { why });
     assert_eq!(
@@ -103,11 +104,32 @@ fn a_lost_connection_is_followed_by_a_random_wait_within_the_spread_and_the_next
                 bench.sleep_until_asked(60_000).unwrap()
             };
             waits.push(waited);
-            assert_eq!(bench.take_dial().1, (server + 1) % 3);
+            assert_ne!(bench.take_dial().1, server);
         }
         assert!(waits.iter().all(|wait| *wait <= bound), "{waits:?}");
         let (least, most) = (waits.iter().min().unwrap(), waits.iter().max().unwrap());
         assert!(*least < bound / 20 && *most > bound - bound / 20, "{least}..{most} of {bound}");
+    }
+}
+
+#[test]
+fn the_workers_of_a_lost_server_spread_over_all_others() {
+    for is_silent in [false, true] {
+        let mut by_distance = [0; 7];
+        for seed in 0..1_200 {
+            let (mut bench, link, server) = Bench::connected(7, seed, 1_000);
+            if !is_silent {
+                bench.give(Input::Ended(link, failure(FailureKind::Lost)));
+            }
+            bench.sleep(1_000 + ack_timeout_ms());
+            let dialled = bench.take().into_iter().find_map(|effect| match effect {
+                Effect::Dial(_, to) => Some(number(&to)),
+                _ => None,
+            });
+            by_distance[(dialled.unwrap() + 7 - server) % 7] += 1;
+        }
+        assert_eq!(by_distance[0], 0);
+        assert!(by_distance[1..].iter().all(|count| (150..250).contains(count)), "{by_distance:?}");
     }
 }
 
