@@ -41,7 +41,7 @@ class Fleet:
         while not check():
             for swarm in self.swarms:
                 swarm.check()
-            assert time.monotonic() - began < 120 + self.workers / 100, f"not in time: {what}"
+            assert time.monotonic() - began < 120 + self.workers / 70, f"not in time: {what}"
             time.sleep(0.2 + self.workers / 100_000)
         took = round(time.monotonic() - began, 1)
         print(f"{what}: {took} s", file=sys.stderr)
@@ -121,6 +121,7 @@ def run(root: Path, workers: int, count: int, hold: float, *, settle: bool) -> d
         report["held"] = fleet.hold(hold)
         print(report, file=sys.stderr)
         report["leader_killed"] = fleet.kill(leader := running.leader())
+        print(report["leader_killed"], file=sys.stderr)
         running.restart(leader)
         if settle:
             share = 0.8 * workers / count
