@@ -54,9 +54,9 @@ class Fleet:
         seen = self.running.leader().status()["workers"]
         return seen["connected"] == seen["Ready"] == workers <= sum(self.connections())
 
-    def endpoints(self) -> int | None:
-        """Count those of the last service; None while the leader can't say."""
-        path = f"/api/v1/services/{self.names[-1]}/endpoints"
+    def endpoints(self, name: str = "") -> int | None:
+        """Count those of a service, by default the last; None while the leader can't say."""
+        path = f"/api/v1/services/{name or self.names[-1]}/endpoints"
         answer = self.running.leader().client.get(path)
         return None if answer.status_code == 503 else len(answer.raise_for_status().json()["items"])
 
@@ -76,7 +76,7 @@ class Fleet:
         for name in self.names:
             answer = leader.client.put(f"/api/v1/services/{name}", json={"name": name, **service})
             assert answer.is_success, answer.text
-        self.wait("replicas", lambda: self.endpoints() == REPLICAS)
+        self.wait("replicas", lambda: all(self.endpoints(one) == REPLICAS for one in self.names))
         return round(time.monotonic() - began, 1)
 
     def hold(self, seconds: float) -> dict[str, Any]:

@@ -15,6 +15,7 @@ mod cause;
 mod crashes;
 mod decision;
 mod dependants;
+mod early_reports;
 mod endpoints;
 mod fleet_state;
 mod memory;

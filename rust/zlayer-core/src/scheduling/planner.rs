@@ -9,6 +9,7 @@ use std::sync::Arc;
 use super::cause::may_be_versions;
 use super::decision::{Decision, Draft, ServiceRequest, Undecided};
 use super::dependants::Dependants;
+use super::early_reports::EarlyReports;
 use super::fleet_state::{Failed, FleetState};
 use super::memory::ServiceMemory;
 use super::needs::{NeedsLook, watched};
@@ -43,6 +44,7 @@ pub struct Planner {
     /// Those of them that have a time for their next look.
     timed: BTreeSet<String>,
     resting: RestingJobs,
+    early: EarlyReports,
     queue: Queue,
     /// [`State::projects_revision`] when the quotas were taken over.
     projects_revision: u64,
@@ -74,6 +76,7 @@ impl Default for Planner {
             active: BTreeSet::new(),
             timed: BTreeSet::new(),
             resting: RestingJobs::default(),
+            early: EarlyReports::default(),
             queue: Queue::default(),
             projects_revision: 0,
             has_passed: false,
@@ -107,6 +110,9 @@ impl Planner {
             self.touch(state.services_after("").map(|service| service.name.clone()));
         }
         self.touch(touched.names);
+        for (node, report) in self.early.take_due(state, now) {
+            self.take_report(state, node, &report, now);
+        }
         // It wants a replica on a new node, though none of its slots waits for one.
         let is_per_node = |name: &str| {
             let mut specs = state.service(name).into_iter().flat_map(|one| one.current_specs());
@@ -171,17 +177,22 @@ impl Planner {
     pub fn take_reports(&mut self, state: &State, now: MonoMs, reports: &[(NodeId, NodeReport)]) {
         self.follow(state, now);
         for (node, report) in reports {
-            let (names, failed) = self.fleet.take_report(state, *node, report, now);
-            self.touch(names);
-            self.note_remarks(state, *node, report);
-            for failure in failed {
-                if let Some(service) = state.service_by_id(failure.service) {
-                    self.note_failure(service, &failure, now);
-                }
-            }
+            self.early.note(state, *node, report, now);
+            self.take_report(state, *node, report, now);
         }
         if self.fleet.is_room_new {
             self.follow(state, now);
+        }
+    }
+
+    fn take_report(&mut self, state: &State, node: NodeId, report: &NodeReport, now: MonoMs) {
+        let (names, failed) = self.fleet.take_report(state, node, report, now);
+        self.touch(names);
+        self.note_remarks(state, node, report);
+        for failure in failed {
+            if let Some(service) = state.service_by_id(failure.service) {
+                self.note_failure(service, &failure, now);
+            }
         }
     }
 

@@ -27,7 +27,7 @@ pub(super) struct Rig {
     pub(super) workers: BTreeMap<NodeId, Worker>,
     pub(super) program: Program,
     pub(super) starts: Vec<Start>,
-    proposed: Vec<Decision>,
+    pub(super) proposed: Vec<Decision>,
 }
 
 /// Declare a job whose tasks take this many cores each.

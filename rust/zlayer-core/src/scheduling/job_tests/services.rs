@@ -6,7 +6,8 @@ use super::rig::Rig;
 use crate::command::Outcome;
 use crate::reconcile::STARTS_MAX;
 use crate::record::{Liveness, NodeId, Reason};
-use crate::scheduling::{Decision, NodeReport, ReplicaState};
+use crate::rollout::Stage;
+use crate::scheduling::{Decision, NodeReport, ReplicaState, ReplicaStatus};
 use crate::service::{Kind, Run, ServiceVerb, Spec};
 use crate::time::MonoMs;
 
@@ -214,4 +215,35 @@ fn a_per_node_service_returns_to_a_worker_that_was_shut_down() {
 
     rig.planner.take_reports(&rig.state, MonoMs(rig.now), &[(node, NodeReport::default())]);
     assert_eq!(decide(&mut rig).unwrap().change.start.len(), 1);
+}
+
+#[test]
+fn a_report_counts_that_arrives_before_the_leader_has_applied_the_start() {
+    for (is_replaced, lag_ms, counts) in
+        [(false, 50, true), (true, 50, false), (false, 60_000, false)]
+    {
+        let mut rig = Rig::new(&[1], 0);
+        rig.tick();
+        let spec = Box::new(Spec::new(Run::Exec(vec!["serve".into()])));
+        rig.propose("web", ServiceVerb::Apply { replicas: Some(1), spec }).unwrap();
+        let (decision, behind) = (rig.proposed.pop().unwrap(), rig.state.clone());
+        rig.commit(decision.command.clone());
+        let replica = rig.state.service("web").unwrap().replicas().next().unwrap().1.clone();
+        let report = |state| {
+            let (fence, detail) = (replica.fence, String::new());
+            let status =
+                ReplicaStatus { fence, state, restarts: 0, detail, cause: None, successor: None };
+            let (revision, replicas) = (rig.state.applied_index(), vec![status]);
+            (replica.grant.node, NodeReport { revision, replicas, ..NodeReport::default() })
+        };
+        let mut reports = vec![report(ReplicaState::Healthy)];
+        reports.extend(is_replaced.then(|| report(ReplicaState::Unhealthy)));
+        rig.planner.take_reports(&behind, MonoMs(rig.now), &reports);
+
+        let now = MonoMs(rig.now + lag_ms);
+        rig.planner.follow(&rig.state, now);
+        rig.planner.committed(&decision, &rig.state, now);
+        let stage = rig.planner.fleet().view.replicas.get(&replica.fence).map(|seen| seen.stage);
+        assert_eq!(matches!(stage, Some(Stage::Healthy { .. })), counts, "{stage:?}");
+    }
 }

@@ -1,0 +1,41 @@
+//! Reports on assignments that the leader has not applied yet.
+//!
+//! A follower may apply an entry before a busy leader does, and its worker may have answered by then. A worker does not repeat a
+//! report, so the leader has to read it again.
+
+use std::collections::BTreeMap;
+
+use super::report::NodeReport;
+use crate::record::NodeId;
+use crate::state::State;
+use crate::time::MonoMs;
+
+/// Time for which a report is kept, milliseconds. Chosen: a leader that lags longer has been replaced, so the revision is from
+/// before a restore.
+const KEPT_MS: u64 = 30_000;
+
+/// The newest report of each node, if it was early, and when it came.
+#[derive(Debug, Default)]
+pub(super) struct EarlyReports(BTreeMap<NodeId, (MonoMs, NodeReport)>);
+
+impl EarlyReports {
+    /// Note a node's newest report.
+    pub(super) fn note(&mut self, state: &State, node: NodeId, report: &NodeReport, now: MonoMs) {
+        // In mode `static` each node counts for itself, and repeats all reports.
+        if report.revision > state.applied_index() && state.lineages().is_empty() {
+            self.0.insert(node, (now, report.clone()));
+        } else {
+            self.0.remove(&node);
+        }
+    }
+
+    /// Take those that the state has caught up with.
+    pub(super) fn take_due(&mut self, state: &State, now: MonoMs) -> Vec<(NodeId, NodeReport)> {
+        self.0.retain(|_, (at, _)| now.since(*at) <= KEPT_MS);
+        let (due, early): (BTreeMap<_, _>, _) = std::mem::take(&mut self.0)
+            .into_iter()
+            .partition(|(_, (_, report))| report.revision <= state.applied_index());
+        self.0 = early;
+        due.into_iter().map(|(node, (_, report))| (node, report)).collect()
+    }
+}
