@@ -65,7 +65,7 @@ async def _running_job(backend: Backend, name: str, task: int | None) -> Documen
     """Return a job with its newest run in which the task has a lane, or else with its newest."""
     if not (job := await _show(backend, "jobs", name, max_lanes=0)):
         return None
-    for run in [one["run"] for one in job["runs"] if one["running"]]:
+    for run in [one["run"] for one in job["runs"] if one["running"] and (task or 0) < one["count"]]:
         shown = await _show(backend, "jobs", name, run=run, task=task, max_lanes=10_000)
         if shown and any(task in (None, one["task"]) for one in shown["lanes"]):
             return shown
