@@ -282,7 +282,7 @@ bench-growth: build-release ## Commits, beats, memory, failover and snapshots by
 	$(BIN)/python benches/growth.py
 
 .PHONY: bench-fleet
-bench-fleet: build-release ## 100,000 mTLS workers (or WORKERS) on seven servers, through the death of the leader and of a follower
+bench-fleet: build-release ## 100,000 mTLS workers (or WORKERS) on seven servers, through the death of the leader and of a follower; needs root
 	$(BIN)/python -m tests.cluster.long_runs.fleet $(if $(WORKERS),--workers $(WORKERS))
 
 .PHONY: bench-processes-compare

@@ -168,7 +168,7 @@ def test_a_server_that_is_back_gets_its_share_of_workers_and_no_worker_is_suspec
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("workers", [100, pytest.param(10_000, marks=pytest.mark.slow)])
 def test_a_killed_server_makes_no_worker_suspect_and_takes_no_endpoint(tmp_path, workers):
-    report = fleet.run(tmp_path, workers, 3, hold=1, settle=False)
+    report = fleet.run(tmp_path, workers, 3, hold=1, settle=0)
     assert fleet.is_unnoticed(report), report
 
 

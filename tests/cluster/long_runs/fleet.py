@@ -10,6 +10,9 @@ from __future__ import annotations
 import argparse
 import contextlib
 import json
+import math
+import os
+import subprocess
 import sys
 import tempfile
 import time
@@ -27,6 +30,9 @@ from zlayer_native._bridge import build
 #: Workers of one load process, which may have 20,000 descriptors.
 SWARM_MAX = 15_000
 REPLICAS = 100
+#: The kernel tries every other port first, and searches long once those are used up: with its
+#: default range, after 14,116 connections to one server.
+PORTS = "25000 65535"
 
 
 class Fleet:
@@ -112,7 +118,7 @@ class Fleet:
         }
 
 
-def run(root: Path, workers: int, count: int, hold: float, *, settle: bool) -> dict[str, Any]:
+def run(root: Path, workers: int, count: int, hold: float, *, settle: float) -> dict[str, Any]:
     limits = {"connections_per_source_max": 20_000}  # All come from loopback.
     with servers(root, count, worker_limits=limits) as running, contextlib.ExitStack() as stack:
         fleet = Fleet(running, workers)
@@ -124,8 +130,11 @@ def run(root: Path, workers: int, count: int, hold: float, *, settle: bool) -> d
         print(report["leader_killed"], file=sys.stderr)
         running.restart(leader)
         if settle:
-            share = 0.8 * workers / count
-            report["settled_s"] = fleet.wait("even", lambda: min(fleet.connections()) >= share)
+            share, end = 0.8 * workers / count, time.monotonic() + settle
+            report["settled_s"] = fleet.wait(
+                "settled", lambda: min(fleet.connections()) >= share or time.monotonic() > end
+            )
+            report["settled_connections"] = fleet.connections()
         followers = running.others(running.leader())
         report["follower_killed"] = fleet.kill(next(s for s in followers if s is not leader))
         report["expired"] = sum(swarm.end()["false_expiries"] for swarm in fleet.swarms)
@@ -144,9 +153,16 @@ def main() -> int:
     parser.add_argument("--workers", type=int, default=100_000)
     parser.add_argument("--servers", type=int, default=7)
     parser.add_argument("--hold", type=float, default=600, help="seconds before the first kill")
+    parser.add_argument("--settle", type=float, default=math.inf, help="most seconds between kills")
     args = parser.parse_args()
+    if args.workers > SWARM_MAX:  # It needs root.
+        if not os.environ.get("FLEET_HAS_NAMESPACE"):
+            os.environ["FLEET_HAS_NAMESPACE"] = "1"
+            os.execvp("unshare", ["unshare", "--net", *sys.orig_argv])
+        subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+        Path("/proc/sys/net/ipv4/ip_local_port_range").write_text(PORTS)
     with tempfile.TemporaryDirectory() as root:
-        report = run(Path(root), args.workers, args.servers, args.hold, settle=True)
+        report = run(Path(root), args.workers, args.servers, args.hold, settle=args.settle)
     print(json.dumps({"optimised": build.is_optimised(), **report}, indent=2))
     return 0 if is_unnoticed(report) else 1
 
