@@ -60,9 +60,13 @@ class Fleet:
         seen = self.running.leader().status()["workers"]
         return seen["connected"] == seen["Ready"] == workers <= sum(self.connections())
 
-    def endpoints(self, name: str = "") -> int | None:
-        """Count those of a service, by default the last; None while the leader can't say."""
-        path = f"/api/v1/services/{name or self.names[-1]}/endpoints"
+    def ready(self) -> int:
+        listed = self.running.leader().get("/api/v1/services", limit=len(self.names))
+        return sum(service["ready"] for service in listed["items"])
+
+    def endpoints(self) -> int | None:
+        """Count those of the last service; None while the leader can't say."""
+        path = f"/api/v1/services/{self.names[-1]}/endpoints"
         answer = self.running.leader().client.get(path)
         return None if answer.status_code == 503 else len(answer.raise_for_status().json()["items"])
 
@@ -82,7 +86,8 @@ class Fleet:
         for name in self.names:
             answer = leader.client.put(f"/api/v1/services/{name}", json={"name": name, **service})
             assert answer.is_success, answer.text
-        self.wait("replicas", lambda: all(self.endpoints(one) == REPLICAS for one in self.names))
+        self.wait("replicas", lambda: self.ready() == REPLICAS * len(self.names))
+        self.wait("endpoints", lambda: self.endpoints() == REPLICAS)
         return round(time.monotonic() - began, 1)
 
     def hold(self, seconds: float) -> dict[str, Any]:
