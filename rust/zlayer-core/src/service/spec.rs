@@ -386,8 +386,8 @@ impl Spec {
         if self.umask.is_some_and(|mask| mask > 0o777) {
             return invalid("umask", "at most 0777");
         }
-        let parts = if self.image.is_some() { 2 } else { 1 }; // USER:GROUP
-        if self.user.as_ref().is_some_and(|user| !user.splitn(parts, ':').all(is_name)) {
+        let names = if self.image.is_some() { 2 } else { 1 }; // USER:GROUP
+        if self.user.as_ref().is_some_and(|user| !user.splitn(names, ':').all(is_name)) {
             return invalid("user", NAME_RULE);
         }
         let ports: Vec<&str> = self.place.ports.iter().map(|port| port.name.as_str()).collect();
