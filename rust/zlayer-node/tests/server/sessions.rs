@@ -271,6 +271,7 @@ async fn s12_a_removed_node_loses_its_streams_within_5_s_and_its_certificate_is_
     let idle = Worker::dial(&cluster, &leaf).await.unwrap();
     // A client is done with the handshake before the server is.
     cluster.wait_metric("connections_opened_total", 4);
+    cluster.wait_story(id, &["joined"]); // The answer to a hello does not wait for the log.
     cluster.remove(id);
     assert_eq!(refusal(&session.next().await.unwrap_err()), SessionRefusal::Removed);
     for mut watch in watches {
