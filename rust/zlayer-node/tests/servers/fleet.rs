@@ -128,12 +128,14 @@ impl Fleet {
         Self::beating(count, heartbeat_ms).form()
     }
 
-    /// Form a cluster of all servers; one of them leads.
+    /// Form a cluster of all servers; one of them leads, and the others know it.
     pub(crate) fn form(self) -> Self {
         let mut fleet = self;
         let members = (0..fleet.options.len()).map(|at| fleet.member(at)).collect();
         assert_eq!(fleet.admin_request(0, AdminRequest::Form { members }), Ok(Outcome::Done));
         fleet.leader();
+        // A majority is enough for the election: the last server may not have heard of it yet.
+        until("all know the leader", || fleet.up().all(|at| fleet.metric(at, "raft_leader") != 0));
         fleet
     }
 
