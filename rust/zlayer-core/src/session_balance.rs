@@ -21,10 +21,10 @@ const MOVED_PART: u64 = 100;
 const MOVED_MAX: u64 = 100;
 
 /// Sessions that should move within the next second.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SessionMoves {
-    /// Server that has too many.
-    pub from: NodeId,
+    /// Servers that have too many. Workers are asked at their heartbeats, and in a large fleet one server has too few of those.
+    pub from: Vec<NodeId>,
     /// Server that has the fewest.
     pub to: NodeId,
     /// Number of sessions, at least 1.
@@ -35,12 +35,14 @@ pub struct SessionMoves {
 /// are even enough.
 #[must_use]
 pub fn session_moves(sessions: &BTreeMap<NodeId, u64>) -> Option<SessionMoves> {
-    let (&from, &most) = sessions.iter().max_by_key(|(_, count)| **count)?;
     let (&to, &fewest) = sessions.iter().min_by_key(|(_, count)| **count)?;
     let all: u64 = sessions.values().sum();
-    let slack = (all / sessions.len() as u64 / SLACK_PART).max(SLACK_MIN);
+    let share = all / sessions.len() as u64;
+    let slack = (share / SLACK_PART).max(SLACK_MIN);
+    let too_full = sessions.iter().filter(|(_, count)| **count > share.max(fewest + slack));
+    let from: Vec<_> = too_full.map(|(server, _)| *server).collect();
     let count = (all / MOVED_PART).clamp(1, MOVED_MAX);
-    (most - fewest > slack).then_some(SessionMoves { from, to, count })
+    (!from.is_empty()).then_some(SessionMoves { from, to, count })
 }
 
 #[cfg(test)]
@@ -56,9 +58,12 @@ mod tests {
     }
 
     #[test]
-    fn a_server_that_is_back_is_given_a_hundredth_a_second_by_the_fullest() {
+    fn a_server_that_is_back_is_given_a_hundredth_a_second_by_all_that_have_more_than_their_share()
+    {
         let moves = session_moves(&servers(&[900, 1_100, 0]));
-        assert_eq!(moves, Some(SessionMoves { from: 2, to: 3, count: 20 }));
+        assert_eq!(moves, Some(SessionMoves { from: vec![1, 2], to: 3, count: 20 }));
+        let from = session_moves(&servers(&[600, 1_400, 0])).map(|moves| moves.from);
+        assert_eq!(from, Some(vec![2]));
         let many = session_moves(&servers(&[50_000, 50_000, 0])).map(|moves| moves.count);
         assert_eq!(many, Some(MOVED_MAX));
     }
@@ -78,6 +83,8 @@ mod tests {
             let mut seconds = 0;
             while let Some(SessionMoves { from, to, count }) = session_moves(&now) {
                 prop_assert!((1..=(all / 100).max(1)).contains(&count));
+                // The worst case: one server gives all.
+                let from = *from.iter().min_by_key(|server| now[server]).unwrap();
                 let before = (now[&from], now[&to]);
                 *now.get_mut(&from).unwrap() -= count;
                 *now.get_mut(&to).unwrap() += count;

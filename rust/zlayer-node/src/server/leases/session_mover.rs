@@ -10,7 +10,7 @@ use zlayer_core::session_balance::SessionMoves;
 /// What is left to move within this second.
 #[derive(Debug)]
 struct PlannedMoves {
-    from: NodeId,
+    from: Vec<NodeId>,
     to: NodeId,
     left: AtomicU64,
 }
@@ -25,9 +25,9 @@ impl SessionMover {
         let planned = moves.map(|SessionMoves { from, to, count }| {
             Arc::new(PlannedMoves { from, to, left: AtomicU64::new(count) })
         });
-        let before = self.0.swap(planned);
-        if let (None, Some(SessionMoves { from, to, .. })) = (before, moves) {
-            tracing::info!(from, to, "asking workers to move to a less loaded server");
+        if let (None, Some(planned)) = (self.0.swap(planned.clone()), planned) {
+            let PlannedMoves { from, to, .. } = &*planned;
+            tracing::info!(?from, to, "asking workers to move to a less loaded server");
         }
     }
 
@@ -35,7 +35,7 @@ impl SessionMover {
     /// that is a node itself stays where it is.
     pub(crate) fn take(&self, at: NodeId, node: NodeId) -> Option<NodeId> {
         let planned = self.0.load();
-        let planned = planned.as_ref().filter(|planned| planned.from == at)?;
+        let planned = planned.as_ref().filter(|planned| planned.from.contains(&at))?;
         if node < FIRST_WORKER_ID {
             return None;
         }
@@ -54,11 +54,11 @@ mod tests {
     fn as_many_workers_are_asked_as_planned_and_only_where_they_are_too_many() {
         let mover = SessionMover::default();
         assert_eq!(mover.take(1, 1_000), None);
-        mover.plan(Some(SessionMoves { from: 1, to: 3, count: 2 }));
+        mover.plan(Some(SessionMoves { from: vec![1], to: 3, count: 2 }));
         assert_eq!(mover.take(2, 1_000), None);
         assert_eq!(mover.take(1, 1), None, "a server that is a node itself");
         assert_eq!([1_000, 1_001, 1_002].map(|node| mover.take(1, node)), [Some(3), Some(3), None]);
-        mover.plan(Some(SessionMoves { from: 2, to: 3, count: 1 }));
+        mover.plan(Some(SessionMoves { from: vec![2], to: 3, count: 1 }));
         assert_eq!((mover.take(1, 1_000), mover.take(2, 1_000)), (None, Some(3)));
         mover.plan(None);
         assert_eq!(mover.take(2, 1_000), None);
