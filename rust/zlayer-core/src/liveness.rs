@@ -45,7 +45,7 @@ mod tick;
 mod tracked_node;
 mod view;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 pub use beat::{Ack, BeatPath, SessionLease};
@@ -84,6 +84,8 @@ pub struct LivenessEngine {
     limits: LivenessLimits,
     beats: Arc<BeatPath>,
     nodes: BTreeMap<NodeId, TrackedNode>,
+    /// Sessions that a newer one of the same process has replaced, and that have not ended.
+    replaced: BTreeSet<(NodeId, SessionId)>,
     /// Leases that a beat can renew, and those of loaded nodes.
     live: NodeLeases,
     /// Leases of lost connections. Separate, so that the brake counts only the others.
@@ -140,6 +142,7 @@ impl LivenessEngine {
             limits,
             beats: Arc::clone(&beats),
             nodes: BTreeMap::new(),
+            replaced: BTreeSet::new(),
             live,
             lost: NodeLeases::new(limits.leases_max),
             watch: TickWatch::default(),
@@ -175,6 +178,7 @@ impl LivenessEngine {
             Event::Disconnected { node, session, end } => {
                 self.disconnect(now, node, session, end, out);
             }
+            Event::HandedOver { node, session } => self.hand_over(node, session),
             Event::Leaving { node, session } => self.leave(now, node, session, out),
             Event::ClosedLately { node, lease_ms } => self.note_grant(now, node, lease_ms),
             Event::Unheard { node } => {

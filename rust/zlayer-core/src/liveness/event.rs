@@ -44,7 +44,7 @@ pub enum Event {
         /// Recorded epoch.
         epoch: u64,
     },
-    /// A session's connection is gone. Ignored for a session that is not the newest.
+    /// A session's connection is gone. The node is lost with the last one of its process.
     Disconnected {
         /// The node's id.
         node: NodeId,
@@ -53,6 +53,13 @@ pub enum Event {
         /// How it ended.
         #[serde(default)]
         end: ConnectionEnd,
+    },
+    /// A session's connection is gone for no fault of its worker: `Disconnected` follows when its time to return is over.
+    HandedOver {
+        /// The node's id.
+        node: NodeId,
+        /// The session.
+        session: SessionId,
     },
     /// The worker reported that it stops. Ignored for a session that is not the newest.
     Leaving {

@@ -37,6 +37,10 @@ impl LivenessEngine {
             let session_open = !node_state.session_ended;
             assert!(session_open || !node_state.is_connected(), "node {node} has a session");
         }
+        for (node, session) in &self.replaced {
+            let is_replaced = self.nodes.get(node).is_some_and(|known| known.session != *session);
+            assert!(is_replaced, "session {session:?} of node {node}");
+        }
         assert_eq!(live, self.live.len(), "every live lease has its node");
         assert_eq!(lost, self.lost.len(), "every lost lease has its node");
         assert_eq!(connected, self.connected, "connected nodes");

@@ -74,6 +74,7 @@ impl LivenessEngine {
         self.drop_lease(node, None);
         self.set_phase(node, NodePhase::Unseen);
         self.set_pending(node, PendingChange::None);
+        self.forget_replaced(node);
         let Some(node_state) = self.nodes.remove(&node) else { return };
         self.publish();
         if !node_state.session_ended {

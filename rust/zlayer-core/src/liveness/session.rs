@@ -33,6 +33,8 @@ impl LivenessEngine {
         out: &mut Vec<Effect>,
     ) -> Result<(SessionLease, Ack), LivenessError> {
         self.observe(now);
+        // Either it becomes the node's session again, or its server ends it.
+        self.replaced.remove(&(node, session));
         let node_state = self.nodes.get(&node).ok_or(LivenessError::UnknownNode { node })?;
         if session < node_state.session && !node_state.may_return_to(incarnation) {
             // Sessions reach a leader in any order over followers: the newer one may be one that the process has given up.
@@ -68,6 +70,7 @@ impl LivenessEngine {
         node_state.lease = NodeLease::Live(handle);
         node_state.session = session;
         node_state.session_ended = false;
+        node_state.is_handed_over = false;
         node_state.is_announced = false;
         node_state.incarnation = incarnation;
         node_state.last_beat = Some(Arc::clone(&last_beat));
@@ -213,6 +216,9 @@ impl LivenessEngine {
         incarnation: u64,
         out: &mut Vec<Effect>,
     ) {
+        if self.nodes.get(&node).is_some_and(|known| known.incarnation != incarnation) {
+            self.forget_replaced(node);
+        }
         let Some(node_state) = self.nodes.get(&node) else { return };
         if node_state.session == new || node_state.session_ended || !node_state.is_connected() {
             return;
@@ -220,6 +226,9 @@ impl LivenessEngine {
         let old = node_state.session;
         if node_state.incarnation == incarnation {
             self.stats.sessions_replaced += 1;
+            if !node_state.is_handed_over {
+                self.replaced.insert((node, old));
+            }
             return;
         }
         self.stats.sessions_duplicate += 1;
@@ -227,6 +236,27 @@ impl LivenessEngine {
         out.push(Effect::CloseSession { node, session: old, why: CloseReason::Duplicate });
     }
 
+    /// Note that a session is gone, although it counts as open for a while: no later one falls back on it.
+    pub(super) fn hand_over(&mut self, node: NodeId, session: SessionId) {
+        self.replaced.remove(&(node, session));
+        if let Some(known) = self.nodes.get_mut(&node).filter(|known| known.session == session) {
+            known.is_handed_over = true;
+        }
+    }
+
+    /// Take the newest of a node's replaced sessions.
+    fn take_replaced(&mut self, node: NodeId) -> Option<SessionId> {
+        let of_node = (node, SessionId(0))..=(node, SessionId(u64::MAX));
+        let newest = *self.replaced.range(of_node).next_back()?;
+        self.replaced.take(&newest).map(|(_, session)| session)
+    }
+
+    pub(super) fn forget_replaced(&mut self, node: NodeId) {
+        while self.take_replaced(node).is_some() {}
+    }
+
+    /// End a session. The node stays connected while its process has another one: hellos reach the leader in any order, so
+    /// the last may be one that the worker has given up, and its next beat may be a whole TTL away.
     pub(super) fn disconnect(
         &mut self,
         now: MonoMs,
@@ -235,7 +265,14 @@ impl LivenessEngine {
         end: ConnectionEnd,
         out: &mut Vec<Effect>,
     ) {
+        self.replaced.remove(&(node, session));
+        let is_current = |known: &TrackedNode| known.session == session && known.is_connected();
+        let other = self.nodes.get(&node).is_some_and(is_current).then(|| self.take_replaced(node));
         let Some(node_state) = self.nodes.get_mut(&node) else { return };
+        if let Some(other) = other.flatten() {
+            (node_state.session, node_state.is_handed_over) = (other, false);
+            return;
+        }
         let present =
             session == node_state.session || self.bug.is(LivenessBug::OldDisconnectHonoured);
         if !present || node_state.session_ended {

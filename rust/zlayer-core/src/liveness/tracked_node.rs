@@ -66,6 +66,8 @@ pub(super) struct TrackedNode {
     pub(super) session: SessionId,
     /// The newest session's connection is gone.
     pub(super) session_ended: bool,
+    /// It is gone, and counts only while its worker has time to open another.
+    pub(super) is_handed_over: bool,
     /// How it ended.
     pub(super) end: ConnectionEnd,
     /// The session was opened under an earlier leader, and its worker has had no answer of this engine.
@@ -95,6 +97,7 @@ impl TrackedNode {
             incarnation,
             session: SessionId::default(),
             session_ended: true,
+            is_handed_over: false,
             end: ConnectionEnd::default(),
             is_announced: false,
             owed_until: MonoMs::default(),

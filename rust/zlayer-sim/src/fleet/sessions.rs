@@ -170,6 +170,9 @@ impl FleetWorld {
         (worker.server, worker.lease) = (None, None);
         if let Some(leader) = &mut self.leader {
             let ended = Event::Disconnected { node, session: worker.session, end };
+            if end == ConnectionEnd::ServerLost {
+                leader.ends.push(self.now, Event::HandedOver { node, session: worker.session });
+            }
             leader.ends.push(self.now + delay, ended);
         }
     }

@@ -7,13 +7,14 @@ use crate::ttl::AdaptiveTtlConfig;
 
 const NODE: NodeId = 1_000;
 
-/// A server that lets a node have two changes at once, and one node that has a session and is at rest.
+/// A server that lets a node have two changes at once, and one node that is at rest and may open its next session.
 fn settled() -> Server {
     let limits = LivenessLimits { changes_burst: 2, ..LivenessLimits::default() };
     let mut server = Server::with(AdaptiveTtlConfig::default(), limits);
     server.enrol(NODE);
-    server.open(NODE);
+    let session = server.open(NODE).0.session();
     server.pass(5_000);
+    server.handle(Event::HandedOver { node: NODE, session });
     server.log.clear();
     server.folded.clear();
     server
@@ -69,10 +70,10 @@ fn a_worker_that_is_restarted_at_once_has_all_of_its_events() {
 #[test]
 fn a_change_that_was_undone_while_it_waited_is_not_recorded() {
     let mut server = settled();
+    let mut lease = server.open(NODE).0;
     for _ in 0..2 {
-        let lease = server.open(NODE).0;
         server.disconnect(&lease);
-        server.open(NODE);
+        lease = server.open(NODE).0;
     }
     // Lost, back, and then lost and back again, too fast.
     let last = server.log.last().map(|change| change.2);

@@ -51,11 +51,10 @@ fn an_older_session_of_the_same_process_goes_on_once_the_newer_one_is_gone() {
     let (mut server, leases) = Server::with_workers(1);
     let (newer, _) = server.open(1_000);
     server.disconnect(&newer);
-    assert!(server.when(1_000, State::Suspect).is_some());
+    assert_eq!(server.when(1_000, State::Suspect), None, "it has a connection");
     let session = leases[0].session();
     assert!(server.beats.beat(&leases[0], server.now).is_err());
     let (lease, _) = server.open_session(1_000, session, 1).unwrap();
-    assert_eq!(server.log.last().unwrap().2, State::Ready);
     let steps = server.log.len();
     // It is the current session now: events of the other change nothing, and its own end does.
     server.disconnect(&newer);
@@ -64,6 +63,44 @@ fn an_older_session_of_the_same_process_goes_on_once_the_newer_one_is_gone() {
     server.disconnect(&lease);
     assert_eq!(server.log.last().unwrap().2, State::Suspect);
     assert!(server.open_session(1_000, session, 1).is_err());
+}
+
+#[test]
+fn a_node_is_suspect_when_the_last_session_of_its_process_ends() {
+    for order in [[0, 1, 2], [0, 2, 1], [1, 0, 2], [1, 2, 0], [2, 0, 1], [2, 1, 0]] {
+        let (mut server, mut leases) = Server::with_workers(1);
+        leases.extend([server.open(1_000).0, server.open(1_000).0]);
+        for at in order {
+            assert_eq!(server.when(1_000, State::Suspect), None, "{order:?}");
+            server.disconnect(&leases[at]);
+        }
+        assert!(server.when(1_000, State::Suspect).is_some(), "{order:?}");
+    }
+}
+
+#[test]
+fn a_worker_that_dies_just_after_its_return_from_a_lost_server_is_suspect_at_once() {
+    let (mut server, leases) = Server::with_workers(2);
+    server.handle(Event::HandedOver { node: 1_000, session: leases[0].session() });
+    let back = [server.open(1_000).0, server.open(1_001).0];
+    server.handle(Event::HandedOver { node: 1_001, session: leases[1].session() });
+    for lease in back {
+        server.disconnect(&lease);
+        assert!(server.when(lease.node(), State::Suspect).is_some(), "{}", lease.node());
+    }
+}
+
+#[test]
+fn a_session_that_was_refused_or_is_of_an_earlier_process_keeps_no_node_connected() {
+    let (mut server, leases) = Server::with_workers(2);
+    let (newer, _) = server.open(1_000);
+    assert!(server.open_session(1_000, leases[0].session(), 1).is_err());
+    server.open(1_001);
+    let (twin, _) = server.open_process(1_001, 2);
+    for lease in [newer, twin] {
+        server.disconnect(&lease);
+        assert!(server.when(lease.node(), State::Suspect).is_some(), "{}", lease.node());
+    }
 }
 
 #[test]
