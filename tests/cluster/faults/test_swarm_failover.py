@@ -103,8 +103,8 @@ def test_a_whole_fleet_is_back_in_time_after_the_loss_of_the_server_that_held_it
         leader = running.leader()
         survivors = running.others(leader)
         token = running.token(uses=workers).read_text().strip()
-        # They are told of the other servers once they are connected.
-        with Swarm(running.only([leader]), workers, token) as swarm:
+        # They are told of the other servers once they are connected, and moved there from then on.
+        with Swarm(running.only([leader]), workers, token, connect_as_enrolled=False) as swarm:
             wait_whole(running, swarm, workers, within=400)
             hit, revision = connections(leader), leader.revision()
             cpu_before, before = cpu_seconds(survivors), now()

@@ -40,6 +40,7 @@ class Fleet:
         self.running, self.workers = running, workers
         self.swarms: list[Swarm] = []
         self.names = [f"s{index}" for index in range(max(1, workers // REPLICAS))]
+        self.endpoints_path = f"/api/v1/services/{self.names[-1]}/endpoints"
 
     def wait(self, what: str, check: Callable[[], bool]) -> float:
         """Return the seconds until `check` holds."""
@@ -64,10 +65,9 @@ class Fleet:
         listed = self.running.leader().get("/api/v1/services", limit=len(self.names))
         return sum(service["ready"] for service in listed["items"])
 
-    def endpoints(self) -> int | None:
-        """Count those of the last service; None while the leader can't say."""
-        path = f"/api/v1/services/{self.names[-1]}/endpoints"
-        answer = self.running.leader().client.get(path)
+    def endpoints(self, at: OneServer) -> int | None:
+        """Count those of the last service; None while the server can't say."""
+        answer = at.client.get(self.endpoints_path)
         return None if answer.status_code == 503 else len(answer.raise_for_status().json()["items"])
 
     def enrol(self, stack: contextlib.ExitStack) -> float:
@@ -87,7 +87,7 @@ class Fleet:
             answer = leader.client.put(f"/api/v1/services/{name}", json={"name": name, **service})
             assert answer.is_success, answer.text
         self.wait("replicas", lambda: self.ready() == REPLICAS * len(self.names))
-        self.wait("endpoints", lambda: self.endpoints() == REPLICAS)
+        self.wait("endpoints", lambda: self.endpoints(leader) == REPLICAS)
         return round(time.monotonic() - began, 1)
 
     def hold(self, seconds: float) -> dict[str, Any]:
@@ -105,14 +105,18 @@ class Fleet:
 
     def kill(self, server: OneServer) -> dict[str, Any]:
         hit, revision = server.metric("zlayer_open_connections"), server.revision()
-        endpoints = []
+        endpoints, other = [], self.running.others(server)[-1]
 
         def is_whole() -> bool:
-            endpoints.append(self.endpoints())
+            endpoints.append(self.endpoints(other))
             return self.has(self.workers) and endpoints[-1] == REPLICAS
 
-        server.kill()
-        took = self.wait("all are back", is_whole)
+        # A proxy watches the service at another server.
+        accept = {"Accept": "text/event-stream"}
+        with other.client.stream("GET", self.endpoints_path, headers=accept):
+            self.wait("watched", lambda: self.endpoints(other) == REPLICAS)
+            server.kill()
+            took = self.wait("all are back", is_whole)
         events = self.running.leader().events(revision)
         return {
             "sessions_hit": hit,
