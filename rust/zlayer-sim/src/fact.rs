@@ -48,6 +48,8 @@ pub(crate) enum Fact {
     Opened { node: NodeId, session: u64, ack: Ack },
     /// A beat renewed a lease. `slot`: when it was planned. `ack` was sent.
     Beat { node: NodeId, session: u64, slot: Option<Ms>, ack: Ack },
+    /// An older session is the node's current one again, because the newer one ends.
+    Resumed { node: NodeId, session: u64 },
     /// The server saw the end of a session's connection.
     Closed { node: NodeId, session: u64 },
     /// The server received this session's report that the worker stops.
@@ -86,6 +88,7 @@ impl Fact {
             | Self::Removed { node }
             | Self::Opened { node, .. }
             | Self::Beat { node, .. }
+            | Self::Resumed { node, .. }
             | Self::Closed { node, .. }
             | Self::Leaving { node, .. }
             | Self::Acknowledged { node, .. }
@@ -143,6 +146,7 @@ impl Fact {
             Self::Ended => [24, 0, 0, 0],
             Self::Stopped => [25, 0, 0, 0],
             Self::Cut { node, until } => [26, node, until, 0],
+            Self::Resumed { node, session } => [27, node, session, 0],
         }
     }
 }

@@ -64,6 +64,7 @@ impl Invariant for Brake {
                 self.leases += u64::from(!at.held);
                 *at = Node { held: true, newest: session, lost: false };
             }
+            Fact::Resumed { node, session } => self.nodes.of(node).newest = session,
             Fact::Closed { node, session } => {
                 let at = self.nodes.of(node);
                 at.lost |= at.newest == session;

@@ -84,6 +84,7 @@ impl Invariant for LateExpiry {
                 self.extend(moment, node, ack.ttl_ms + ack.grace_ms);
             }
             Fact::Beat { node, ack, .. } => self.extend(moment, node, ack.ttl_ms + ack.grace_ms),
+            Fact::Resumed { node, session } => self.nodes.of(node).newest = session,
             Fact::Closed { node, session } => {
                 let lease = self.nodes.of(node);
                 if lease.newest == session {

@@ -1,5 +1,5 @@
-//! A node has one current session, the one that was opened last. No older one opens while it is open, and only the
-//! current one renews the lease.
+//! A node has one current session, the one that was opened or resumed last. No older one opens while it is open, and only
+//! the current one renews the lease.
 
 use super::invariant::{CheckResult, Invariant, Moment, broken};
 use super::per_node::PerNode;
@@ -24,6 +24,7 @@ impl Invariant for OneSession {
     fn note(&mut self, _: &Moment<'_>, fact: &Fact) -> CheckResult {
         match *fact {
             Fact::Booted => self.nodes.each().for_each(|(_, at)| *at = Session::default()),
+            Fact::Resumed { node, session } => self.nodes.of(node).number = session,
             Fact::Closed { node, session } => {
                 let at = self.nodes.of(node);
                 at.open &= at.number != session;

@@ -75,6 +75,7 @@ impl Invariant for Pacing {
                 }
                 return self.beat(moment, node, slot);
             }
+            Fact::Resumed { node, session } => *self.newest.of(node) = session,
             Fact::Closed { node, session } if *self.newest.of(node) == session => {
                 self.take(moment.now, node, None);
             }

@@ -49,6 +49,7 @@ impl Invariant for Record {
                 self.nodes.of(node).newest = session;
                 self.becomes(moment, node, Some(Liveness::Ready));
             }
+            Fact::Resumed { node, session } => self.nodes.of(node).newest = session,
             Fact::Closed { node, session } => {
                 let at = self.nodes.of(node);
                 if at.newest == session && at.truth == Some(Liveness::Ready) {

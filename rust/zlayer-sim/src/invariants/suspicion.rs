@@ -1,6 +1,7 @@
 //! When the connection of a node's newest session closes, Suspect is proposed at once: in the same call, or, while
 //! another proposal for the node is in flight, at most a tick after its answer. A node whose changes come too fast is Suspect at
 //! the first tick at which damping allows it. A node whose newest session is open is never Suspect for a lost connection.
+//! An older session takes the place of the newest only if it is open still.
 
 use zlayer_core::liveness::LivenessLimits;
 use zlayer_core::record::{Liveness, Reason};
@@ -23,6 +24,8 @@ pub(super) struct Suspicion {
 struct Session {
     newest: u64,
     open: bool,
+    /// Sessions that were open when another one replaced them, and have not closed.
+    replaced: Vec<u64>,
     /// The session has a lease and has not left.
     counts: bool,
     /// A proposal is in flight.
@@ -48,6 +51,7 @@ impl Invariant for Suspicion {
             }
             Fact::Opened { node, session, .. } => {
                 let at = self.nodes.of(node);
+                at.replaced.extend((at.open && at.newest != session).then_some(at.newest));
                 (at.newest, at.open, at.counts, at.owed) = (session, true, true, false);
             }
             Fact::Leaving { node, session } => {
@@ -55,8 +59,16 @@ impl Invariant for Suspicion {
                 at.counts &= at.newest != session;
             }
             Fact::Removed { node } => *self.nodes.of(node) = Session::default(),
+            Fact::Resumed { node, session } => {
+                let at = self.nodes.of(node);
+                if !at.replaced.contains(&session) {
+                    return broken(node, format!("session {session} is resumed, and has closed"));
+                }
+                at.newest = session;
+            }
             Fact::Closed { node, session } => {
                 let at = self.nodes.of(node);
+                at.replaced.retain(|one| *one != session);
                 if session == at.newest && at.open {
                     at.open = false;
                     at.owed = at.counts;

@@ -197,6 +197,17 @@ fn suspect_is_who_lost_its_connection_and_at_once() {
 }
 
 #[test]
+fn only_an_open_session_takes_the_place_of_a_newer_one() {
+    let resumed = Fact::Resumed { node: NODE, session: 1 };
+    let mut bench = Bench::connected();
+    bench.fine(2_000, &[opened(2), resumed, closed(2), Fact::Ticked { decisions: 0 }]);
+    assert_eq!(bench.at(2_000, proposed(Liveness::Suspect)), Some("suspicion"));
+    let mut bench = Bench::connected();
+    bench.fine(2_000, &[opened(2), closed(1)]);
+    assert_eq!(bench.at(2_000, resumed), Some("suspicion"));
+}
+
+#[test]
 fn a_node_that_comes_and_goes_waits_for_its_next_change() {
     let answered = |committed| Fact::Answered { node: NODE, committed };
     let lost_twice = || {

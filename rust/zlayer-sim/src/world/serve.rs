@@ -277,6 +277,7 @@ impl World {
         };
         if hand_over {
             self.server.handovers.push_back((self.now + HANDOVER_MS, node, session));
+            self.feed_engine([Event::HandedOver { node, session }]);
         } else {
             self.closed(node, session);
         }
@@ -284,10 +285,19 @@ impl World {
 
     /// Report to the engine that a session is gone.
     pub(super) fn closed(&mut self, node: u64, session: SessionId) {
-        self.note(Fact::Closed { node, session: session.0 });
-        let unreported = self.settings.bug == Some(PlantedBug::CloseNotReported);
-        if !(unreported && self.rng.server.once_in(5)) {
-            self.feed_engine([Event::Disconnected { node, session, end: ConnectionEnd::Closed }]);
+        let unreported =
+            self.settings.bug == Some(PlantedBug::CloseNotReported) && self.rng.server.once_in(5);
+        let (clock, mut out) = (self.server.clock(self.now), Vec::new());
+        if let Some(engine) = self.server.engine_mut().filter(|_| !unreported) {
+            let before = engine.view(node).and_then(|view| view.session);
+            let ended = Event::Disconnected { node, session, end: ConnectionEnd::Closed };
+            engine.handle(clock, ended, &mut out);
+            let current = engine.view(node).and_then(|view| view.session);
+            if let Some(resumed) = current.filter(|_| current != before) {
+                self.note(Fact::Resumed { node, session: resumed.0 });
+            }
         }
+        self.note(Fact::Closed { node, session: session.0 });
+        self.perform(out);
     }
 }
