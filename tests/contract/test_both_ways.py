@@ -172,6 +172,24 @@ async def test_jobs_with_their_lines_and_outputs(
     await cluster.jobs.remove(name)
 
 
+async def test_the_wait_for_a_new_job_reads_it_only_after_a_change(
+    cluster: zl.Connection, name: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    jobs, asked = cluster.jobs, []
+    change = await jobs.apply({"name": name, "exec": ["true"]})
+    show = jobs._backend.show
+
+    async def noted(*what: str, **query: Any) -> Any:
+        asked.append(query.get("after_revision"))
+        return await show(*what, **query)
+
+    monkeypatch.setattr(jobs._backend, "show", noted)
+    for _ in range(2):  # Also when the run has ended before.
+        assert (await jobs.wait(change)).run.state == "succeeded"
+    assert (asked[0], asked[-1]) == (change.revision, change.revision)
+    await jobs.remove(name)
+
+
 async def test_runs_that_fail_or_are_cancelled(
     cluster: zl.Connection, name: str, tmp_path: Path
 ) -> None:

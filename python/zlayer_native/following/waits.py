@@ -103,15 +103,25 @@ async def service_states(
 
 
 def job_states(
-    backend: Backend, name: str, run: int | None, timeout: float | None, **query: Any
+    backend: Backend,
+    name: str,
+    run: int | None,
+    timeout: float | None,
+    seen: int | None = None,
+    **query: Any,
 ) -> AsyncGenerator[Document]:
-    """Yield a job with one run, by default the one that is newest now, and after each change."""
+    """Yield a job with one run, by default the one that is newest now, and after each change.
+
+    With `seen`, a revision that is of no interest, the first read waits for a change too.
+    """
 
     async def look(last: Document | None) -> Document:
         asked = {"max_lanes": 0, "run": run, **query}
         if last is not None:
             asked |= {"after_revision": last["revision"], "wait_ms": _JOB_MS}
             asked["run"] = None if last["removing"] else last["run"] and last["run"]["run"]
+        elif seen is not None:
+            asked |= {"after_revision": seen, "wait_ms": _JOB_MS}
         return await backend.show("jobs", name, **asked)
 
     return _looks(backend, timeout, look, lambda job: asyncio.sleep(runs.pause(job["run"])))
