@@ -242,9 +242,7 @@ impl FollowerStream {
         let renewed = served.lease.as_ref().map(|lease| self.sessions.leases.engine.beat(lease));
         let goes_on = match renewed {
             Some(Ok(ack)) => {
-                let move_to =
-                    self.sessions.leases.session_mover.take(self.from, served.node).unwrap_or(0);
-                response.acks.push(SessionAck { move_to, ..acked(remote_id, ack) });
+                response.acks.push(acked(remote_id, ack));
                 Ok(true)
             }
             _ => self.renew(remote_id, &mut served, response),
@@ -252,6 +250,11 @@ impl FollowerStream {
         if goes_on == Ok(false) {
             self.sessions.remote.remove(served.session);
             return Ok(());
+        }
+        // Also at the first beat under this leader: in a large fleet the next is ten minutes away.
+        if let (Ok(true), Some(ack)) = (goes_on, response.acks.last_mut()) {
+            ack.move_to =
+                self.sessions.leases.session_mover.take(self.from, served.node).unwrap_or(0);
         }
         // Also when the leadership is lost: the session ends with the stream then.
         self.served.insert(remote_id, served);
@@ -325,6 +328,7 @@ mod tests {
     #![allow(clippy::unwrap_used)] // A test fails by panicking.
 
     use zlayer_core::record::Liveness;
+    use zlayer_core::session_balance::SessionMoves;
 
     use super::*;
     use crate::server::tests::Bench;
@@ -361,6 +365,18 @@ mod tests {
         assert!(follower.beat(1_000, &mut RelaySessionsResponse::default()).is_err());
         drop(follower);
         assert_eq!(bench.shared.sessions.remote.len(), 0);
+    }
+
+    #[tokio::test]
+    async fn a_worker_is_asked_to_move_at_its_first_beat_under_a_leader() {
+        let (bench, _effects) = Bench::new();
+        let mut follower = follower(&bench);
+        follower.served.get_mut(&1_000).unwrap().lease = None;
+        let moves = SessionMoves { from: vec![2], to: 3, count: 1 };
+        bench.shared.sessions.leases.session_mover.plan(Some(moves));
+        let mut response = RelaySessionsResponse::default();
+        follower.beat(1_000, &mut response).unwrap();
+        assert_eq!(response.acks[0].move_to, 3);
     }
 
     #[tokio::test(start_paused = true)]
