@@ -51,13 +51,15 @@ class ProjectCore:
             asked = {**asked, "after": after, "project": self.project}
         elif kind in ("health", "queue", "usage"):
             asked = {**asked, "project": self.project}
+        elif kind == "service_watch":
+            asked = {**asked, "names": [qualify(self.project, name) for name in asked["names"]]}
         elif kind == "artifact":
             await self._check_artifact(asked)
-        elif kind not in {*_NEUTRAL, "service_news", "artifacts"}:
+        elif kind not in {*_NEUTRAL, "artifacts"}:
             raise NotImplementedError(f"the request {kind} is not limited to a project")
         limited: Any = {kind: asked}
         answer: Any = await self._core.admin_request(limited)
-        if kind == "service_news":
+        if kind == "service_watch":
             answer["changes"] = [one for one in answer["changes"] if self._is_own(one["service"])]
         elif kind == "artifacts":
             for item in answer["items"]:

@@ -109,7 +109,7 @@ def _state(name: str, items: dict[int, ItemOfService]) -> ServiceState:
 async def services_of_core(
     core: Administers, names: Sequence[str], *, all_projects: bool = False
 ) -> AsyncGenerator[ServicesNews]:
-    """Yield what the leader has of these services, or of all, for as long as the core runs.
+    """Yield the state of these services, or of all, for as long as the core runs.
 
     With `all_projects`, also those of other projects that the core shows, by qualified names.
 
@@ -119,7 +119,7 @@ async def services_of_core(
     position: TablePosition = {"table": 0, "change": 0, "begin": 0}
     while True:
         try:
-            part = await core.admin_request({"service_news": position})
+            part = await core.admin_request({"service_watch": {"after": position, "names": names}})
         except PASSING:
             await asyncio.sleep(_RETRY_SECS)
             continue

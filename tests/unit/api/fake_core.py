@@ -89,8 +89,8 @@ class FakeCore(FakeValues):
             raise self.refusal
         if is_about_jobs(request):
             return job_answer(request)
-        if "service_news" in request:
-            return self.services.news(request["service_news"])
+        if "service_watch" in request:
+            return self.services.news(request["service_watch"]["after"])
         if request.keys() & {"change_service", "services", "service", "read_logs"}:
             return self.services.ask(request)
         if "snapshot" in request:

@@ -268,6 +268,15 @@ class AdminRequestRenewLocksFields(TypedDict):
     """The locks."""
 
 
+class ServiceWatchQuery(TypedDict):
+    """Which changes of services a watch waits for."""
+
+    after: TablePosition
+    """How far it has read."""
+    names: list[str]
+    """Qualified names of the services; empty for all."""
+
+
 class StreamQuery(TypedDict):
     """Which stream a worker is asked to bring."""
 
@@ -411,6 +420,15 @@ class AdminRequestRenewLocks(TypedDict):
     """
 
     renew_locks: AdminRequestRenewLocksFields
+
+
+class AdminRequestServiceWatch(TypedDict):
+    """
+    The same from this server's copy, which all its watches share. Never sent to another
+    server.
+    """
+
+    service_watch: ServiceWatchQuery
 
 
 class AdminRequestOpenStream(TypedDict):
@@ -600,6 +618,7 @@ AdminRequest: TypeAlias = (
     | AdminRequestUsage
     | AdminRequestJob
     | AdminRequestServiceNews
+    | AdminRequestServiceWatch
     | AdminRequestReadLogs
     | AdminRequestOpenStream
     | AdminRequestArtifact

@@ -11,7 +11,8 @@ use super::artifacts::ArtifactRequest;
 use super::jobs::{JobQuery, JobsQuery};
 use super::queue::{AccountingQuery, QueueQuery};
 use super::services::{
-    LogsQuery, ServiceQuery, ServiceRequest, ServicesQuery, StreamQuery, TablePosition,
+    LogsQuery, ServiceQuery, ServiceRequest, ServiceWatchQuery, ServicesQuery, StreamQuery,
+    TablePosition,
 };
 use super::values::ValueAnswer;
 use crate::artifacts::ArtifactError;
@@ -89,6 +90,8 @@ pub enum AdminRequest {
     Job(JobQuery),
     /// Wait for changes of services since a position; all 0 for all services. Answered by a document.
     ServiceNews(TablePosition),
+    /// The same from this server's copy, which all its watches share. Never sent to another server.
+    ServiceWatch(ServiceWatchQuery),
     /// Read a part of a replica's output. Answered by a document, of the server that the worker has a session with; null on
     /// another one.
     ReadLogs(LogsQuery),

@@ -15,5 +15,5 @@ pub use json::{admin_request_from_json, command_from_json};
 pub use listings::{NodesQuery, TokensQuery};
 pub use queue::{AccountingQuery, QueueQuery};
 pub use services::{LogsQuery, ServiceQuery, ServiceRequest, ServicesQuery, StreamQuery};
-pub(crate) use services::{TablePosition, WorkerReportsRequest};
+pub(crate) use services::{ServiceWatchQuery, TablePosition, WorkerReportsRequest};
 pub use values::{ChangedValue, StoredValue, ValueAnswer, ValueWrite};

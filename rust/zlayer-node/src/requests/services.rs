@@ -73,6 +73,17 @@ pub struct TablePosition {
     pub begin: u64,
 }
 
+/// Which changes of services a watch waits for.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub struct ServiceWatchQuery {
+    /// How far it has read.
+    pub after: TablePosition,
+    /// Qualified names of the services; empty for all.
+    pub names: Vec<String>,
+}
+
 /// Which stream a worker is asked to bring.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]

@@ -15,7 +15,7 @@ use crate::answers::members::{Transferred, WallClock};
 use crate::clock::Clock;
 use crate::options::MemberOptions;
 use crate::requests::{AdminError, AdminRequest, AdminResponse};
-use crate::server::services::{job_queries, queue_queries, scheduler};
+use crate::server::services::{job_queries, news, queue_queries, scheduler};
 use crate::server::session::state::Sessions;
 use crate::server::software::Software;
 
@@ -58,7 +58,7 @@ pub(crate) async fn handle_admin_request(
         AdminRequest::Jobs(query) => return job_queries::jobs(&admin.services, query).await,
         AdminRequest::Job(query) => return job_queries::job(&admin.services, query).await,
         AdminRequest::ServiceNews(after) => {
-            return scheduler::service_news(&admin.services, after).await;
+            return news::service_news(&admin.services, after).await;
         }
         AdminRequest::ReadLogs(query) => {
             let Sessions { log_requests, registry, .. } = &*admin.sessions;

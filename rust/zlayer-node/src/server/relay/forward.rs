@@ -20,10 +20,11 @@ use super::handle::handle_request;
 use super::static_requests;
 use crate::options::MemberOptions;
 use crate::peers::PeerTransport;
-use crate::requests::{AdminError, AdminRequest, AdminResponse};
+use crate::requests::{AdminError, AdminRequest, AdminResponse, TablePosition};
 use crate::server::admin::health;
 use crate::server::admin::state::Admin;
 use crate::server::control_request::{ANNOUNCE_LIMIT, ControlRequest, decode_answer};
+use crate::server::services::news;
 use crate::server::static_cluster::cluster::StaticCluster;
 
 /// Time to wait for a leader. Chosen: several elections, and less than a user waits.
@@ -94,6 +95,13 @@ impl Forwarder {
         }
         if matches!(request, ControlRequest::Admin(AdminRequest::Health { .. })) {
             return health::ask(&self.admin, Box::pin(self.route(request))).await;
+        }
+        if let ControlRequest::Admin(AdminRequest::ServiceWatch(query)) = request {
+            if query.after == TablePosition::default() {
+                // The copy of a server that is cut off may be of any age.
+                self.route(ControlRequest::Admin(AdminRequest::Barrier {})).await?;
+            }
+            return news::service_watch(&self.admin.services, query).await;
         }
         self.route(request).await
     }

@@ -19,7 +19,7 @@ use super::planner::ChangedServices;
 use super::table::{ItemKey, ServiceTable, TablePage};
 use crate::requests::TablePosition;
 
-/// Time for which the leader keeps its table after another server asked for it. Derived: that one asks again at once.
+/// Time for which a server keeps its table after a request for it. Derived: a watch asks again at once.
 const ASKED_FOR: Duration = Duration::from_secs(30);
 
 /// The services as this server knows them.
@@ -37,7 +37,7 @@ struct Inner {
     leads: Option<LeaderId>,
     /// The table is as new as the cluster's, but for the last moment.
     is_current: bool,
-    /// When another server asked last.
+    /// When it was last requested.
     asked: Option<Instant>,
 }
 
@@ -82,8 +82,8 @@ impl ServiceFeed {
         inner.is_current.then(|| inner.table.read(after, wanted, limit))
     }
 
-    /// Subscribe for another server, which will ask again.
-    pub(crate) fn subscribe_server(&self) -> watch::Receiver<u64> {
+    /// Subscribe for a request, whose sender will ask again.
+    pub(crate) fn subscribe_request(&self) -> watch::Receiver<u64> {
         self.inner().asked = Some(Instant::now());
         self.subscribe()
     }

@@ -11,6 +11,7 @@ mod document;
 pub(super) mod feed;
 mod job_document;
 pub(super) mod job_queries;
+pub(super) mod news;
 pub(super) mod planner;
 pub(super) mod queue_queries;
 mod quota;

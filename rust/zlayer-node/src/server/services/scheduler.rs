@@ -13,9 +13,7 @@ use zlayer_raft::{LeaderId, ProposeError};
 
 use super::planner::Fate;
 use super::state::Services;
-use crate::requests::{
-    AdminError, AdminResponse, ServiceQuery, ServiceRequest, ServicesQuery, TablePosition,
-};
+use crate::requests::{AdminError, AdminResponse, ServiceQuery, ServiceRequest, ServicesQuery};
 
 /// Time for which a request waits for other changes of the same service. Chosen: a full queue on a slow disk; with a commit it
 /// is below the time limit of a forwarded request.
@@ -35,12 +33,6 @@ const SHORT_PASS: Duration = Duration::from_millis(5);
 
 /// Time until an entry is sent again whose fate is unknown. Chosen: the disk or the other servers are slow then.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
-
-/// Longest wait for changes of services before an answer without any. Chosen: below the time limit of requests to the leader.
-const NEWS_LIMIT: Duration = Duration::from_secs(10);
-
-/// Changes of services in one answer. Derived: with the longest names and texts below the largest message between servers.
-const NEWS_MAX: usize = 5_000;
 
 /// Removed services and jobs whose memory is worth giving back: about a megabyte.
 const REMOVALS_MIN: usize = 100;
@@ -323,31 +315,6 @@ pub(crate) async fn service(
         services.common.state.with_state(|state| state.superseded(&query.name).cloned());
     found.details.changes_waiting = services.changes.waiting(&query.name);
     Ok(AdminResponse::document(&found))
-}
-
-/// Wait for changes of services since a position, on the leader.
-pub(crate) async fn service_news(
-    services: &Services,
-    after: TablePosition,
-) -> Result<AdminResponse, AdminError> {
-    let feed = &services.feed;
-    let mut changes = feed.subscribe_server();
-    let end = Instant::now() + NEWS_LIMIT;
-    loop {
-        changes.borrow_and_update();
-        let leader = leader_or_error(services)?;
-        let is_over = Instant::now() >= end;
-        match feed.news(leader, after, NEWS_MAX) {
-            Some(page) if is_over || page.reset || !page.changes.is_empty() => {
-                return Ok(AdminResponse::document(&page));
-            }
-            // Workers have yet to tell this leader what they run.
-            None if is_over => return Err(ProposeError::NoLeader.into()),
-            _ => {}
-        }
-        // The sender lives as long as the server.
-        let _ = timeout_at(end, changes.changed()).await;
-    }
 }
 
 #[cfg(test)]
