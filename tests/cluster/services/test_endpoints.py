@@ -62,5 +62,9 @@ async def test_every_server_tells_the_endpoints_that_the_replicas_were_given(mod
 
         watch = last.services.watch_endpoints("web", "http")
         assert await anext(watch) == found
+        # A server's copy of the services may lag, but it never denies one that was acknowledged.
+        for number, cluster in enumerate(clusters * 3):
+            await last.services.apply({**_WEB, "name": f"new{number}", "select": "no=node"})
+            assert await cluster.services.endpoints(f"new{number}", "http") == ()
         await last.services.remove("web")
         assert await anext(watch) == ()
