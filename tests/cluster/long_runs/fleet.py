@@ -21,6 +21,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
+import httpx
 import psutil
 
 from tests.cluster.support.servers import OneServer, Servers, servers
@@ -108,8 +109,12 @@ class Fleet:
         endpoints, other = [], self.running.others(server)[-1]
 
         def is_whole() -> bool:
-            endpoints.append(self.endpoints(other))
-            return self.has(self.workers) and endpoints[-1] == REPLICAS
+            try:
+                endpoints.append(self.endpoints(other))
+                return self.has(self.workers) and endpoints[-1] == REPLICAS
+            except httpx.TimeoutException:
+                endpoints.append(None)  # It fails the run, but after the report.
+                return False
 
         # A proxy watches the service at another server.
         accept = {"Accept": "text/event-stream"}
