@@ -119,7 +119,9 @@ async def services_of_core(
     position: TablePosition = {"table": 0, "change": 0, "begin": 0}
     while True:
         try:
-            part = await core.admin_request({"service_watch": {"after": position, "names": names}})
+            part = await core.admin_request(
+                {"service_watch": {"after": position, "names": [*names]}}
+            )
         except PASSING:
             await asyncio.sleep(_RETRY_SECS)
             continue

@@ -122,8 +122,8 @@ class ClusterJobs(ProcessBound):
         """
         name, run = _run_of(job, None)
         # The run of a new job has not ended yet. With a timeout, its state is needed for the error.
-        is_new = isinstance(job, JobChange) and job.is_new and run and timeout is None
-        states = job_states(self._backend, name, run, timeout, job.revision if is_new else None)
+        seen = job.revision if isinstance(job, JobChange) and job.is_new and run else None
+        states = job_states(self._backend, name, run, timeout, seen if timeout is None else None)
         try:
             found = await first(states, lambda one: not one["run"] or runs.has_ended(one["run"]))
         except Late as late:
