@@ -14,7 +14,8 @@ import pytest
 from tests.conformance import client
 from tests.conformance.client import Refused
 from tests.conformance.nodes import address, ended, enrolled, is_in, kinds, read_token, session
-from tests.harness import Cluster
+from tests.harness import Cluster, eventually
+from tests.patience import PATIENCE
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(120)]
 
@@ -122,13 +123,23 @@ async def test_an_older_session_of_one_process_is_told_at_its_next_report(runnin
 
 async def test_an_older_session_goes_on_when_the_newer_one_has_ended(running: Cluster) -> None:
     identity = await enrolled(running, "return")
+
+    def source() -> str:
+        return running.nodes()["return"]["address"]
+
     async with session(running, identity, 7) as older:
         await older.hello()
+        first = await asyncio.to_thread(source)
         async with session(running, identity, 7) as newer:
             await newer.hello()
-        await is_in(running, "return", "Suspect")
+            assert await asyncio.to_thread(source) != first
+        await asyncio.to_thread(
+            eventually, lambda: source() == first, within=PATIENCE, what="the newer one has ended"
+        )
         await older.report()
         await is_in(running, "return", "Ready")
+        assert "suspect" not in await kinds(running, "return")
+    await is_in(running, "return", "Suspect")
 
 
 async def test_a_replaced_certificate_opens_sessions_and_has_no_second_successor(

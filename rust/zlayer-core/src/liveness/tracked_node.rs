@@ -53,6 +53,7 @@ pub(super) enum PendingChange {
 
 /// A node and what the engine knows of it. About 100 bytes, plus 40 for the last beat of a session.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "each is true or not by itself")]
 pub(super) struct TrackedNode {
     /// Recorded liveness.
     pub(super) recorded: Liveness,
