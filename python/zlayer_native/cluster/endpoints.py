@@ -12,7 +12,7 @@ from zlayer_native._public import public
 from zlayer_native.cluster.service_watch import ServiceState, follow_services
 from zlayer_native.errors import FeatureLevelTooLow, InvalidRequest, NoLeader, ServiceNotFound
 
-#: Seconds to wait for the services. Derived: a new leader waits up to 10 s for workers' reports.
+#: Seconds to wait for the services. A new leader waits 10 s for reports, a large fleet's longer.
 _READ_SECS = 15.0
 
 

@@ -41,8 +41,8 @@ impl Protocol {
         out.extend(self.abandon(now).and_then(|candidate| candidate.link()).map(Effect::Close));
     }
 
-    /// Drop the candidate, but remember that its hello may be on its way. A server that has taken the hello counts the
-    /// session as lost when the connection ends: a beat at once corrects that.
+    /// Drop the candidate, but remember that its hello may be on its way. An older server that has taken the hello counts
+    /// the session as lost when the connection ends: a beat at once corrects that.
     fn abandon(&mut self, now: MonoMs) -> Option<Candidate> {
         let candidate = self.candidate.take()?;
         if candidate.has_sent_hello() {
