@@ -2,39 +2,20 @@
 
 from __future__ import annotations
 
-import contextlib
 import json
 import re
-import signal
-import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import httpx
-import psutil
 import pytest
 from celery import Celery
 
+from tests.examples.forking import started
 from tests.harness import NO_CAS, Process, eventually
 from tests.ports import free_port
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(120)]
-
-
-@contextlib.contextmanager
-def _started(module: str, args: list[str], log: Path) -> Iterator[Process]:
-    """Runs a program; at the end kills it, and the processes that it forked."""
-    process = Process(args, log, [sys.executable, "-m", module])
-    try:
-        yield process
-    finally:
-        if process.popen.poll() is None:
-            process.signal(signal.SIGSTOP)  # It would replace them.
-            for child in psutil.Process(process.pid).children(recursive=True):
-                with contextlib.suppress(psutil.NoSuchProcess):
-                    child.kill()
-            process.kill()
-        process.close()
 
 
 @pytest.fixture
@@ -47,7 +28,7 @@ def server(
     address = f"127.0.0.1:{free_port()}"
     args = ["--preload", "--workers", "3", "--bind", address, "--no-control-socket"]
     args += ["--timeout", "0", "tests.examples.reports:app"]
-    with _started("gunicorn", args, tmp_path / "web.log") as process:
+    with started("gunicorn", args, tmp_path / "web.log") as process:
         yield process, f"http://{address}"
 
 
@@ -111,7 +92,7 @@ def pool(
     monkeypatch.setenv("EXAMPLE_CELERY", json.dumps(broker))
     monkeypatch.setenv("EXAMPLE_DONE", str(tmp_path / "done"))
     args = ["-A", "tests.examples.tasks", "worker", "--pool", "prefork", "--concurrency", "3"]
-    with _started("celery", [*args, "--loglevel", "info"], tmp_path / "pool.log") as process:
+    with started("celery", [*args, "--loglevel", "info"], tmp_path / "pool.log") as process:
         yield process, send
 
 

@@ -5,13 +5,12 @@ from __future__ import annotations
 import json
 import os
 import signal
-import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
-import psutil
 import pytest
 
+from tests.examples.forking import started
 from tests.harness import Process, eventually
 from tests.ports import free_port
 
@@ -24,16 +23,9 @@ def server(
 ) -> Iterator[Process]:
     """Uvicorn with three processes."""
     monkeypatch.setenv("EXAMPLE_CLUSTER", json.dumps(settings("fastapi_single_runner")))
-    program = [sys.executable, "-m", "uvicorn", "--workers", "3", "--port", str(free_port())]
-    process = Process(["tests.examples.web:app"], tmp_path / "web.log", program)
-    try:
+    args = ["--workers", "3", "--port", str(free_port()), "tests.examples.web:app"]
+    with started("uvicorn", args, tmp_path / "web.log") as process:
         yield process
-    finally:
-        children = psutil.Process(process.pid).children(recursive=True)
-        process.close()
-        for child in children:
-            child.kill()
-        psutil.wait_procs(children, 10)
 
 
 def _runners(server: Process) -> list[tuple[int, int]]:
@@ -46,10 +38,10 @@ def test_one_of_the_server_processes_runs_the_task(server: Process) -> None:
     def is_up() -> bool:
         return server.text().count("Application startup complete") == 3
 
-    eventually(is_up, within=60, what="three processes serve")
-    ((pid, fence),) = eventually(lambda: _runners(server), within=30, what="one runs the task")
+    eventually(is_up, within=60, what=server.text)
+    ((pid, fence),) = eventually(lambda: _runners(server), within=30, what=server.text)
     os.kill(pid, signal.SIGTERM)
-    eventually(lambda: len(_runners(server)) > 1, within=60, what="another one runs the task")
+    eventually(lambda: len(_runners(server)) > 1, within=60, what=server.text)
     next_pid, next_fence = _runners(server)[1]
     assert next_pid != pid
     assert next_fence > fence

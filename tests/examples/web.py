@@ -10,7 +10,8 @@ from examples import fastapi_single_runner as example
 
 
 async def _refresh(fence: int) -> None:
-    print("runner", os.getpid(), fence, flush=True)
+    # One write: the other processes log to the same file, and an unbuffered `print` makes several.
+    os.write(1, f"runner {os.getpid()} {fence}\n".encode())
     await asyncio.Event().wait()
 
 
