@@ -52,10 +52,10 @@ impl ConnectionLimit {
         Some(Permit { limit: Arc::clone(self), source })
     }
 
-    /// Whether a connection from the source of `address` is admitted now.
-    pub(crate) fn knows(&self, address: IpAddr) -> bool {
+    /// Return the number of admitted connections from the source of `address`.
+    pub(crate) fn used_by(&self, address: IpAddr) -> usize {
         let used = self.used.lock().unwrap_or_else(PoisonError::into_inner);
-        used.by_source.contains_key(&source_of(address))
+        used.by_source.get(&source_of(address)).copied().unwrap_or(0)
     }
 
     /// Return the number of admitted connections.
@@ -214,7 +214,7 @@ mod tests {
         assert!(limit.admit(source(1)).is_none(), "two from one source");
         let _third = limit.admit(source(2)).unwrap();
         assert!(limit.admit(source(3)).is_none(), "three in all");
-        assert!(limit.knows(source(2)) && !limit.knows(source(3)));
+        assert!(limit.used_by(source(2)) > 0 && limit.used_by(source(3)) == 0);
         drop(first);
         assert_eq!(limit.used(), 2);
         assert!(limit.admit(source(3)).is_some());

@@ -247,7 +247,7 @@ pub struct ServerLimits {
     /// and not finished TLS. One more closes the oldest. Default 1,024: a silent one costs some KiB.
     pub handshakes_max: usize,
     /// The same for one source, so that one can't starve the others: an IPv4 address, or the /64 of an IPv6 address.
-    /// Default 256.
+    /// Default 256. Sources with that many finished connections share twice `handshakes_max` instead.
     pub handshakes_per_source_max: usize,
     /// From accept to the first byte, milliseconds. Default 1 s.
     pub first_byte_timeout_ms: u64,

@@ -113,7 +113,7 @@ async fn accept(
     loop {
         let (socket, address) = listener.accept(&shared.sessions.metrics.port).await;
         shared.sessions.metrics.accepted.add(1);
-        let handshake = shared.port.handshakes.admit(address.ip());
+        let handshake = shared.port.admit(address.ip());
         let (port, services) = (Arc::clone(&shared.port), Arc::clone(&services));
         shards.spawn(|load| serve(port, services, socket, address, handshake, load));
     }

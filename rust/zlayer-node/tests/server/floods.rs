@@ -126,6 +126,25 @@ async fn s19_unfinished_handshakes_of_one_source_are_shed_and_the_fleet_beats_on
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn s19_a_source_of_many_workers_has_more_handshakes_and_takes_none_of_another() {
+    let cluster = busy_cluster();
+    let fleet = Fleet::of(&cluster, 8).await;
+    let from = |last, count| -> Vec<TcpStream> {
+        (0..count).map(|_| connect_from([127, 0, 0, last], cluster.address())).collect()
+    };
+    let others = from(2, 8);
+    let returning = from(1, 24);
+    cluster.wait("all have a place", |cluster| cluster.metric("handshakes_in_flight") == 32);
+    assert!(!returning.iter().any(is_closed));
+
+    let _flood = from(1, 100);
+    cluster.wait_metric("refused_connections_total_source_limit", 100);
+    assert!(cluster.metric("handshakes_in_flight") <= 32);
+    assert!(!others.iter().any(is_closed));
+    fleet.was_well(&cluster).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn s19_garbage_and_half_hellos_by_the_thousand_do_not_stop_the_fleet() {
     let cluster = busy_cluster();
     let fleet = Fleet::of(&cluster, 5).await;

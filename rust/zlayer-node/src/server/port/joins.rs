@@ -44,7 +44,7 @@ impl Joins {
 
     /// Admit a connection, if need be in the place of an older one; `None` above the rate.
     pub(crate) fn admit(&self, address: IpAddr, workers: &ConnectionLimit) -> Option<Place> {
-        let class = if workers.knows(address) { &self.known } else { &self.strangers };
+        let class = if workers.used_by(address) > 0 { &self.known } else { &self.strangers };
         class.rates.admit(self.clock.now(), address).then(|| class.places.admit(address))
     }
 

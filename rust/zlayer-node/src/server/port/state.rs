@@ -1,5 +1,6 @@
 //! The identity and the limits of the worker port.
 
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -9,7 +10,7 @@ use rustls::ServerConfig;
 
 use super::joins::Joins;
 use super::sni::Names;
-use crate::handshakes::Handshakes;
+use crate::handshakes::{Handshake, HandshakeLimits, Handshakes};
 use crate::limits::ConnectionLimit;
 use crate::options::ServerOptions;
 use crate::server::common::Common;
@@ -27,7 +28,10 @@ pub(crate) struct Port {
     pub(crate) tls: ArcSwap<ServerConfig>,
     /// Whether connections to the join name are accepted.
     pub(crate) join_open: AtomicBool,
-    pub(crate) handshakes: Handshakes,
+    handshakes: Handshakes,
+    /// Those of NATs and TCP balancers, from which thousands of workers return at once after the loss of a server. Under the
+    /// limit of one source, they would displace each other's half-finished handshakes.
+    gateway_handshakes: Handshakes,
     pub(crate) connections: Arc<ConnectionLimit>,
     pub(crate) joins: Joins,
 }
@@ -40,6 +44,7 @@ impl Port {
         tls: Arc<ServerConfig>,
     ) -> Self {
         let limits = &options.limits;
+        let gateways_max = limits.handshakes_max.saturating_mul(2);
         Self {
             common: sessions.common.clone(),
             sessions: Arc::clone(sessions),
@@ -49,6 +54,11 @@ impl Port {
             tls: ArcSwap::new(tls),
             join_open: AtomicBool::new(false),
             handshakes: Handshakes::new(limits.handshakes()),
+            gateway_handshakes: Handshakes::new(HandshakeLimits {
+                total_max: gateways_max,
+                source_max: gateways_max,
+                ..limits.handshakes()
+            }),
             connections: ConnectionLimit::new(
                 limits.connections_max,
                 limits.connections_per_source_max,
@@ -57,10 +67,22 @@ impl Port {
         }
     }
 
+    /// Admit a connection that was accepted now. A source counts as a gateway once it has as many authenticated connections as
+    /// another source may have handshakes.
+    pub(crate) fn admit(&self, address: IpAddr) -> Handshake {
+        let is_gateway =
+            self.connections.used_by(address) >= self.common.limits.handshakes_per_source_max;
+        let class = if is_gateway { &self.gateway_handshakes } else { &self.handshakes };
+        class.admit(address)
+    }
+
     /// How much of each limit is in use, by metric name.
     pub(crate) fn gauges(&self) -> [(&'static str, u64); 3] {
         [
-            ("handshakes_in_flight", self.handshakes.used() as u64),
+            (
+                "handshakes_in_flight",
+                (self.handshakes.used() + self.gateway_handshakes.used()) as u64,
+            ),
             ("open_connections", self.connections.used() as u64),
             ("open_joins", self.joins.used() as u64),
         ]
