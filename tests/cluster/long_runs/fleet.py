@@ -151,6 +151,7 @@ def run(root: Path, workers: int, count: int, hold: float, *, settle: float) -> 
             report["settled_connections"] = fleet.connections()
         followers = running.others(running.leader())
         report["follower_killed"] = fleet.kill(next(s for s in followers if s is not leader))
+        print(report["follower_killed"], file=sys.stderr)
         report["expired"] = sum(swarm.end()["false_expiries"] for swarm in fleet.swarms)
     return report
 
@@ -168,6 +169,7 @@ def main() -> int:
     parser.add_argument("--servers", type=int, default=7)
     parser.add_argument("--hold", type=float, default=600, help="seconds before the first kill")
     parser.add_argument("--settle", type=float, default=math.inf, help="most seconds between kills")
+    parser.add_argument("--folder", type=Path, help="a new folder that keeps the data and the logs")
     args = parser.parse_args()
     if args.workers > SWARM_MAX:  # It needs root.
         if not os.environ.get("FLEET_HAS_NAMESPACE"):
@@ -175,8 +177,11 @@ def main() -> int:
             os.execvp("unshare", ["unshare", "--net", *sys.orig_argv])
         subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
         Path("/proc/sys/net/ipv4/ip_local_port_range").write_text(PORTS)
-    with tempfile.TemporaryDirectory() as root:
-        report = run(Path(root), args.workers, args.servers, args.hold, settle=args.settle)
+    with tempfile.TemporaryDirectory() as temporary:
+        if args.folder:
+            args.folder.mkdir()
+        root = args.folder or Path(temporary)
+        report = run(root, args.workers, args.servers, args.hold, settle=args.settle)
     print(json.dumps({"optimised": build.is_optimised(), **report}, indent=2))
     return 0 if is_unnoticed(report) else 1
 
