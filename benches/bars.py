@@ -200,7 +200,7 @@ BARS = (
     ),
     Bar(
         "10,000 workers back after the loss of their server",
-        "at most 30 s",
+        "at most 8 s",
         "reconnect-storm",
         path("all_back_s"),
     ),
