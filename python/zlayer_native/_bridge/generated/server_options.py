@@ -38,7 +38,8 @@ class ServerLimits(TypedDict):
     handshakes_per_source_max: NotRequired[int]
     """
     The same for one source, so that one can't starve the others: an IPv4 address, or the /64
-    of an IPv6 address. Default 256.
+    of an IPv6 address. Default 256. Sources with that many finished connections share twice
+    `handshakes_max` instead.
     """
     first_byte_timeout_ms: NotRequired[int]
     """From accept to the first byte, milliseconds. Default 1 s."""
