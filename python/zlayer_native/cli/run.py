@@ -32,11 +32,6 @@ _TRACEBACK_VARIABLE = "ZLAYERD_TRACEBACK"
 
 def run() -> NoReturn:
     """Run `sys.argv` and exit; a traceback is shown on request alone."""
-    if sys.argv[1:] == ["--version"]:
-        from zlayer_native import __version__  # Loads the core.
-
-        print(f"zlayerd {__version__}")
-        sys.exit(0)
     if sys.argv[1:2] == ["help"]:
         sys.argv = [sys.argv[0], *sys.argv[2:], "--help"]
     try:
@@ -46,10 +41,10 @@ def run() -> NoReturn:
     except KeyboardInterrupt:
         sys.exit(exits.INTERRUPTED)
     except BrokenPipeError:
-        # Who read our output has gone; what is still buffered has nowhere to go.
-        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
+        _end_output()
         sys.exit(exits.ERROR)
     except OSError as error:  # Such as a full disk behind standard output.
+        _end_output()
         _print_error(f"error: {error.strerror or error}")
         sys.exit(exits.ERROR)
     except Exception as error:
@@ -65,12 +60,25 @@ def run() -> NoReturn:
     sys.exit(code)
 
 
+def _end_output() -> None:
+    """Write what is buffered, or drop it: Python would try again at its exit, and exit with 120."""
+    try:
+        print(end="", flush=True)
+    except OSError:
+        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
+
+
 def _run_verb() -> Any:
     """Run the verb of `sys.argv`; return its exit code.
 
     Raises:
         NotSupported: the verb needs a package that is not installed.
     """
+    if sys.argv[1:] == ["--version"]:
+        from zlayer_native import __version__  # Loads the core.
+
+        print(f"zlayerd {__version__}", flush=True)
+        return exits.OK
     if sys.argv[1:] in (["-h"], ["--help"]):
         from zlayer_native.cli.verb_table import overview
 

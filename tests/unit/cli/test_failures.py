@@ -206,10 +206,11 @@ def test_an_interrupted_start_of_a_worker_says_nothing(alone: Zlayerd) -> None:
     assert alone("worker", code=130).err == ""
 
 
-def test_a_full_disk_is_one_line() -> None:
+@pytest.mark.parametrize("words", ["version", "--version", "--help", "config reference"])
+def test_a_full_disk_is_one_line(words: str) -> None:
     with Path("/dev/full").open("w") as full:
         done = subprocess.run(
-            [*ZLAYERD, "version"], stdout=full, stderr=subprocess.PIPE, text=True, check=False
+            [*ZLAYERD, *words.split()], stdout=full, stderr=subprocess.PIPE, text=True, check=False
         )
     assert (done.returncode, done.stderr) == (1, "error: No space left on device\n")
 
