@@ -36,6 +36,8 @@ def run() -> NoReturn:
         sys.argv = [sys.argv[0], *sys.argv[2:], "--help"]
     try:
         code = _run_verb()
+        if not code:
+            print(end="", flush=True)  # A verb has not succeeded until its output is written.
     except ZLayerError as error:
         fail(error)
     except KeyboardInterrupt:
@@ -77,12 +79,12 @@ def _run_verb() -> Any:
     if sys.argv[1:] == ["--version"]:
         from zlayer_native import __version__  # Loads the core.
 
-        print(f"zlayerd {__version__}", flush=True)
+        print(f"zlayerd {__version__}")
         return exits.OK
     if sys.argv[1:] in (["-h"], ["--help"]):
         from zlayer_native.cli.verb_table import overview
 
-        print(overview(), flush=True)
+        print(overview())
         return exits.OK
     from zlayer_native.process.lean_imports import defer_init, without
 
@@ -117,7 +119,10 @@ def _run_declared() -> Any:
     if (call := direct.read(sys.argv[1:])) is None:
         from zlayer_native.cli.main import run_verb
 
-        return run_verb()
+        try:
+            return run_verb()
+        except SystemExit as ended:  # typer never returns.
+            return ended.code
     try:
         call.run()
     except (ZLayerError, OSError):

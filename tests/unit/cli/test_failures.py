@@ -206,7 +206,16 @@ def test_an_interrupted_start_of_a_worker_says_nothing(alone: Zlayerd) -> None:
     assert alone("worker", code=130).err == ""
 
 
-@pytest.mark.parametrize("words", ["version", "--version", "--help", "config reference"])
+@pytest.mark.parametrize(
+    "words",
+    [
+        "version",
+        "--version",
+        "--help",
+        "config reference",
+        "systemd print worker --server 127.0.0.1:3670",
+    ],
+)
 def test_a_full_disk_is_one_line(words: str) -> None:
     with Path("/dev/full").open("w") as full:
         done = subprocess.run(
