@@ -55,11 +55,11 @@ async def follow_ca_rotation(
             rotation = view["rotation"]
             if await asyncio.to_thread(take_stage, authority, folder, view):
                 _log.info("the trusted CAs have changed", trusted=authority.fingerprints())
+            await asyncio.to_thread(ports.refresh)
             known = view
             if rotation is None:
                 continue
             if not view["is_taken"]:
-                await asyncio.to_thread(ports.refresh)
                 stage = rotation["stage"]
                 await core.propose({"type": "note_server_ca", "id": node_id, "stage": stage})
             elif looks % _LOOKS_OF_LEADER == 0 and core.members()["leader"] == node_id:

@@ -90,11 +90,10 @@ def test_s15_the_ca_is_replaced_while_a_leader_dies_and_a_worker_is_off(running:
     running.restart(leader)
     for server in running.all:
         eventually(
-            lambda server=server: ca(server)["rotation"] is None and signing(server) != before,
+            lambda server=server: has_only_another_ca(server, before),
             within=3 * PATIENCE,  # An election, and two stages.
-            what=f"server {server.node_id} has another CA",
+            what=f"server {server.node_id} trusts only another CA",
         )
-    assert {len(ca(server)["certificates"]) for server in running.all} == {1}
     eventually(lambda: ready() == ids, within=PATIENCE, what="both are there, as the same nodes")
     # Who comes later is let in by the new one.
     running.start_worker("c", running.token())
@@ -110,6 +109,13 @@ def ca(server: OneServer) -> dict[str, Any]:
 
 def signing(server: OneServer) -> str:
     return next(each["fingerprint"] for each in ca(server)["certificates"] if each["signs"])
+
+
+def has_only_another_ca(server: OneServer, before: str) -> bool:
+    """A server drops the old CA within a second after its log has ended the rotation."""
+    found = ca(server)
+    trusted = [each["fingerprint"] for each in found["certificates"]]
+    return found["rotation"] is None and len(trusted) == 1 and trusted != [before]
 
 
 def missing(server: OneServer) -> list[int]:
