@@ -45,8 +45,12 @@ class Canaries:
 
     def add_key(self, pem: str) -> None:
         value = load_key(pem.encode(), "").private_numbers().private_value
-        self.add(value.to_bytes(32, "big"))
-        self._forms += [str(value), "".join(pem.splitlines()[1:-1])]
+        secret = value.to_bytes(32, "big")
+        self.add(secret)
+        # The public key follows in the PEM. It is no secret, and a certificate has it too.
+        der = base64.b64decode("".join(pem.splitlines()[1:-1]))
+        private = der[: der.index(secret) + len(secret)]
+        self._forms += [str(value), base64.b64encode(private).decode()]
 
     def seen_in(self, text: str) -> list[str]:
         joined = text.replace("\n", "").replace("\\n", "")
