@@ -7,6 +7,7 @@ import os
 import subprocess
 import sys
 import threading
+import time
 from pathlib import Path
 from typing import Any
 
@@ -14,6 +15,8 @@ import pytest
 
 from tests.boundary.scripts import ROOT
 from tests.harness import eventually
+from tests.patience import PATIENCE
+from tests.ports import free_port
 from zlayer_native._bridge.load import run_load
 
 #: Runs a server on an address and answers each line of its input with what the line asks for.
@@ -33,8 +36,7 @@ async def nodes(core, count):
 
 async def main(root, listen):
     async with real_core(root, listen=listen) as core:
-        hello = {"address": core.server.address, "cluster_id": core.cluster_id}
-        print(json.dumps(hello), flush=True)
+        print(json.dumps({"cluster_id": core.cluster_id}), flush=True)
         while line := await asyncio.to_thread(sys.stdin.readline):
             verb, argument = json.loads(line)
             if verb == "nodes":
@@ -92,8 +94,8 @@ class ServerProcess:
 def test_s22_a_fleet_is_back_within_a_minute_and_nobody_was_called_dead(
     tmp_path: Path, workers: int, seconds: int
 ) -> None:
-    server = ServerProcess(tmp_path, "127.0.0.1:0")
-    address = server.hello["address"]
+    address, over = f"127.0.0.1:{free_port()}", tmp_path / "over"
+    server = ServerProcess(tmp_path, address)
     try:
         options = {
             "kind": "enroll_and_run",
@@ -106,25 +108,34 @@ def test_s22_a_fleet_is_back_within_a_minute_and_nobody_was_called_dead(
                 "node_ids": server.ask("nodes", workers),
             },
             "workers": workers,
-            "seconds": seconds,
+            "seconds": 1200,  # The file ends it: no worker leaves before all are back.
+            "until_file": str(over),
             "server_pid": os.getpid(),  # The server's own ends; its figures are of no interest.
         }
         reports: list[dict[str, Any]] = []
         swarm = threading.Thread(target=lambda: reports.append(run_load(options)))
         swarm.start()
         eventually(lambda: server.connected() == workers, within=120, what="all are connected")
+        end = time.monotonic() + seconds
         revision = server.ask("status")["revision"]
         server.kill()
         server = ServerProcess(tmp_path, address)
         assert server.ask("status")["workers"]["total"] == workers
         eventually(lambda: server.connected() == workers, within=60, what="all are back")
+        time.sleep(max(end - time.monotonic(), 0))  # Nobody may be called dead meanwhile.
+        over.touch()
         swarm.join()
+        eventually(
+            lambda: server.ask("status")["workers"]["Left"] == workers,
+            within=PATIENCE,
+            what="all have left",
+        )
         (report,) = reports
         assert report["false_suspects"] >= workers  # Every session saw its server die.
         # Its last lease may have ended meanwhile, as far as a worker can know: the server that came
         # after gives everybody the time to come back, and what it says is what counts.
         kinds = {event["kind"] for event in server.ask("events", revision)}
         assert kinds <= {"joined", "left"}
-        assert server.ask("status")["workers"]["Left"] == workers
     finally:
+        over.touch()
         server.kill()

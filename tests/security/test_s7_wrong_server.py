@@ -22,6 +22,7 @@ import pytest
 from cryptography import x509
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
+from tests.patience import PATIENCE
 from tests.security import forge
 from tests.unit.enroll.cluster import QUICK_RETRY, RunningCluster, both_ways, listening
 from tests.unit.identity.test_token import claims
@@ -82,8 +83,11 @@ async def impostor(
             writer.write(greeting)
         # An empty SETTINGS frame: a client of HTTP/2 goes on and sends its request.
         writer.write(b"\0\0\0\4\0\0\0\0\0")
-        while chunk := await reader.read(4096):
-            recording.heard += chunk
+        try:
+            while chunk := await reader.read(4096):
+                recording.heard += chunk
+        finally:
+            writer.transport.abort()  # `close` would wait for grpcio to end TLS, too.
 
     async with listening(hear, **options) as recording.address:
         yield recording
@@ -231,7 +235,7 @@ async def test_s7_grpcio_alone_keeps_the_token_back_as_well(
     ):
         request = pb.RegisterRequest(bootstrap_token=line)
         with pytest.raises(grpc.aio.AioRpcError) as failed:
-            await rpc.EnrollmentServiceStub(channel).Register(request, timeout=3)
+            await rpc.EnrollmentServiceStub(channel).Register(request, timeout=PATIENCE)
     assert failed.value.code() is grpc.StatusCode.UNAVAILABLE
     assert not recording.has_any_of(line)
 
@@ -299,9 +303,13 @@ async def test_s7_the_recording_would_notice_a_token(
     """With the right certificate the same recorder hears it: its silence above means something."""
     line, pair = await cluster.token(), cluster.authority.issue_join(1)
     async with impostor(tmp_path, (pair.cert_pem, pair.key_pem)) as recording:
-        retry = RetryPolicy(total_secs=0.1, attempt_secs=1.0, pause_secs=0.01)
-        with pytest.raises(EnrollmentError):
-            await enroll([recording.address], line, IdentityStore(tmp_path / "i"), retry=retry)
+        store = IdentityStore(tmp_path / "i")
+        retry = RetryPolicy(total_secs=0, attempt_secs=PATIENCE)
+        enrolling = asyncio.create_task(enroll([recording.address], line, store, retry=retry))
+        while not (recording.has_any_of(line) or enrolling.done()):
+            await asyncio.wait([enrolling], timeout=0.01)
+    with pytest.raises(EnrollmentError):  # The recorder has hung up without an answer.
+        await enrolling
     assert recording.has_any_of(line)
 
 
