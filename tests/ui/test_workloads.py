@@ -54,7 +54,7 @@ def append(file, text):
 
 def test_a_log_comes_by_websocket_and_goes_on_at_another_server(fleet, tab, tmp_path):
     file, server = tmp_path / "lines", fleet.cluster.follower()
-    fleet.cluster.wait_secret_shared(fleet.leader)
+    fleet.cluster.wait_secret_shared(server)
     with tab.intercepting("**/logs?*", lambda route: route.abort()):  # It can't poll.
         lines = follow_file(fleet, tab, server, "moved", file)
         try:
