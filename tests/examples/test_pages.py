@@ -11,6 +11,7 @@ from tests.examples.blocks import Block, blocks
 from tests.examples.shell import Shell
 from tests.examples.situations import SITUATIONS
 from tests.harness import Cluster
+from tests.ports import free_ports_for_replicas
 from tests.requirements import require
 
 ROOT = Path(__file__).parents[2]
@@ -49,7 +50,8 @@ def test_each_block_is_run_or_says_why_not(name: str) -> None:
 
 @pytest.fixture(scope="session")
 def with_worker(running: Cluster) -> Cluster:
-    running.start_worker("w1", running.token())
+    ports = ["--set", f"services.ports={free_ports_for_replicas()}"]
+    running.start_worker("w1", running.token(), ports)
     running.wait_placeable("w1", within=60)
     return running
 

@@ -24,6 +24,8 @@ def server(
     """Uvicorn with three processes."""
     monkeypatch.setenv("EXAMPLE_CLUSTER", json.dumps(settings("fastapi_single_runner")))
     args = ["--workers", "3", "--port", str(free_port()), "tests.examples.web:app"]
+    # By default uvicorn replaces a process that stalls for five seconds.
+    args += ["--timeout-worker-healthcheck", "120"]
     with started("uvicorn", args, tmp_path / "web.log") as process:
         yield process
 

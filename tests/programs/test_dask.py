@@ -10,9 +10,11 @@ from pathlib import Path
 
 import psutil
 import pytest
-from jupyter_client.manager import start_new_kernel
+from jupyter_client import KernelManager
+from jupyter_client.connect import port_names
 
 from tests.harness import eventually
+from tests.ports import free_port
 from zlayer_native import blocking
 from zlayer_native.dask.jobs import DaskJobs
 from zlayer_native.pytest_plugin import TemporaryCluster
@@ -42,7 +44,12 @@ def api(running, monkeypatch):
 
 class Notebook:
     def __init__(self, folder):
-        self.manager, self.kernel = start_new_kernel(WAIT, cwd=str(folder))
+        # An outgoing connection may take a port that Jupyter chose, before the kernel binds it.
+        ports = {name: free_port() for name in port_names}
+        self.manager = KernelManager(kernel_name="python", cache_ports=False, **ports)
+        self.manager.start_kernel(cwd=str(folder))
+        self.kernel = self.manager.client()
+        self.kernel.start_channels()
         self.process = psutil.Process(self.manager.provisioner.pid)
 
     def __call__(self, cell, status="ok"):
@@ -62,6 +69,7 @@ def notebook(api, tmp_path, monkeypatch):
     (folder / "mine.py").write_text("def double(n): return 2 * n\n")
     made = Notebook(folder)
     try:
+        made.kernel.wait_for_ready(WAIT)
         made("from zlayer_native.dask import ZlayerCluster")
         yield made
     finally:

@@ -48,11 +48,7 @@ class Site:
         self._ports = {name: free_ports_for_replicas() for name in _ADDRESSES}
         self.workers = {name: self.start(name) for name in _ADDRESSES}
         running.cli("api-token", "create", "m", "--scope", "monitor", "--out", str(self.monitor))
-        eventually(
-            lambda: [bool(one["inventory"]) for one in running.nodes().values()] == [True, True],
-            within=WITHIN,
-            what="both workers take replicas",
-        )
+        running.wait_placeable(*_ADDRESSES, within=WITHIN)
 
     def start(self, name: str) -> Process:
         args = ["--set", f"services.ports={self._ports[name]}"]
@@ -191,9 +187,10 @@ def check_proxies(site: Site, *, updates: int, drains: int, per_second: int, del
 
 
 def test_all_views_agree_and_an_update_and_a_drain_lose_no_request(site):
-    site.deploy(1, "5s")
+    delay = "10s"  # For a proxy to drop a replica, on a machine that stalls for seconds.
+    site.deploy(1, delay)
     check_views(site)
-    check_proxies(site, updates=1, drains=1, per_second=40, delay="5s")
+    check_proxies(site, updates=1, drains=1, per_second=40, delay=delay)
 
 
 @pytest.mark.slow
