@@ -17,7 +17,7 @@ from tests.cluster.membership.test_joining import Growing
 from tests.cluster.membership.test_raft_mode import Voters
 from tests.cluster.support.servers import OneServer, Servers, servers
 from tests.cluster.support.static_nodes import StaticNodes
-from tests.harness import end_guards
+from tests.harness import end_guards, eventually
 from tests.patience import PATIENCE
 from zlayer_native.api_client.artifacts import upload
 from zlayer_native.api_client.client import Api
@@ -39,8 +39,16 @@ def destroy(server: OneServer) -> None:
 
 def api_of(cluster: Servers, first: OneServer) -> Api:
     made = first.client.post("/api/v1/cluster/api-tokens", json={"name": "a", "scope": "operate"})
+    secret = made.json()["secret"]
+
+    def is_known() -> bool:
+        headers = {"Authorization": f"Bearer {secret}"}
+        answers = (one.client.get("/api/v1/whoami", headers=headers) for one in cluster.all)
+        return all(answer.is_success for answer in answers)
+
+    eventually(is_known, within=PATIENCE, what="all servers know the token")
     addresses = [parse_address(server.url) for server in (first, *cluster.others(first))]
-    return Api(addresses, Secret(made.json()["secret"], "the test"), timeout=PATIENCE)
+    return Api(addresses, Secret(secret, "the test"), timeout=PATIENCE)
 
 
 @pytest.mark.parametrize(("moment", "number"), ROUNDS)

@@ -97,7 +97,8 @@ def declare(server: OneServer, name: str, artifact: dict[str, Any]) -> Any:
 
 def test_the_bytes_are_not_in_the_control_log(three: Servers, assigned: Packed) -> None:
     sample = (assigned.source / "data").read_bytes()[:32]
-    logs = [path.read_bytes() for path in (three[1].data / "control").rglob("*") if path.is_file()]
+    control = three.leader().data / "control"  # A follower may not have the entry yet.
+    logs = [path.read_bytes() for path in control.rglob("*") if path.is_file()]
     assert any(assigned.sha256.encode() in log for log in logs)
     assert not any(sample in log for log in logs)
 

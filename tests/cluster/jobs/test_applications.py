@@ -110,7 +110,8 @@ def test_the_life_of_an_application(
     commit = committed(shop)
 
     def expect(*lines: str) -> None:
-        order.extend(line.format(db=remote.services.endpoints("db")[0]) for line in lines)
+        (db,) = remote.services.get("db").replicas  # Its endpoints follow a moment later.
+        order.extend(line.format(db=f"{db.address}:{db.ports['sql']}") for line in lines)
         eventually(
             lambda: (tmp_path / "order").read_text().splitlines() == order,
             within=LONG_PATIENCE,

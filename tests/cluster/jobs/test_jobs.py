@@ -17,6 +17,7 @@ import pytest
 import zlayer_native as zl
 from tests.clusters import configs
 from tests.harness import ZLAYERD, Cluster, cluster, end_guards, eventually
+from tests.patience import PATIENCE
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(240)]
 
@@ -184,7 +185,13 @@ def test_a_lane_prepares_its_artifact_and_secrets_once(running: Cluster, tmp_pat
 def test_a_gang_waits_for_room_and_says_why(running: Cluster) -> None:
     apply(running, "large", "true", count=2, gang=True, place={"max_per_node": 1})
     eventually(lambda: running.get(f"{JOBS}/large")["run"]["message"], within=60, what="a reason")
-    done = running.cli_result("job", "wait", "large", "--timeout", "0")
+
+    def look() -> subprocess.CompletedProcess[str] | None:
+        done = running.cli_result("job", "wait", "large", "--timeout", "0")
+        # Without time to wait, the server has one second for its answer.
+        return None if "no server has answered" in done.stderr else done
+
+    done = eventually(look, within=PATIENCE, what="an answer in time")
     assert (done.returncode, "run 1 queued, 0 of 2 done: " in done.stderr) == (1, True), done.stderr
     assert running.client.delete(f"{JOBS}/large").is_success
     eventually(

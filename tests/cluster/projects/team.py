@@ -66,6 +66,10 @@ class Person:
 @contextlib.contextmanager
 def team() -> Iterator[tuple[TemporaryCluster, Person]]:
     """A server and a worker, and their admin."""
-    with TemporaryCluster(workers=1, timeout=180) as cluster, contextlib.ExitStack() as stack:
+    settings = {"cluster.heartbeat_grace": 60}  # A lease outlasts the pauses of a busy machine.
+    with (
+        TemporaryCluster(workers=1, settings=settings, timeout=180) as cluster,
+        contextlib.ExitStack() as stack,
+    ):
         secret = (cluster.folder / "server/admin.token").read_text().strip()
         yield cluster, Person(stack, cluster.env["ZLAYER_ADDR"], secret)

@@ -146,11 +146,15 @@ def test_the_same_routes_do_show_red_its_own_by_local_names(site):
     assert [one.name for one in site.admin.api.services.list()] == [NAMED]
 
 
-def test_no_event_stream_has_what_others_have(site):
+def streamed(site):
+    """What all event streams tell blue until they are silent for a second."""
     seen = ""
     for _, path, operation in OPERATIONS:
         if "text/event-stream" in operation["responses"].get("200", {}).get("content", ()):
-            options = {"headers": {"accept": "text/event-stream"}, "timeout": 1}
+            options = {
+                "headers": {"accept": "text/event-stream"},
+                "timeout": httpx.Timeout(PATIENCE, read=1),
+            }
             # The streams do not end: silence is what is expected.
             with (
                 contextlib.suppress(httpx.ReadTimeout),
@@ -158,8 +162,16 @@ def test_no_event_stream_has_what_others_have(site):
             ):
                 for _, part in zip(range(5), stream.iter_text(), strict=False):
                     seen += part.replace(f'"service": "{NAMED}", "port": null, "items": []', "")
-    assert '"own"' in seen
-    assert NAMED not in seen
+    return seen
+
+
+def test_no_event_stream_has_what_others_have(site):
+    def has_own():
+        seen = streamed(site)
+        assert NAMED not in seen
+        return '"own"' in seen
+
+    eventually(has_own, within=PATIENCE, what="a stream tells blue of its own service")
 
 
 def first_message(who, path):
@@ -235,6 +247,13 @@ def test_a_replicas_identity_sees_only_its_project(site):
     assert seen == ["web"], "services come by name, and those of the others would be first"
 
 
+def content(path):
+    """The bytes of a file; none if a daemon has renamed or deleted it since it was listed."""
+    with contextlib.suppress(FileNotFoundError):
+        return path.read_bytes()
+    return b""
+
+
 @AS_ROOT
 def test_a_replica_cannot_read_the_files_of_another_project_or_of_the_daemons(site):
     script = "echo $PWD/note $REPLICA_FILES/db $VOLUME_DATA/note"
@@ -242,7 +261,7 @@ def test_a_replica_cannot_read_the_files_of_another_project_or_of_the_daemons(si
     assert site.red.api.exec(NAMED, ["cat", *theirs]).exit_code == 0
     files = [path for path in site.cluster.folder.glob("*/**/*") if path.is_file()]
     marks = (HELD.encode(), b"PRIVATE KEY")
-    private = [str(path) for path in files if any(mark in path.read_bytes() for mark in marks)]
+    private = [str(path) for path in files if any(mark in content(path) for mark in marks)]
     assert any("identity" in path for path in private)
     assert any(site.output["sha256"] in path for path in private)
     script = 'id -un; for file; do if [ -r "$file" ]; then echo "$file"; fi; done'

@@ -57,7 +57,7 @@ class Program:
 
 @pytest.fixture
 def running(tmp_path: Path) -> Iterator[Cluster]:
-    with cluster(tmp_path, heartbeat_min_ttl=2, heartbeat_grace=1) as found:
+    with cluster(tmp_path, heartbeat_min_ttl=2, heartbeat_grace=60) as found:
         yield found
 
 
@@ -68,7 +68,7 @@ def declare(running: Cluster, *args: str, **keys: Any) -> str:
         "attached": True,
         "ports": {"http": "auto"},
         "restart": {"delay": "10ms"},
-        "update": {"healthy_for": "100ms", "healthy_within": "3s"},
+        "update": {"healthy_for": "100ms", "healthy_within": "10s"},
         **keys,
     }
     path = running.root / "embedder.json"

@@ -9,6 +9,7 @@ from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 
 import httpx
+import psutil
 import pytest
 
 from tests.clusters import configs
@@ -29,7 +30,7 @@ from zlayer_native import (
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(180)]
 
 
-QUICK = {"healthy_for": "100ms", "healthy_within": "5s"}
+QUICK = {"healthy_for": "100ms"}
 WEB = {
     "name": "web",
     "replicas": 2,
@@ -43,6 +44,8 @@ WEB = {
 @pytest.fixture(autouse=True)
 def _guards_end(tmp_path: Path) -> Iterator[None]:
     yield
+    # A guard closes its connection before it exits. One that is only idle stays much longer.
+    psutil.wait_procs(guards(tmp_path), 10)
     left = guards(tmp_path)
     end_guards(tmp_path)
     assert left == [], "a guard outlives its program"
@@ -69,7 +72,7 @@ async def clusters(tmp_path: Path) -> AsyncIterator[list[Cluster]]:
 
 async def answers(replica: Replica) -> bool:
     async with httpx.AsyncClient() as client:
-        answer = await client.get(f"http://127.0.0.1:{replica.ports['http']}/", timeout=5)
+        answer = await client.get(f"http://127.0.0.1:{replica.ports['http']}/", timeout=PATIENCE)
     return answer.status_code == 200
 
 
@@ -85,7 +88,8 @@ async def test_any_program_of_a_cluster_runs_services_on_all(clusters: list[Clus
             break
 
     # What does not serve is rolled back, and what served goes on.
-    broken = await first.services.apply(Service(**{**WEB, "exec": ["/bin/sleep", "1000"]}))
+    silent = {"exec": ["/bin/sleep", "1000"], "update": {**QUICK, "healthy_within": "5s"}}
+    broken = await first.services.apply(Service(**WEB | silent))
     with pytest.raises(RolloutFailed) as failed:
         await first.services.wait(broken, PATIENCE)
     assert failed.value.phase == "rolled_back"

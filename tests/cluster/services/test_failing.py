@@ -17,6 +17,8 @@ pytestmark = [pytest.mark.cluster, pytest.mark.timeout(240)]
 #: Quick restarts: a crash loop is then known after its least time, and nothing else waits.
 QUICK = {"restart": {"delay": "200ms", "factor": 1}, "update": {"healthy_for": "200ms"}}
 SLEEP = ["sleep", "600"]
+#: A program without a probe is healthy until its exit is reported, which a busy worker does late.
+OUTLASTS_A_STALL = {"healthy_for": "8s"}
 
 
 @pytest.fixture(scope="module")
@@ -68,7 +70,7 @@ def test_a_fixed_port_keeps_its_node_through_an_update_and_a_rollback(running: C
 def test_the_same_file_does_not_clear_a_restart_that_has_failed(running: Cluster):
     broken = running.root / "broken"
     script = ["sh", "-c", f"[ -e {broken} ] && exit 1; exec sleep 600"]
-    keys: dict[str, Any] = {"exec": script, "update": {"healthy_for": "2s"}}
+    keys: dict[str, Any] = {"exec": script, "update": OUTLASTS_A_STALL}
     assert apply(running, "fragile", "--wait", **keys).returncode == 0
     broken.touch()
     failed = running.cli_result("service", "restart", "fragile", "--wait", "--timeout", "90s")
@@ -81,7 +83,7 @@ def test_the_same_file_does_not_clear_a_restart_that_has_failed(running: Cluster
 def test_a_first_version_ends_the_wait_and_comes_up_with_its_database(running: Cluster):
     database = running.root / "database"
     script = ["sh", "-c", f"[ -e {database} ] && exec sleep 600; exit 1"]
-    update = {"healthy_for": "2s"}
+    update = OUTLASTS_A_STALL
     failed = apply(running, "api", "--wait", "--timeout", "90s", exec=script, update=update)
     assert failed.returncode == 3, failed.stderr
     assert "exit code 1; it is still being restarted" in failed.stderr

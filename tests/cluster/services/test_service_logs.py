@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.harness import cluster, eventually
+from tests.patience import PATIENCE
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(180)]
 
@@ -55,5 +56,6 @@ def test_output_arrives_whole_and_a_lost_worker_is_told(tmp_path: Path) -> None:
         assert "suspect" not in running.cli("events", "--class", "liveness")
 
         worker.kill()
+        eventually(lambda: running.states()["a"] != "Ready", within=PATIENCE, what="it is missed")
         done = running.cli_result("service", "logs", "talk")
         assert (done.returncode, done.stderr.count("its worker is not connected")) == (3, REPLICAS)

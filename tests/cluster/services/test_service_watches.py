@@ -41,7 +41,7 @@ async def until(
     raise AssertionError(f"the watch ended: {told}")
 
 
-async def streamed(server: OneServer) -> list[str]:
+async def streamed(server: OneServer, has_begun: asyncio.Event) -> list[str]:
     """The kinds of events of the HTTP stream, up to the removal of the service."""
     headers = {"accept": "text/event-stream"}
     kinds: list[str] = []
@@ -54,6 +54,7 @@ async def streamed(server: OneServer) -> list[str]:
             async for line in response.aiter_lines():
                 if line.startswith("event: "):
                     kinds.append(line.removeprefix("event: "))
+                    has_begun.set()
                 if kinds and kinds[-1] == "removed":
                     return kinds
     raise AssertionError(f"the stream ended: {kinds}")
@@ -69,7 +70,7 @@ def declare(running: Servers, root: Path) -> None:
 
 
 async def test_a_watch_tells_what_changes_and_nothing_when_the_leader_does(tmp_path: Path) -> None:
-    with servers(tmp_path, heartbeat_min_ttl=2, heartbeat_grace=4) as running:
+    with servers(tmp_path, heartbeat_min_ttl=2, heartbeat_grace=60) as running:
         token = running.token("--allow-label", "zone", uses=2)
         for name in "ab":
             ports = f"services.ports={free_ports_for_replicas()}"
@@ -97,14 +98,17 @@ async def test_a_watch_tells_what_changes_and_nothing_when_the_leader_does(tmp_p
             assert all(state.ready >= 2 for state in after), after
             assert {one.fence for one in web.replicas} <= {one.fence for one in after[-1].replicas}
 
-            over_http = asyncio.create_task(streamed(running.follower()))
+            # A stream that begins after the removal has no events.
+            has_begun = asyncio.Event()
+            over_http = asyncio.create_task(streamed(running.follower(), has_begun))
+            await asyncio.wait_for(has_begun.wait(), PATIENCE)
             if after[-1].ready < 3:  # Else both came as one change.
                 await until(states, lambda web: web.ready == 3)
             removed = await asyncio.to_thread(leader.cli, "service", "rm", "web", "--yes")
             assert removed.returncode == 0, removed.stderr
             last = (await until(states, lambda web: web.phase == "removed"))[-1]
             assert (last.wanted, last.replicas) == (0, ())
-            assert (await over_http)[0] in ("service", "removed")
+            assert (await over_http)[0] == "service"
             with pytest.raises(zl.NotGranted, match="nodes:read"):
                 await client.nodes()
 

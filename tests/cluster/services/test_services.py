@@ -16,6 +16,7 @@ import psutil
 import pytest
 
 from tests.harness import NO_CAS, Cluster, Process, cluster, eventually, guards
+from tests.patience import PATIENCE
 from tests.ports import free_ports_for_replicas
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(180)]
@@ -33,7 +34,8 @@ class Fleet:
         self.ports = {name: free_ports_for_replicas() for name in WORKERS}
         self.token = running.token(uses=len(WORKERS), args=["--allow-label", "zone"])
         self.workers = {name: self.start(name) for name in WORKERS}
-        running.wait_placeable(*WORKERS, within=60)
+        # This notes their incarnations, by which a later wait tells a new daemon from a killed one.
+        running.wait_states(dict.fromkeys(WORKERS, "Ready"), within=PATIENCE)
 
     def start(self, name: str) -> Process:
         """Start a worker; one that was there before goes on as the same node."""
@@ -51,7 +53,7 @@ class Fleet:
             "ports": {"http": "auto"},
             "place": {"over": "zone"},
             "health": {"http": "/", "port": "http", "every": "200ms"},
-            "update": {"healthy_for": "200ms", "healthy_within": "8s", "max_failures": 0},
+            "update": {"healthy_for": "200ms", "max_failures": 0},
             "disconnect": {"lost_after": 0},
             **keys,
         }
@@ -79,7 +81,7 @@ class Fleet:
 def answers(replica: dict[str, Any]) -> bool:
     with contextlib.suppress(httpx.HTTPError):
         address = f"http://127.0.0.1:{replica['ports']['http']}/"
-        return httpx.get(address, timeout=5, verify=NO_CAS).status_code == 200
+        return httpx.get(address, timeout=PATIENCE, verify=NO_CAS).status_code == 200
     return False
 
 
@@ -101,7 +103,8 @@ def fleet(tmp_path: Path) -> Iterator[Fleet]:
 
 def test_a_service_lives_on_through_what_happens_to_its_workers(fleet: Fleet):
     zlayerd = fleet.cluster.cli
-    said = zlayerd("service", "apply", "-f", str(fleet.declare()), "--wait", "--timeout", "60s")
+    web = fleet.declare(disconnect={"lost_after": "10s"})  # A daemon may be slow to start.
+    said = zlayerd("service", "apply", "-f", str(web), "--wait", "--timeout", "60s")
     assert "3 wanted" in said
     replicas = fleet.wait_healthy(3)
     assert {one["node_name"] for one in replicas} == set(WORKERS), "spread over the zones"
@@ -144,7 +147,10 @@ def test_a_version_that_does_not_serve_is_rolled_back(fleet: Fleet):
     zlayerd = fleet.cluster.cli
     zlayerd("service", "apply", "-f", str(fleet.declare()), "--wait", "--timeout", "60s")
     before = fleet.wait_healthy(3)
-    broken = fleet.declare(exec=["/bin/sh", "-c", "echo no such table; exec sleep 1000"])
+    broken = fleet.declare(
+        exec=["/bin/sh", "-c", "echo no such table; exec sleep 1000"],
+        update={"healthy_within": "8s", "max_failures": 0},
+    )
     done = fleet.cluster.cli_result("service", "apply", "-f", str(broken), "--wait")
     assert done.returncode == 3, done
     assert "rolled back" in done.stdout + done.stderr

@@ -34,6 +34,7 @@ def test_a_volume_outlives_versions_and_its_service_until_it_is_removed(operator
     operator.deploy("kept", **KEYS)
     first = started(operator, "kept", 1)
     assert operator.deploy("kept", **KEYS, env={"A": "b"}).replicas[0].restarts == 0
+    started(operator, "kept", 2)
     assert "lacks the volumes of kept (data)" in operator.refused("run", "--like", "kept", "false")
     assert "is in use" in operator.refused("volume", "rm", "kept.0.data", "--yes", "--force")
     operator.zlayerd("service", "rm", "kept", "--yes", "--wait")
