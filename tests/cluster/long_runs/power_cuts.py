@@ -83,7 +83,9 @@ class Cuts:
                     disk.mount()
                     self._look(disk)
                     self.cuts_after_opening += 1
-                self._live_and_cut(disk)
+                # However slow the disk is, a run has more acknowledged writes than cuts.
+                is_last = self.cuts == cuts - 1
+                self._live_and_cut(disk, cuts + 1 - self.ledger.acknowledged if is_last else 0)
                 disk.unmount()
                 self.cuts += 1
             disk.mount()
@@ -118,19 +120,24 @@ class Cuts:
         except LostWriteError as error:
             raise LostWriteError(f"after cut {self.cuts}: {error}") from error
 
-    def _live_and_cut(self, disk: Disk) -> None:
-        """Lets a writer work for a while; it ends by the cut."""
+    def _live_and_cut(self, disk: Disk, writes: int) -> None:
+        """Lets a writer work for so many writes and a while longer; it ends by the cut."""
         output, errors = self._root / "journal", self._root / "errors"
         in_flight = self._random.choice([1, 4, 16, 64])
         command = [*self._command("write", disk), "--in-flight", str(in_flight)]
         command += self.ledger.next_life()
         with output.open("wb") as stdout, errors.open("wb") as stderr:
             writer = subprocess.Popen(command, stdout=stdout, stderr=stderr)
+
+        def has_begun() -> bool:
+            journal = Journal.read(output)
+            return journal.is_open and len(journal.acknowledged) >= writes
+
         try:
             eventually(
-                lambda: Journal.read(output).is_open or writer.poll() is not None,
+                lambda: has_begun() or writer.poll() is not None,
                 within=PATIENCE,
-                what="the writer has opened its directory",
+                what="the writer has opened its directory, and made its first writes",
             )
             # When the cut falls is what is tested.
             time.sleep(self._random.random() ** 2 * _LIFE_MAX)

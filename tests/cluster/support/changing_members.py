@@ -9,6 +9,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
+import psutil
+
 from tests.cluster.support.servers import OneServer, Servers
 from tests.harness import ZLAYERD, eventually
 from tests.patience import PATIENCE
@@ -135,7 +137,8 @@ class Members(Servers):
 
 
 def _is_running(pid: str) -> bool:
+    # Not by its command line, which is empty for a moment during `exec`.
     try:
-        return bool(Path(f"/proc/{pid}/cmdline").read_bytes())  # Empty for a zombie.
-    except OSError:
+        return psutil.Process(int(pid)).status() not in (psutil.STATUS_ZOMBIE, psutil.STATUS_DEAD)
+    except psutil.NoSuchProcess:
         return False

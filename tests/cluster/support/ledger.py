@@ -10,6 +10,8 @@ from dataclasses import dataclass
 from typing import Any
 
 from tests.cluster.support.servers import OneServer
+from tests.harness import eventually
+from tests.patience import PATIENCE
 
 EVENTS = "/api/v1/cluster/events"
 TOKENS = "/api/v1/cluster/tokens"
@@ -140,8 +142,12 @@ def check_tokens(servers: Iterable[OneServer], ledger: Ledger) -> None:
     servers = list(servers)
     shown = [list(all_tokens(server)) for server in servers]
     assert all(each == shown[0] for each in shown), "the servers hold different tokens"
-    indexes = {server.status()["log"]["last_index"] for server in servers}
-    assert len(indexes) == 1, f"the logs end at {indexes}"
+
+    def ends() -> set[int]:
+        return {server.status()["log"]["last_index"] for server in servers}
+
+    # The servers still write entries of their own, such as the first one of a term.
+    eventually(lambda: len(ends()) == 1, within=PATIENCE, what=lambda: f"one end, not {ends()}")
 
     names = Counter(token["name"] for token in shown[0])
     assert max(names.values()) == 1, "a token was made twice"

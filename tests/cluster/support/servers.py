@@ -165,11 +165,16 @@ class Servers(Folder):
 
     def lead(self, server: OneServer) -> None:
         """Hands the leadership to a server, unless it has it."""
-        leader = self.leader()
-        if leader is not server:
-            answer = leader.client.post("/api/v1/raft/leader", json={"to": server.node_id})
-            assert answer.status_code == 200, answer.text
-        eventually(lambda: self.leader() is server, within=PATIENCE, what="it leads")
+
+        def leads() -> bool:
+            leader = self.leader()
+            if leader is not server:
+                answer = leader.client.post("/api/v1/raft/leader", json={"to": server.node_id})
+                # On a busy machine an election may spoil the transfer, or follow it.
+                assert answer.status_code in (200, 503), answer.text
+            return leader is server
+
+        eventually(leads, within=PATIENCE, what=f"server {server.node_id} leads")
 
     def only(self, servers: Sequence[OneServer]) -> Servers:
         """The same cluster as a load sees it that asks no others than these."""

@@ -233,7 +233,9 @@ def _new_cgroup() -> Path:
 def _remove_cgroup(path: Path) -> None:
     """Remove a control group with those in it, once their processes are gone."""
     for folder in sorted([*path.rglob("*/"), path], reverse=True):
-        eventually(lambda folder=folder: _removed(folder), within=10, what=f"{folder} is empty")
+        eventually(
+            lambda folder=folder: _removed(folder), within=PATIENCE, what=f"{folder} is empty"
+        )
 
 
 def _removed(folder: Path) -> bool:
