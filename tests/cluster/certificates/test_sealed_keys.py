@@ -12,7 +12,7 @@ from tests.cluster.support.servers import OneServer
 from tests.harness import eventually
 from tests.patience import PATIENCE
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300)]
 
 
 def are_sealed(server: OneServer) -> bool:

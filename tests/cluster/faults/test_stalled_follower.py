@@ -1,4 +1,4 @@
-"""A follower that stands still, and workers that know no other server."""
+"""A follower that stands still, and workers that were given no other server."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ import pytest
 from tests.cluster.support.servers import servers
 from tests.harness import eventually
 from tests.patience import PATIENCE
+from zlayer_native.worker.server_list import ServerList
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300)]
 
@@ -19,7 +20,8 @@ TTL = GRACE = 3
 
 def test_the_workers_of_a_follower_that_stands_still_are_not_declared_dead(tmp_path: Path) -> None:
     with servers(tmp_path, heartbeat_min_ttl=TTL, heartbeat_grace=GRACE) as cluster:
-        follower, leader = cluster.follower(), cluster.leader()
+        leader = cluster.leader()
+        follower = cluster.others(leader)[0]
         cluster.start_worker("w", cluster.token(), [follower])
 
         def state() -> str | None:
@@ -27,6 +29,9 @@ def test_the_workers_of_a_follower_that_stands_still_are_not_declared_dead(tmp_p
             return next((str(item["state"]) for item in items if item["name"] == "w"), None)
 
         eventually(lambda: state() == "Ready", within=PATIENCE, what="the worker is Ready")
+        # The leader shows it as Ready before the follower has told it of the other servers.
+        told = ServerList(tmp_path / "w" / "worker" / "identity")
+        eventually(lambda: len(told.read()) == 3, within=PATIENCE, what="the list of servers")
         revision = leader.revision()
         assert follower.process is not None
         follower.process.signal(signal.SIGSTOP)

@@ -146,6 +146,12 @@ def test_a_server_that_is_back_gets_its_share_of_workers_and_no_worker_is_suspec
             wait_whole(running, swarm, workers, within=120)
             lost = running.follower()
             lost.kill()
+            # The leader counts the lost sessions for a while, and their workers still dial.
+            eventually(
+                lambda: sum(map(connections, running.others(lost))) >= workers,
+                within=RECONNECT,
+                what="all workers are at the other servers",
+            )
             wait_whole(running, swarm, workers, within=RECONNECT)
             running.restart(lost)
             trail.advance()

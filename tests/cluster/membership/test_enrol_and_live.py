@@ -22,6 +22,13 @@ def running(tmp_path: Path):
         yield cluster_
 
 
+@pytest.fixture
+def patient(tmp_path: Path):
+    """A cluster whose leases outlast the pauses of a busy machine."""
+    with cluster(tmp_path) as cluster_:
+        yield cluster_
+
+
 def start_workers(running: Cluster, count: int) -> dict[str, object]:
     token = running.token(uses=count)
     workers = {f"w{i:02d}": running.start_worker(f"w{i:02d}", token) for i in range(count)}
@@ -93,34 +100,34 @@ def test_a_stopped_worker_expires_and_recovers_with_the_same_id(running: Cluster
 
 
 @pytest.mark.timeout(180)
-def test_sigterm_is_a_farewell_and_a_restart_needs_no_token(running: Cluster):
-    workers = start_workers(running, 2)
-    node_id = running.nodes()["w00"]["id"]
-    revision = running.revision()
+def test_sigterm_is_a_farewell_and_a_restart_needs_no_token(patient: Cluster):
+    workers = start_workers(patient, 2)
+    node_id = patient.nodes()["w00"]["id"]
+    revision = patient.revision()
     assert workers["w00"].terminate() == 0
-    running.wait_states({"w00": "Left"}, within=PATIENCE)
-    assert event_kinds(running.events(revision), "w00") == ["left"]
+    patient.wait_states({"w00": "Left"}, within=PATIENCE)
+    assert event_kinds(patient.events(revision), "w00") == ["left"]
 
-    running.start_worker("w00", None)
-    running.wait_states({"w00": "Ready"}, within=PATIENCE)
-    assert running.nodes()["w00"]["id"] == node_id
-    assert event_kinds(running.events(revision), "w00") == ["left", "joined"]
+    patient.start_worker("w00", None)
+    patient.wait_states({"w00": "Ready"}, within=PATIENCE)
+    assert patient.nodes()["w00"]["id"] == node_id
+    assert event_kinds(patient.events(revision), "w00") == ["left", "joined"]
 
 
 @pytest.mark.timeout(180)
-def test_a_removed_node_is_cut_off_and_stays_out(running: Cluster):
-    workers = start_workers(running, 2)
-    node = running.nodes()["w00"]
-    running.cli("node", "remove", str(node["id"]), "--yes")
-    assert "w00" not in running.nodes()
+def test_a_removed_node_is_cut_off_and_stays_out(patient: Cluster):
+    workers = start_workers(patient, 2)
+    node = patient.nodes()["w00"]
+    patient.cli("node", "remove", str(node["id"]), "--yes")
+    assert "w00" not in patient.nodes()
     eventually(
-        lambda: running.status()["workers"]["connected"] == 1,
+        lambda: patient.status()["workers"]["connected"] == 1,
         within=PATIENCE,
         what="the removed worker's connection is closed",
     )
     assert workers["w00"].wait(within=PATIENCE) == 5, workers["w00"].text()
 
-    again = running.start_worker("w00", None)
+    again = patient.start_worker("w00", None)
     assert again.wait(within=PATIENCE) == 5, again.text()
-    assert "w00" not in running.nodes()
-    assert running.states()["w01"] == "Ready"
+    assert "w00" not in patient.nodes()
+    assert patient.states()["w01"] == "Ready"

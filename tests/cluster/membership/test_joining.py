@@ -9,6 +9,8 @@ import subprocess
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from tests.cluster.support.servers import OneServer
 from tests.harness import ZLAYERD, Folder, Process, event_kinds, eventually
 from tests.patience import PATIENCE
@@ -93,6 +95,7 @@ def no_key_but_in_its_folder(growing: Growing) -> None:
     assert len(found) == len(growing.servers)
 
 
+@pytest.mark.timeout(300)
 def test_one_becomes_three_five_and_three_again_under_its_workers(tmp_path: Path) -> None:
     growing = Growing(tmp_path)
     try:
@@ -119,7 +122,8 @@ def test_one_becomes_three_five_and_three_again_under_its_workers(tmp_path: Path
             removed = fifth.cli("raft", "remove", str(gone), "-y")
             assert removed.returncode == 0, removed.stderr
         growing.wait_voters(fifth, [1, 3, 5])
-        assert nodes(fifth) == both
+        # A worker of a removed server may be Suspect on its way to another.
+        eventually(lambda: nodes(fifth) == both, within=PATIENCE, what="both still Ready")
         for name in both:
             kinds = event_kinds(events(fifth), name)
             assert "unreachable" not in kinds, kinds

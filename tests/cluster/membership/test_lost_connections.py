@@ -17,31 +17,31 @@ def only(server: OneServer) -> dict[str, Any]:
     return dict(next(iter(server.get(NODES)["items"]), {}))
 
 
+def shown_as(server: OneServer, **fields: Any) -> dict[str, Any]:
+    """Waits for one answer with all these fields: a follower omits what its leader tells late."""
+
+    def found() -> dict[str, Any]:
+        node = only(server)
+        return node if fields.items() <= node.items() else {}
+
+    return eventually(found, within=PATIENCE, what=lambda: f"{fields}, not {only(server)}")
+
+
 def test_every_server_says_how_a_connection_ended_and_when_the_last_beat_came(
     tmp_path: Path,
 ) -> None:
-    with servers(tmp_path) as three:
+    # The node stays Suspect until all have been asked.
+    with servers(tmp_path, heartbeat_grace=120) as three:
         leader = three.leader()
         serving, other = three.others(leader)
         # What its server learns has to reach the leader, and from there the others.
         worker = three.start_worker("one", three.token(), [serving])
-        ready = {"state": "Ready", "connected": True}
         for server in three.all:
-            eventually(
-                lambda server=server: ready.items() <= only(server).items(),  # type: ignore[misc]
-                within=PATIENCE,
-                what=f"Ready and connected at server {server.node_id}",
-            )
-            assert only(server)["last_beat_ago_ms"] is not None
+            assert shown_as(server, state="Ready", connected=True)["last_beat_ago_ms"] is not None
         worker.kill()
         for server in three.all:
-            eventually(
-                lambda server=server: only(server)["state"] == "Suspect",  # type: ignore[misc]
-                within=PATIENCE,
-                what=f"Suspect at server {server.node_id}",
-            )
-            lost = only(server)
-            assert (lost["reason"], lost["connected"]) == ("connection_lost", False)
+            lost = shown_as(server, state="Suspect", connected=False)
+            assert lost["reason"] == "connection_lost"
             assert lost["detail"].startswith(("connection closed by peer", "connection reset"))
             assert lost["detail"].endswith("s after its last beat")
         (told,) = [event for event in other.events(0) if event["kind"] == "suspect"]

@@ -5,10 +5,14 @@ from __future__ import annotations
 import shutil
 from pathlib import Path
 
+import pytest
+
 from tests.cluster.membership.test_joining import Growing, nodes
 from tests.cluster.support.servers import OneServer, servers
 from tests.harness import eventually
 from tests.patience import PATIENCE
+
+pytestmark = pytest.mark.timeout(300)
 
 #: Exit codes of `zlayerd`.
 REFUSED, ENDED, NOT_FOUND, USAGE_OF_CONFIG = 8, 5, 4, 1

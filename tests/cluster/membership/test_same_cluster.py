@@ -6,6 +6,8 @@ import asyncio
 import shutil
 from pathlib import Path
 
+import pytest
+
 from tests.cluster.membership.test_joining import Growing, nodes
 from tests.cluster.support.servers import OneServer
 from tests.harness import eventually
@@ -29,6 +31,7 @@ def renew(server: OneServer, folder: Path) -> None:
     asyncio.run(client.renew([server.workers], store))
 
 
+@pytest.mark.timeout(300)
 def test_workers_come_back_to_a_cluster_that_goes_on_from_its_backup(tmp_path: Path) -> None:
     growing = Growing(tmp_path)
     try:

@@ -15,7 +15,8 @@ API_TOKENS = "/api/v1/cluster/api-tokens"
 
 
 def test_one_port_and_tokens_for_all_nodes(tmp_path):
-    nodes = StaticNodes(tmp_path, 2)
+    # A probe has one interval for its answer, and a late one makes a node Suspect.
+    nodes = StaticNodes(tmp_path, 2, interval=3, threshold=30)
     one, two = nodes.all
     for node in nodes.all:
         node.http = node.raft
@@ -27,7 +28,7 @@ def test_one_port_and_tokens_for_all_nodes(tmp_path):
         def status(node, secret, path="/metrics"):
             headers = {"Authorization": f"Bearer {secret}"}
             return httpx.get(
-                f"https://{node.raft}{path}", headers=headers, verify=trust
+                f"https://{node.raft}{path}", headers=headers, verify=trust, timeout=PATIENCE
             ).status_code
 
         nodes.wait_secret_shared(one)

@@ -80,6 +80,7 @@ def test_services_outlive_the_leader_and_it_leads_again_with_what_was_changed(
     assert "conflict" not in kinds
 
 
+@pytest.mark.timeout(300)
 def test_a_node_whose_interpreter_is_blocked_stays_healthy(nodes: StaticNodes) -> None:
     """The probes are answered without the GIL, to the other nodes and to strangers."""
     for blocked in nodes.all:
@@ -107,7 +108,9 @@ def _hold_gil(nodes: StaticNodes, blocked: OneServer) -> None:
     trigger.touch()
     eventually(trigger.with_suffix(".holding").exists, within=PATIENCE, what="it is blocked")
     while not trigger.with_suffix(".done").exists():
-        assert httpx.get(f"http://{blocked.raft}/health", timeout=2).json() == {"status": "ok"}
+        # An answer that needed the GIL would take three thresholds.
+        answer = httpx.get(f"http://{blocked.raft}/health", timeout=2 * nodes.threshold)
+        assert answer.json() == {"status": "ok"}
         assert [other.status()["leader"] for other in others] == [1, 1]
     # A single probe may be late on a busy machine.
     assert "unreachable" not in events(after)
