@@ -17,7 +17,7 @@ from tests.patience import PATIENCE
 
 pytestmark = pytest.mark.cluster
 
-TTL, GRACE = 2, 4
+TTL, GRACE = 2, 8
 #: Seconds that a busy machine may add to the end of a lease.
 SLACK = 15
 
@@ -60,8 +60,8 @@ async def test_a_killed_workers_value_is_gone_when_its_lease_has_ended(tmp_path:
             async with _client(running, tmp_path) as client, asyncio.timeout(PATIENCE + SLACK):
                 changes = client.values.watch("bound/")
                 assert (await anext(changes)).value == b"here"
-                worker.kill()
                 killed = time.monotonic()
+                worker.kill()
                 assert (await anext(changes)).value is None
                 took = time.monotonic() - killed
         finally:

@@ -45,7 +45,7 @@ def test_the_cells_of_a_notebook_share_a_client(options: dict[str, Any]) -> None
 
     with asyncio.Runner() as notebook:
         client = notebook.run(_opened(options))
-        lock = client.lock("cells", ttl=5)
+        lock = client.lock("cells", ttl=60)
         notebook.run(lock.acquire())
         revision = notebook.run(client.values.put("cells/a", str(lock.fence)))
         notebook.run(lock.release())
@@ -113,7 +113,7 @@ _FORK = """
 
     async def main():
         opened, plainly = zl.Client(**options), blocking.Client(**options)
-        async with opened as client, client.lock("parents", ttl=3) as lock:
+        async with opened as client, client.lock("parents", ttl=60) as lock:
             with plainly as plain:
                 child = os.fork()
                 if not child:

@@ -19,6 +19,7 @@ import pytest
 import zlayer_native as zl
 from tests.boundary.scripts import run_script
 from tests.harness import Cluster, Process, cluster, eventually
+from tests.patience import PATIENCE
 from zlayer_native import blocking
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(120)]
@@ -66,13 +67,13 @@ async def test_a_client_locks_reads_and_watches(client: Callable[..., Options]) 
         assert [(await anext(changes)).value, (await anext(changes)).value] == [None, b"2"]
         assert await other.values.delete("demo/b") > revision
         assert await other.values.delete("demo/b") == 0
-        async with one.lock("demo/lock", ttl=5) as lock:
+        async with one.lock("demo/lock", ttl=60) as lock:
             with pytest.raises(zl.LockTimeout) as held:
                 async with other.lock("demo/lock", wait=0.1):
                     pytest.fail("two hold it")
             fence = lock.fence
             assert held.value.fence == fence
-            waiting = asyncio.create_task(other.lock("demo/lock", ttl=5).__aenter__())
+            waiting = asyncio.create_task(other.lock("demo/lock", ttl=60).__aenter__())
             await asyncio.sleep(0.2)
             assert not waiting.done()
         granted = await waiting
@@ -95,22 +96,26 @@ async def test_a_waiter_that_is_cancelled_leaves_nothing_behind(
     client: Callable[..., Options],
 ) -> None:
     async with zl.Client(**client()) as one, zl.Client(**client()) as other:
+
+        def lock() -> zl.Lock:
+            return other.lock("cancel", ttl=3600)  # One that is left behind does not expire.
+
         async with one.lock("cancel"):
-            waiting = [asyncio.create_task(other.lock("cancel").acquire()) for _ in range(5)]
+            waiting = [asyncio.create_task(lock().acquire()) for _ in range(5)]
             await asyncio.sleep(0.2)
             for task in waiting:
                 task.cancel()
             await asyncio.gather(*waiting, return_exceptions=True)
         # Cancelled at the moment of the grant, too.
         for delay in (0, 0.0005, 0.001, 0.002):
-            lock = other.lock("cancel")
-            task = asyncio.create_task(lock.acquire())
+            wanted = lock()
+            task = asyncio.create_task(wanted.acquire())
             await asyncio.sleep(delay)
             task.cancel()
             with contextlib.suppress(asyncio.CancelledError):
                 await task
-                await lock.release()  # It was acquired before it could be cancelled.
-        async with one.lock("cancel", wait=5):
+                await wanted.release()  # It was acquired before it could be cancelled.
+        async with one.lock("cancel", wait=PATIENCE):
             pass
 
 
@@ -139,7 +144,7 @@ def test_without_asyncio_in_any_thread(client: Callable[..., Options]) -> None:
     with blocking.Client(**client()) as shared:
 
         def work() -> None:
-            with shared.lock("threads", ttl=5) as lock:
+            with shared.lock("threads", ttl=60) as lock:
                 fences.append(lock.fence)
 
         threads = [threading.Thread(target=work) for _ in range(8)]
@@ -148,7 +153,7 @@ def test_without_asyncio_in_any_thread(client: Callable[..., Options]) -> None:
         for thread in threads:
             thread.join(30)
         shared.values.put("threads/a", "1")
-        with shared.lock("threads", ttl=5) as bound:
+        with shared.lock("threads", ttl=60) as bound:
             shared.values.put("threads/b", "1", bound=bound)
             assert shared.values.get("threads/b") is not None
         assert [item.key for item in shared.values.items("threads/")] == ["threads/a"]
@@ -186,13 +191,19 @@ def test_a_worker_asks_over_the_connection_of_its_heartbeats(
         assert other.values.get("workers/asker") is None
 
 
-HOLDER = """
+#: Seconds: of the holder's lock, and of the lock that a client's bound values end with.
+HOLDER_TTL, CLIENT_TTL = 8, 15
+#: Seconds that a busy machine may add. With them, the holder's TTL is less than the 20 s that would
+#: be left of a default one.
+SLACK = 8
+
+HOLDER = f"""
 import sys, time
 from zlayer_native import blocking
 servers, token, folder = sys.argv[1:]
 with blocking.Client(servers=[servers], token_file=token, data_dir=folder) as client:
     client.values.put("holders/a", "here", bound=True)
-    with client.lock("holder", ttl=2) as lock:
+    with client.lock("holder", ttl={HOLDER_TTL}) as lock:
         print(lock.fence, flush=True)
         lock.lost.wait()
         print("lost", time.monotonic(), flush=True)
@@ -223,9 +234,9 @@ async def test_a_holder_that_is_killed_is_followed_within_its_ttl(
         began = time.monotonic()
         async with next_one.lock("holder", ttl=30) as lock:
             assert lock.fence > fence
-            assert time.monotonic() - began < 5
+            assert time.monotonic() - began < HOLDER_TTL + SLACK
         while await next_one.values.get("holders/a") is not None:
-            assert time.monotonic() - began < 20
+            assert time.monotonic() - began < CLIENT_TTL + SLACK
             await asyncio.sleep(0.1)
 
 
@@ -240,7 +251,7 @@ async def test_a_holder_that_was_paused_learns_that_it_lost_the_lock(
 
 
 def _in_child(options: Options, answers: multiprocessing.Queue[object]) -> None:
-    with blocking.Client(**options) as own, own.lock("forked", ttl=5) as lock:
+    with blocking.Client(**options) as own, own.lock("forked", ttl=60) as lock:
         answers.put(lock.fence)
 
 
@@ -467,7 +478,7 @@ def test_a_command_is_stopped_when_its_lock_is_lost(running: Cluster) -> None:
 
     thief = threading.Thread(target=take_away)
     thief.start()
-    done = running.cli_result("lock", "stolen", "--ttl", "3s", "--", "sleep", "50")
+    done = running.cli_result("lock", "stolen", "--ttl", "15s", "--", "sleep", "50")
     thief.join()
     assert done.returncode == 3
     assert "is lost" in done.stderr

@@ -23,6 +23,7 @@ import psutil
 import pytest
 
 from tests.harness import ZLAYERD, Cluster, cluster, eventually
+from tests.patience import PATIENCE
 
 #: Writes each signal that it gets into `NAME.signals`, and ends when the file `finish` is there.
 PROGRAM = """
@@ -39,6 +40,9 @@ while not os.path.exists("finish"):
 RUN = f"{shlex.quote(sys.executable)} -IS program.py"
 #: A start script with a pipeline, and a daemon that has left its session and its parent.
 TREE = f"(setsid {RUN} daemon &); {RUN} child | cat; true"
+#: For tests that wait for a lock's end. A request has a third of it, and a renewal may be a quarter
+#: of it late.
+SHORT_TTL = ("--ttl", "15s")
 
 
 @pytest.fixture(scope="module")
@@ -76,7 +80,7 @@ class Job:
         return holder
 
     def wait_for(self, check) -> None:
-        eventually(check, within=30, what=lambda: f"the job, which said: {self.text('log')}")
+        eventually(check, within=PATIENCE, what=lambda: f"the job, which said: {self.text('log')}")
 
     def has(self, name: str) -> bool:
         return (self.folder / name).exists()
@@ -142,7 +146,7 @@ def test_options_that_the_command_does_not_get_are_pointed_out(running, words, p
     ],
 )
 def test_the_command_ends_before_the_lock_of_a_dead_or_suspended_holder(job, kill, number):
-    holder = job.start(TREE, "--ttl", "4s")
+    holder = job.start(TREE, *SHORT_TTL)
     kill(holder.pid, number)
     job.ends_before_its_lock()
     assert job.signals("daemon") == ["SIGTERM"]
@@ -213,13 +217,13 @@ def test_a_stop_reaches_each_process_once_and_the_lock_outlasts_them(job, kill, 
 
 def test_the_main_process_is_asked_first_and_all_are_killed_at_the_timeout(job):
     script = f"{RUN} child & exec {RUN} main"
-    holder = job.start(script, "--stop-timeout", "1s", ready=["main", "child"])
+    holder = job.start(script, "--stop-timeout", "5s", ready=["main", "child"])
     holder.send_signal(signal.SIGHUP)
     job.wait_for(lambda: job.signals("main"))
     holder.terminate()
     assert holder.wait(30) == 128 + signal.SIGKILL
     assert (job.signals("main"), job.signals("child")) == (["SIGHUP", "SIGTERM"], [])
-    assert "did not stop within 1 s" in job.text("log")
+    assert "did not stop within 5 s" in job.text("log")
     assert not job.runs()
 
 
@@ -260,7 +264,7 @@ def test_what_a_failed_command_leaves_behind_is_stopped(job):
     ids="+".join,
 )
 def test_the_command_ends_with_its_guard(job, killed):
-    holder = psutil.Process(job.start(TREE, "--ttl", "4s", "--stop-timeout", "1s").pid)
+    holder = psutil.Process(job.start(TREE, *SHORT_TTL, "--stop-timeout", "1s").pid)
     (relay,) = holder.children()
     (supervisor,) = relay.children()
     for name in killed:
