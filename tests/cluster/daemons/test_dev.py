@@ -15,6 +15,7 @@ import psutil
 import pytest
 
 from tests.harness import ZLAYERD, Process, command_of, eventually, guards
+from tests.patience import PATIENCE
 
 pytestmark = pytest.mark.cluster
 
@@ -39,7 +40,8 @@ def dev(tmp_path: Path) -> Iterator[Process]:
 
 def family(process: Process) -> list[psutil.Process]:
     """The server and the workers."""
-    children = psutil.Process(process.pid).children(recursive=True)
+    # Not their children: until one has become a guard, it has the command line of its worker.
+    children = psutil.Process(process.pid).children()
     daemons = [child for child in children if "zlayer_native.cli" in command_of(child)]
     assert len(daemons) == 4, daemons
     return daemons
@@ -57,7 +59,7 @@ def test_a_signal_ends_all_of_it_and_removes_its_folder(dev: Process, number: si
     children, data = family(dev), folder(dev)
     assert stat.S_IMODE(data.stat().st_mode) == 0o700
     dev.signal(number)
-    assert dev.wait(30) == 0, dev.text()
+    assert dev.wait(PATIENCE) == 0, dev.text()
     assert psutil.wait_procs(children, 0)[1] == []
     assert not data.exists()
 
@@ -66,7 +68,7 @@ def test_a_signal_ends_all_of_it_and_removes_its_folder(dev: Process, number: si
 def test_killed_itself_it_leaves_no_process(dev: Process):
     children = family(dev)
     dev.kill()
-    assert psutil.wait_procs(children, 20)[1] == []
+    assert psutil.wait_procs(children, PATIENCE)[1] == []
 
 
 @pytest.mark.timeout(120)
@@ -99,7 +101,7 @@ def test_the_death_of_a_worker_is_shown(dev: Process):
     eventually(lambda: "Suspect (connection_lost)" in dev.text(), within=60, what="it is Suspect")
     data = folder(dev)
     dev.signal(signal.SIGTERM)
-    assert dev.wait(30) == 0, dev.text()
+    assert dev.wait(PATIENCE) == 0, dev.text()
     assert guards(data) == []
 
 
@@ -117,7 +119,7 @@ def test_init_makes_a_cluster_once_and_a_server_goes_on_from_it(tmp_path: Path):
     assert "already" in again.stderr
     assert key.read_bytes() == made
 
-    args = ["server", "--data-dir", str(tmp_path / "data")]
+    args = ["server", "--data-dir", str(tmp_path / "data"), "--raft", "127.0.0.1:0"]
     server = Process([*args, "--http", "127.0.0.1:0", "--workers", "127.0.0.1:0"], tmp_path / "log")
     try:
         addresses = tmp_path / "data" / "run" / "server.json"

@@ -13,6 +13,7 @@ import httpx
 import pytest
 
 from tests.harness import Process, cluster, eventually
+from tests.patience import PATIENCE
 from tests.ports import free_port
 from tests.unit.cli.certificates import self_signed
 from zlayer_native.api import ApiTokens, Scope, new_secret
@@ -46,8 +47,8 @@ def test_both_live_on_and_read_what_has_changed(tmp_path: Path) -> None:
         assert server.popen.poll() is None
         assert worker.popen.poll() is None
         headers = {"Authorization": f"Bearer {secret}"}
-        nodes = httpx.get(f"{running.url}/api/v1/cluster/nodes", headers=headers).json()["items"]
-        assert [node["state"] for node in nodes] == ["Ready"]
+        answer = httpx.get(f"{running.url}/api/v1/cluster/nodes", headers=headers, timeout=PATIENCE)
+        assert [node["state"] for node in answer.json()["items"]] == ["Ready"]
 
 
 def reloaded(process: Process, level: str) -> None:

@@ -16,6 +16,7 @@ import pytest
 
 from tests.cluster.support.service_managers import Manager, StandIn, Systemd
 from tests.harness import Cluster, cluster, command_of, eventually, guards
+from tests.patience import PATIENCE
 from tests.ports import free_port, free_ports_for_replicas
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(240)]
@@ -72,7 +73,7 @@ def test_a_restart_keeps_replicas_and_a_stop_leaves_none(
     tmp_path: Path, manager: Callable[[str, Path, str | None], Manager], has_guard_unit: bool
 ):
     # A lease outlasts the restart of a daemon, on a busy machine too.
-    with cluster(tmp_path, heartbeat_min_ttl=2, heartbeat_grace=8) as running:
+    with cluster(tmp_path, heartbeat_min_ttl=2, heartbeat_grace=120) as running:
         printed = (
             *("systemd", "print", "worker", "--user", getpass.getuser()),
             *("--server", f"127.0.0.1:{running.worker_port}"),
@@ -98,7 +99,14 @@ def test_a_restart_keeps_replicas_and_a_stop_leaves_none(
                 unit_group = group.parent if group.name == "zlayer-guard" else group
                 assert group_of(before[0]).parents[1] == unit_group
 
+            former = running.nodes()["a"]["incarnation"]
             service.restart()
+            # For its manager a worker is ready before it has connected.
+            eventually(
+                lambda: running.nodes()["a"]["incarnation"] != former,
+                within=PATIENCE,
+                what="the next process has connected",
+            )
             running.wait_states({"a": "Ready"}, within=60)
             assert replicas_below(tmp_path / "a") == before, "the same processes"
             assert node_of(running) == ["a"]

@@ -126,7 +126,7 @@ def test_a_session_goes_on_at_another_server_when_the_leader_dies(tmp_path: Path
 
 @pytest.mark.timeout(240)
 def test_static_nodes_show_their_replicas_and_whom_they_miss(tmp_path: Path) -> None:
-    nodes = StaticNodes(tmp_path)
+    nodes = StaticNodes(tmp_path, threshold=10)
 
     def views() -> list[Any]:
         return [peer.get("view") for peer in nodes[2].get("/api/v1/raft/peers")["items"]]

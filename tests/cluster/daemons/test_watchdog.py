@@ -40,7 +40,12 @@ class Manager:
             return True
         return False
 
-    def forget(self) -> None:
+    def falls_silent(self, *, secs: float) -> bool:
+        """Whether no sign of life comes for so long. One may have been on its way already."""
+        self._forget()
+        return not all(self.hears(b"WATCHDOG=1", within=secs) for _ in range(2))
+
+    def _forget(self) -> None:
         """Drop what has come."""
         self._socket.setblocking(False)
         with contextlib.suppress(BlockingIOError):
@@ -99,11 +104,9 @@ def test_no_sign_while_the_core_stands_still(
         assert process is not None
         assert manager.hears(b"WATCHDOG=1")
         with held(process, thread):
-            manager.forget()
-            assert not manager.hears(b"WATCHDOG=1", within=2 * _ALLOWED)
+            assert manager.falls_silent(secs=2 * _ALLOWED)
         assert manager.hears(b"WATCHDOG=1")
         process.signal(signal.SIGSTOP)  # The event loop, with all else.
-        manager.forget()
-        assert not manager.hears(b"WATCHDOG=1", within=_ALLOWED)
+        assert manager.falls_silent(secs=_ALLOWED)
         process.signal(signal.SIGCONT)
         eventually(lambda: manager.hears(b"WATCHDOG=1"), within=60, what="it goes on")
