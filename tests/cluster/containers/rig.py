@@ -66,13 +66,15 @@ class Rig(Caller):
         return "\n".join(one.text for one in self.api.jobs.logs(name) if one.stream != "guard")
 
     def wait_for(self, name: str, text: str) -> dict[str, Any]:
-        """Returns a service once this text is in its description."""
+        """Returns the first description of a service that has this text."""
 
         def look() -> Any:
             return self.server.get(f"/api/v1/services/{name}")
 
-        eventually(lambda: text in str(look()), within=PATIENCE, what=lambda: str(look()))
-        return look()
+        def with_text() -> Any:
+            return found if text in str(found := look()) else None
+
+        return eventually(with_text, within=PATIENCE, what=lambda: str(look()))
 
     def end(self, name: str) -> None:
         """Removes a service, and waits until it is gone."""

@@ -65,7 +65,7 @@ def test_nginx_without_a_shell(rig: Rig, tmp_path: Path) -> None:
     health = {"http": "/", "every": "100ms"}
     keys = {"volumes": {"logs": {"host": str(tmp_path), "at": "/logs"}}, **rig.on("root")}
     rig.service("nginx", "", image=image, ports={"http": port}, health=health, **keys)
-    assert httpx.get(f"http://127.0.0.1:{port}", trust_env=False).text == "hello"
+    assert httpx.get(f"http://127.0.0.1:{port}", trust_env=False, timeout=PATIENCE).text == "hello"
     assert b"successful" in rig.api.exec("nginx", ["nginx", "-t"]).stderr
     rig.api.cp("nginx:/etc/passwd", str(tmp_path))
     assert (tmp_path / "passwd").read_bytes() == accounts["/etc/passwd"]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import shutil
 import signal
@@ -62,8 +63,11 @@ def test_secrets_variables_and_logs(rig: Rig, web: str) -> None:
     assert said == "swordfish swordfish 0 0027\n"
     lines = {(one.stream, one.text) for one in rig.api.services.logs(web)}
     assert {("stdout", "out"), ("stderr", "err")} <= lines
-    files = (one for one in rig.folder(web.partition("-")[2]).rglob("*") if one.is_file())
-    assert not [one for one in files if b"swordfish" in one.read_bytes()]
+    # Files of probes, and those that earlier tasks have left, disappear meanwhile.
+    for folder, _, names in os.walk(rig.folder(web.partition("-")[2])):
+        for file in filter(Path.is_file, (Path(folder, name) for name in names)):
+            with contextlib.suppress(FileNotFoundError):
+                assert b"swordfish" not in file.read_bytes(), file
 
 
 def test_exec(rig: Rig, web: str) -> None:

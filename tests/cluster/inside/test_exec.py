@@ -90,16 +90,18 @@ def test_a_command_has_the_folder_and_the_variables_of_the_replica_that_is_named
     assert seen["web"] == seen["web.0"] != seen["web.1"]
 
 
-def test_a_task_is_named_by_its_index_and_not_by_its_lane(caller: Caller) -> None:
-    script = '[ $TASK_INDEX -lt 2 ] || { echo "$TMPDIR" >tmp; exec sleep 600; }'
-    caller.declare("jobs", "sweep", script, count=4, parallel=1, **ON_OPEN)
+def test_a_task_is_named_by_its_index_and_not_by_its_lane(caller: Caller, tmp_path: Path) -> None:
+    script = '[ $TASK_INDEX -lt 2 ] || { echo "$TMPDIR" >tmp; touch "$UP"; exec sleep 600; }'
+    up = tmp_path / "up"
+    caller.declare("jobs", "sweep", script, count=4, parallel=1, env={"UP": str(up)}, **ON_OPEN)
 
     def runs() -> bool:
         lanes = caller.server.get("/api/v1/jobs/sweep")["lanes"]
-        return [(one["task"], one["state"]) for one in lanes] == [(2, "healthy")]
+        # A lane has its task before its worker has started that.
+        return up.exists() and [(one["task"], one["state"]) for one in lanes] == [(2, "healthy")]
 
     eventually(runs, within=PATIENCE, what="task 2 runs")
-    same = 'until [ -s tmp ]; do sleep 0.01; done; [ "$(cat tmp)" = "$TMPDIR" ]; echo $TASK_INDEX'
+    same = '[ "$(cat tmp)" = "$TMPDIR" ]; echo $TASK_INDEX'
     assert caller.sh("sweep.2", same) == caller.sh("sweep", same) == "2\n"
     for other in ("sweep.0", "sweep.3"):
         with pytest.raises(Refused, match=f"{other} is not running"):

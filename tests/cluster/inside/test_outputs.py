@@ -34,7 +34,11 @@ WORKER = ["--set", "services.max_unpacked_size=2MiB"]
 
 @pytest.fixture(scope="module")
 def running() -> Iterator[Servers]:
-    with open_folder() as root, closing(ServersWithLimits(root, 1, LIMITS)) as found:
+    # A lease outlasts the restart of a worker, on a busy machine too.
+    with (
+        open_folder() as root,
+        closing(ServersWithLimits(root, 1, LIMITS, heartbeat_grace=300)) as found,
+    ):
         found.form()
         found.start_worker("a", found.token(), more=WORKER)
         found.wait_settled()
@@ -276,7 +280,8 @@ def test_the_next_process_of_a_worker_stores_what_the_last_one_began(
     running[1].pause()
     try:
         (tmp_path / "go").touch()
-        eventually(lambda: list(worker.data.rglob("*.tar")), within=PATIENCE, what="it stores")
+        archives = worker.data / "worker/services/tasks"
+        eventually(lambda: list(archives.glob("*.tar")), within=PATIENCE, what="it stores")
         worker.signal(number)
         eventually(lambda: not worker.is_up, within=PATIENCE, what="it has ended")
     finally:
