@@ -167,7 +167,7 @@ async def test_a_fifth_connection_ends_the_oldest_as_no_take_over(running: Clust
 async def test_a_wrong_first_report_is_refused_by_what_is_wrong(
     running: Cluster, fields: dict[str, Any], code: grpc.StatusCode, reason: str, named: str
 ) -> None:
-    identity = await enrolled(running, "first")
+    identity = await enrolled(running, "wrong")
     hello_fields = fields.get("hello", {"incarnation": 1})
     hello_message = hello_fields and client.message("Hello")(**hello_fields)
     async with session(running, identity) as only:
