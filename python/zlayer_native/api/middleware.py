@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import re
 import time
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from urllib.parse import urlsplit
 
 from starlette.datastructures import Headers, MutableHeaders
@@ -23,7 +23,7 @@ from starlette.types import Scope as AsgiScope
 
 from zlayer_native._bridge.limits import REQUEST_BYTES_MAX
 from zlayer_native.api.audit import Audit
-from zlayer_native.api.auth import SESSION_PREFIX, ApiToken, Authenticator
+from zlayer_native.api.auth import PREFIX, SESSION_PREFIX, ApiToken, Authenticator
 from zlayer_native.api.problem import Problem
 from zlayer_native.config.readers.builder import SOURCE_BYTES_MAX
 from zlayer_native.identity.token_file import bare_token
@@ -95,7 +95,9 @@ class SecurityMiddleware:
         hosts: frozenset[str],
         is_server_origin: Callable[[str], bool] = lambda _: False,
         on_answer: Callable[[AsgiScope, int, str], None] = lambda *_: None,
+        catch_up: Callable[[], Awaitable[None]] | None = None,
     ) -> None:
+        self._catch_up = catch_up
         self._app = app
         self._is_server_origin = is_server_origin
         self._on_answer = on_answer
@@ -119,7 +121,7 @@ class SecurityMiddleware:
             if answer.origin and scope["method"] == "OPTIONS":
                 await Response(status_code=204, headers=_PREFLIGHT)(scope, receive, answer.send)
                 return
-            self._admit(scope, is_of_server=bool(answer.origin))
+            await self._admit(scope, is_of_server=bool(answer.origin))
             await self._app(scope, _limited(scope, receive), answer.send)
         except Problem as problem:
             code = problem.code
@@ -140,7 +142,7 @@ class SecurityMiddleware:
         )
         return origins[0] if may_count and self._is_server_origin(origins[0]) else ""
 
-    def _admit(self, scope: AsgiScope, *, is_of_server: bool) -> None:
+    async def _admit(self, scope: AsgiScope, *, is_of_server: bool) -> None:
         headers = Headers(scope=scope)
         if "transfer-encoding" in headers and "content-length" in headers:
             # A proxy in front may have read the other one: where does the next request begin?
@@ -159,7 +161,7 @@ class SecurityMiddleware:
                     "try again in a second",
                 )
             if scope["path"] != SIGN_IN_PATH and not is_page(scope["path"]):
-                scope["state"]["token"] = self._check_token(headers)
+                scope["state"]["token"] = await self._token_of(headers)
         is_write = scope["method"] not in _READS or scope["type"] == "websocket"
         if is_write and not (is_of_server and "token" in scope["state"]):
             self._check_site(headers)
@@ -177,6 +179,16 @@ class SecurityMiddleware:
                 "this server does not accept that Host header",
                 "add the name that clients use to http.allowed_hosts",
             )
+
+    async def _token_of(self, headers: Headers) -> ApiToken:
+        try:
+            return self._check_token(headers)
+        except Problem as problem:
+            is_ours = bearer_secret(headers).startswith((PREFIX, SESSION_PREFIX))
+            if problem.code != "not_authenticated" or not is_ours or self._catch_up is None:
+                raise
+        await self._catch_up()  # Another server may have just created it.
+        return self._check_token(headers)
 
     def _check_token(self, headers: Headers) -> ApiToken:
         secret = bearer_secret(headers)

@@ -16,6 +16,7 @@ from zlayer_native._bridge.server import Server
 from zlayer_native.api import document, needed_grants
 from zlayer_native.api.access import Reach
 from zlayer_native.api.auth import Authenticator, Scope
+from zlayer_native.api.catching_up import CatchUp
 from zlayer_native.api.dashboard.live_view import Dashboard
 from zlayer_native.api.middleware import SIGN_IN_PATH, SecurityMiddleware
 from zlayer_native.api.problem import Problem
@@ -218,6 +219,7 @@ def create_app(
                 hosts=options.hosts,
                 is_server_origin=origins.has,
                 on_answer=options.stale_proxies.note,
+                catch_up=CatchUp(core.read_barrier),
             ),
             Middleware(PageFiles, other_servers=origins.others),
         ],
