@@ -92,7 +92,7 @@ impl FeedFiller {
         });
         // A panic was logged, and the next round is another try.
         let _ = updated.await;
-        sleep(begin.elapsed() * (SHARE - 1)).await;
+        sleep(rest_after(begin.elapsed())).await;
         tokio::select! {
             _ = decisions.changed() => {}
             _ = events.changed() => {}
@@ -117,5 +117,22 @@ impl FeedFiller {
                 sleep(RETRY_INTERVAL).await;
             }
         }
+    }
+}
+
+/// Return the time without a look after one that took so long. It has a limit: a look that a stall or a wait for the planner
+/// has drawn out must not keep the endpoints stale for several times as long.
+fn rest_after(took: Duration) -> Duration {
+    (took * (SHARE - 1)).min(LOOK_INTERVAL)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stall_does_not_multiply() {
+        assert_eq!(rest_after(Duration::from_millis(10)), Duration::from_millis(40));
+        assert_eq!(rest_after(Duration::from_secs(2)), LOOK_INTERVAL);
     }
 }
