@@ -203,7 +203,10 @@ class ServiceRunner:
             return True
 
     async def _step(self) -> bool:
-        await self._driver.adopt()
+        try:
+            await self._driver.adopt()
+        finally:
+            self._streams.has_adopted.set()
         ended = (fence for fence, one in self._unstarted.items() if one["state"] == "ended")
         plan = self._session.plan(sorted({*self._driver.statuses(), *ended}))
         if plan is None:

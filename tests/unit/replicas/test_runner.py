@@ -4,14 +4,16 @@ import asyncio
 import contextlib
 import os
 import signal
+import socket
 import sys
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
 
+import psutil
 import pytest
 
-from tests.harness import eventually
+from tests.harness import command_of, eventually
 from tests.patience import PATIENCE
 from tests.unit.replicas import fake_session
 from tests.unit.replicas.fake_session import Session
@@ -22,6 +24,7 @@ from zlayer_native.replicas.guard import GuardClient
 from zlayer_native.replicas.guard_driver import GuardDriver
 from zlayer_native.replicas.guard_spec import guard_spec
 from zlayer_native.replicas.runner import ServiceRunner
+from zlayer_native.streams.socket_stream import SocketStream
 
 
 def replica(fence: int, script: str, **keys: Any) -> dict[str, Any]:
@@ -125,8 +128,41 @@ async def test_the_next_process_adopts_what_runs_before_it_reports(
     guard = await GuardClient.connect(tmp_path)
     (state,) = await guard.list()
     await guard.close()
-    assert int((tmp_path / "work" / "web.0" / "pid").read_text()) == state["pid"]
+    file = tmp_path / "work" / "web.0" / "pid"
+    written = await asyncio.to_thread(
+        eventually, lambda: file.exists() and file.read_text(), within=PATIENCE, what="its pid"
+    )
+    assert int(written) == state["pid"]
     assert state["restarts"] == 0
+
+
+async def test_a_stream_waits_until_the_next_process_has_adopted_what_runs(
+    runs: Run, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    session = Session()
+    session.assign(replica(1, "exec sleep 1000"))
+    first = runs(session)
+    await session.until(lambda states: states == {1: "healthy"})
+    await runs.end(first)
+    await first.close()
+    adopt, may_adopt = GuardDriver.adopt, asyncio.Event()
+
+    async def held(driver: GuardDriver) -> None:
+        await may_adopt.wait()
+        await adopt(driver)
+
+    ours, theirs = socket.socketpair()
+    monkeypatch.setattr(GuardDriver, "adopt", held)
+    monkeypatch.setattr(session, "open_stream", lambda _: theirs.detach(), raising=False)
+    runs(session).take({"type": "stream"})
+    with await SocketStream.of(ours.detach()) as stream:
+        await stream.send({"kind": "port-forward", "replica": "web.0.1", "caller": "ada"})
+        await stream.send({"port": "http"})
+        await asyncio.sleep(0.2)  # Time to answer too early.
+        may_adopt.set()
+        assert (await stream.receive())[0] == {"accepted": True}
+        with pytest.raises(ZLayerError, match=r"web\.0 has no port http"):
+            await stream.receive()
 
 
 async def test_what_a_dead_guard_took_along_runs_again_under_the_next_one(
@@ -138,6 +174,7 @@ async def test_what_a_dead_guard_took_along_runs_again_under_the_next_one(
     await session.until(lambda states: states == {1: "healthy"})
     guard = await GuardClient.connect(tmp_path)
     (before,) = await guard.list()
+    process = psutil.Process(before["pid"])
     os.kill(guard.hello["pid"], signal.SIGKILL)
     await guard.close()
     async with asyncio.timeout(PATIENCE):
@@ -150,8 +187,7 @@ async def test_what_a_dead_guard_took_along_runs_again_under_the_next_one(
                     break
             await asyncio.sleep(0.02)  # There is no event for a guard that comes.
     assert states[0]["pid"] != before["pid"]
-    with pytest.raises(ProcessLookupError):
-        os.kill(before["pid"], 0)
+    assert command_of(process) == []  # It has ended; init may not have reaped it yet.
 
 
 async def test_a_replica_that_can_not_run_here_has_ended_and_says_why(
@@ -213,12 +249,14 @@ async def test_a_stop_moves_replicas_first_and_then_ends_them(runs: Run, tmp_pat
     runner = runs(session)
     await session.until(lambda states: states == {1: "healthy", 2: "healthy"})
     await runs.end(runner)
-    stopping = asyncio.create_task(runner.stop(3.0))
+    stopping = asyncio.create_task(runner.stop(PATIENCE))
     await session.until(lambda _: session.reports[-1]["draining"])
     session.assign(replica(2, "exec sleep 1000", service="db"))
     await session.until(lambda states: states == {2: "healthy"})
+    assert stopping.cancel(), "it waits for the other one"
+    await asyncio.wait({stopping})
     async with asyncio.timeout(PATIENCE):
-        await stopping
+        await runner.stop(0.3)
     assert not runner.has_replicas
     with pytest.raises((FileNotFoundError, ConnectionRefusedError)):
         await GuardClient.connect(tmp_path)

@@ -58,6 +58,8 @@ class StreamServer:
     ) -> None:
         self._driver, self._assignment, self._refused = driver, assignment, refused
         self._tasks: set[asyncio.Task[None]] = set()
+        #: Streams wait for it: before, a replica of an earlier process would seem not to run.
+        self.has_adopted = asyncio.Event()
 
     def serve(self, descriptor: int) -> None:
         """Serve a stream in the background."""
@@ -93,6 +95,7 @@ class StreamServer:
             _log.info(
                 "a caller opened a stream", kind=kind, replica=call.replica, by=opening["caller"]
             )
+        await self.has_adopted.wait()
         await stream.send({"accepted": True})
         idle_secs = math.inf if kind == "attach" else _IDLE_SECS
         await first_of(module.serve(stream, call), _show_alive(stream, idle_secs))
