@@ -42,7 +42,7 @@ def configs(mode: str, root: Path) -> list[Config]:
         if mode != "single-node":
             cluster |= {"node_id": number, "peers": peers}
         if mode == "static":
-            cluster |= {"heartbeat_interval": 1, "failure_threshold": 3}
+            cluster |= {"heartbeat_interval": 1, "failure_threshold": 8}
         if mode == "worker-tier":
             cluster |= {"role": "server", "worker_grpc_addr": "127.0.0.1:0"}
         found.append(Config(name=f"node-{number}", data_dir=data_dir, cluster=cluster))

@@ -251,7 +251,7 @@ class Cluster(Server, Folder):
             ) and all(worker.is_settled(nodes.values()) for worker in ready)
 
         eventually(reached, within=within, what=lambda: f"states {want}, now {self.nodes()}")
-        self._incarnations |= {name: int(one["incarnation"]) for name, one in self.nodes().items()}
+        self._note_incarnations()
 
     def wait_placeable(self, *names: str, within: float) -> None:
         """Waits until replicas can be placed on each named node."""
@@ -260,6 +260,11 @@ class Cluster(Server, Folder):
             return placeable(self.nodes().values()) >= set(names)
 
         eventually(reached, within=within, what=lambda: f"{names} take replicas: {self.nodes()}")
+        self._note_incarnations()
+
+    def _note_incarnations(self) -> None:
+        """So that a wait for a worker that is started again does not accept its dead process."""
+        self._incarnations |= {name: int(one["incarnation"]) for name, one in self.nodes().items()}
 
     def cli(self, *args: str, check: bool = True) -> str:
         """Runs a CLI verb against this server; returns its standard output."""

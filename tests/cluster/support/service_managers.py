@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import select
 import shlex
 import signal
 import socket
@@ -98,6 +99,8 @@ class StandIn:
         if self._settings.get("KillMode") != "process":
             for process in self._members():
                 process.kill()
+        while select.select([self._socket], [], [], 0)[0]:
+            self._socket.recv(8192)  # The next start must not take this process's READY=1.
 
     def _members(self) -> Iterator[psutil.Process]:
         """What systemd would find in the service's control group."""
