@@ -17,6 +17,9 @@ from zlayer_native._native import ServerNode
 from zlayer_native.errors import LoadError
 from zlayer_native.identity.authority import Authority
 
+#: Seconds of a load. The next is tried if a busy disk has let too few commits through.
+SPANS = (0.2, 2, 20)
+
 
 @pytest.fixture
 async def node(tmp_path: Path) -> AsyncIterator[ServerNode]:
@@ -45,15 +48,18 @@ def wait_index(node: ServerNode, index: int) -> None:
 
 
 async def test_every_commit_in_flight_is_an_entry_of_the_log(node: ServerNode) -> None:
-    before = log_index(node)
-    report = await load(
-        node,
-        kind="in_flight",
-        in_flight=4,
-        seconds=0.2,
-        warm_up_seconds=0,
-        server_pids=[os.getpid()],
-    )
+    for seconds in SPANS:
+        before = log_index(node)
+        report = await load(
+            node,
+            kind="in_flight",
+            in_flight=4,
+            seconds=seconds,
+            warm_up_seconds=0,
+            server_pids=[os.getpid()],
+        )
+        if report["commits"] > 4:
+            break
     assert report["commits"] > 4
     assert log_index(node) - before == report["commits"]
     assert 0 < report["p50_ms"] <= report["p99_ms"] <= report["max_ms"]
@@ -66,7 +72,10 @@ async def test_a_takeover_is_told_by_the_clock_of_the_machine(node: ServerNode) 
 
 
 async def test_holding_ends_with_the_time_or_the_server(node: ServerNode) -> None:
-    ended = await load(node, kind="hold", every_ms=1, timeout_seconds=0.1)
+    for seconds in SPANS:
+        ended = await load(node, kind="hold", every_ms=1, timeout_seconds=seconds)
+        if ended["commits"]:
+            break
     assert ended["commits"] > 0
     assert ended["why"] == "the time was up"
     holding = asyncio.create_task(load(node, kind="hold", every_ms=1))

@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from tests.boundary.scripts import run_script
+from tests.ports import free_port
 
 #: A parent with a live server and a connected session forks; `child` is what the child does.
 _PROGRAM = """
@@ -214,7 +215,7 @@ def test_a_child_keeps_neither_the_log_nor_the_port_of_a_killed_parent(tmp_path:
         ready, says = os.pipe()
         if (parent := os.fork()) == 0:
             os.close(holds)
-            server = start("127.0.0.1:0")
+            server = start(sys.argv[2])
             address = server.local_addr()
             if os.fork() == 0:
                 # Said by the child: until it has run, it has not closed what it inherited.
@@ -240,6 +241,7 @@ def test_a_child_keeps_neither_the_log_nor_the_port_of_a_killed_parent(tmp_path:
         print("restarted")
         """,
         tmp_path,
+        f"127.0.0.1:{free_port()}",
     )
     assert ended.code == 0, ended.errors
     assert ended.output.split() == ["restarted"]

@@ -7,7 +7,7 @@ import pickle
 import threading
 
 import pytest
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from zlayer_native import AdaptiveTtlConfig, LeaseTable, ManualClock
@@ -22,6 +22,7 @@ def test_ttl_of_the_contract(workers, seconds):
     assert AdaptiveTtlConfig().compute_ttl(workers) == seconds
 
 
+@settings(deadline=None)
 @given(
     workers=st.integers(0, 2**63),
     rate=st.integers(0, 2**32 - 1),

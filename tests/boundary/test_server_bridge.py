@@ -118,10 +118,11 @@ async def test_a_stop_answers_every_command_and_its_answers_are_true(tmp_path: P
         except Overloaded:
             refused.add(command["jti"])
 
-    for _ in range(5):
+    for number in range(5):
         server = await Server.start(server_options(authority, tmp_path))
         tasks = [asyncio.create_task(propose(server)) for _ in range(300)]
-        await asyncio.sleep(random.random() / 100)
+        # On a busy disk, a stop after a short pause may come before every commit.
+        await (asyncio.sleep(random.random() / 100) if number else tasks[0])
         async with asyncio.timeout(20):
             await server.stop()
             await asyncio.gather(*tasks)

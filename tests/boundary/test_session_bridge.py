@@ -14,6 +14,7 @@ import pytest
 import uvloop
 
 from tests.boundary.real_core import RealCore, real_core
+from tests.ports import free_port
 from zlayer_native._bridge.session import Session
 from zlayer_native.errors import CoreStopped
 
@@ -90,10 +91,10 @@ async def test_a_removed_worker_is_told_so(core: RealCore) -> None:
 
 
 async def test_a_session_outlives_its_server(tmp_path: Path) -> None:
-    async with real_core(tmp_path) as core:
+    address = f"127.0.0.1:{free_port()}"
+    async with real_core(tmp_path, listen=address) as core:
         session = Session.start(await core.session_options())
         await until(session, "connected")
-        address = core.server.address
         await core.server.stop()
         assert (await until(session, "disconnected"))["why"]
     async with real_core(tmp_path, listen=address) as again:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+
 import pytest
 
 from zlayer_native._bridge import settling
@@ -29,7 +31,8 @@ async def test_a_level_that_rises_is_waited_for(calls: list[int]) -> None:
 async def test_a_level_that_stays_is_a_refusal(
     calls: list[int], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(settling, "_SETTLING_SECS", 0.02)
+    # Each call takes a second.
+    monkeypatch.setattr(asyncio.get_running_loop(), "time", lambda: len(calls))
 
     async def send() -> None:
         calls.append(1)

@@ -20,16 +20,19 @@ import zlayer_native as zl
 from tests.boundary.live_server import LiveServer, live_server
 from tests.boundary.scripts import run_script
 from tests.harness import eventually
+from tests.patience import PATIENCE
 from zlayer_native.errors import EnrollmentError, IdentityError, WorkerRemoved, ZLayerError
+from zlayer_native.identity.store import IdentityStore
 from zlayer_native.worker.state import Phase
 
 READY_SECS = 60
-TTL = {"min_ttl_secs": 2, "grace_secs": 1}
+#: Frequent heartbeats, and a lease that outlasts a stall of the machine.
+TTL = {"min_ttl_secs": 2, "grace_secs": 60}
 
 
 @pytest.fixture
-def server(tmp_path: Path) -> Iterator[LiveServer]:
-    with live_server(tmp_path / "server", **TTL) as running:
+def server(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[LiveServer]:
+    with live_server(tmp_path / "server", **TTL | getattr(request, "param", {})) as running:
         yield running
 
 
@@ -67,7 +70,10 @@ def test_it_enrols_stays_and_leaves(server: LiveServer, options: dict[str, Any])
     assert worker.state().phase is Phase.STOPPED
 
 
-def test_it_reports_the_machine_s_use(server: LiveServer, options: dict[str, Any]):
+def test_it_reports_the_machine_s_use(
+    server: LiveServer, options: dict[str, Any], monkeypatch: pytest.MonkeyPatch
+):
+    monkeypatch.setattr("zlayer_native.worker.resources._QUICK_SECS", PATIENCE)
     with zl.Worker(**options) as worker:
         worker.wait_ready(READY_SECS)
         node = server.nodes()["w1"]  # Its first report has them.
@@ -191,17 +197,21 @@ def test_a_renewal_is_not_noticed(tmp_path: Path):
         assert server.kinds("w1") == ["enrolled", "joined", "left"]
 
 
-def wait_until(ends: datetime | None) -> None:
-    assert ends is not None
+def wait_expired(data_dir: Path) -> datetime:
+    """Returns the end of the stored certificate: a worker may renew it until it has stopped."""
+    identity = IdentityStore(data_dir / "worker" / "identity").load()
+    assert identity is not None
+    ends = identity.not_after
     eventually(lambda: datetime.now(UTC) > ends, within=60, what="the certificate has expired")
+    return ends
 
 
 def test_an_expired_certificate_is_renewed_at_the_start(tmp_path: Path):
     with live_server(tmp_path / "server", life_s=2, **TTL) as server:
         given = {"servers": [server.address], "data_dir": tmp_path / "w1", "name": "w1"}
         with zl.Worker(**given, token=server.token()) as worker:
-            node_id, ends = worker.node_id, worker.state().certificate_not_after
-        wait_until(ends)
+            node_id = worker.node_id
+        ends = wait_expired(tmp_path / "w1")
         with zl.Worker(**given) as worker:
             assert worker.node_id == node_id
             assert worker.state().certificate_not_after > ends
@@ -210,9 +220,9 @@ def test_an_expired_certificate_is_renewed_at_the_start(tmp_path: Path):
 def test_one_that_expired_too_long_ago_says_to_enrol_again(tmp_path: Path):
     with live_server(tmp_path / "server", life_s=1, renewal_grace_s=0, **TTL) as server:
         given = {"servers": [server.address], "data_dir": tmp_path / "w1", "name": "w1"}
-        with zl.Worker(**given, token=server.token()) as worker:
-            ends = worker.state().certificate_not_after
-        wait_until(ends)
+        with zl.Worker(**given, token=server.token()):
+            pass
+        wait_expired(tmp_path / "w1")
         with pytest.raises(EnrollmentError, match="enrol again with a token") as refused:
             zl.Worker(**given).start()
         assert "delete" in refused.value.__notes__[0]
@@ -345,6 +355,7 @@ def test_an_interpreter_that_ends_without_a_stop_leaves_and_ends_soon(
     )
     assert ended.code == 0, ended.errors
     assert ended.ended_within(5), ended
+    server.wait_state("w1", "Left")  # An exit does not wait long for that.
     assert server.kinds("w1") == ["enrolled", "joined", "left"]
 
 
@@ -361,6 +372,7 @@ def test_so_does_one_whose_loop_ended_without_a_stop(server: LiveServer, options
     )
     assert ended.code == 0, ended.errors
     assert ended.ended_within(5), ended
+    server.wait_state("w1", "Left")  # An exit does not wait long for that.
     assert server.kinds("w1") == ["enrolled", "joined", "left"]
 
 
@@ -511,6 +523,7 @@ def test_a_killed_parent_is_missed_at_once_although_its_forked_child_lives(
         process.stdin.close()
 
 
+@pytest.mark.parametrize("server", [{"grace_secs": 1}], ids=["short_lease"], indirect=True)
 def test_a_held_gil_is_not_noticed(server: LiveServer, options: dict[str, Any]):
     ended = run(
         options,

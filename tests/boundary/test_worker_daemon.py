@@ -17,7 +17,8 @@ from tests.boundary.live_server import LiveServer, live_server
 from tests.ports import free_port
 from zlayer_native.process import exits
 
-TTL = {"min_ttl_secs": 2, "grace_secs": 1}
+#: Frequent heartbeats, and a lease that outlasts a stall of the machine.
+TTL = {"min_ttl_secs": 2, "grace_secs": 60}
 WITHIN = 60
 
 
@@ -112,14 +113,24 @@ def test_a_signal_is_a_farewell(server: LiveServer, start, number: signal.Signal
     assert token[-40:] not in output
 
 
+#: Runs the module after `-m`, with a goodbye that waits for a server as long as any test lasts.
+PATIENT = """
+import runpy, sys
+from zlayer_native.worker import agent
+agent._LEAVE_DISCONNECTED_SECS *= 3600
+del sys.argv[:2]
+runpy.run_module(sys.argv[0], run_name="__main__")
+"""
+
+
 def test_a_second_signal_ends_it_at_once(server: LiveServer, start):
     first = start(server.address, server.token())
     first.ready()
     first.process.terminate()
     first.end()
     first.close()
-    # Nobody hears this goodbye, so it takes a second.
-    daemon = start("127.0.0.1:1", None)
+    # Nobody hears this goodbye, so it lasts until the second signal.
+    daemon = start(f"127.0.0.1:{free_port()}", None, python=["-c", PATIENT])
     daemon.told("READY=1")
     daemon.process.terminate()
     daemon.told("STOPPING=1")

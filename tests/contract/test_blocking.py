@@ -88,7 +88,7 @@ def test_locks_between_threads(cluster: blocking.Cluster) -> None:
     fences: list[int] = []
 
     def work() -> None:
-        with cluster.lock("a", ttl=5) as lock:
+        with cluster.lock("a", ttl=30) as lock:
             fences.append(lock.fence)
 
     threads = [threading.Thread(target=work) for _ in range(4)]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import pickle
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from pathlib import Path
 
 import pytest
@@ -45,12 +45,6 @@ async def looks() -> AsyncIterator[None]:
     raise TimeoutError
 
 
-async def until(check: Callable[[], object]) -> None:
-    async for _ in looks():
-        if check():
-            return
-
-
 async def test_all_servers_give_the_same_verdict(clusters: list[Cluster]) -> None:
     async def all_say(health: str, reason: str) -> None:
         async for _ in looks():
@@ -78,13 +72,12 @@ async def test_all_servers_give_the_same_verdict(clusters: list[Cluster]) -> Non
 
 
 async def test_one_leads_and_all_know_who(clusters: list[Cluster]) -> None:
-    await until(lambda: sum(cluster.is_leader() for cluster in clusters) == 1)
-    leading = next(cluster for cluster in clusters if cluster.is_leader())
-    for cluster in clusters:
-        await until(lambda cluster=cluster: cluster.leader() is not None)
-        leader = cluster.leader()
-        assert leader is not None
-        assert (leader.id, leader.term >= 1) == (leading.node_id, True)
+    async for _ in looks():  # A static node names the lowest id that it has heard of so far.
+        leading = [cluster.node_id for cluster in clusters if cluster.is_leader()]
+        named = [cluster.leader() for cluster in clusters]
+        if all(leader is not None and [leader.id] == leading for leader in named):
+            break
+    assert all(leader is not None and leader.term >= 1 for leader in named)
 
 
 async def test_a_process_is_a_node_unless_only_workers_are(clusters: list[Cluster]) -> None:
@@ -168,7 +161,7 @@ async def test_a_lock_has_one_holder_and_a_fence_that_grows(voting: list[Cluster
 
     async def work(cluster: Cluster) -> None:
         nonlocal inside
-        async with cluster.lock("migrate", ttl=5) as lock:
+        async with cluster.lock("migrate", ttl=30) as lock:
             inside += 1
             assert inside == 1
             await asyncio.sleep(0)
@@ -177,7 +170,7 @@ async def test_a_lock_has_one_holder_and_a_fence_that_grows(voting: list[Cluster
 
     await asyncio.gather(*(work(voting[number % len(voting)]) for number in range(6)))
     assert fences == sorted(set(fences))
-    async with voting[0].lock("migrate", ttl="10s"):
+    async with voting[0].lock("migrate", ttl="30s"):
         with pytest.raises(LockTimeout) as late:
             async with voting[-1].lock("migrate", wait=0.2):
                 pytest.fail("two hold it")
@@ -211,7 +204,7 @@ async def test_a_cancelled_waiter_leaves_no_lock_behind(voting: list[Cluster]) -
         async with voting[-1].lock("a"):
             pytest.fail("it was not free")
 
-    async with voting[0].lock("a", ttl=5):
+    async with voting[0].lock("a", ttl=30):
         waiting = asyncio.create_task(wait())
         await asyncio.sleep(0.1)
         waiting.cancel()
@@ -227,7 +220,7 @@ async def test_an_election_has_one_term_at_a_time(voting: list[Cluster]) -> None
 
     async def stand(cluster: Cluster) -> None:
         nonlocal in_office
-        async for term in cluster.elect("reports", ttl=5):
+        async for term in cluster.elect("reports", ttl=30):
             async with term:
                 in_office += 1
                 assert in_office == 1

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from tests.patience import PATIENCE
 from tests.ports import free_port
 from tests.unit.cli.scripted import SILENCE, problem, said, scripted
 from zlayer_native.api_client.client import Api
@@ -16,15 +17,15 @@ def _secret(_clean: None, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("ZLAYER_TOKEN", "zlat_a-secret-of-this-test")
 
 
-def client(*ports: int) -> Api:
-    return Remote(",".join(f"http://127.0.0.1:{port}" for port in ports), timeout=2.0).connect()
+def client(*ports: int, timeout: float = PATIENCE) -> Api:
+    return Remote(",".join(f"http://127.0.0.1:{port}" for port in ports), timeout=timeout).connect()
 
 
 def test_a_read_goes_on_after_silence_and_the_next_call_begins_there() -> None:
     with (
         scripted([SILENCE]) as first,
         scripted([said({"n": 1}), said({"n": 2})]) as second,
-        client(first.port, second.port) as api,
+        client(first.port, second.port, timeout=2.0) as api,
     ):
         assert [api.get("/a"), api.delete("/a")] == [{"n": 1}, {"n": 2}]
 
@@ -42,7 +43,11 @@ def test_a_write_goes_on_where_no_leader_got_it(code: str) -> None:
 @pytest.mark.parametrize("answer", [SILENCE, problem(503, "outcome_unknown", "maybe")])
 def test_a_write_that_may_be_done_is_not_sent_again(answer: bytes) -> None:
     with scripted([answer]) as first, scripted([said({})]) as second:
-        with client(first.port, second.port) as api, pytest.raises(ApiError) as refused:
+        timeout = 2.0 if answer == SILENCE else PATIENCE
+        with (
+            client(first.port, second.port, timeout=timeout) as api,
+            pytest.raises(ApiError) as refused,
+        ):
             api.delete("/a")
         with client(second.port) as api:
             api.get("/unused")

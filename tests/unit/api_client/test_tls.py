@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import datetime
 import ipaddress
+import socket
 import ssl
+import threading
 from pathlib import Path
 
 import pytest
@@ -119,12 +121,8 @@ def test_a_ca_file_that_can_not_be_used(zlayerd: Zlayerd, tmp_path: Path) -> Non
 
 
 def test_https_to_a_server_that_speaks_http(zlayerd: Zlayerd) -> None:
-    with scripted([]) as server:
-        pass
-    import socket
-
-    with socket.create_server(("127.0.0.1", server.port)) as listener:
-        import threading
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        port = listener.getsockname()[1]
 
         def plain() -> None:
             connection, _ = listener.accept()
@@ -134,6 +132,6 @@ def test_https_to_a_server_that_speaks_http(zlayerd: Zlayerd) -> None:
 
         thread = threading.Thread(target=plain)
         thread.start()
-        done = zlayerd("token", "ls", "--addr", f"https://127.0.0.1:{server.port}", code=6)
+        done = zlayerd("token", "ls", "--addr", f"https://127.0.0.1:{port}", code=6)
         thread.join()
     assert "hint: does the server speak https" in done.err

@@ -11,6 +11,7 @@ import grpc
 import grpc.aio
 import pytest
 
+from tests.patience import PATIENCE
 from zlayer_native.identity import profiles
 from zlayer_native.identity.authority import Authority
 from zlayer_native.identity.keypair import KeyPair
@@ -53,7 +54,7 @@ async def call(address: str, authority: Authority, name: str, pair: KeyPair | No
     )
     options = [("grpc.ssl_target_name_override", name)]
     async with grpc.aio.secure_channel(address, credentials, options=options) as channel:
-        answer: bytes = await channel.unary_unary("/t.T/Who")(b"", timeout=5)
+        answer: bytes = await channel.unary_unary("/t.T/Who")(b"", timeout=PATIENCE)
     return answer
 
 

@@ -16,6 +16,7 @@ from cryptography import x509
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 from grpc_reflection.v1alpha import reflection_pb2, reflection_pb2_grpc
 
+from tests.patience import PATIENCE
 from tests.unit.enroll.cluster import QUICK_RETRY, RunningCluster, running_cluster, splice
 from tests.unit.enroll.in_memory_state import InMemoryState
 from zlayer_native.enroll.client import enroll
@@ -150,7 +151,7 @@ async def test_stopping_lets_a_call_in_flight_finish(tmp_path: Path) -> None:
             store = IdentityStore(tmp_path / "i")
             joining = asyncio.create_task(enroll([address], line, store))
             await cluster.state.wait_proposed(1)
-            stopping = asyncio.create_task(server.stop(5.0))
+            stopping = asyncio.create_task(server.stop(PATIENCE))
             await asyncio.sleep(0)
             cluster.state.gate.set()
             assert (await joining).identity.node_id == 1000

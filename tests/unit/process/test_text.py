@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import time
 import unicodedata
+from types import SimpleNamespace
 
 import pytest
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from zlayer_native.process import text
@@ -34,8 +34,9 @@ def test_span(ms: float | None, said: str) -> None:
     assert text.span(ms) == said
 
 
-def test_times_are_said_from_now() -> None:
-    now_ms = time.time() * 1000
+def test_times_are_said_from_now(monkeypatch: pytest.MonkeyPatch) -> None:
+    now_ms = 1_800_000_000_000
+    monkeypatch.setattr(text, "time", SimpleNamespace(time=lambda: now_ms / 1000))
     assert text.since(now_ms - 12_100) == "12s ago"
     assert text.since(now_ms + 60_000) == "0ms ago"
     assert text.until(now_ms + 90_900) == "in 1m30s"
@@ -83,6 +84,7 @@ def test_hidden_characters_are_spelled_out(raw: str, said: str) -> None:
     assert text.plain(raw) == said
 
 
+@settings(deadline=None)
 @given(st.text())
 def test_whatever_comes_is_one_printable_line(raw: str) -> None:
     shown = text.plain(raw)

@@ -161,7 +161,8 @@ async def test_https_is_probed_where_the_program_listens(runs, tmp_path):
     health = {"https": "/ready", "every": "2s", "timeout": "1m"}
     keys = {"workdir": str(tmp_path), "ports": {"http": "auto"}, "health": health}
     session = Session()
-    session.assign(fake_session.replica(77, exec=[sys.executable, "-c", _TLS_SERVER], **keys))
+    web = fake_session.replica(77, exec=[sys.executable, "-c", _TLS_SERVER], **keys)
+    session.assign({**web, "ports": [free_port()]})
     runs(session)
     await session.until(lambda states: states == {77: "starting"} and "404" in details(session)[0])
     (tmp_path / "ready").touch()

@@ -201,7 +201,7 @@ async def test_the_goodbye_comes_after_the_last_handler_or_not_at_all(
     running = Running(tmp_path, issuer.identity(), services=services)
     session = await running.connected()
     assert session.options["inventory"]["attached"] == ["web"]
-    session.assigned = [replica(1, attached=True, stop={"timeout": "10ms"})]
+    session.assigned = [replica(1, attached=True, stop={"timeout": "1m" if returns else "10ms"})]
     session.emit(type="assignments", revision=1)
     assert await asyncio.to_thread(called.wait, 60)
     await running.cancelled()

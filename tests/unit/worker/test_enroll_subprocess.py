@@ -18,6 +18,7 @@ import psutil
 import pytest
 import uvloop
 
+from tests.patience import PATIENCE
 from zlayer_native import errors
 from zlayer_native.enroll.retry import ClockSkew, RetryAfter, WrongServer
 from zlayer_native.enroll.rpc_errors import CallRefused
@@ -50,7 +51,8 @@ def children() -> list[psutil.Process]:
 
 
 @pytest.fixture(autouse=True)
-def no_child_stays() -> Any:
+def no_child_stays(monkeypatch: pytest.MonkeyPatch) -> Any:
+    monkeypatch.setattr(enroll_subprocess, "_KILL_SECS", PATIENCE)
     _others.clear()
     _others.update(psutil.Process().children())
     yield
@@ -131,19 +133,18 @@ async def test_a_child_that_does_not_end_after_its_answer_blocks_no_loop(
 ):
     monkeypatch.setattr(enroll_subprocess, "_EXIT_SECS", 0.3)
     child("import time; print('{\"done\": {}}', flush=True); time.sleep(600)")
-    loop, gaps = asyncio.get_running_loop(), [0.0]
+    real_exits, has_turned = enroll_subprocess._exits, []
 
-    async def tick() -> None:
-        while True:
-            before = loop.time()
-            await asyncio.sleep(0.01)
-            gaps.append(loop.time() - before)
+    async def exits(popen: subprocess.Popen[bytes], seconds: float) -> bool:
+        turn = asyncio.Event()
+        asyncio.get_running_loop().call_soon(turn.set)
+        has_exited = await real_exits(popen, seconds)
+        has_turned.append(turn.is_set())
+        return has_exited
 
-    async with asyncio.TaskGroup() as group:
-        ticking = group.create_task(tick())
-        assert await run_enroll_subprocess({}, no_failure) == {}
-        ticking.cancel()
-    assert len(gaps) > 5  # It went on while the child was waited for.
+    monkeypatch.setattr(enroll_subprocess, "_exits", exits)
+    assert await run_enroll_subprocess({}, no_failure) == {}
+    assert has_turned[0]  # It went on while the child was waited for.
 
 
 async def test_to_cancel_it_ends_the_child(child: Callable[[str], None]):

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.patience import PATIENCE
 from tests.unit.worker.fakes import FakeSession
 from zlayer_native.worker.resources import ResourceSampler, ResourceUsage
 
@@ -22,10 +23,17 @@ class Counters:
         return self.at
 
 
+@pytest.fixture
+def _disk_is_waited_for(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Otherwise a sample has no figures of the disk if their thread is a moment late."""
+    monkeypatch.setattr("zlayer_native.worker.resources._QUICK_SECS", PATIENCE)
+
+
 def sampler(cpu: Counters, cores: int = 4) -> ResourceSampler:
     return ResourceSampler(Path("/"), cpu=cpu, memory=lambda: 7, disk=lambda: (9, 5), cores=cores)
 
 
+@pytest.mark.usefixtures("_disk_is_waited_for")
 def test_cpu_is_the_mean_since_the_last_sample_in_thousandths_of_a_core():
     cpu = Counters()
     sampler_under_test = sampler(cpu)
@@ -47,6 +55,7 @@ def test_counters_that_say_nothing_are_no_load(then: tuple[float, float]):
     assert sampler_under_test.sample().cpu_millicores == 0
 
 
+@pytest.mark.usefixtures("_disk_is_waited_for")
 async def test_figures_come_soon_and_then_every_ten_seconds():
     session, naps = FakeSession({}), []
 
@@ -62,6 +71,7 @@ async def test_figures_come_soon_and_then_every_ten_seconds():
     assert session.resources == [(0, 7, 9, 5)] * 3
 
 
+@pytest.mark.usefixtures("_disk_is_waited_for")
 def test_the_real_machine_has_figures_that_fit_it(tmp_path: Path):
     use = ResourceSampler(tmp_path).sample()
     assert use.memory_bytes > 0
@@ -69,6 +79,7 @@ def test_the_real_machine_has_figures_that_fit_it(tmp_path: Path):
     assert use.disk_free_bytes > 0
 
 
+@pytest.mark.usefixtures("_disk_is_waited_for")
 def test_a_folder_that_is_not_there_yet_is_counted_where_it_will_be(tmp_path: Path):
     there = ResourceSampler(tmp_path).sample().disk_bytes
     assert ResourceSampler(tmp_path / "a" / "b").sample().disk_bytes == pytest.approx(

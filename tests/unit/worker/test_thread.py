@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import threading
 from collections.abc import Awaitable, Callable, Iterator
 
 import pytest
@@ -20,10 +21,12 @@ class Work:
         self.end = asyncio.Event()
         self.error: Exception | None = None
         self.was_cancelled = False
+        self.begun = threading.Event()
         self.loop: asyncio.AbstractEventLoop | None = None
 
     async def run(self) -> None:
         self.loop = asyncio.get_running_loop()
+        self.begun.set()
         try:
             await self.end.wait()
         except asyncio.CancelledError:
@@ -53,6 +56,7 @@ def work() -> Work:
 def thread(work: Work) -> Iterator[LoopThread]:
     thread = LoopThread(work.run)
     thread.start()
+    assert work.begun.wait(WITHIN)
     yield thread
     thread.cancel()
     assert thread.join(WITHIN)
