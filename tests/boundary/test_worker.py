@@ -73,7 +73,7 @@ def test_it_enrols_stays_and_leaves(server: LiveServer, options: dict[str, Any])
 def test_it_reports_the_machine_s_use(
     server: LiveServer, options: dict[str, Any], monkeypatch: pytest.MonkeyPatch
 ):
-    monkeypatch.setattr("zlayer_native.worker.resources._QUICK_SECS", PATIENCE)
+    monkeypatch.setattr("zlayer_native.worker.resources._FIRST_SECS", PATIENCE)
     with zl.Worker(**options) as worker:
         worker.wait_ready(READY_SECS)
         node = server.nodes()["w1"]  # Its first report has them.

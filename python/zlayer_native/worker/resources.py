@@ -22,6 +22,8 @@ _PERIOD_SECS = 10.0
 _CORE_SECS_MIN = 0.2
 #: Wait for a reading of the disk, seconds: one that answers takes some 20 µs.
 _QUICK_SECS = 0.005
+#: The same for the first reading, which has no earlier one to stand in for it. Chosen.
+_FIRST_SECS = 1.0
 
 
 @dataclass(frozen=True)
@@ -61,9 +63,10 @@ class _BackgroundReading:
     def value(self) -> tuple[int, int]:
         """Return the last figures that were read, 0 before there are any, and read them anew."""
         if self._thread is None or not self._thread.is_alive():
+            secs = _FIRST_SECS if self._thread is None else _QUICK_SECS
             self._thread = threading.Thread(target=self._update, name="zlayer-disk", daemon=True)
             self._thread.start()
-            self._thread.join(_QUICK_SECS)
+            self._thread.join(secs)
         return self._value
 
     def _update(self) -> None:

@@ -26,7 +26,8 @@ class Counters:
 @pytest.fixture
 def _disk_is_waited_for(monkeypatch: pytest.MonkeyPatch) -> None:
     """Otherwise a sample has no figures of the disk if their thread is a moment late."""
-    monkeypatch.setattr("zlayer_native.worker.resources._QUICK_SECS", PATIENCE)
+    for name in ("_FIRST_SECS", "_QUICK_SECS"):
+        monkeypatch.setattr(f"zlayer_native.worker.resources.{name}", PATIENCE)
 
 
 def sampler(cpu: Counters, cores: int = 4) -> ResourceSampler:
@@ -105,3 +106,13 @@ def test_a_disk_that_does_not_answer_blocks_nobody_and_the_last_figure_stays():
     while stuck.sample().disk_bytes != 10:
         pass
     answers.release(100)
+
+
+def test_the_first_sample_waits_for_a_disk_that_is_a_little_late(monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.setattr("zlayer_native.worker.resources._FIRST_SECS", PATIENCE)
+
+    def late() -> tuple[int, int]:
+        threading.Event().wait(0.1)
+        return 9, 5
+
+    assert ResourceSampler(Path("/"), disk=late).sample().disk_bytes == 9
