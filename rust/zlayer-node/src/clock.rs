@@ -1,6 +1,8 @@
 //! Time in this crate. All of it is tokio's: this clock, `tokio::time::Instant` and the timers. So a test can pause it, and
-//! have a lease of minutes expire at once. The exceptions are here: the wall clock, and time that counts suspends.
+//! have a lease of minutes expire at once. The exceptions are here: the wall clock, time that counts suspends, and the
+//! manual clock of tests whose servers run on their own threads.
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use rustix::time::{ClockId, clock_gettime};
@@ -16,6 +18,7 @@ pub struct Clock(Source);
 enum Source {
     Runtime(Instant),
     Other(fn() -> Duration, Duration),
+    Manual(&'static AtomicU64, u64),
 }
 
 impl Default for Clock {
@@ -40,10 +43,18 @@ impl Clock {
         Self(Source::Other(read, read()))
     }
 
-    fn elapsed(&self) -> Duration {
+    /// Make a clock that stands still until `now_ms` is increased. Timers do not follow it.
+    pub fn manual(now_ms: &'static AtomicU64) -> Self {
+        Self(Source::Manual(now_ms, now_ms.load(Ordering::SeqCst)))
+    }
+
+    pub(crate) fn elapsed(&self) -> Duration {
         match self.0 {
             Source::Runtime(origin) => origin.elapsed(),
             Source::Other(read, origin) => read().saturating_sub(origin),
+            Source::Manual(now_ms, origin) => {
+                Duration::from_millis(now_ms.load(Ordering::SeqCst).saturating_sub(origin))
+            }
         }
     }
 

@@ -18,6 +18,7 @@ use super::remote_locks::RemoteLocks;
 use super::requests::ClientRequest;
 use super::transactions;
 use super::watches::{Watched, Watches};
+use crate::clock::Clock;
 use crate::completions::{Completion, Completions};
 use crate::error::NodeError;
 use crate::locks::{HoldClock, LockClient, LockRequest};
@@ -84,6 +85,18 @@ impl ClusterClient {
     /// # Errors
     /// [`NodeError`] when an option or a certificate can't be used. Nothing runs then.
     pub fn start(options: &ClientOptions) -> Result<Self, NodeError> {
+        Self::with_hold_clock(options, HoldClock::new())
+    }
+
+    /// As [`ClusterClient::start`], with the clock that the leases of its locks are counted by.
+    ///
+    /// # Errors
+    /// As [`ClusterClient::start`].
+    pub fn with_clock(options: &ClientOptions, clock: Clock) -> Result<Self, NodeError> {
+        Self::with_hold_clock(options, HoldClock::reading(move || clock.elapsed()))
+    }
+
+    fn with_hold_clock(options: &ClientOptions, clock: Arc<HoldClock>) -> Result<Self, NodeError> {
         let ClientOptions { cluster_id, node_id, certificate_pem, key_pem, ca_pem, .. } = options;
         let servers = parse_servers(&options.servers)?;
         let known = options.learned.iter().filter_map(|server| parse_server(server).ok());
@@ -100,7 +113,7 @@ impl ClusterClient {
             .thread_name("zlayer-lookup")
             .build()
             .map_err(start)?;
-        let mut client = Self::over(channel, runtime.handle().clone())?;
+        let mut client = Self::over(channel, runtime.handle().clone(), clock)?;
         let mut jitter = Jitter::new(u64::from(std::process::id()) ^ *node_id);
         let (configured, reconfigured) = watch::channel(servers.clone());
         // Clients of one configuration don't all begin with the same server.
@@ -147,19 +160,19 @@ impl ClusterClient {
     /// [`NodeError::Io`] when the process has no descriptor left.
     pub fn of_worker(session: &WorkerSession) -> Result<Self, NodeError> {
         let (channel, runtime) = session.channel();
-        Self::over(channel, runtime)
+        Self::over(channel, runtime, HoldClock::new())
     }
 
     /// Make a client that uses the connection in this channel. Its tasks run on `runtime`.
     ///
     /// # Errors
     /// [`NodeError::Io`] when the process has no descriptor left.
-    fn over(channel: Channel, runtime: Handle) -> Result<Self, NodeError> {
+    fn over(channel: Channel, runtime: Handle, clock: Arc<HoldClock>) -> Result<Self, NodeError> {
         let calls = Calls::new(channel);
         let wake = Arc::new(WakeFd::new()?);
         let completions = Completions::new(REQUESTS_MAX, Arc::clone(&wake));
         let (locks, waiting) = RemoteLocks::new(calls.clone());
-        let (lock_client, keeping) = LockClient::new(Arc::new(locks), HoldClock::new());
+        let (lock_client, keeping) = LockClient::new(Arc::new(locks), clock);
         let stopping = CancellationToken::new();
         runtime.spawn(stop_on_panic(stopping.clone(), waiting));
         runtime.spawn(stop_on_panic(stopping.clone(), keeping));

@@ -60,9 +60,10 @@ use zlayer_raft::ControlLog;
 
 use crate::answers::material::MaterialOrder;
 use crate::client_verifier;
+use crate::clock::Clock;
 use crate::completions::Completion;
 use crate::error::NodeError;
-use crate::locks::LockRequest;
+use crate::locks::{HoldClock, LockRequest};
 use crate::options::ServerOptions;
 use crate::requests::{AdminRequest, AdminResponse, NodesQuery, TokensQuery};
 use crate::requests::{StoredValue, ValueWrite};
@@ -93,7 +94,23 @@ impl ServerNode {
     /// [`NodeError`] when an option, the identity, the address or the control log can't be used. Nothing runs
     /// then.
     pub fn start(options: &ServerOptions) -> Result<Self, NodeError> {
-        let Started { parts, running } = start(options)?;
+        Self::with_clocks(options, Clock::new(), HoldClock::new())
+    }
+
+    /// As [`ServerNode::start`], with the clock that all leases are counted by, also those of the locks that it holds.
+    ///
+    /// # Errors
+    /// As [`ServerNode::start`].
+    pub fn with_clock(options: &ServerOptions, clock: Clock) -> Result<Self, NodeError> {
+        Self::with_clocks(options, clock, HoldClock::reading(move || clock.elapsed()))
+    }
+
+    fn with_clocks(
+        options: &ServerOptions,
+        clock: Clock,
+        hold_clock: Arc<HoldClock>,
+    ) -> Result<Self, NodeError> {
+        let Started { parts, running } = start(options, clock, hold_clock)?;
         Ok(Self {
             parts,
             running: Mutex::new(Some(running)),

@@ -110,7 +110,11 @@ impl RunningControl {
 ///
 /// # Errors
 /// [`NodeError`] when an option, the identity, the address or the control log can't be used. Nothing runs then.
-pub(super) fn start(options: &ServerOptions) -> Result<Started, NodeError> {
+pub(super) fn start(
+    options: &ServerOptions,
+    clock: Clock,
+    hold_clock: Arc<HoldClock>,
+) -> Result<Started, NodeError> {
     options.check()?;
     let tls = tls::server_config(
         &options.cluster_id,
@@ -122,7 +126,6 @@ pub(super) fn start(options: &ServerOptions) -> Result<Started, NodeError> {
     let local_addr = listener.local_addr();
     let dns = options.dns.as_deref().map(DnsPort::bind).transpose()?;
     let options = with_worker_port(options, local_addr.port());
-    let clock = Clock::new();
     let cluster_clock = Arc::new(ClusterClock::new(options.node_id, clock));
     let environment = Environment { levels: options.levels(), ..stamped_by(&cluster_clock) };
     let others = options
@@ -192,7 +195,7 @@ pub(super) fn start(options: &ServerOptions) -> Result<Started, NodeError> {
     begin_transfers(&shared, &forwarder, net.as_deref(), &control);
     begin_tasks(&shared, &forwarder, &control, &options);
     let (lock_client, keeping) =
-        LockClient::new(Arc::new(ServerLocks::new(&forwarder)), HoldClock::new());
+        LockClient::new(Arc::new(ServerLocks::new(&forwarder)), hold_clock);
     supervision::supervise(&control, &shared.common, "the renewal of locks", keeping);
     let replicated = others.map(|others| others.replicated);
     let parts = ServerParts {

@@ -23,9 +23,9 @@ over_both!(
     reports_on_replicas_that_have_ended_do_not_count_against_the_rate,
 );
 
-/// A server that takes no worker for lost while a test is slow.
-pub(crate) fn patient_cluster() -> Cluster {
-    let cluster = Cluster::with(|options| options.ttl.min_ttl_secs = 600);
+/// A server that has reached the feature level of services.
+pub(crate) fn cluster_with_services() -> Cluster {
+    let cluster = Cluster::start();
     cluster.wait("services", |cluster| cluster.metric("feature_level") >= 2);
     cluster
 }
@@ -137,7 +137,7 @@ impl Known {
 
 async fn w14_a_worker_that_was_away_for_a_thousand_revisions_gets_exactly_what_is_its_own() {
     const SLOTS: u32 = 20;
-    let cluster = patient_cluster();
+    let cluster = cluster_with_services();
     let ((often, often_leaf), (seldom, seldom_leaf)) = (cluster.enrol(), cluster.enrol());
     let nodes: Vec<_> = (0..SLOTS).map(|slot| [often, seldom][slot as usize % 2]).collect();
     let mut service = Service::declare(&cluster, &nodes);
@@ -169,10 +169,7 @@ async fn w14_a_worker_that_was_away_for_a_thousand_revisions_gets_exactly_what_i
 }
 
 async fn reports_on_replicas_that_have_ended_do_not_count_against_the_rate() {
-    let cluster = Cluster::with(|options| {
-        options.ttl.min_ttl_secs = 600;
-        options.limits.beats_per_second_per_worker = 1;
-    });
+    let cluster = Cluster::limited(|limits| limits.beats_per_second_per_worker = 1);
     cluster.wait("services", |cluster| cluster.metric("feature_level") >= 2);
     let (node, leaf) = cluster.enrol();
     let (worker, mut session) = Worker::join(&cluster, &leaf).await;
@@ -237,7 +234,7 @@ async fn time_to_start(service: &mut Service<'_>, workers: &mut [Watcher]) -> Du
 #[allow(clippy::print_stdout, reason = "it prints its figure")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn w15_a_worker_that_reads_a_byte_a_second_delays_nobody() {
-    let cluster = patient_cluster();
+    let cluster = cluster_with_services();
     let (slow, slow_leaf) = cluster.enrol();
     let others: Vec<_> = (0..20).map(|_| cluster.enrol()).collect();
     // Ten bytes each at least: more than the 64 KiB that HTTP/2 lets the server send to who does not read.

@@ -21,12 +21,9 @@ over_both!(
     a_report_that_is_too_large_is_named_in_the_event,
 );
 
-/// A server with these limits that takes no worker for lost while a test is slow.
+/// A server with these limits that has reached the feature level of clients.
 fn limited(change: impl FnOnce(&mut ServerLimits)) -> Cluster {
-    let cluster = Cluster::with(|options| {
-        options.ttl.min_ttl_secs = 600;
-        change(&mut options.limits);
-    });
+    let cluster = Cluster::limited(change);
     cluster.wait_metric("feature_level", 3);
     cluster
 }

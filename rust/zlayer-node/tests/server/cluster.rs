@@ -29,6 +29,7 @@ pub(crate) struct Cluster {
     pub(crate) ca: Ca,
     pub(crate) node: ServerNode,
     pub(crate) options: ServerOptions,
+    pub(crate) clock: Clock,
     /// Counter for tickets, tokens and keys: none is used twice.
     numbers: Cell<u64>,
     dir: TempDir,
@@ -46,6 +47,10 @@ impl Cluster {
     }
 
     pub(crate) fn with(set: impl FnOnce(&mut ServerOptions)) -> Self {
+        Self::with_clock(Clock::new(), set)
+    }
+
+    pub(crate) fn with_clock(clock: Clock, set: impl FnOnce(&mut ServerOptions)) -> Self {
         let (ca, dir, port) = (Ca::new(), TempDir::new().unwrap(), ReservedPort::new());
         let server = ca.server();
         let mut options = ServerOptions {
@@ -63,8 +68,9 @@ impl Cluster {
             certificate_pem: server.cert,
             key_pem: server.key,
             ca_pem: ca.pem.clone(),
+            // No lease ends while a test is slow.
             ttl: AdaptiveTtlConfig {
-                min_ttl_secs: 10,
+                min_ttl_secs: 600,
                 max_ttl_secs: 600,
                 grace_secs: 10,
                 max_heartbeats_per_second: 50,
@@ -76,8 +82,8 @@ impl Cluster {
         };
         set(&mut options);
         std::fs::create_dir(&options.control_dir).unwrap();
-        let node = ServerNode::start(&options).unwrap();
-        Self { ca, node, options, numbers: Cell::new(0), dir, _port: port }
+        let node = ServerNode::with_clock(&options, clock).unwrap();
+        Self { ca, node, options, clock, numbers: Cell::new(0), dir, _port: port }
     }
 
     /// Shut the server down, and start it again on the same data and port.

@@ -1,6 +1,7 @@
 //! Locks, values and watches of clients and workers, over a real connection.
 
 use std::os::fd::BorrowedFd;
+use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
@@ -14,9 +15,11 @@ use zlayer_node::{
 };
 
 use crate::cluster::{Cluster, PATIENCE};
+use crate::paused_time::PausedTime;
 use crate::pki::CLUSTER;
 
-const TTL_MS: u64 = 10_000;
+/// Chosen: no lock ends while a test is slow.
+const TTL_MS: u64 = 600_000;
 
 /// A client with its answers.
 pub(crate) struct Asker {
@@ -30,6 +33,13 @@ impl Cluster {
     /// Wait for the feature level of queues, transactions and grants.
     pub(crate) fn with_clients() -> Self {
         let cluster = Self::start();
+        cluster.wait_metric("feature_level", 3);
+        cluster
+    }
+
+    /// As [`Cluster::with_clients`], where the server and its clients go by this time.
+    fn paused(time: &PausedTime) -> Self {
+        let cluster = Self::with_clock(time.clock(), |_| {});
         cluster.wait_metric("feature_level", 3);
         cluster
     }
@@ -49,7 +59,7 @@ impl Cluster {
 impl Asker {
     fn new(cluster: &Cluster, id: NodeId) -> Self {
         let leaf = cluster.ca.worker(id);
-        let client = ClusterClient::start(&ClientOptions {
+        let options = ClientOptions {
             cluster_id: CLUSTER.into(),
             servers: vec![cluster.address().to_string()],
             learned: Vec::new(),
@@ -57,8 +67,9 @@ impl Asker {
             certificate_pem: leaf.cert,
             key_pem: leaf.key,
             ca_pem: cluster.ca.pem.clone(),
-        });
-        Self { id, client: client.unwrap(), ticket: 0, answers: Vec::new() }
+        };
+        let client = ClusterClient::with_clock(&options, cluster.clock).unwrap();
+        Self { id, client, ticket: 0, answers: Vec::new() }
     }
 
     fn next_ticket(&mut self) -> u64 {
@@ -290,7 +301,8 @@ fn locks_pass_from_client_to_client_in_the_order_of_asking() {
 
 #[test]
 fn a_client_that_is_gone_leaves_the_lock_and_the_queue() {
-    let cluster = Cluster::with_clients();
+    let time = PausedTime::new();
+    let cluster = Cluster::paused(&time);
     let mut next = cluster.client(&["lock:"]);
     let lock = LockRequest {
         name: "a".into(),
@@ -314,6 +326,11 @@ fn a_client_that_is_gone_leaves_the_lock_and_the_queue() {
         gone.client.stop();
     }
     let (ticket, _) = next.acquire("a", None);
+    cluster.wait("the next one holds it", |cluster| {
+        time.step([&cluster.node]);
+        let locks: Value = serde_json::from_slice(&cluster.node.locks_json()).unwrap();
+        locks["items"][0]["owner"] == format!("client {}", next.id)
+    });
     next.granted(ticket);
 }
 
@@ -411,7 +428,8 @@ fn who_waits_for_more_locks_than_fit_into_one_call_is_told_of_each() {
 
 #[test]
 fn a_lock_whose_grant_was_taken_away_is_lost_and_no_other() {
-    let cluster = Cluster::with_clients();
+    let time = PausedTime::new();
+    let cluster = Cluster::paused(&time);
     let mut client = cluster.client(&["lock:a", "lock:b"]);
     let (kept, kept_ended) = client.acquire("a", None);
     let (lost, lost_ended) = client.acquire("b", None);
@@ -419,6 +437,8 @@ fn a_lock_whose_grant_was_taken_away_is_lost_and_no_other() {
     client.granted(lost);
     let remove = vec!["lock:b".parse().unwrap()];
     cluster.propose(Command::SetGrants { node_id: client.id, add: Vec::new(), remove });
+    // Both are due for renewal, and neither has run out.
+    time.now_ms.fetch_add(TTL_MS / 2, Ordering::SeqCst);
     let AdminResponse::Document(end) = client.answer(lost_ended).unwrap() else { panic!("no end") };
     assert!(end["lost"].is_string(), "{end}");
     client.release("a", fence);

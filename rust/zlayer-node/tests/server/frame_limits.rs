@@ -7,7 +7,7 @@ use zlayer_node::refusal::SessionRefusal;
 use zlayer_wire::Message;
 use zlayer_wire::v1::ReportStatusRequest;
 
-use crate::assignments::{Service, patient_cluster};
+use crate::assignments::{Service, cluster_with_services};
 use crate::cluster::Cluster;
 use crate::framed::{
     self, ACK, ASSIGNMENTS, ASSIGNMENTS_PART, CALL_LIMIT, CALLS, CALLS_END, CANCEL, CREDIT,
@@ -184,7 +184,7 @@ async fn s19_peers_without_a_session_or_watch_are_closed() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn heartbeats_are_answered_while_assignments_wait_for_credit() {
-    let cluster = patient_cluster();
+    let cluster = cluster_with_services();
     let (id, leaf) = cluster.enrol();
     // Ten bytes each at least: more than the window.
     Service::declare(&cluster, &vec![id; 10_000]);

@@ -15,7 +15,7 @@ use zlayer_wire::v1::{
     GetValueRequest, ReportStatusRequest, TransactRequest, WatchValuesRequest, Write,
 };
 
-use crate::assignments::{Service, patient_cluster};
+use crate::assignments::{Service, cluster_with_services};
 use crate::cluster::Cluster;
 use crate::framed::{self, CALLS, CALLS_END, LIST_SERVERS, frame, read_frame};
 use crate::pki::{CLUSTER, Leaf};
@@ -86,7 +86,7 @@ async fn put_and_get(mut client: CoordinationServiceClient<H2Client>, number: u8
 
 async fn a_watch_that_is_replaced_delivers_nothing_more() {
     const REPLICAS: usize = 8_000;
-    let cluster = patient_cluster();
+    let cluster = cluster_with_services();
     let (id, leaf) = cluster.enrol();
     Service::declare(&cluster, &vec![id; REPLICAS]);
     let mut link = open(&cluster, &leaf, transports::current()).await;
@@ -113,7 +113,7 @@ async fn a_watch_that_is_replaced_delivers_nothing_more() {
 }
 
 async fn large_calls_share_the_sessions_connection() {
-    let cluster = patient_cluster();
+    let cluster = cluster_with_services();
     let leaf = writer(&cluster);
     let mut link = open(&cluster, &leaf, transports::current()).await;
     beat(&mut link, 1).await;
@@ -129,7 +129,7 @@ async fn large_calls_share_the_sessions_connection() {
 }
 
 async fn a_watch_that_nobody_reads_holds_up_no_call_and_loses_nothing() {
-    let cluster = patient_cluster();
+    let cluster = cluster_with_services();
     let mut link = open(&cluster, &writer(&cluster), transports::current()).await;
     beat(&mut link, 1).await;
     let mut client = client(&cluster, &link);
@@ -148,10 +148,7 @@ async fn a_watch_that_nobody_reads_holds_up_no_call_and_loses_nothing() {
 }
 
 async fn calls_above_the_limit_wait_and_cancelled_ones_make_room() {
-    let cluster = Cluster::with(|options| {
-        options.ttl.min_ttl_secs = 600;
-        options.limits.streams_max = 3;
-    });
+    let cluster = Cluster::limited(|limits| limits.streams_max = 3);
     let mut link = open(&cluster, &writer(&cluster), transports::current()).await;
     beat(&mut link, 1).await;
     let mut client = client(&cluster, &link);
@@ -162,7 +159,7 @@ async fn calls_above_the_limit_wait_and_cancelled_ones_make_room() {
 }
 
 async fn a_request_above_the_limit_is_refused_and_the_connection_stays() {
-    let cluster = patient_cluster();
+    let cluster = cluster_with_services();
     let mut link = open(&cluster, &writer(&cluster), transports::current()).await;
     beat(&mut link, 1).await;
     let mut client = client(&cluster, &link);
@@ -175,7 +172,7 @@ async fn a_request_above_the_limit_is_refused_and_the_connection_stays() {
 
 #[tokio::test]
 async fn a_connection_for_calls_has_no_session_and_ends_with_its_last_caller() {
-    let cluster = patient_cluster();
+    let cluster = cluster_with_services();
     let (leaf, address) = (writer(&cluster), cluster.address().to_string());
     let trust = Trust::of_servers(CLUSTER, &cluster.ca.pem).unwrap();
     let identity = trust.client(&leaf.cert, &leaf.key).unwrap();

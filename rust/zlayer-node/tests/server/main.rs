@@ -23,6 +23,7 @@ mod joins;
 mod limits;
 mod links;
 mod operations;
+mod paused_time;
 mod raw;
 mod reports;
 mod routes;

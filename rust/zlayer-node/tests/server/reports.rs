@@ -32,17 +32,17 @@ async fn each_report_is_answered_with_the_lease_and_the_next_beat() {
     for beat in 1..=5 {
         let report = if beat == 1 { hello(7) } else { ReportStatusRequest::default() };
         let ack = session.ask(report).await.unwrap();
-        assert_eq!((ack.seq, ack.ttl_ms, ack.grace_ms), (beat, 10_000, 10_000));
-        assert!((1..=10_000).contains(&ack.next_beat_in_ms), "{ack:?}");
+        assert_eq!((ack.seq, ack.ttl_ms, ack.grace_ms), (beat, 600_000, 10_000));
+        assert!((1..=600_000).contains(&ack.next_beat_in_ms), "{ack:?}");
         assert!(!ack.draining);
     }
     cluster.wait_state(id, "Ready");
     let shown = cluster.show(id);
     assert_eq!(shown["connected"], true);
     assert_eq!(shown["incarnation"], "7");
-    assert_eq!(shown["ttl_ms"], 10_000);
-    assert!((1..=20_000).contains(&shown["lease_remaining_ms"].as_u64().unwrap()));
-    assert!(shown["next_beat_in_ms"].as_u64().unwrap() <= 10_000);
+    assert_eq!(shown["ttl_ms"], 600_000);
+    assert!((1..=610_000).contains(&shown["lease_remaining_ms"].as_u64().unwrap()));
+    assert!(shown["next_beat_in_ms"].as_u64().unwrap() <= 600_000);
     assert!(shown["address"].as_str().unwrap().starts_with("127.0.0.1:"));
     assert_eq!((cluster.metric("beats_total"), cluster.metric("acks_total")), (5, 5));
     cluster.wait_story(id, &["joined"]);

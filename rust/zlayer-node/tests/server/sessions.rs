@@ -7,6 +7,7 @@ use zlayer_node::refusal::SessionRefusal;
 use zlayer_wire::v1::watch_assignments_response::Kind;
 
 use crate::cluster::Cluster;
+use crate::paused_time::PausedTime;
 use crate::transports::over_both;
 use crate::worker::{Session, Worker, hello, refusal, soon};
 
@@ -131,7 +132,7 @@ async fn a_lost_connection_makes_suspect_while_the_lease_runs() {
     drop((worker, session));
     cluster.wait_state(id, "Suspect");
     assert_eq!(cluster.show(id)["reason"], "connection_lost");
-    assert!(cluster.show(id)["lease_remaining_ms"].as_u64().unwrap() > 10_000);
+    assert!(cluster.show(id)["lease_remaining_ms"].as_u64().unwrap() > 300_000);
     // It comes back as the same process.
     let _joined = Worker::join(&cluster, &leaf).await;
     cluster.wait_state(id, "Ready");
@@ -139,15 +140,19 @@ async fn a_lost_connection_makes_suspect_while_the_lease_runs() {
 }
 
 async fn a_silent_worker_is_unreachable_once_its_lease_has_ended_and_recovers_on_the_same_stream() {
-    let cluster = Cluster::with(|options| {
+    let time = PausedTime::new();
+    let cluster = Cluster::with_clock(time.clock(), |options| {
         options.ttl.min_ttl_secs = 1;
         options.ttl.grace_secs = 1;
     });
     let (id, leaf) = cluster.enrol();
-    let joins = Instant::now();
     let (_worker, mut session) = Worker::join(&cluster, &leaf).await;
-    cluster.wait_state(id, "Unreachable");
-    let silent = joins.elapsed();
+    cluster.wait_state(id, "Ready");
+    cluster.wait("Unreachable", |cluster| {
+        time.step([&cluster.node]);
+        cluster.show(id)["state"] == "Unreachable"
+    });
+    let silent = Duration::from_millis(cluster.clock.now().0);
     assert!(silent >= Duration::from_secs(2), "expired early: {silent:?}");
     assert_eq!(cluster.show(id)["connected"], false);
     session.beat().await.unwrap();

@@ -27,7 +27,7 @@ impl Crew {
             let worker = fleet.worker(node, &leaf, fleet.addresses_from(0));
             workers.push((node, worker));
         }
-        until("all are served", || {
+        fleet.pass_until("all are served", || {
             workers.iter().all(|(_, worker)| session(worker)["state"] == "connected")
         });
         // Where each is: it chose by itself.
@@ -48,8 +48,8 @@ impl Crew {
         crew
     }
 
-    fn wait_connected(&self) {
-        until("all are served", || {
+    fn wait_connected(&self, fleet: &Fleet) {
+        fleet.pass_until("all are served", || {
             self.workers.iter().all(|(_, _, worker)| session(worker)["state"] == "connected")
         });
     }
@@ -57,7 +57,7 @@ impl Crew {
 
 #[test]
 fn a_leader_dies_and_no_worker_of_another_server_is_even_suspect() {
-    let mut fleet = Fleet::formed(3);
+    let mut fleet = Fleet::paused(3, 500, 3).form();
     let crew = Crew::start(&mut fleet);
     let dead = fleet.leader();
     let acks = |crew: &Crew| -> Vec<u64> {
@@ -65,15 +65,18 @@ fn a_leader_dies_and_no_worker_of_another_server_is_even_suspect() {
     };
     let before = acks(&crew);
     fleet.kill(dead);
+    // Some workers report during the election. If it takes longer, the rest of it is not counted against their leases.
+    let killed = fleet.clock();
+    fleet.pass_without_leader_until("a second", || killed.now().0 >= 1_000);
     fleet.token(); // Writes flow again.
     // Each is answered by the new leader, at least twice.
-    until("every worker is answered anew", || {
+    fleet.pass_until("every worker is answered anew", || {
         crew.workers
             .iter()
             .zip(&before)
             .all(|((_, _, worker), before)| session(worker)["acks"].as_u64().unwrap() >= before + 3)
     });
-    crew.wait_connected();
+    crew.wait_connected(&fleet);
     let leader = fleet.leader();
     for (node, at, worker) in &crew.workers {
         let story = fleet.story(leader, *node);
@@ -82,7 +85,7 @@ fn a_leader_dies_and_no_worker_of_another_server_is_even_suspect() {
             assert!(!story.contains(&"suspect".to_owned()), "{node} of {at}: {story:?}");
         }
         assert_eq!(session(worker)["lapses"], 0, "{node}");
-        until("Ready", || fleet.state(leader, *node) == "Ready");
+        fleet.pass_until("Ready", || fleet.state(leader, *node) == "Ready");
     }
     // The old leader comes back as a follower, and serves.
     fleet.start(dead);
@@ -101,7 +104,7 @@ fn a_leader_that_stops_in_order_costs_no_election_timeout() {
     const HEARTBEAT_MS: u64 = 10_000;
     // A follower notices that its leader is gone after four heartbeats' time without one, and not before.
     let noticed = Duration::from_millis(4 * HEARTBEAT_MS);
-    let mut fleet = Fleet::formed_beating(3, HEARTBEAT_MS);
+    let mut fleet = Fleet::paused(3, HEARTBEAT_MS, 3).form();
     let crew = Crew::start(&mut fleet);
     let jti = fleet.token();
     let (leader, follower) = (fleet.leader(), fleet.follower());
@@ -118,10 +121,10 @@ fn a_leader_that_stops_in_order_costs_no_election_timeout() {
     assert!(took < noticed, "{took:?}");
     let all_new = |answer| matches!(answer, Ok(Outcome::Redeemed { .. }));
     assert!(answers.into_iter().all(all_new), "each command is done");
-    crew.wait_connected();
+    crew.wait_connected(&fleet);
     let leader = fleet.leader();
     for (node, at, worker) in &crew.workers {
-        until("Ready", || fleet.state(leader, *node) == "Ready");
+        fleet.pass_until("Ready", || fleet.state(leader, *node) == "Ready");
         let story = fleet.story(leader, *node);
         assert!(!story.contains(&"unreachable".to_owned()), "{node}: {story:?}");
         assert!(!story.contains(&"suspect".to_owned()), "{node} of {at}: {story:?}");
@@ -131,13 +134,15 @@ fn a_leader_that_stops_in_order_costs_no_election_timeout() {
 
 #[test]
 fn a_follower_dies_and_its_workers_go_elsewhere() {
-    let mut fleet = Fleet::formed(3);
+    let mut fleet = Fleet::paused(3, 500, 3).form();
     let crew = Crew::start(&mut fleet);
     let dead = fleet.follower();
     fleet.kill(dead);
-    crew.wait_connected();
+    crew.wait_connected(&fleet);
     let leader = fleet.leader();
-    until("Ready", || crew.workers.iter().all(|(node, ..)| fleet.state(leader, *node) == "Ready"));
+    fleet.pass_until("Ready", || {
+        crew.workers.iter().all(|(node, ..)| fleet.state(leader, *node) == "Ready")
+    });
     for (node, at, _) in &crew.workers {
         let story = fleet.story(leader, *node);
         assert!(!story.contains(&"unreachable".to_owned()), "{node}: {story:?}");
@@ -156,7 +161,9 @@ fn alone(fleet: &mut Fleet, alone: usize) {
     let here = vec![fleet.options[alone].listen.clone()];
     let worker = fleet.worker(node, &leaf, here.clone());
     let other = fleet.worker(lost, &its, here);
-    until("Ready", || fleet.state(alone, node) == "Ready" && fleet.state(alone, lost) == "Ready");
+    fleet.pass_until("Ready", || {
+        fleet.state(alone, node) == "Ready" && fleet.state(alone, lost) == "Ready"
+    });
     // By whoever leads, and noted there a moment after it is committed.
     let before = 2 * fleet.metric(alone, "raft_leads");
     until("noted", || fleet.metric(alone, "transitions_total") == before);
@@ -167,30 +174,32 @@ fn alone(fleet: &mut Fleet, alone: usize) {
     until("it leads no more", || fleet.metric(alone, "raft_leads") == 0);
     drop(other);
     // 3 s and 3 s of grace, by this worker's own clock: it has heard nothing.
-    until("its lease has ended", || session(&worker)["lease_remaining_ms"].as_u64() == Some(0));
+    fleet.pass_without_leader_until("its lease has ended", || {
+        session(&worker)["lease_remaining_ms"].as_u64() == Some(0)
+    });
     assert_eq!(fleet.state(alone, node), "Ready", "nobody decides here");
     assert_eq!(fleet.state(alone, lost), "Ready", "nor of one that is gone");
     assert_eq!(fleet.metric(alone, "transitions_total"), before);
     for at in others {
         fleet.start(at);
     }
-    until("served again", || session(&worker)["state"] == "connected");
+    fleet.pass_until("served again", || session(&worker)["state"] == "connected");
     let leader = fleet.leader();
-    until("Ready", || fleet.state(leader, node) == "Ready");
+    fleet.pass_until("Ready", || fleet.state(leader, node) == "Ready");
     assert!(!fleet.story(leader, node).contains(&"unreachable".to_owned()));
     worker.stop();
 }
 
 #[test]
 fn a_follower_without_a_quorum_tells_nobody_anything_and_expires_nobody() {
-    let mut fleet = Fleet::formed(3);
+    let mut fleet = Fleet::paused(3, 500, 3).form();
     let follower = fleet.follower();
     alone(&mut fleet, follower);
 }
 
 #[test]
 fn a_leader_without_a_quorum_tells_nobody_anything_and_expires_nobody() {
-    let mut fleet = Fleet::formed(3);
+    let mut fleet = Fleet::paused(3, 500, 3).form();
     let leader = fleet.leader();
     alone(&mut fleet, leader);
 }

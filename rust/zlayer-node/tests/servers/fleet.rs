@@ -21,11 +21,21 @@ use zlayer_node::{
     ServerOptions,
 };
 
+use crate::paused_time::PausedTime;
 use crate::pki::{CLUSTER, Ca, Leaf};
 use crate::ports::ReservedPort;
 
 /// Time limit of every wait. Chosen: far beyond what any of them takes, also on a busy machine.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+
+/// Leases in real time: none ends while a test is slow.
+const LONG_TTL: AdaptiveTtlConfig = AdaptiveTtlConfig {
+    min_ttl_secs: 600,
+    max_ttl_secs: 600,
+    grace_secs: 60,
+    max_heartbeats_per_second: 50,
+    failover_ttl_secs: 300,
+};
 
 const HOUR_MS: u64 = 3_600_000;
 
@@ -39,7 +49,9 @@ pub(crate) struct Fleet {
     kept: RefCell<HashMap<(usize, u64), Result<AdminResponse, AdminError>>>,
     /// Time between heartbeats, milliseconds; 0 for the default.
     heartbeat_ms: u64,
-    grace_secs: u32,
+    ttl: AdaptiveTtlConfig,
+    /// The time of its servers and workers; `None` for real time.
+    time: Option<PausedTime>,
     dir: TempDir,
     ports: Vec<ReservedPort>,
 }
@@ -88,11 +100,22 @@ impl Fleet {
 
     /// As [`Fleet::new`], with this time between heartbeats.
     pub(crate) fn beating(count: u64, heartbeat_ms: u64) -> Self {
-        Self::with_timers(count, heartbeat_ms, 3)
+        Self::with_timers(count, heartbeat_ms, LONG_TTL, None)
     }
 
-    /// As [`Fleet::beating`], with this grace of workers' leases.
-    pub(crate) fn with_timers(count: u64, heartbeat_ms: u64, grace_secs: u32) -> Self {
+    /// As [`Fleet::beating`], for a test of leases: time passes only by [`Fleet::step`] and its like, and a worker's lease lasts 3 s of it
+    /// and this grace.
+    pub(crate) fn paused(count: u64, heartbeat_ms: u64, grace_secs: u32) -> Self {
+        let ttl = AdaptiveTtlConfig { min_ttl_secs: 3, grace_secs, ..LONG_TTL };
+        Self::with_timers(count, heartbeat_ms, ttl, Some(PausedTime::new()))
+    }
+
+    fn with_timers(
+        count: u64,
+        heartbeat_ms: u64,
+        ttl: AdaptiveTtlConfig,
+        time: Option<PausedTime>,
+    ) -> Self {
         let (ca, dir) = (Ca::new(), TempDir::new().unwrap());
         let mut fleet = Self {
             ca,
@@ -101,13 +124,14 @@ impl Fleet {
             numbers: 0,
             kept: RefCell::default(),
             heartbeat_ms,
-            grace_secs,
+            ttl,
+            time,
             dir,
             ports: Vec::new(),
         };
         for id in 1..=count {
             let options = fleet.options_of(id);
-            fleet.servers.push(Some(ServerNode::start(&options).unwrap()));
+            fleet.servers.push(Some(ServerNode::with_clock(&options, fleet.clock()).unwrap()));
             fleet.options.push(options);
         }
         fleet
@@ -137,6 +161,46 @@ impl Fleet {
         // A majority is enough for the election: the last server may not have heard of it yet.
         until("all know the leader", || fleet.up().all(|at| fleet.metric(at, "raft_leader") != 0));
         fleet
+    }
+
+    /// Make a clock of the fleet's time that reads 0 now.
+    pub(crate) fn clock(&self) -> Clock {
+        self.time.as_ref().map_or_else(Clock::new, PausedTime::clock)
+    }
+
+    /// Advance paused time by a tick if a server leads: elections run in real time, and may take long on a busy machine.
+    pub(crate) fn step(&self) {
+        if self.up().any(|at| self.metric(at, "raft_leads") == 1) {
+            self.step_also_without_leader();
+        }
+    }
+
+    fn step_also_without_leader(&self) {
+        if let Some(time) = &self.time {
+            time.step(self.servers.iter().flatten());
+        }
+    }
+
+    /// Let time pass until the condition holds.
+    pub(crate) fn pass_until(&self, what: &str, mut is_so: impl FnMut() -> bool) {
+        until(what, || {
+            self.step();
+            is_so()
+        });
+    }
+
+    /// As [`Fleet::pass_until`], where time passes also while nobody leads.
+    pub(crate) fn pass_without_leader_until(&self, what: &str, mut is_so: impl FnMut() -> bool) {
+        until(what, || {
+            self.step_also_without_leader();
+            is_so()
+        });
+    }
+
+    /// Let so many milliseconds pass.
+    pub(crate) fn pass(&self, ms: u64) {
+        let clock = self.clock();
+        self.pass_until("time passes", || clock.now().0 >= ms);
     }
 
     fn raft(&self, listen: &str) -> RaftOptions {
@@ -178,13 +242,7 @@ impl Fleet {
             certificate_pem: leaf.cert,
             key_pem: leaf.key,
             ca_pem: self.ca.pem.clone(),
-            ttl: AdaptiveTtlConfig {
-                min_ttl_secs: 3,
-                max_ttl_secs: 600,
-                grace_secs: self.grace_secs,
-                max_heartbeats_per_second: 50,
-                failover_ttl_secs: 300,
-            },
+            ttl: self.ttl,
             limits: ServerLimits::default(),
             raft: Some(self.raft(&raft)),
             static_cluster: None,
@@ -388,7 +446,7 @@ impl Fleet {
         servers: Vec<String>,
         inventory: Option<Inventory>,
     ) -> WorkerSession {
-        WorkerSession::start(SessionOptions {
+        let options = SessionOptions {
             cluster_id: CLUSTER.into(),
             servers,
             learned: Vec::new(),
@@ -401,8 +459,8 @@ impl Fleet {
             inventory,
             // A machine that does other things too answers late, which is no loss of a connection.
             timing: Timing { ack_timeout_ms: 8_000, ..Timing::default() },
-        })
-        .unwrap()
+        };
+        WorkerSession::with_clock(options, self.clock()).unwrap()
     }
 
     /// Kinds of a node's events after its enrolment, as this server knows them.
@@ -424,7 +482,7 @@ impl Fleet {
 
     /// Start a stopped server again, on its data and its ports.
     pub(crate) fn start(&mut self, at: usize) {
-        self.servers[at] = Some(ServerNode::start(&self.options[at]).unwrap());
+        self.servers[at] = Some(ServerNode::with_clock(&self.options[at], self.clock()).unwrap());
     }
 }
 

@@ -1,13 +1,11 @@
 //! Locks that are acquired and held through any server.
 
-use std::time::{Duration, Instant};
-
 use zlayer_core::command::{HeldLock, Outcome, Refusal};
 use zlayer_node::{AdminError, AdminResponse, LockRequest};
 
 use crate::fleet::{Fleet, until};
 
-/// Chosen: a holder loses its lock when the machine stalls for most of this time.
+/// In paused time.
 const TTL_MS: u64 = 5_000;
 
 fn lock_request(name: &str, holder: u64, wait_ms: Option<u64>) -> LockRequest {
@@ -55,7 +53,7 @@ fn release(
 
 #[test]
 fn one_holds_it_at_a_time_through_whichever_servers() {
-    let mut fleet = Fleet::steady(3);
+    let mut fleet = Fleet::paused(3, 1_000, 3).form();
     let (leader, follower) = (fleet.leader(), fleet.follower());
     let (first, first_ends) = acquire(&mut fleet, follower, lock_request("a", 1, Some(0)));
     let first = fence(&fleet, follower, first);
@@ -70,7 +68,7 @@ fn one_holds_it_at_a_time_through_whichever_servers() {
     assert_eq!(ended(&fleet, leader, never), None);
     // Longer than its time: it is renewed without anybody doing anything.
     let (second, second_ends) = acquire(&mut fleet, leader, lock_request("a", 3, None));
-    std::thread::sleep(Duration::from_millis(2 * TTL_MS));
+    fleet.pass(2 * TTL_MS);
     assert!(release(&mut fleet, follower, "a", first).is_ok());
     assert_eq!(ended(&fleet, follower, first_ends), None);
     let second = fence(&fleet, leader, second);
@@ -81,55 +79,60 @@ fn one_holds_it_at_a_time_through_whichever_servers() {
 
 #[test]
 fn a_holder_that_dies_is_followed_and_not_before_its_time() {
-    let mut fleet = Fleet::formed(3);
+    let mut fleet = Fleet::paused(3, 500, 3).form();
     let (leader, follower) = (fleet.leader(), fleet.follower());
-    let asked = Instant::now();
+    let asked = fleet.clock();
     let (first, _) = acquire(&mut fleet, follower, lock_request("a", 1, Some(0)));
     let first = fence(&fleet, follower, first);
     let (second, _) = acquire(&mut fleet, leader, lock_request("a", 2, None));
     fleet.kill(follower);
+    fleet.pass_until("it is followed", || fleet.has_answer(leader, second));
     let second = fence(&fleet, leader, second);
     assert!(second > first);
     // The leader counts from the grant or from a later renewal.
-    assert!(asked.elapsed() >= Duration::from_millis(TTL_MS), "too early");
+    assert!(asked.now().0 >= TTL_MS, "too early");
 }
 
 #[test]
 fn a_leader_that_dies_takes_no_lock_from_anybody() {
-    let mut fleet = Fleet::formed(3);
+    let mut fleet = Fleet::paused(3, 500, 3).form();
     let (leader, follower) = (fleet.leader(), fleet.follower());
     let (first, first_ends) = acquire(&mut fleet, follower, lock_request("a", 1, Some(0)));
     let first = fence(&fleet, follower, first);
     fleet.kill(leader);
     fleet.leader();
     // Well beyond its time, under the next leader.
-    std::thread::sleep(Duration::from_millis(2 * TTL_MS));
+    fleet.pass(2 * TTL_MS);
     assert!(!fleet.has_answer(follower, first_ends), "it was lost");
     // Without a quorum it is lost, by its holder's own clock.
     let other = fleet.up().find(|at| *at != follower).unwrap();
     fleet.kill(other);
+    fleet.pass_without_leader_until("it is lost", || fleet.has_answer(follower, first_ends));
     let why = ended(&fleet, follower, first_ends).unwrap();
     assert!(why.contains("could not be renewed in time"), "{why}");
     fleet.start(other);
     fleet.start(leader);
+    fleet.leader();
     let (second, _) = acquire(&mut fleet, leader, lock_request("a", 2, None));
+    fleet.pass_until("it is followed", || fleet.has_answer(leader, second));
     assert!(fence(&fleet, leader, second) > first);
 }
 
 #[test]
 fn a_lock_that_is_taken_away_is_noticed() {
-    let mut fleet = Fleet::formed(1);
+    let mut fleet = Fleet::paused(1, 0, 3).form();
     let (ticket, ends) = acquire(&mut fleet, 0, lock_request("a", 1, Some(0)));
     let lock = HeldLock { name: "a".into(), fence: fence(&fleet, 0, ticket) };
     let command = zlayer_core::command::Command::ReleaseLocks { items: vec![lock] };
     assert_eq!(fleet.propose(&command), Outcome::Released { count: 1 });
+    fleet.pass_until("its next renewal", || fleet.has_answer(0, ends));
     assert_eq!(ended(&fleet, 0, ends).as_deref(), Some("the cluster released it"));
     until("nobody has it", || fleet.locks(0).is_empty());
 }
 
 #[test]
 fn who_waits_no_more_gets_none() {
-    let mut fleet = Fleet::formed(1);
+    let mut fleet = Fleet::paused(1, 0, 3).form();
     let (first, _) = acquire(&mut fleet, 0, lock_request("a", 1, Some(0)));
     let first = fence(&fleet, 0, first);
     let (second, second_ends) = acquire(&mut fleet, 0, lock_request("a", 2, None));

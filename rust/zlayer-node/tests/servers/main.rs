@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used)] // A test fails by panicking.
 
+#[path = "../server/paused_time.rs"]
+mod paused_time;
 #[path = "../session/pki.rs"]
 mod pki;
 #[path = "../session/ports.rs"]

@@ -10,10 +10,6 @@ use crate::proxy::Proxy;
 use crate::raw_session::RawSession;
 
 /// Three servers that have formed a cluster, and the proxy in front of each one's port for servers, by position.
-fn formed() -> (Fleet, Vec<Proxy>) {
-    formed_of(Fleet::new(3))
-}
-
 fn formed_of(mut fleet: Fleet) -> (Fleet, Vec<Proxy>) {
     let proxies: Vec<_> =
         (0..3).map(|at| Proxy::new(fleet.server(at).raft_addr().unwrap())).collect();
@@ -34,7 +30,7 @@ fn worker(fleet: &mut Fleet, at: usize) -> (u64, WorkerSession) {
     let (node, leaf) = fleet.enrol(&jti);
     loop {
         let worker = fleet.worker(node, &leaf, fleet.addresses_from(at));
-        until("served", || session(&worker)["state"] == "connected");
+        fleet.pass_until("served", || session(&worker)["state"] == "connected");
         if session(&worker)["server"] == fleet.options[at].listen {
             return (node, worker);
         }
@@ -45,18 +41,18 @@ fn worker(fleet: &mut Fleet, at: usize) -> (u64, WorkerSession) {
 fn workers_of_a_server_that_the_leader_cannot_reach_go_to_another() {
     // The server that is cut off asks for votes all the time. At the default timers it rightly gets one as soon as this
     // process stands still for 350 ms. Slower timers notice the cut later, so the lease is longer too.
-    let (mut fleet, proxies) = formed_of(Fleet::with_timers(3, 400, 6));
+    let (mut fleet, proxies) = formed_of(Fleet::paused(3, 400, 6));
     let cut_off = fleet.follower();
     let (node, worker) = worker(&mut fleet, cut_off);
     let term = fleet.status(fleet.leader())["term"].clone();
     proxies[cut_off].cut(true);
-    until("elsewhere", || {
+    fleet.pass_until("elsewhere", || {
         let state = session(&worker);
         state["state"] == "connected" && state["server"] != fleet.options[cut_off].listen
     });
     let leader = fleet.leader();
     assert_ne!(leader, cut_off);
-    until("Ready", || fleet.state(leader, node) == "Ready");
+    fleet.pass_until("Ready", || fleet.state(leader, node) == "Ready");
     assert!(!fleet.story(leader, node).contains(&"unreachable".to_owned()));
     assert_eq!(session(&worker)["lapses"], 0);
     assert_eq!(fleet.metric(cut_off, "transitions_total"), 0);
@@ -67,7 +63,7 @@ fn workers_of_a_server_that_the_leader_cannot_reach_go_to_another() {
 
 #[test]
 fn when_no_server_reaches_another_nobody_decides_and_then_all_goes_on() {
-    let (mut fleet, proxies) = formed();
+    let (mut fleet, proxies) = formed_of(Fleet::paused(3, 400, 3));
     let old = fleet.leader();
     let (node, worker) = worker(&mut fleet, old);
     until("Ready everywhere", || fleet.up().all(|at| fleet.state(at, node) == "Ready"));
@@ -76,16 +72,18 @@ fn when_no_server_reaches_another_nobody_decides_and_then_all_goes_on() {
         proxy.cut(true);
     }
     until("nobody leads", || fleet.up().all(|at| fleet.metric(at, "raft_leads") == 0));
-    until("its lease has ended", || session(&worker)["lease_remaining_ms"].as_u64() == Some(0));
+    fleet.pass_without_leader_until("its lease has ended", || {
+        session(&worker)["lease_remaining_ms"].as_u64() == Some(0)
+    });
     for at in fleet.up() {
         assert_eq!(fleet.story(at, node), before, "nothing was decided at {at}");
     }
     for proxy in &proxies {
         proxy.cut(false);
     }
-    until("served again", || session(&worker)["state"] == "connected");
+    fleet.pass_until("served again", || session(&worker)["state"] == "connected");
     let leader = fleet.leader();
-    until("Ready", || fleet.state(leader, node) == "Ready");
+    fleet.pass_until("Ready", || fleet.state(leader, node) == "Ready");
     assert!(!fleet.story(leader, node).contains(&"unreachable".to_owned()));
     fleet.token();
 }

@@ -54,6 +54,10 @@ impl Proxy {
         self.state.answers.load(Ordering::Acquire)
     }
 
+    pub(crate) fn is_cut(&self) -> bool {
+        *self.state.is_cut.lock().unwrap()
+    }
+
     pub(crate) fn cut(&self, is_cut: bool) {
         *self.state.is_cut.lock().unwrap() = is_cut;
         self.state.changed.notify_all();

@@ -11,15 +11,15 @@ use crate::raw_session::RawSession;
 
 #[test]
 fn three_servers_form_and_each_serves_a_worker_that_the_leader_knows() {
-    let mut fleet = Fleet::steady(3);
+    let mut fleet = Fleet::paused(3, 1_000, 3).form();
     let jti = fleet.token();
     let leader = fleet.leader();
     for at in 0..3 {
         let (node, leaf) = fleet.enrol(&jti);
         // This server alone: nobody else could answer.
         let worker = fleet.worker(node, &leaf, vec![fleet.options[at].listen.clone()]);
-        until("Ready everywhere", || (0..3).all(|at| fleet.state(at, node) == "Ready"));
-        until("three beats", || session(&worker)["beats"].as_u64() >= Some(3));
+        fleet.pass_until("Ready everywhere", || (0..3).all(|at| fleet.state(at, node) == "Ready"));
+        fleet.pass_until("three beats", || session(&worker)["beats"].as_u64() >= Some(3));
         assert_eq!(session(&worker)["lapses"], 0);
         // The leader alone knows of beats, and all that a worker tells, wherever it is.
         worker.set_resources(Resources {
@@ -29,7 +29,7 @@ fn three_servers_form_and_each_serves_a_worker_that_the_leader_knows() {
             disk_free_bytes: 10,
         });
         let shown = || crate::fleet::json(&fleet.server(leader).node_json(node).unwrap());
-        until("its resources", || shown()["resources"]["memory_bytes"] == 8);
+        fleet.pass_until("its resources", || shown()["resources"]["memory_bytes"] == 8);
         assert_eq!(shown()["connected"], true);
         assert!(shown()["address"].as_str().unwrap().starts_with("127.0.0.1:"));
         assert!(worker.leave(Duration::from_secs(10)), "the goodbye is answered, at {at}");
@@ -40,17 +40,17 @@ fn three_servers_form_and_each_serves_a_worker_that_the_leader_knows() {
 
 #[test]
 fn a_session_that_a_worker_has_given_up_and_that_comes_late_does_not_end_it() {
-    let mut fleet = Fleet::steady(3);
+    let mut fleet = Fleet::paused(3, 1_000, 3).form();
     let jti = fleet.token();
     let (node, leaf) = fleet.enrol(&jti);
     let worker = fleet.worker(node, &leaf, vec![fleet.options[fleet.leader()].listen.clone()]);
-    until("connected", || session(&worker)["state"] == "connected");
+    fleet.pass_until("connected", || session(&worker)["state"] == "connected");
     // As a follower that stood still announces it: of the same process, and newer to the leader.
     let mut late = RawSession::open(&fleet, fleet.follower(), &leaf);
     late.incarnation = node;
     late.send(false);
     late.next().unwrap();
-    until("a new session", || {
+    fleet.pass_until("a new session", || {
         let state = session(&worker);
         assert_ne!(state["state"], "refused", "{state}");
         state["state"] == "connected" && state["reconnects"].as_u64() > Some(0)
@@ -101,7 +101,7 @@ fn every_report_has_an_answer_of_its_own_on_any_server() {
         }
         for seq in 1..=11 {
             let ack = worker.next().unwrap().unwrap();
-            assert_eq!((ack.seq, ack.grace_ms), (seq, 3_000));
+            assert_eq!((ack.seq, ack.grace_ms), (seq, 60_000));
             assert!((1..=ack.ttl_ms).contains(&ack.next_beat_in_ms), "{ack:?}");
         }
     }
@@ -122,7 +122,7 @@ fn a_goodbye_is_answered_with_the_lease_on_any_server() {
             worker.send(true);
             for seq in 1..=reports_before + 1 {
                 let ack = worker.next().unwrap().unwrap();
-                assert_eq!((ack.seq, ack.ttl_ms, ack.grace_ms), (seq, 3_000, 3_000));
+                assert_eq!((ack.seq, ack.ttl_ms, ack.grace_ms), (seq, 600_000, 60_000));
                 assert!((1..=ack.ttl_ms).contains(&ack.next_beat_in_ms), "{ack:?}");
             }
             assert_eq!(worker.next().unwrap(), None);

@@ -23,7 +23,7 @@ pub(crate) fn with_workers(mut fleet: Fleet, workers: usize) -> (Fleet, Vec<Runn
     until("the feature level", || fleet.metric(fleet.leader(), "feature_level") >= 2);
     let jti = fleet.token();
     let runners = (0..workers).map(|at| Runner::start(&mut fleet, &jti, at % 3)).collect();
-    until("their inventories", || {
+    fleet.pass_until("their inventories", || {
         let page = crate::fleet::json(
             &fleet.server(fleet.leader()).nodes_json(&zlayer_node::NodesQuery::default()),
         );
@@ -72,6 +72,7 @@ fn look(fleet: &mut Fleet, at: usize) -> Value {
 pub(crate) fn settle(fleet: &mut Fleet, runners: &mut [Runner], ready: u64, phase: &str) -> Value {
     let mut seen = Value::Null;
     until("the service as it is wanted", || {
+        fleet.step();
         runners.iter_mut().for_each(Runner::step);
         let at = fleet.leader();
         let query = ServiceQuery { name: "web".into(), why: true };
@@ -164,13 +165,13 @@ fn a_scale_that_was_acknowledged_outlives_its_leader() {
 
 #[test]
 fn the_replicas_of_a_lost_worker_move_and_whoever_returns_stops_what_is_not_wanted() {
-    let (mut fleet, mut runners) = fleet(3);
+    let (mut fleet, mut runners) = with_workers(Fleet::paused(3, 500, 3).form(), 3);
     fleet.admin_document(0, apply(3, spec("a"))).unwrap();
     settle(&mut fleet, &mut runners, 3, "done");
     let lost = runners.remove(1);
     let (node, leaf, held) = (lost.node, lost.leaf, lost.replicas);
     drop(lost.session);
-    until("its lease has ended", || fleet.state(fleet.leader(), node) == "Unreachable");
+    fleet.pass_until("its lease has ended", || fleet.state(fleet.leader(), node) == "Unreachable");
     let service = settle(&mut fleet, &mut runners, 3, "done");
     let replicas = service["replicas"].as_array().unwrap();
     assert!(replicas.iter().all(|replica| replica["node_id"] != node), "{replicas:?}");
@@ -178,7 +179,7 @@ fn the_replicas_of_a_lost_worker_move_and_whoever_returns_stops_what_is_not_want
     let mut back = Runner::with(&fleet, node, leaf, 0);
     back.replicas = held;
     runners.push(back);
-    until("it has stopped it", || {
+    fleet.pass_until("it has stopped it", || {
         runners.iter_mut().for_each(Runner::step);
         runners[2].replicas.is_empty()
     });

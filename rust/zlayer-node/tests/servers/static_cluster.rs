@@ -2,29 +2,28 @@
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 use zlayer_core::service::ServiceVerb;
 use zlayer_node::{
-    AdminError, AdminRequest, AdminResponse, ProposeError, ServerNode, ServiceQuery, ServiceRequest,
+    AdminError, AdminRequest, AdminResponse, ProposeError, ServiceQuery, ServiceRequest,
 };
 
-use crate::fleet::{PATIENCE, json, until};
+use crate::fleet::{PATIENCE, json};
 use crate::static_nodes::{Nodes, apply};
 
 #[test]
 fn the_lowest_node_that_is_alive_leads() {
     let mut nodes = Nodes::start(3);
     for id in 1..=3 {
-        until("everybody is known", || nodes.all_ready(id));
+        nodes.pass_until("everybody is known", || nodes.all_ready(id));
     }
     nodes.await_leaders(&[1, 1, 1]);
-    until("its name", || json(&nodes.node(3).node_json(2).unwrap())["name"] == "host-2");
+    nodes.pass_until("its name", || json(&nodes.node(3).node_json(2).unwrap())["name"] == "host-2");
     assert_eq!(json(&nodes.node(3).node_json(2).unwrap())["labels"]["rack"], "r2");
 
     nodes.kill(1);
-    until("it is noticed at once", || nodes.state(2, 1) == "Suspect");
+    nodes.pass_until("it is noticed at once", || nodes.state(2, 1) == "Suspect");
     nodes.await_leaders(&[0, 2, 2]);
     assert_eq!(nodes.state(3, 1), "Unreachable");
     let metrics = json(&nodes.node(2).metrics_json());
@@ -32,19 +31,14 @@ fn the_lowest_node_that_is_alive_leads() {
 
     nodes.restart(1);
     nodes.await_leaders(&[1, 1, 1]);
-    until("it knows everybody again", || nodes.all_ready(1));
+    nodes.pass_until("it knows everybody again", || nodes.all_ready(1));
 }
 
 #[test]
 fn a_node_that_stops_says_so_and_the_next_one_leads_at_once() {
-    let mut nodes = Nodes::prepare(3);
-    for options in &mut nodes.options {
-        // Nobody is missed within the time of this test.
-        options.static_cluster.as_mut().unwrap().threshold_ms = 600_000;
-        (options.ttl.min_ttl_secs, options.ttl.max_ttl_secs) = (600, 600);
-    }
-    nodes.running = nodes.options.iter().map(|own| Some(ServerNode::start(own).unwrap())).collect();
-    until("everybody is known", || (1..=3).all(|id| nodes.all_ready(id)));
+    // Nobody is missed within the time of this test.
+    let mut nodes = Nodes::start_with(3, |options| options.threshold_ms = 600_000);
+    nodes.pass_until("everybody is known", || (1..=3).all(|id| nodes.all_ready(id)));
     assert!(nodes.node(1).hand_over(PATIENCE));
     nodes.await_leaders(&[0, 2, 2]);
     assert_eq!(nodes.state(2, 1), "Left");
@@ -58,7 +52,7 @@ fn a_node_that_stops_says_so_and_the_next_one_leads_at_once() {
 #[test]
 fn of_many_changes_at_once_none_is_refused_also_while_the_leader_changes() {
     let mut nodes = Nodes::start(3);
-    until("everybody is known", || (1..=3).all(|id| nodes.all_ready(id)));
+    nodes.pass_until("everybody is known", || (1..=3).all(|id| nodes.all_ready(id)));
     nodes.change(1, apply(1)).unwrap();
     let change = |replicas| {
         AdminRequest::ChangeService(ServiceRequest {
@@ -89,10 +83,10 @@ fn of_many_changes_at_once_none_is_refused_also_while_the_leader_changes() {
         }
         (done, done + unknown)
     };
-    until("the first change is made", || collect(&nodes).0 > 0);
+    nodes.pass_until("the first change is made", || collect(&nodes).0 > 0);
     assert!(nodes.node(1).hand_over(PATIENCE));
     nodes.kill(1);
-    until("every answer", || collect(&nodes).1 == 50);
+    nodes.pass_until("every answer", || collect(&nodes).1 == 50);
     nodes.await_leaders(&[0, 2, 2]);
     // No permit is lost, and both know the same.
     nodes.change(3, ServiceVerb::ScaleBy { by: 1 }).unwrap();
@@ -103,15 +97,15 @@ fn of_many_changes_at_once_none_is_refused_also_while_the_leader_changes() {
 fn parts_of_a_cut_network_have_leaders_of_their_own_and_say_so() {
     let nodes = Nodes::start(3);
     nodes.await_leaders(&[1, 1, 1]);
-    until("everybody is known", || (1..=3).all(|id| nodes.all_ready(id)));
+    nodes.pass_until("everybody is known", || (1..=3).all(|id| nodes.all_ready(id)));
     nodes.cut(1, 3, true);
     nodes.await_leaders(&[1, 1, 2]);
     // Node 2 hears both.
-    until("it is told", || nodes.status(2)["other_leaders"] == json!([2]));
-    until("it is an event", || nodes.events(2, "split_brain") == 1);
+    nodes.pass_until("it is told", || nodes.status(2)["other_leaders"] == json!([2]));
+    nodes.pass_until("it is an event", || nodes.events(2, "split_brain") == 1);
     nodes.cut(2, 3, true);
     nodes.await_leaders(&[1, 1, 3]);
-    until("nobody hears 3", || nodes.status(2)["other_leaders"] == json!([]));
+    nodes.pass_until("nobody hears 3", || nodes.status(2)["other_leaders"] == json!([]));
     nodes.cut(1, 3, false);
     nodes.cut(2, 3, false);
     nodes.await_leaders(&[1, 1, 1]);
@@ -120,7 +114,7 @@ fn parts_of_a_cut_network_have_leaders_of_their_own_and_say_so() {
 #[test]
 fn what_the_leader_decides_is_on_every_node_and_outlives_it() {
     let mut nodes = Nodes::start(3);
-    until("everybody is known", || (1..=3).all(|id| nodes.all_ready(id)));
+    nodes.pass_until("everybody is known", || (1..=3).all(|id| nodes.all_ready(id)));
     let answer = nodes.change(3, apply(2)).unwrap();
     assert_eq!((&answer["wanted"], &answer["partial"]), (&2.into(), &Value::Null));
     nodes.kill(1);
@@ -131,7 +125,7 @@ fn what_the_leader_decides_is_on_every_node_and_outlives_it() {
     assert_eq!(answer["partial"], json!([1]), "it is told who lacks it");
     nodes.restart(1);
     nodes.await_leaders(&[1, 1, 1]);
-    until("it has caught up before it leads", || nodes.wanted(1) == 5);
+    nodes.pass_until("it has caught up before it leads", || nodes.wanted(1) == 5);
     nodes.change(2, ServiceVerb::Scale { replicas: 6 }).unwrap();
     assert_eq!(nodes.wanted(3), 6);
 }
@@ -139,7 +133,7 @@ fn what_the_leader_decides_is_on_every_node_and_outlives_it() {
 #[test]
 fn one_cut_link_makes_no_second_leader_that_acts() {
     let nodes = Nodes::start(3);
-    until("everybody is known", || (1..=3).all(|id| nodes.all_ready(id)));
+    nodes.pass_until("everybody is known", || (1..=3).all(|id| nodes.all_ready(id)));
     nodes.change(1, apply(2)).unwrap();
     nodes.cut(1, 3, true);
     nodes.await_leaders(&[1, 1, 2]);
@@ -149,7 +143,7 @@ fn one_cut_link_makes_no_second_leader_that_acts() {
     nodes.change(2, ServiceVerb::Scale { replicas: 3 }).unwrap();
     nodes.cut(1, 3, false);
     nodes.await_leaders(&[1, 1, 1]);
-    until("it has it too", || {
+    nodes.pass_until("it has it too", || {
         nodes.events(3, "replicas_changed") >= nodes.events(2, "replicas_changed")
     });
     assert_eq!(nodes.events(1, "conflict"), 0);
@@ -158,7 +152,7 @@ fn one_cut_link_makes_no_second_leader_that_acts() {
 #[test]
 fn of_two_parts_that_changed_the_same_service_one_wins_everywhere() {
     let nodes = Nodes::start(2);
-    until("everybody is known", || (1..=2).all(|id| nodes.all_ready(id)));
+    nodes.pass_until("everybody is known", || (1..=2).all(|id| nodes.all_ready(id)));
     nodes.change(1, apply(2)).unwrap();
     nodes.cut(1, 2, true);
     nodes.await_leaders(&[1, 2]);
@@ -168,14 +162,14 @@ fn of_two_parts_that_changed_the_same_service_one_wins_everywhere() {
     }
     nodes.cut(1, 2, false);
     nodes.await_leaders(&[1, 1]);
-    until("it is said", || nodes.events(1, "conflict") == 1);
+    nodes.pass_until("it is said", || nodes.events(1, "conflict") == 1);
     assert_eq!((nodes.wanted(1), nodes.wanted(2)), (5, 5));
 }
 
 #[test]
 fn two_halves_both_go_on_and_what_was_changed_more_often_stays() {
     let nodes = Nodes::start(4);
-    until("everybody is known", || (1..=4).all(|id| nodes.all_ready(id)));
+    nodes.pass_until("everybody is known", || (1..=4).all(|id| nodes.all_ready(id)));
     nodes.change(1, apply(1)).unwrap();
     nodes.split(&[&[1, 2], &[3, 4]]);
     nodes.await_leaders(&[1, 1, 3, 3]);
@@ -188,21 +182,21 @@ fn two_halves_both_go_on_and_what_was_changed_more_often_stays() {
     assert_eq!((nodes.wanted(1), nodes.wanted(3)), (2, 4));
     nodes.split(&[&[1, 2, 3, 4]]);
     nodes.await_leaders(&[1, 1, 1, 1]);
-    until("it is said", || nodes.events(1, "conflict") == 1);
+    nodes.pass_until("it is said", || nodes.events(1, "conflict") == 1);
     nodes.await_wanted(4);
 }
 
 #[test]
 fn the_leader_tells_what_did_not_count_also_if_two_parts_met_at_another_node() {
     let nodes = Nodes::start(3);
-    until("everybody is known", || (1..=3).all(|id| nodes.all_ready(id)));
+    nodes.pass_until("everybody is known", || (1..=3).all(|id| nodes.all_ready(id)));
     nodes.change(1, apply(1)).unwrap();
     nodes.split(&[&[1, 2], &[3]]);
     nodes.await_leaders(&[1, 1, 3]);
     nodes.change(1, ServiceVerb::Scale { replicas: 2 }).unwrap();
     nodes.change(3, ServiceVerb::Scale { replicas: 3 }).unwrap();
     nodes.cut(2, 3, false);
-    until("it is said", || nodes.events(1, "conflict") == 1);
+    nodes.pass_until("it is said", || nodes.events(1, "conflict") == 1);
     let query = ServiceQuery { name: "web".into(), why: false };
     let service = nodes.ask(1, AdminRequest::Service(query)).unwrap();
     assert_eq!((&service["wanted"], &service["superseded"]["wanted"]), (&2.into(), &3.into()));
@@ -211,7 +205,7 @@ fn the_leader_tells_what_did_not_count_also_if_two_parts_met_at_another_node() {
 #[test]
 fn what_is_changed_right_after_two_parts_have_met_stays() {
     let nodes = Nodes::start_with(2, |options| options.interval_ms = 900);
-    until("everybody is known", || (1..=2).all(|id| nodes.all_ready(id)));
+    nodes.pass_until("everybody is known", || (1..=2).all(|id| nodes.all_ready(id)));
     nodes.change(1, apply(1)).unwrap();
     nodes.cut(1, 2, true);
     nodes.await_leaders(&[1, 2]);
@@ -228,26 +222,29 @@ fn what_is_changed_right_after_two_parts_have_met_stays() {
 #[test]
 fn two_halves_change_nothing_where_a_majority_has_to_agree() {
     let nodes = Nodes::start_with(4, |options| options.act_with = 3);
-    until("everybody is known", || (1..=4).all(|id| nodes.all_ready(id)));
+    nodes.pass_until("everybody is known", || (1..=4).all(|id| nodes.all_ready(id)));
     nodes.change(1, apply(1)).unwrap();
     nodes.split(&[&[1, 2], &[3, 4]]);
     nodes.await_leaders(&[1, 1, 3, 3]);
     std::thread::scope(|threads| {
+        let nodes = &nodes;
         // A leader hears of the others for a moment after they have given it up.
         let refuses = |at| nodes.change(at, ServiceVerb::Scale { replicas: 9 }).is_err();
         for at in [1, 3] {
-            threads.spawn(move || until("a half acts no more", || refuses(at)));
+            threads.spawn(move || nodes.pass_until("a half acts no more", || refuses(at)));
         }
     });
     nodes.split(&[&[1, 2, 3, 4]]);
     nodes.await_leaders(&[1, 1, 1, 1]);
-    until("it acts again", || nodes.change(4, ServiceVerb::Scale { replicas: 2 }).is_ok());
+    nodes.pass_until("it acts again", || {
+        nodes.change(4, ServiceVerb::Scale { replicas: 2 }).is_ok()
+    });
 }
 
 #[test]
 fn of_three_parts_one_wins_on_every_node() {
     let nodes = Nodes::start(4);
-    until("everybody is known", || (1..=4).all(|id| nodes.all_ready(id)));
+    nodes.pass_until("everybody is known", || (1..=4).all(|id| nodes.all_ready(id)));
     nodes.change(1, apply(1)).unwrap();
     nodes.split(&[&[1, 2], &[3], &[4]]);
     nodes.await_leaders(&[1, 1, 3, 4]);
@@ -263,7 +260,7 @@ fn of_three_parts_one_wins_on_every_node() {
 #[test]
 fn a_node_that_reaches_the_leader_no_more_changes_nothing() {
     let nodes = Nodes::start(3);
-    until("everybody is known", || (1..=3).all(|id| nodes.all_ready(id)));
+    nodes.pass_until("everybody is known", || (1..=3).all(|id| nodes.all_ready(id)));
     nodes.change(1, apply(1)).unwrap();
     nodes.links[2][0].cut(true);
     nodes.await_leaders(&[1, 1, 2]);
@@ -279,15 +276,15 @@ fn a_node_that_reaches_the_leader_no_more_changes_nothing() {
 #[test]
 fn a_node_that_the_leader_does_not_reach_still_follows_it() {
     let nodes = Nodes::start(3);
-    until("everybody is known", || (1..=3).all(|id| nodes.all_ready(id)));
+    nodes.pass_until("everybody is known", || (1..=3).all(|id| nodes.all_ready(id)));
     nodes.change(1, apply(1)).unwrap();
     nodes.links[0][2].cut(true);
-    until("1 has lost it", || nodes.state(1, 3) == "Unreachable");
+    nodes.pass_until("1 has lost it", || nodes.state(1, 3) == "Unreachable");
     nodes.await_leaders(&[1, 1, 1]);
     let answer = nodes.change(3, ServiceVerb::Scale { replicas: 2 }).unwrap();
     assert_eq!(answer["partial"], json!([3]), "its own change comes later");
     nodes.links[0][2].cut(false);
-    until("1 has it back", || nodes.state(1, 3) == "Ready");
+    nodes.pass_until("1 has it back", || nodes.state(1, 3) == "Ready");
     nodes.await_wanted(2);
     assert_eq!(nodes.events(1, "conflict"), 0);
 }
@@ -295,17 +292,17 @@ fn a_node_that_the_leader_does_not_reach_still_follows_it() {
 #[test]
 fn a_link_that_breaks_for_less_than_the_threshold_changes_no_leader() {
     let nodes = Nodes::start_with(3, |options| options.threshold_ms = 60_000);
-    until("everybody is known", || (1..=3).all(|id| nodes.all_ready(id)));
+    nodes.pass_until("everybody is known", || (1..=3).all(|id| nodes.all_ready(id)));
     nodes.change(1, apply(1)).unwrap();
     for replicas in 2..6 {
         let known = nodes.events(3, "replicas_changed");
         nodes.cut(1, 3, true);
-        until("it is noticed", || nodes.is_silent(1, 3) && nodes.is_silent(3, 1));
+        nodes.pass_until("it is noticed", || nodes.is_silent(1, 3) && nodes.is_silent(3, 1));
         let answer = nodes.change(2, ServiceVerb::Scale { replicas }).unwrap();
         assert_eq!(answer["partial"], json!([3]));
         nodes.cut(1, 3, false);
-        until("it is over", || !nodes.is_silent(1, 3) && !nodes.is_silent(3, 1));
-        until("it has it", || nodes.events(3, "replicas_changed") > known);
+        nodes.pass_until("it is over", || !nodes.is_silent(1, 3) && !nodes.is_silent(3, 1));
+        nodes.pass_until("it has it", || nodes.events(3, "replicas_changed") > known);
         nodes.await_leaders(&[1, 1, 1]);
     }
     for at in 1..=3 {
@@ -315,22 +312,22 @@ fn a_link_that_breaks_for_less_than_the_threshold_changes_no_leader() {
 
 #[test]
 fn a_node_that_answers_for_less_than_an_interval_does_not_lead_again() {
-    const INTERVAL: Duration = Duration::from_secs(2);
+    const INTERVAL_MS: u64 = 2_000;
     let nodes = Nodes::start_with(2, |options| {
-        (options.interval_ms, options.threshold_ms) = (INTERVAL.as_millis() as u64, 6_000);
+        (options.interval_ms, options.threshold_ms) = (INTERVAL_MS, 6_000);
     });
-    until("everybody is known", || (1..=2).all(|id| nodes.all_ready(id)));
+    nodes.pass_until("everybody is known", || (1..=2).all(|id| nodes.all_ready(id)));
     nodes.cut(1, 2, true);
     nodes.await_leaders(&[1, 2]);
     let mut times = 0;
-    until("it did so twice", || {
-        let opened = Instant::now();
+    nodes.pass_until("it did so twice", || {
+        let opened = nodes.time.clock();
         nodes.cut(1, 2, false);
-        until("it answers", || !nodes.is_silent(2, 1));
+        nodes.pass_until("it answers", || !nodes.is_silent(2, 1));
         nodes.cut(1, 2, true);
         // On a busy machine it may have answered for longer.
-        let is_short = opened.elapsed() < INTERVAL;
-        until("it is gone again", || nodes.is_silent(2, 1));
+        let is_short = opened.now().0 < INTERVAL_MS;
+        nodes.pass_until("it is gone again", || nodes.is_silent(2, 1));
         assert!(!is_short || nodes.status(2)["leader"] == 2);
         times += usize::from(is_short);
         times == 2
@@ -346,14 +343,13 @@ fn nodes_that_take_connections_and_never_answer_hold_up_no_other_probe() {
         nodes.links[0][silent - 1].cut(true);
         nodes.links[5][silent - 1].cut(true);
     }
-    nodes.running.resize_with(6, || None);
     nodes.restart(1);
     nodes.restart(6);
     for (one, other) in [(1, 6), (6, 1)] {
-        until("they know each other", || nodes.state(one, other as u64) == "Ready");
+        nodes.pass_until("they know each other", || nodes.state(one, other as u64) == "Ready");
         let link = &nodes.links[one - 1][other - 1];
         let before = link.answers();
-        until("it is probed on", || link.answers() >= before + PROBES);
+        nodes.pass_until("it is probed on", || link.answers() >= before + PROBES);
     }
     for peer in nodes.status(1)["peers"].as_array().unwrap() {
         assert_eq!(peer["refused"].is_null(), peer["id"] == 6, "{peer}");
@@ -366,7 +362,7 @@ fn nodes_that_take_connections_and_never_answer_hold_up_no_other_probe() {
 #[test]
 fn a_part_that_is_too_small_changes_nothing() {
     let nodes = Nodes::start_with(3, |options| options.act_with = 2);
-    until("everybody is known", || (1..=3).all(|id| nodes.all_ready(id)));
+    nodes.pass_until("everybody is known", || (1..=3).all(|id| nodes.all_ready(id)));
     nodes.change(3, apply(1)).unwrap();
     nodes.cut(1, 3, true);
     nodes.cut(2, 3, true);
@@ -381,8 +377,8 @@ fn nodes_whose_lists_differ_in_no_id_have_one_leader() {
     if let Some(others) = &mut nodes.options[1].static_cluster {
         others.peers_hash = "another".into();
     }
-    nodes.running = nodes.options.iter().map(|own| Some(ServerNode::start(own).unwrap())).collect();
-    until("they count each other", || (1..=2).all(|id| nodes.all_ready(id)));
+    (1..=2).for_each(|id| nodes.restart(id));
+    nodes.pass_until("they count each other", || (1..=2).all(|id| nodes.all_ready(id)));
     nodes.await_leaders(&[1, 1]);
     let members = nodes.ask(1, AdminRequest::Members {}).unwrap();
     assert_eq!(members["peer_lists"]["different"], serde_json::json!([2]));

@@ -13,7 +13,8 @@ use zlayer_node::{
     ServiceRequest, StaticOptions, StaticPeerOptions,
 };
 
-use crate::fleet::{PATIENCE, answer, json, until};
+use crate::fleet::{PATIENCE, json, until};
+use crate::paused_time::PausedTime;
 use crate::pki::{CLUSTER, Ca};
 use crate::proxy::Proxy;
 
@@ -26,6 +27,8 @@ pub(crate) struct Nodes {
     pub(crate) running: Vec<Option<ServerNode>>,
     /// The links by the positions of who probes and who answers.
     pub(crate) links: Vec<Vec<Proxy>>,
+    /// Thresholds and leases are counted in it. It passes while a test waits: see [`Nodes::pass_until`].
+    pub(crate) time: PausedTime,
     _dir: TempDir,
 }
 
@@ -55,8 +58,7 @@ impl Nodes {
             let ttl = u32::try_from(others.threshold_ms / 1000).unwrap() - own.ttl.grace_secs;
             (own.ttl.min_ttl_secs, own.ttl.max_ttl_secs) = (ttl, ttl);
         }
-        let started = nodes.options.iter().map(|own| Some(ServerNode::start(own).unwrap()));
-        nodes.running = started.collect();
+        (1..=count).for_each(|id| nodes.restart(id));
         nodes
     }
 
@@ -111,7 +113,30 @@ impl Nodes {
                 }),
             }
         });
-        Self { options: options.collect(), running: Vec::new(), links, _dir: dir }
+        let running = (0..count).map(|_| None).collect();
+        Self { options: options.collect(), running, links, time: PausedTime::new(), _dir: dir }
+    }
+
+    /// Let time pass until the condition holds. It stands still while a probe is late, so only a node that is down or cut off
+    /// can fail.
+    pub(crate) fn pass_until(&self, what: &str, mut is_so: impl FnMut() -> bool) {
+        let up = || (1..=self.running.len()).filter(|id| self.running[id - 1].is_some());
+        until(what, || {
+            if !up().any(|at| up().any(|id| self.is_probe_late(at, id))) {
+                self.time.step(self.running.iter().flatten());
+            }
+            is_so()
+        });
+    }
+
+    /// Whether a node has used up half of its lease at another one that can reach it.
+    fn is_probe_late(&self, at: usize, id: usize) -> bool {
+        let Some(node) = self.node(at).node_json(id as u64) else { return false };
+        let (node, others) = (json(&node), self.options[at - 1].static_cluster.as_ref().unwrap());
+        at != id
+            && !self.links[at - 1][id - 1].is_cut()
+            && (node["state"] == "Ready" || node["state"] == "Suspect")
+            && node["last_beat_ago_ms"].as_u64() > Some(others.threshold_ms / 2)
     }
 
     pub(crate) fn node(&self, id: usize) -> &ServerNode {
@@ -132,7 +157,9 @@ impl Nodes {
     /// Wait until each node takes this one for the leader; 0 stands for a node that is down.
     pub(crate) fn await_leaders(&self, leaders: &[u64]) {
         for (id, leader) in (1..).zip(leaders).filter(|(_, leader)| **leader != 0) {
-            until(&format!("node {id} sees {leader}"), || self.status(id)["leader"] == *leader);
+            self.pass_until(&format!("node {id} sees {leader}"), || {
+                self.status(id)["leader"] == *leader
+            });
         }
     }
 
@@ -156,7 +183,8 @@ impl Nodes {
     }
 
     pub(crate) fn restart(&mut self, id: usize) {
-        self.running[id - 1] = Some(ServerNode::start(&self.options[id - 1]).unwrap());
+        let node = ServerNode::with_clock(&self.options[id - 1], self.time.clock());
+        self.running[id - 1] = Some(node.unwrap());
     }
 
     pub(crate) fn state(&self, at: usize, id: u64) -> Value {
@@ -186,7 +214,7 @@ impl Nodes {
         until("every node has it", || {
             let before: Vec<_> = self.links[0].iter().map(Proxy::answers).collect();
             let probed = |id: &usize| self.links[0][id - 1].answers() >= before[id - 1] + ANSWERS;
-            until("the leader has probed all", || ids[1..].iter().all(probed));
+            self.pass_until("the leader has probed all", || ids[1..].iter().all(probed));
             self.split(&alone);
             self.await_leaders(&(1..).take(ids.len()).collect::<Vec<_>>());
             let have_it = ids.iter().all(|id| self.wanted(*id) == replicas);
@@ -205,7 +233,12 @@ impl Nodes {
 
     pub(crate) fn ask(&self, at: usize, request: AdminRequest) -> Result<Value, AdminError> {
         self.node(at).admin_request(1, request);
-        answer(self.node(at), 1).map(|answer| match answer {
+        let mut answer = None;
+        self.pass_until("an answer", || {
+            answer = self.node(at).drain(usize::MAX).into_iter().find(|done| done.ticket == 1);
+            answer.is_some()
+        });
+        answer.unwrap().result.map(|answer| match answer {
             AdminResponse::Document(document) => document,
             other => panic!("{other:?}"),
         })

@@ -149,7 +149,7 @@ impl State {
         }
         Some(Ok(ReportStatusResponse {
             seq: report.seq,
-            ttl_ms: 10_000,
+            ttl_ms: 600_000,
             grace_ms: 10_000,
             next_beat_in_ms: self.next_beat_in_ms.load(Ordering::SeqCst),
             reconnect_spread_ms: 50,

@@ -38,8 +38,9 @@ fn connects_beats_and_tells() {
     let state = worker.state();
     assert_eq!(state["state"], "connected");
     assert_eq!(state["server"], server.address());
-    assert_eq!((state["ttl_ms"].as_u64(), state["reconnects"].as_u64()), (Some(10_000), Some(0)));
-    worker.wait_state("a whole lease", |state| state["lease_remaining_ms"].as_u64() > Some(19_000));
+    assert_eq!((state["ttl_ms"].as_u64(), state["reconnects"].as_u64()), (Some(600_000), Some(0)));
+    worker
+        .wait_state("a whole lease", |state| state["lease_remaining_ms"].as_u64() > Some(609_000));
     assert_eq!(state["last_error"], serde_json::Value::Null);
     assert_eq!(worker.rest(), []);
     assert!(!worker.readable(Duration::ZERO), "nothing waits any more");
