@@ -20,7 +20,7 @@ fn servers(cluster: &Cluster) -> Servers {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn three_and_five_servers_agree() {
     for count in [3, 5] {
-        let cluster = Cluster::of(count).await;
+        let cluster = Cluster::steady().formed(count).await;
         let token = cluster.token().await;
         for key in 0..50 {
             cluster.enrol(token, key).await;
@@ -252,24 +252,25 @@ async fn all_at_once_are_killed_and_come_back() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_may_be_behind_and_a_barrier_is_not() {
-    let cluster = Cluster::of(3).await;
+    let cluster = Cluster::steady().formed(3).await;
     let token = cluster.token().await;
     let (leader, _) = cluster.leader().await;
     let late = cluster.ids().into_iter().find(|id| *id != leader).unwrap();
     let follower = cluster.server(late);
     cluster.converge().await;
-    // Entries are delayed, and answers are not.
     let count = |server: &crate::Replicated| {
         server.state().with_state(zlayer_core::state::State::node_count)
     };
     let before = count(&follower);
+    cluster.network.set(leader, late, LinkQuality { is_cut: true, ..LinkQuality::default() });
+    cluster.enrol(token, 1).await;
+    assert_eq!(count(&follower), before, "it was not behind");
+    // The entry is still on its way when the barrier begins.
     cluster.network.set(
         leader,
         late,
         LinkQuality { delay: Duration::from_millis(150), ..LinkQuality::default() },
     );
-    cluster.enrol(token, 1).await;
-    assert_eq!(count(&follower), before, "it was not behind");
     follower.read_barrier().await.unwrap();
     assert_eq!(count(&follower), before + 1);
     // A server that is cut off refuses a read rather than answer it stale.
@@ -288,7 +289,7 @@ async fn a_follower_may_be_behind_and_a_barrier_is_not() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leadership_is_handed_over() {
-    let cluster = Cluster::of(3).await;
+    let cluster = Cluster::steady().formed(3).await;
     let token = cluster.token().await;
     let servers = servers(&cluster);
     let clients = Clients::start(&servers, token, 4);

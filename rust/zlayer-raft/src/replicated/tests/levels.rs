@@ -22,7 +22,7 @@ fn correct() -> Command {
 
 /// Starts three servers, of which these are of the version before.
 async fn cluster_with_old(old: &[u64]) -> Cluster {
-    let mut cluster = Cluster::empty();
+    let mut cluster = Cluster::steady();
     cluster.levels = old.iter().map(|id| (*id, OLD)).collect();
     cluster.formed(3).await
 }

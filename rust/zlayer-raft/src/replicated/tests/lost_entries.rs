@@ -7,7 +7,7 @@ use crate::{ControlLog, Role};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_server_that_lost_what_it_acknowledged_is_refused_by_name() {
-    let mut cluster = Cluster::of(3).await;
+    let mut cluster = Cluster::steady().formed(3).await;
     let token = cluster.token().await;
     cluster.converge().await;
     let (leader, server) = cluster.leader().await;
@@ -47,7 +47,7 @@ async fn a_server_that_lost_what_it_acknowledged_is_refused_by_name() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_later_leader_refuses_it_too() {
-    let mut cluster = Cluster::of(3).await;
+    let mut cluster = Cluster::steady().formed(3).await;
     let token = cluster.token().await;
     cluster.converge().await;
     let (leader, server) = cluster.leader().await;

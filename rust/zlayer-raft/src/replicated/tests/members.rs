@@ -13,7 +13,7 @@ use crate::{ControlLog, MembershipError, Replicated};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_becomes_three_five_and_three_again_under_load() {
-    let mut cluster = Cluster::empty();
+    let mut cluster = Cluster::steady();
     cluster.snapshot_bytes = 64 << 10;
     let mut cluster = cluster.formed(1).await;
     let token = cluster.token().await;
@@ -59,7 +59,7 @@ async fn one_becomes_three_five_and_three_again_under_load() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_id_that_was_removed_does_not_come_back() {
-    let mut cluster = Cluster::of(3).await;
+    let mut cluster = Cluster::steady().formed(3).await;
     let token = cluster.token().await;
     cluster.enrol(token, 1).await;
     let (leader_id, leader) = cluster.leader().await;
@@ -138,7 +138,7 @@ async fn a_server_that_lost_its_disk_counts_no_more() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_change_that_was_left_half_done_is_finished() {
-    let mut cluster = Cluster::of(3).await;
+    let mut cluster = Cluster::steady().formed(3).await;
     let token = cluster.token().await;
     for id in [4, 5] {
         cluster.add(id).await.unwrap();
@@ -176,7 +176,7 @@ async fn a_change_that_was_left_half_done_is_finished() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_makes_no_sense_is_refused_by_name() {
-    let mut cluster = Cluster::of(3).await;
+    let mut cluster = Cluster::steady().formed(3).await;
     cluster.token().await;
     let (leader_id, leader) = cluster.leader().await;
     let follower = cluster.ids().into_iter().find(|id| *id != leader_id).unwrap();

@@ -12,7 +12,7 @@ use crate::{ControlLog, LeaderId, ProposeError, Role};
 #[test]
 fn it_needs_no_runtime_and_is_on_its_way_unpolled() {
     let runtime = tokio::runtime::Runtime::new().unwrap();
-    let cluster = runtime.block_on(Cluster::of(3));
+    let cluster = runtime.block_on(Cluster::steady().formed(3));
     let (_, leader) = runtime.block_on(cluster.leader());
     let mut revisions = leader.watch();
     drop(leader.propose(create_token(1)));

@@ -22,7 +22,7 @@ async fn say(server: &Replicated, proved: u64, envelope: &Envelope) -> Result<()
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn strangers_are_refused_by_name() {
-    let cluster = Cluster::of(3).await;
+    let cluster = Cluster::steady().formed(3).await;
     cluster.token().await;
     cluster.converge().await;
     let server = cluster.server(1);
@@ -86,7 +86,7 @@ async fn strangers_are_refused_by_name() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_stops_by_name_at_an_entry_that_it_cannot_read() {
-    let cluster = Cluster::of(3).await;
+    let cluster = Cluster::steady().formed(3).await;
     cluster.token().await;
     let before = cluster.converge().await;
     // An unknown command of a later version, in entries of the leader.

@@ -203,7 +203,7 @@ async fn of_two_the_one_that_is_left_says_who_is_missing() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_eighth_server_is_refused() {
-    let mut cluster = Cluster::of(7).await;
+    let mut cluster = Cluster::steady().formed(7).await;
     cluster.token().await;
     assert_eq!(cluster.add(8).await, Err(MembershipError::TooMany { max: 7 }));
 }

@@ -73,6 +73,15 @@ impl Cluster {
         }
     }
 
+    /// Returns a cluster without servers, for a test that needs its leader to stay: a stall of the machine of a few seconds ends
+    /// no leadership and no proposal.
+    pub(super) fn steady() -> Self {
+        let mut cluster = Self::empty();
+        cluster.timers.election_max = Duration::from_secs(5);
+        cluster.timers.propose = Timers::default().propose;
+        cluster
+    }
+
     /// Starts servers 1 to `count` and forms a cluster of them.
     pub(super) async fn of(count: u64) -> Self {
         Self::empty().formed(count).await

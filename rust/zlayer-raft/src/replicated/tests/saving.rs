@@ -79,7 +79,7 @@ async fn a_snapshot_is_read_in_pieces_while_it_is_sent() {
 
 /// Returns a cluster whose servers with these ids have their snapshots behind the gate, and whose logs are full soon.
 async fn small_cluster(gate: &SnapshotGate, gated: &'static [u64]) -> Cluster {
-    let mut cluster = Cluster::empty();
+    let mut cluster = Cluster::steady();
     cluster.snapshot_bytes = 4 << 10;
     cluster.limits.log_bytes_max = LOG_BYTES_MAX;
     cluster.wrap_fs = Box::new({
