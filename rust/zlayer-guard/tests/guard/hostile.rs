@@ -124,13 +124,14 @@ fn a_flood_blocks_nobody_and_its_log_stays_small() {
         let entries = std::fs::read_dir(dir).expect("it is there");
         entries.filter_map(|entry| Some(entry.ok()?.metadata().ok()?.len())).sum()
     };
-    assert!(size("flood.0") <= 600_000);
     let id = client.send(json!({"do": "logs", "replica": "flood.0", "cursor": 0}));
     let (head, data) = client.answer(id);
     let skipped = head.expect("it is there")["skipped"].as_u64();
     assert!(skipped > Some(0), "what was rotated away is told of");
     assert!(!data.is_empty());
     client.stop("flood.0", 1);
+    // Not while it rotates: the newest file is made before the oldest one is removed.
+    assert!(size("flood.0") <= 600_000);
 }
 
 /// Set to the mount point of a file system of 1 MiB, in which temporary folders are made.

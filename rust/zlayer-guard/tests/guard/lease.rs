@@ -3,13 +3,30 @@
 use rustix::process::Signal;
 use serde_json::json;
 
-use crate::harness::{Guarded, boot_ms, is_alive, parent, script, signal, until, with};
+use crate::harness::{Client, Guarded, boot_ms, is_alive, parent, script, signal, until, with};
 
 fn fenced(replica: &str) -> serde_json::Value {
     with(
         script(replica, 1, "trap '' TERM; sleep 1000"),
         json!({"fence_after_ms": 0, "restart": {"on": "always"}}),
     )
+}
+
+/// Start `lone.1` under a lease of so many milliseconds; return the lease's end and the replica's pid.
+fn start_under_lease(client: &mut Client, lease_ms: u64) -> (u64, i32) {
+    // On a busy machine a short lease can end before the start is handled.
+    let (mut end, mut one) = (0, 0);
+    until("it is started under a short lease", || {
+        end = boot_ms() + lease_ms;
+        client.ask(json!({"do": "lease", "until_boot_ms": end}));
+        let id = client.send(json!({"do": "start", "spec": fenced("lone.1")}));
+        match client.answer(id).0 {
+            Ok(state) => one = state["pid"].as_i64().expect("a pid") as i32,
+            Err(refusal) => assert_eq!(refusal["code"], "no_lease"),
+        }
+        one != 0
+    });
+    (end, one)
 }
 
 #[test]
@@ -27,9 +44,7 @@ fn it_is_not_started_without_a_lease() {
 fn it_is_killed_at_the_deadline_whatever_became_of_the_daemon() {
     let guarded = Guarded::start();
     let mut client = guarded.connect();
-    let until_boot_ms = boot_ms() + 3_000;
-    client.ask(json!({"do": "lease", "until_boot_ms": until_boot_ms}));
-    let one = client.start(fenced("lone.1"))["pid"].as_i64().expect("a pid") as i32;
+    let (until_boot_ms, one) = start_under_lease(&mut client, 3_000);
     client.start(with(fenced("later.1"), json!({"fence_after_ms": 3_600_000})));
     client.start(script("free.1", 1, "exec sleep 1000"));
     // A daemon that is gone can not renew.
@@ -105,18 +120,7 @@ fn a_paused_daemon_does_not_keep_it_alive() {
 fn a_guard_that_was_stopped_fences_as_soon_as_it_goes_on() {
     let guarded = Guarded::start();
     let mut client = guarded.connect();
-    // On a busy machine a short lease can end before the start is handled.
-    let (mut end, mut one) = (0, 0);
-    until("it is started under a short lease", || {
-        end = boot_ms() + 700;
-        client.ask(json!({"do": "lease", "until_boot_ms": end}));
-        let id = client.send(json!({"do": "start", "spec": fenced("lone.1")}));
-        match client.answer(id).0 {
-            Ok(state) => one = state["pid"].as_i64().expect("a pid") as i32,
-            Err(refusal) => assert_eq!(refusal["code"], "no_lease"),
-        }
-        one != 0
-    });
+    let (end, one) = start_under_lease(&mut client, 700);
     signal(guarded.pid, Signal::STOP);
     until("the lease has ended", || boot_ms() > end + 200);
     // A renewal that comes while it is stopped is too late: the lease had ended.

@@ -88,7 +88,10 @@ fn under_load_nothing_is_lost() {
     let port = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
     let health = json!({
         "probe": {"kind": "tcp", "port": port.local_addr().expect("an address").port()}, "every_ms": 10,
+        "timeout_ms": 60_000,
     });
+    // Connections that nobody accepts fill the listener's queue, and the next probes would get no answer.
+    std::thread::spawn(move || port.incoming().for_each(drop));
     client.start(with(script("web.1", 1, "exec sleep 1000"), json!({"health": health})));
     for _ in 0..10 {
         client.ask(json!({"do": "upgrade", "path": PROGRAM}));
