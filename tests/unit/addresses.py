@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import contextlib
+import os
 import socket
 from collections.abc import Iterator
 from typing import Any
 
 import pytest
 
-NAME, BAD, GOOD = "servers.invalid", "127.0.0.2", "127.0.0.1"
+NAME, GOOD = "servers.invalid", "127.0.0.1"
+#: This process's own: at an address that other tests dial from, any port may be taken.
+BAD = f"127.254.{os.getpid() // 250 % 256}.{os.getpid() % 250 + 1}"
 
 
 def resolve_name(monkeypatch: pytest.MonkeyPatch) -> None:
