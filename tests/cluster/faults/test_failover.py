@@ -15,6 +15,7 @@ from tests.cluster.support.ledger import Trail, check_tokens, check_trails, now
 from tests.cluster.support.namespaces import Network, why_not
 from tests.cluster.support.servers import OneServer, Servers, servers
 from tests.cluster.support.write_load import WriteLoad
+from tests.harness import ZLAYERD
 from tests.requirements import require
 from tests.results import keep, quantile
 
@@ -218,8 +219,9 @@ def judge(
     ],
 )
 def test_nobody_is_elected_while_the_leader_is_only_busy(tmp_path: Path, seconds: int):
-    with servers(tmp_path) as running:
-        leader = running.leader()
+    with contextlib.closing(Servers(tmp_path)) as running:
+        # The writes are to keep it busy, not other programs. Only root gets the priority.
+        leader = running.form(["nice", "-n", "-15", *ZLAYERD])
         before = {server.node_id: ballot(server.status()) for server in running.all}
         index = leader.status()["log"]["commit_index"]
         with WriteLoad(running, writers=8, repeat=True) as load:
