@@ -49,7 +49,7 @@ class ResourceSink(Protocol):
 
 
 class _BackgroundReading:
-    """Figures that are read on a thread of their own: a mount that hangs must block nobody else.
+    """Figures that are read on a thread of their own: a mount that hangs blocks only briefly.
 
     There is one thread at most; while it hangs, the last figures stay. It is a daemon thread, so
     that it keeps no program from ending.

@@ -18,7 +18,7 @@ use crate::server::services::state::Services;
 /// Time until another server is asked again that did not answer. Chosen: the next leader is usually known by then.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Part of a core, one in this many, that the leader spends on its feed. Chosen.
+/// Part of a core, one in this many, that the leader spends on its feed, unless its looks are long. Chosen.
 const SHARE: u32 = 5;
 
 /// Time between two looks of the leader while nothing changes: services whose workers do not report are due at some time.
