@@ -11,8 +11,8 @@ use tokio::sync::oneshot;
 use zlayer_core::command::Entry;
 use zlayer_core::state::State;
 use zlayer_core::time::UnixMs;
-use zlayer_wal::WalLimits;
 use zlayer_wal::sim::SimFs;
+use zlayer_wal::{Fs, WalLimits};
 
 use crate::replicated::encoded_entry::EncodedEntry;
 use crate::replicated::planted::{PlantedRaftBug, RaftBug};
@@ -186,8 +186,13 @@ pub(super) struct Come {
 impl Life {
     /// Opens the log, and reads its contents.
     pub(super) fn open(fs: &SimFs, bug: Option<RaftBug>) -> Result<Self, OpenError> {
+        Self::open_on(Arc::new(fs.clone()), bug)
+    }
+
+    /// As [`Self::open`], on any file system.
+    pub(super) fn open_on(fs: Arc<dyn Fs>, bug: Option<RaftBug>) -> Result<Self, OpenError> {
         let environment = Environment {
-            fs: Arc::new(fs.clone()),
+            fs,
             clock: Arc::new(|| UnixMs(1)),
             limits: SMALL,
             ..Environment::default()

@@ -6,8 +6,11 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
-use std::sync::Arc;
+use std::pin::pin;
+use std::sync::{Arc, mpsc};
+use std::task::{Context, Wake, Waker};
 
+use futures_util::FutureExt;
 use openraft::async_runtime::WatchReceiver;
 use openraft::storage::{IOFlushed, RaftLogStorage, RaftStateMachine};
 use openraft::type_config::TypeConfigExt;
@@ -16,6 +19,7 @@ use zlayer_core::state::State;
 use zlayer_wal::Fs;
 use zlayer_wal::sim::{Fault, SimFs, Survive};
 
+use super::gated_fs::SnapshotGate;
 use super::life::{Come, LIFE, Life, entry, history};
 use super::rig::{Cluster, PATIENCE, create_token, hash, redeem};
 use crate::replicated::planted::{PlantedRaftBug, RaftBug};
@@ -32,8 +36,7 @@ use crate::{ControlLog, Environment, OpenError, ProposeError, WalError};
 
 fn run<T>(test: impl Future<Output = T>) -> T {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
-    let limit = std::time::Duration::from_secs(5);
-    runtime.block_on(async { tokio::time::timeout(limit, test).await.expect("it hangs") })
+    runtime.block_on(async { tokio::time::timeout(PATIENCE, test).await.expect("it hangs") })
 }
 
 /// Returns whether a check fails when the bug is planted.
@@ -49,12 +52,28 @@ async fn append(life: &mut Life, term: u64, range: std::ops::Range<u64>) {
     flushed.await.unwrap().unwrap();
 }
 
+/// Returns the disk as a power cut leaves it when `write` returns. The sync is held back until `write` waits for it,
+/// so one that does not wait never has the luck of a quick disk.
+fn cut_power_after(fs: &SimFs, gate: &SnapshotGate, write: impl Future<Output = ()>) -> SimFs {
+    gate.hold();
+    let disk = run(async {
+        let mut write = pin!(write);
+        if write.as_mut().now_or_never().is_none() {
+            gate.open();
+            write.await;
+        }
+        fs.after_power_cut(Survive::Nothing)
+    });
+    gate.open();
+    disk
+}
+
 fn vote_is_durable(bug: Option<RaftBug>) {
-    let fs = SimFs::default();
-    let mut life = Life::open(&fs, bug).unwrap();
+    let (fs, gate) = (SimFs::default(), SnapshotGate::for_log());
+    let mut life = Life::open_on(gate.fs(fs.clone()), bug).unwrap();
     for term in 1..20 {
-        run(life.store.save_vote(&Vote::new(term, 1))).unwrap();
-        let disk = fs.after_power_cut(Survive::Nothing);
+        let save = async { life.store.save_vote(&Vote::new(term, 1)).await.unwrap() };
+        let disk = cut_power_after(&fs, &gate, save);
         assert_eq!(Life::open(&disk, None).unwrap().said.vote, Some(Vote::new(term, 1)));
     }
 }
@@ -67,14 +86,13 @@ fn t1_a_vote_is_durable_when_it_is_saved() {
 }
 
 fn entries_are_durable(bug: Option<RaftBug>) {
-    let fs = SimFs::default();
-    let mut life = Life::open(&fs, bug).unwrap();
+    let (fs, gate) = (SimFs::default(), SnapshotGate::for_log());
+    let mut life = Life::open_on(gate.fs(fs.clone()), bug).unwrap();
     let mut index = 0;
     // Until there are several segments.
     while fs.list(Path::new("/log")).unwrap().iter().filter(|name| name.contains('-')).count() < 4 {
-        run(append(&mut life, 1, index..index + 3));
+        let disk = cut_power_after(&fs, &gate, append(&mut life, 1, index..index + 3));
         index += 3;
-        let disk = fs.after_power_cut(Survive::Nothing);
         let there = Life::open(&disk, None).unwrap().said.entries.len() as u64;
         assert_eq!(there, index);
     }
@@ -86,43 +104,50 @@ fn t2_entries_are_durable_when_it_is_said_also_over_a_new_segment() {
     assert!(sees(RaftBug::AckBeforeDurable, entries_are_durable));
 }
 
+/// A waker that notes its callback's number on the thread that calls back. Tasks would show the order in which they
+/// were polled, which may be another.
+struct NoteCall {
+    index: u64,
+    calls: mpsc::Sender<u64>,
+}
+
+impl Wake for NoteCall {
+    fn wake(self: Arc<Self>) {
+        let _ = self.calls.send(self.index);
+    }
+}
+
 /// Several appends at once, in the middle of which the disk fails: each callback is called once, in order.
 fn all_are_told_in_order(bug: Option<RaftBug>) {
     for fault_at in [3, 5, usize::MAX] {
         let fs = SimFs::default();
         let mut life = Life::open(&fs, bug).unwrap();
         fs.set_fault(fs.operations().saturating_add(fault_at), Fault::Io);
-        run(async {
-            let (order, mut told) = tokio::sync::mpsc::unbounded_channel();
-            let mut waiting = Vec::new();
-            for index in 0..8 {
-                let (sender, flushed) = Types::oneshot();
-                // A log that has ended fails the call at once, and the callback, too.
-                let _ = life.store.append(vec![entry(1, index)], IOFlushed::signal(sender)).await;
-                let order = order.clone();
-                waiting.push(tokio::spawn(async move {
-                    let is_ok = flushed.await.expect("somebody is never told").is_ok();
-                    order.send((index, is_ok)).unwrap();
-                }));
-                if index % 3 == 2 {
-                    for one in waiting.drain(..) {
-                        one.await.expect("somebody is never told");
-                    }
+        let (calls, called) = mpsc::channel();
+        let mut last_ok = true;
+        for first in [0, 4, 8] {
+            let (mut results, mut taken) = (Vec::new(), Vec::new());
+            for index in first..first + 4 {
+                let (sender, mut flushed) = Types::oneshot();
+                let waker = Waker::from(Arc::new(NoteCall { index, calls: calls.clone() }));
+                assert!(flushed.poll_unpin(&mut Context::from_waker(&waker)).is_pending());
+                if run(life.store.append([entry(1, index)], IOFlushed::signal(sender))).is_ok() {
+                    taken.push(index);
                 }
+                results.push(flushed);
             }
-            for one in waiting {
-                one.await.expect("somebody is never told");
-            }
-            drop(order);
-            let mut last_ok = true;
-            for expected in 0..8 {
-                let (index, is_ok) = told.recv().await.unwrap();
-                assert_eq!(index, expected, "out of order");
+            let mut order: Vec<_> =
+                results.iter().map(|_| called.recv_timeout(PATIENCE).expect("it hangs")).collect();
+            // A log that has ended fails an append and its callback at once, maybe ahead of those that it still holds.
+            order.retain(|index| taken.contains(index));
+            assert_eq!(order, taken, "out of order");
+            for mut flushed in results {
+                let is_ok = flushed.try_recv().expect("somebody is never told").is_ok();
                 assert!(last_ok || !is_ok, "a success behind a failure");
                 last_ok = is_ok;
             }
-            assert_eq!(last_ok, fault_at == usize::MAX);
-        });
+        }
+        assert_eq!(last_ok, fault_at == usize::MAX);
     }
 }
 
