@@ -44,6 +44,10 @@ impl Engine {
             return None;
         }
         let silent = self.silent_among(&voters).await;
+        // The members refuse a removed server, which says nothing about their quorum.
+        if self.peer_client.is_retired() {
+            return None;
+        }
         let answering = voters.len() - silent.len();
         (answering < majority(voters.len())).then_some(MembershipError::NoQuorum { voters, silent })
     }

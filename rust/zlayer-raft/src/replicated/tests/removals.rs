@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 use tokio::time::{Instant, sleep};
 
 use super::rig::{Cluster, LOOK, PATIENCE};
-use crate::MembershipError;
+use crate::{ControlLog, MembershipError};
 
 /// How a server is lost.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -56,7 +56,7 @@ async fn await_write(cluster: &Cluster, up: &[u64]) {
     let deadline = Instant::now() + PATIENCE;
     loop {
         let (_, leader) = cluster.leader_among(up).await;
-        match crate::ControlLog::confirm_leader(&*leader).await {
+        match leader.confirm_leader().await {
             Ok(()) => return,
             Err(error) => assert!(Instant::now() < deadline, "{error}"),
         }
@@ -199,6 +199,23 @@ async fn of_two_the_one_that_is_left_says_who_is_missing() {
     cluster.restart(2);
     cluster.leader().await;
     assert_eq!(cluster.server(1).why_no_quorum().await, None);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_removed_server_does_not_say_that_the_others_have_no_quorum() {
+    let mut cluster = Cluster::of(3).await;
+    cluster.converge().await;
+    // It misses its removal, so its own log still has it as a voter.
+    cluster.kill(3);
+    remove(&cluster, &[1, 2], 3).await.unwrap();
+    cluster.converge().await;
+    let removed = cluster.restart(3);
+    let deadline = Instant::now() + PATIENCE;
+    while !removed.health().is_retired {
+        assert!(Instant::now() < deadline, "it is not told");
+        removed.ask_members().await;
+    }
+    assert_eq!(removed.why_no_quorum().await, None);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
