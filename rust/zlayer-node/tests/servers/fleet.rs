@@ -152,7 +152,7 @@ impl Fleet {
         Self::beating(count, heartbeat_ms).form()
     }
 
-    /// Form a cluster of all servers; one of them leads, and the others know it.
+    /// Form a cluster of all servers; one of them leads, and all know it and each other.
     pub(crate) fn form(self) -> Self {
         let mut fleet = self;
         let members = (0..fleet.options.len()).map(|at| fleet.member(at)).collect();
@@ -160,6 +160,8 @@ impl Fleet {
         fleet.leader();
         // A majority is enough for the election: the last server may not have heard of it yet.
         until("all know the leader", || fleet.up().all(|at| fleet.metric(at, "raft_leader") != 0));
+        let has_applied = |at| fleet.metric(at, "log_last_index") > 0;
+        until("all know the members", || fleet.up().all(has_applied));
         fleet
     }
 

@@ -204,7 +204,6 @@ async fn of_two_the_one_that_is_left_says_who_is_missing() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_removed_server_does_not_say_that_the_others_have_no_quorum() {
     let mut cluster = Cluster::of(3).await;
-    cluster.converge().await;
     // It misses its removal, so its own log still has it as a voter.
     cluster.kill(3);
     remove(&cluster, &[1, 2], 3).await.unwrap();

@@ -94,6 +94,8 @@ impl Cluster {
         }
         let all = (1..=count).map(|id| (id, addresses(id))).collect();
         self.server(1).form(all).await.unwrap();
+        // A majority is enough to form it: the last server may not have heard of it yet.
+        self.converge().await;
         self
     }
 
@@ -234,7 +236,7 @@ impl Cluster {
         }
     }
 
-    /// Waits until all running servers have the same state. Returns its hash.
+    /// Waits until all running servers have applied the same entries. Returns the hash of their state.
     pub(super) async fn converge(&self) -> u64 {
         self.converge_on(&self.running().map(|(id, _)| id).collect::<BTreeSet<_>>()).await
     }
@@ -244,9 +246,12 @@ impl Cluster {
         loop {
             let (_, leader) = self.leader_among(&ids.iter().copied().collect::<Vec<_>>()).await;
             if leader.confirm_leader().await.is_ok() {
-                let hashes: BTreeSet<_> = ids.iter().map(|id| hash(&self.server(*id))).collect();
-                if hashes.len() == 1 {
-                    return hashes.into_iter().next().unwrap();
+                // The hash alone is the same before and after entries that hold no command.
+                let servers = ids.iter().map(|id| self.server(*id));
+                let states: BTreeSet<_> =
+                    servers.map(|server| (server.health().last_index, hash(&server))).collect();
+                if states.len() == 1 {
+                    return states.first().unwrap().1;
                 }
             }
             assert!(Instant::now() < deadline, "they do not converge: {:?}", self.healths());
