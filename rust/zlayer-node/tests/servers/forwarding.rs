@@ -168,7 +168,7 @@ fn a_leader_that_stops_in_order_hands_over() {
     let elections = fleet.metric(follower, "raft_elections_total");
     assert!(!fleet.server(follower).hand_over(PATIENCE), "it does not lead");
     assert!(fleet.server(leader).hand_over(PATIENCE));
-    assert_eq!(fleet.metric(leader, "raft_leads"), 0);
+    until("it leads no more", || fleet.metric(leader, "raft_leads") == 0);
     fleet.kill(leader);
     let outcome = fleet.propose_at(follower, redeem(&jti, 1)).unwrap();
     assert!(matches!(outcome, Outcome::Redeemed { first: true, .. }), "{outcome:?}");

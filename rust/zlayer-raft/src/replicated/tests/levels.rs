@@ -61,6 +61,8 @@ async fn a_rolling_upgrade_and_the_way_back() {
     assert_eq!(cluster.write(&correct()).await, Outcome::Done);
     cluster.converge().await;
     // From here on there is no way back: the version before refuses to start, by name.
+    // Stopped in order, it has written down that the raise is committed.
+    cluster.server(3).shutdown();
     cluster.kill(3);
     cluster.levels.insert(3, OLD);
     let error = cluster.try_start(3).err().map(|error| error.to_string()).unwrap_or_default();
