@@ -200,7 +200,9 @@ def servers(stage: Stage) -> None:
 
 def test_all_places_show_the_same_verdict(tmp_path: Path) -> None:
     require(unshare="util-linux", mount="mount")
-    cluster = AskedServers(tmp_path, 3, heartbeat_min_ttl=3, heartbeat_grace=7)
+    # After a chance election a dead worker's lease lasts for the failover window.
+    times = {"heartbeat_min_ttl": 3, "heartbeat_grace": 7, "failover_heartbeat_ttl": 30}
+    cluster = AskedServers(tmp_path, 3, **times)
     with contextlib.closing(cluster), chromium() as browser:
         cluster.form()
         scene, tab = Scene(cluster), Tab(browser)

@@ -34,7 +34,8 @@ WORKER = """
 @contextlib.contextmanager
 def _cluster(root: Path):
     ttl = {"heartbeat_min_ttl": TTL, "heartbeat_grace": GRACE}
-    with servers(root, **ttl) as running:
+    # A chance election starts the lease again, and must not make it longer.
+    with servers(root, **ttl, failover_heartbeat_ttl=TTL + GRACE) as running:
         yield running
 
 
