@@ -3,6 +3,9 @@
 //! A killed process leaves a trace: the kernel ends its connections, and refuses new ones. A follower that sees both needs no
 //! timeout. It gives up the leader's lease, which would keep it from voting for another one, and asks the others by a pre-vote.
 //! Each of them looks for itself before it answers: one server whose view is wrong changes nothing.
+//!
+//! What a follower watches is the leader's stream of entries, which opens with the first entry after the follower has caught up.
+//! Until then the timeout applies.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -36,6 +36,8 @@ struct NetworkState {
     calls: BTreeMap<RequestKind, u64>,
     /// Streams of entries that were begun, from one server to another.
     streams: BTreeMap<(u64, u64), u64>,
+    /// The only server whose requests for votes get through; `None` for all.
+    candidate: Option<u64>,
 }
 
 /// A network in memory that connects servers of one process.
@@ -85,6 +87,11 @@ impl MemoryNetwork {
                 }
             }
         }
+    }
+
+    /// Lets only this server ask for votes. The others still answer it.
+    pub fn keep_elections_for(&self, id: u64) {
+        self.state().candidate = Some(id);
     }
 
     /// Mends all links.
@@ -167,6 +174,11 @@ impl Transport for MemoryTransport {
     ) -> TransportFuture {
         let (network, from, to) = (Arc::clone(&self.network), self.from, target.id);
         *network.state().calls.entry(kind).or_default() += 1;
+        if matches!(kind, RequestKind::PreVote | RequestKind::Vote)
+            && network.state().candidate.is_some_and(|only| only != from)
+        {
+            return Box::pin(ready(Err(TransportError::Broken("a message was lost".into()))));
+        }
         Box::pin(async move {
             let ask = async {
                 network.pass(from, to).await?;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::gated_fs::SnapshotGate;
-use super::rig::{Cluster, PATIENCE, create_token};
+use super::rig::{Cluster, LOOK, PATIENCE, create_token};
 use crate::{ControlLog, RequestKind, Timers};
 
 /// Returns three servers that wait for a silent leader for at least so long.
@@ -17,19 +17,34 @@ async fn patient(election_min: Duration) -> Cluster {
     cluster.formed(3).await
 }
 
+/// Has the leader open the streams of entries whose ends the followers watch: it does for the first entry after one has caught up.
+async fn open_streams(cluster: &Cluster) {
+    let deadline = Instant::now() + PATIENCE;
+    while cluster.leader().await.1.health().peers.iter().any(|peer| peer.lag > 0) {
+        assert!(Instant::now() < deadline, "they do not catch up: {:?}", cluster.healths());
+        sleep(LOOK).await;
+    }
+    cluster.token().await;
+    cluster.converge().await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_was_killed_is_replaced_without_a_timeout() {
     let timeout = PATIENCE;
     let mut cluster = patient(timeout).await;
-    for _ in 0..3 {
+    // Followers with the first turn and with the second. One stands at a time: on a slow machine two can stand against each
+    // other, and then the timeout decides.
+    for next in [2, 3, 1] {
+        open_streams(&cluster).await;
         let (killed, _) = cluster.leader().await;
+        cluster.network.keep_elections_for(next);
         let began = Instant::now();
         cluster.kill(killed);
-        let (next, _) = cluster.leader().await;
-        assert!(next != killed && began.elapsed() < timeout, "{:?}", began.elapsed());
+        assert_eq!(cluster.leader().await.0, next);
+        assert!(began.elapsed() < timeout, "{:?}", began.elapsed());
         cluster.restart(killed);
-        cluster.converge().await;
     }
+    cluster.converge().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
