@@ -123,7 +123,10 @@ fn commits(address: SocketAddr) -> Value {
 #[test]
 fn puts_are_counted_as_the_server_counts_them() {
     let (runtime, address, store) = serve(u64::MAX, false);
-    let report = run(&commits(address)).unwrap();
+    let mut commits = commits(address);
+    // Long enough for some puts on a busy machine.
+    commits["load"]["warm_up_seconds"] = json!(2);
+    let report = run(&commits).unwrap();
     runtime.shutdown_background();
     let seen = store.puts.load(Ordering::Relaxed);
     let measured = report["commits"].as_u64().unwrap();
