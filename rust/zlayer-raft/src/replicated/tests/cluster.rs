@@ -118,7 +118,7 @@ fn cut_one_way(cluster: &Cluster, id: u64, outward: bool) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_only_hears_or_only_is_heard_is_replaced() {
     for outward in [true, false] {
-        let cluster = Cluster::of(3).await;
+        let cluster = Cluster::calm().formed(3).await;
         let token = cluster.token().await;
         let servers = servers(&cluster);
         let mut clients = Clients::start(&servers, token, 4);
@@ -143,7 +143,7 @@ async fn a_leader_that_only_hears_or_only_is_heard_is_replaced() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn two_that_do_not_see_each_other_follow_a_third() {
-    let cluster = Cluster::of(3).await;
+    let cluster = Cluster::calm().formed(3).await;
     let token = cluster.token().await;
     let (leader, _) = cluster.leader().await;
     let others: Vec<_> = cluster.ids().into_iter().filter(|id| *id != leader).collect();

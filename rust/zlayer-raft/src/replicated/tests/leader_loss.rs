@@ -112,8 +112,8 @@ async fn a_leader_whose_disk_stands_still_hands_over_unless_all_disks_do() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_server_that_was_cut_off_comes_back_without_an_election() {
-    let cluster = Cluster::of(3).await;
-    let long = 6 * cluster.timers.election_max;
+    let cluster = Cluster::calm().formed(3).await;
+    let long = 5 * cluster.timers.election_max;
     for cuts_leader in [false, true, false, true] {
         let (leader, _) = cluster.leader().await;
         let follower = cluster.ids().into_iter().find(|id| *id != leader).unwrap();
@@ -123,7 +123,7 @@ async fn a_server_that_was_cut_off_comes_back_without_an_election() {
         if cuts_leader {
             cluster.leader_among(&others).await;
         }
-        // It asks for votes in vain meanwhile, many times.
+        // It asks for votes in vain meanwhile, several times.
         sleep(long).await;
         let (leader, server) = cluster.leader_among(&others).await;
         let term = server.health().term;

@@ -105,19 +105,26 @@ async fn a_server_keeps_committed_entries_that_its_leader_lacks_and_stops() {
     for key in 1..=20 {
         cluster.enrol(token, key).await;
     }
+    let keeper_term = cluster.server(keeper).health().term;
     cluster.kill(keeper);
     cluster.kill(rewound);
     cluster.servers.get_mut(&rewound).unwrap().fs = old;
     cluster.restart(away);
     cluster.restart(rewound);
     // Its term is above all that the keeper has seen, and its log longer.
-    let (first, server) = cluster.leader_among(&others).await;
-    let second = if first == away { rewound } else { away };
     for key in 21..=50 {
         cluster.enrol(token, key).await;
     }
-    server.transfer_leadership(second).await.unwrap();
-    cluster.leader_among(&[second]).await;
+    let deadline = Instant::now() + PATIENCE;
+    loop {
+        let (leader, server) = cluster.leader_among(&others).await;
+        if server.health().term > keeper_term + 1 {
+            break;
+        }
+        // A chance election may spoil the transfer, and does as well.
+        let moved = server.transfer_leadership(if leader == away { rewound } else { away }).await;
+        assert!(Instant::now() < deadline, "the term does not rise: {moved:?}");
+    }
 
     let why = stopped(&cluster.restart(keeper)).await;
     assert!(why.contains("leads without entries that were committed"), "{why}");

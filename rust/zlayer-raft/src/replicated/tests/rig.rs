@@ -82,6 +82,14 @@ impl Cluster {
         cluster
     }
 
+    /// Returns a cluster without servers, for a test that waits for several election timeouts and sees no election: a stall of the
+    /// machine of a second starts none.
+    pub(super) fn calm() -> Self {
+        let mut cluster = Self::empty();
+        cluster.timers.election_max = Duration::from_secs(1);
+        cluster
+    }
+
     /// Starts servers 1 to `count` and forms a cluster of them.
     pub(super) async fn of(count: u64) -> Self {
         Self::empty().formed(count).await
