@@ -122,7 +122,7 @@ fn a_terminated_guard_stops_all_in_good_order() {
         out.display()
     );
     client.start(with(script("web.1", 1, &text), json!({"stop": {"timeout_ms": 60000}})));
-    while client.log_text("web.1") != "up\n" {}
+    client.until_output("web.1", "up\n");
     // To the watching process, as an init system would.
     crate::harness::signal(guarded.watcher, rustix::process::Signal::TERM);
     until("both are gone", || !is_alive(guarded.watcher) && !is_alive(guarded.pid));

@@ -3,7 +3,6 @@
 use std::collections::VecDeque;
 use std::fs;
 use std::io::{ErrorKind, Read, Write};
-use std::net::TcpListener;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -263,6 +262,15 @@ impl Client {
     pub(crate) fn log_text(&mut self, replica: &str) -> String {
         String::from_utf8_lossy(&self.log(replica).0).into_owned()
     }
+
+    /// Waits until a replica has written exactly this.
+    pub(crate) fn until_output(&mut self, replica: &str, wanted: &str) {
+        let start = Instant::now();
+        while self.log_text(replica) != wanted {
+            assert!(start.elapsed() < HANG, "no {wanted:?} from {}", self.state(replica));
+            std::thread::sleep(Duration::from_millis(5));
+        }
+    }
 }
 
 /// A replica that runs a shell script. Its policies are short, so that tests are.
@@ -354,8 +362,18 @@ pub(crate) fn free_port() -> u16 {
     let own = 11_000 + (std::process::id() % 500) as u16 * 20;
     loop {
         let port = own + NEXT.fetch_add(1, Ordering::Relaxed);
-        if TcpListener::bind(("0.0.0.0", port)).is_ok() {
+        if !is_in_use(port) {
             return port;
         }
     }
+}
+
+/// Asks the kernel's tables. A socket that was bound to find out would live on in a child that another test is starting just then.
+fn is_in_use(port: u16) -> bool {
+    let ending = format!(":{port:04X}");
+    ["/proc/net/tcp", "/proc/net/tcp6"].into_iter().any(|path| {
+        let table = fs::read_to_string(path).unwrap_or_default();
+        let mut addresses = table.lines().filter_map(|line| line.split_whitespace().nth(1));
+        addresses.any(|local| local.ends_with(&ending))
+    })
 }

@@ -25,7 +25,7 @@ fn one_that_ignores_the_signal_is_killed_in_time() {
             1,
             "trap '' TERM INT HUP; echo up; while :; do sleep 0.01; done",
         ));
-        while client.log_text("deaf.1") != "up\n" {}
+        client.until_output("deaf.1", "up\n");
         let state = client.stop("deaf.1", 1);
         assert_eq!(state["exit"]["killed"], true);
         assert_eq!(state["exit"]["exit_signal"], 9);
@@ -78,7 +78,7 @@ fn a_port_held_by_a_grandchild_is_free_at_the_end() {
             json!({"argv": ["python3", "-c", holder], "ports": {"http": port}}),
         );
         client.start(spec.clone());
-        while client.log_text("port.1") != "held\n" {}
+        client.until_output("port.1", "held\n");
         client.stop("port.1", 1);
         let state = client.start(with(spec, json!({"fence": 2})));
         assert_eq!(state["phase"], "running", "{state}");
@@ -228,7 +228,7 @@ fn children_that_nobody_waits_for_do_not_pile_up() {
             1,
             "for i in 1 2 3 4 5 6 7 8 9 10; do (sleep 0.01 &) ; done; echo done; exec sleep 1000",
         ));
-        while client.log_text("parent.1") != "done\n" {}
+        client.until_output("parent.1", "done\n");
         let guard = guarded.pid;
         until("no zombie is left below the guard", || {
             let below = |pid: &i32| {

@@ -84,7 +84,7 @@ fn a_stop_signals_and_the_replica_may_end_in_good_order() {
     let spec =
         script("web.1", 1, "trap 'echo bye; exit 7' TERM; echo up; while :; do sleep 0.01; done");
     client.start(with(spec, json!({"stop": {"timeout_ms": 60000}})));
-    while client.log_text("web.1") != "up\n" {}
+    client.until_output("web.1", "up\n");
     let state = client.stop("web.1", 1);
     assert_eq!(state["exit"]["reason"], "stopped");
     assert_eq!(state["exit"]["killed"], false);

@@ -122,7 +122,7 @@ fn logs_outlive_the_guard() {
     let mut guarded = Guarded::start();
     let mut client = guarded.connect();
     client.start(script("web.1", 1, "echo before; exec sleep 1000"));
-    while client.log_text("web.1") != "before\n" {}
+    client.until_output("web.1", "before\n");
     crate::harness::kill(guarded.pid);
     until("the watching process ends", || !crate::harness::is_alive(guarded.watcher));
     guarded.start_again(&[]);

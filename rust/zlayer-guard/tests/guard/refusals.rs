@@ -102,7 +102,7 @@ fn new_policies_are_taken_without_a_restart() {
     let spec = script("web.1", 5, "trap '' TERM; echo up; while :; do sleep 0.01; done");
     let slow = with(spec.clone(), json!({"stop": {"timeout_ms": 3_600_000}}));
     let first = client.start(slow);
-    while client.log_text("web.1") != "up\n" {}
+    client.until_output("web.1", "up\n");
     assert_eq!(client.start(spec)["pid"], first["pid"]);
     assert_eq!(client.stop("web.1", 5)["exit"]["killed"], true);
 }
