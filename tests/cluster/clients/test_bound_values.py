@@ -32,10 +32,9 @@ WORKER = """
 
 
 @contextlib.contextmanager
-def _cluster(root: Path):
+def _cluster(root: Path, **more):
     ttl = {"heartbeat_min_ttl": TTL, "heartbeat_grace": GRACE}
-    # A chance election starts the lease again, and must not make it longer.
-    with servers(root, **ttl, failover_heartbeat_ttl=TTL + GRACE) as running:
+    with servers(root, **ttl, **more) as running:
         yield running
 
 
@@ -50,7 +49,8 @@ def _addresses(running: Servers) -> list[str]:
 
 @pytest.mark.timeout(180)
 async def test_a_killed_workers_value_is_gone_when_its_lease_has_ended(tmp_path: Path) -> None:
-    with _cluster(tmp_path) as running:
+    # A chance election starts the lease again, and must not make it longer.
+    with _cluster(tmp_path, failover_heartbeat_ttl=TTL + GRACE) as running:
         token = running.token("--allow", "kv:rw:bound/")
         arguments = [str(token), str(tmp_path / "worker"), *_addresses(running)]
         worker = await asyncio.create_subprocess_exec(
