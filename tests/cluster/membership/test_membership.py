@@ -38,14 +38,8 @@ def test_a_removal_that_would_lose_the_quorum_is_refused_and_a_removed_server_en
 
         three.restart(lost)
         three.leader()
-
-        def is_removed() -> bool:
-            # The leader's pause between dials of a server that was down can last 0.4 s longer.
-            removed = leader.cli("raft", "remove", str(gone.node_id), "--yes")
-            assert removed.returncode in (0, REFUSED), removed.stderr
-            return removed.returncode == 0
-
-        eventually(is_removed, within=PATIENCE, what="the removal is accepted")
+        removed = leader.cli("raft", "remove", str(gone.node_id), "--yes")
+        assert removed.returncode == 0, removed.stderr
         for _ in range(2):  # It says the same when it is started again.
             assert gone.process is not None
             assert gone.process.popen.wait(PATIENCE) == ENDED, gone.process.text()

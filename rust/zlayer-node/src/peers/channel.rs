@@ -122,6 +122,12 @@ impl PeerChannel {
         dial.await.map_err(|failure| TransportError::Unreachable(failure.why))
     }
 
+    /// End the wait after a failed dial, so that the next request dials again.
+    pub(super) fn end_backoff(&self) {
+        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        state.dial.take_if(|dial| matches!(dial.peek(), Some(Err(_))));
+    }
+
     /// Return the number of the connection that is open or being dialled; the next one has another.
     pub(super) fn number(&self) -> u64 {
         self.state.lock().unwrap_or_else(PoisonError::into_inner).number

@@ -285,8 +285,13 @@ impl Transport for PeerTransport {
         request: Bytes,
         deadline: Duration,
     ) -> TransportFuture {
+        let is_hello = kind == RequestKind::Hello;
         let kind = ChannelKind::Raft(kind.lane());
         let channel = self.channel(target, kind);
+        if is_hello {
+            // It asks whether the server answers now, which an earlier dial can't tell.
+            channel.end_backoff();
+        }
         let call = async move {
             let mut client = channel.client().await?;
             let answer = client.call(CallRequest { body: request }).await;

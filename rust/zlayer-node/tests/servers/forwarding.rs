@@ -161,6 +161,23 @@ fn a_server_that_was_removed_is_refused() {
 }
 
 #[test]
+fn a_server_that_is_back_counts_for_a_removal_at_once() {
+    let mut fleet = Fleet::steady(3);
+    let (leader, lost) = (fleet.leader(), fleet.follower());
+    let id = fleet.options[3 - leader - lost].node_id;
+    let remove = || AdminRequest::Remove { id, even_without_quorum: false, actor: String::new() };
+    fleet.kill(lost);
+    // Until the leader's pause between dials is at its longest.
+    let began = std::time::Instant::now();
+    until("some dials have failed", || {
+        assert!(fleet.admin_request(leader, remove()).is_err());
+        began.elapsed().as_millis() > 900
+    });
+    fleet.start(lost);
+    assert_eq!(fleet.admin_request(leader, remove()), Ok(Outcome::Done));
+}
+
+#[test]
 fn a_leader_that_stops_in_order_hands_over() {
     let mut fleet = Fleet::steady(3);
     let jti = fleet.token();
