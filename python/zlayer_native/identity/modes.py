@@ -5,7 +5,8 @@ bits on all below it. What lets this user's group in, or others into a folder, i
 word in the log: keys that only their owner could read were never at risk. A file that everybody can
 read or write is refused, all such files at once: what it holds may be known by now.
 
-Only folders with nothing but state of ours are touched: a home directory is not.
+Only folders with nothing but state of ours are touched: a home directory is not. Other processes
+may be at work in them, so any entry may be gone by the next look at it.
 """
 
 from __future__ import annotations
@@ -93,7 +94,6 @@ def survey(folder: Path) -> Survey:
     found = Survey()
     if _is_own_dir(folder) and _holds_ours_alone(folder):
         for path in (folder, *_below(folder)):
-            # Another process with this identity may have renamed its temporary file meanwhile.
             with contextlib.suppress(FileNotFoundError):
                 _judge(path, found)
     return found
@@ -124,7 +124,8 @@ def tighten(folder: Path) -> None:
     found = survey(folder)
     found.check()
     for path, mode in found.mendable:
-        was = _set_mode(path, mode)
+        if (was := _set_mode(path, mode)) is None:
+            continue
         _log.warning(
             "other users could access this path; its mode was corrected",
             path=str(path),
@@ -133,8 +134,8 @@ def tighten(folder: Path) -> None:
         )
 
 
-def _set_mode(path: Path, mode: int) -> int:
-    """Set the mode of the very file that has the name; return the mode that it had."""
+def _set_mode(path: Path, mode: int) -> int | None:
+    """Set the mode of the very file that has the name; return its old mode, None if it is gone."""
     try:
         flags = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
         descriptor = os.open(path, flags)
@@ -143,6 +144,8 @@ def _set_mode(path: Path, mode: int) -> int:
             os.fchmod(descriptor, mode)
         finally:
             os.close(descriptor)
+    except FileNotFoundError:
+        return None
     except OSError as error:
         raise IdentityError(f"{path}: its mode can't be set: {error.strerror}") from error
     return was
@@ -158,8 +161,11 @@ def _holds_ours_alone(folder: Path) -> bool:
 
 
 def _is_own_dir(path: Path) -> bool:
-    status = path.lstat() if os.path.lexists(path) else None
-    return status is not None and stat.S_ISDIR(status.st_mode) and status.st_uid == os.geteuid()
+    try:
+        status = path.lstat()
+    except (OSError, ValueError):
+        return False
+    return stat.S_ISDIR(status.st_mode) and status.st_uid == os.geteuid()
 
 
 def _below(folder: Path) -> Iterator[Path]:
@@ -168,7 +174,8 @@ def _below(folder: Path) -> Iterator[Path]:
             continue
         yield path
         if _is_own_dir(path) and path.name != _REPLICAS:
-            yield from _below(path)
+            with contextlib.suppress(FileNotFoundError):
+                yield from _below(path)
 
 
 def _judge(path: Path, found: Survey) -> None:

@@ -7,7 +7,7 @@ import itertools
 import os
 import re
 import stat
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 from zlayer_native.log import get_logger
@@ -157,8 +157,10 @@ def let_users_through(folder: Path, data_dir: Path, *, always: bool = False) -> 
     if not work.is_dir():
         return
     # Users with a `workdir` of their own may have nothing here but uv's cache, or volumes.
-    owned = (*work.iterdir(), *cache_folder(folder).glob("uv/*"), *work.glob("volumes/*/*"))
-    if not always and all(one.lstat().st_uid == os.geteuid() for one in owned):
+    owned = itertools.chain(
+        work.iterdir(), cache_folder(folder).glob("uv/*"), work.glob("volumes/*/*")
+    )
+    if not always and all(one.st_uid == os.geteuid() for one in _statuses(owned)):
         return
     inner = None
     for path in (work, *work.parents):
@@ -177,4 +179,11 @@ def let_users_through(folder: Path, data_dir: Path, *, always: bool = False) -> 
 
 def _has_open_entry(folder: Path, *, but: Path) -> bool:
     others = stat.S_IRWXG | stat.S_IRWXO
-    return any(one.lstat().st_mode & others for one in folder.iterdir() if one != but)
+    return any(one.st_mode & others for one in _statuses({*folder.iterdir()} - {but}))
+
+
+def _statuses(paths: Iterable[Path]) -> Iterator[os.stat_result]:
+    """Yield the status of each path that is still there."""
+    for path in paths:
+        with contextlib.suppress(FileNotFoundError):
+            yield path.lstat()

@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+import itertools
 import logging
 import os
 import re
 import shlex
-from collections.abc import Iterator
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 
+from tests.vanishing import vanishing
 from zlayer_native.errors import IdentityError
 from zlayer_native.identity import files, modes
 
@@ -148,17 +150,18 @@ def test_a_link_to_nowhere_is_named(tmp_path: Path) -> None:
         files.make_private_dir(tmp_path / "link")
 
 
-def test_a_temporary_file_may_vanish_meanwhile(
-    folder: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+@pytest.mark.parametrize("make", [Path.touch, Path.mkdir])
+def test_an_entry_may_vanish_at_any_moment(folder: Path, make: Callable[[Path], None]) -> None:
     """Another process that shares the identity writes its files while this one starts."""
-    below = modes._below
-
-    def one_more(folder: Path) -> Iterator[Path]:
-        yield folder / ".labels.json.69b3c35f69b3c35f"
-        yield from below(folder)
-
-    monkeypatch.setattr(modes, "_below", one_more)
-    (folder / "cluster").chmod(0o750)
-    modes.tighten(folder)
-    assert mode(folder / "cluster") == 0o700
+    fleeting = folder / ".labels.json.69b3c35f69b3c35f"
+    for looks in itertools.count():
+        make(fleeting)
+        for path in (fleeting, folder / "run"):
+            path.chmod(0o750)
+        with vanishing(fleeting, after_looks=looks):
+            modes.tighten(folder)
+        assert mode(folder / "run") == 0o700
+        if fleeting.exists():
+            break
+    assert looks > 1
+    assert mode(fleeting) == 0o700

@@ -9,6 +9,7 @@ import sys
 import pytest
 
 from tests.unit.replicas.fake_session import replica
+from tests.vanishing import vanishing
 from zlayer_native.errors import ConfigError, ZLayerError
 from zlayer_native.identity import files
 from zlayer_native.replicas.account import Ids, account_of
@@ -137,6 +138,16 @@ def test_another_user_gets_its_folder_and_a_way_to_it(tmp_path):
     let_users_through(folder, data)
     files.make_private_dir(data)  # As the next start of a server does.
     assert modes() == [0o711, 0o711, 0o711, 0o700]
+
+
+def test_the_way_is_opened_although_a_temporary_file_vanishes(tmp_path):
+    data = tmp_path / "data"
+    files.make_private_dir(data)
+    make_workdir(data / "services", "web.0", None)
+    files.write_private(data / ".api-tokens.json.69b3c35f69b3c35f", b"")
+    with vanishing(data / ".api-tokens.json.69b3c35f69b3c35f"):
+        let_users_through(data / "services", data, always=True)
+    assert stat.S_IMODE(data.stat().st_mode) == 0o711
 
 
 @pytest.mark.parametrize(

@@ -15,6 +15,7 @@ import stat
 import tarfile
 import time
 from collections.abc import Callable, Sequence
+from itertools import chain
 from pathlib import Path
 from typing import Any
 
@@ -185,8 +186,13 @@ def _listing(config: Path | None) -> str:
     folder = resolve(config).config.data_dir
     lines = [f"{folder}\n"]
     folder.stat()  # Says why, where it can't be read.
-    for path in sorted(folder.rglob("*"))[:_LISTED_MAX]:
-        found = path.lstat()
+    # The daemon and its replicas are at work. Unlike `rglob`, `walk` passes over what has gone.
+    paths = (Path(above, name) for above, *names in os.walk(folder) for name in chain(*names))
+    for path in sorted(paths)[:_LISTED_MAX]:
+        try:
+            found = path.lstat()
+        except FileNotFoundError:
+            continue
         when = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(found.st_mtime))
         mode = stat.filemode(found.st_mode)
         name = path.relative_to(folder)

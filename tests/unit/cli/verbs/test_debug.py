@@ -8,6 +8,7 @@ from pathlib import Path
 
 from tests.unit.cli.fake_cluster import FakeCluster
 from tests.unit.cli.running import Zlayerd
+from tests.vanishing import vanishing
 from zlayer_native.services import parse_service, to_spec
 
 PASSWORD = "correct-horse-battery-staple"
@@ -69,6 +70,19 @@ def test_without_a_server_it_has_the_rest(alone: Zlayerd, tmp_path: Path) -> Non
     assert "cluster" in found["problems"]
     assert "machine/versions.json" in found["files"]
     assert json.loads(unpacked(file)["missing.json"]) == found["problems"]
+
+
+def test_the_data_folder_is_listed_although_an_entry_vanishes(
+    alone: Zlayerd, tmp_path: Path
+) -> None:
+    data, config, file = tmp_path / "state", tmp_path / "own.toml", tmp_path / "bundle.tar.gz"
+    for name in ("fleeting", "lasting/inner"):
+        (data / name).mkdir(parents=True)
+    config.write_text(f'data_dir = "{data}"\n')
+    with vanishing(data / "fleeting"):
+        alone("debug", "bundle", file, "--addr", "http://127.0.0.1:1", "--config", config)
+    _, *lines = unpacked(file)["machine/data-folder.txt"].splitlines()
+    assert [line.split()[-1] for line in lines] == ["lasting", "lasting/inner"]
 
 
 def test_it_replaces_no_file(alone: Zlayerd, tmp_path: Path) -> None:
