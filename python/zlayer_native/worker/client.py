@@ -180,7 +180,8 @@ class Client(ClusterAccess):
             while True:
                 await asyncio.sleep(_FOLLOW_SECS)
                 with contextlib.suppress(IdentityError):  # `renew` says what is wrong.
-                    found = await asyncio.to_thread(IdentityStore(folder).load)
+                    # Not `load`, which would rename the files that a renewal is about to rename.
+                    found = await asyncio.to_thread(IdentityStore(folder).peek)
                     if found is not None and found.not_after > current[0].not_after:
                         use(found)
 

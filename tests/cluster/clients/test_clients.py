@@ -21,6 +21,7 @@ from tests.boundary.scripts import run_script
 from tests.harness import Cluster, Process, cluster, eventually
 from tests.patience import PATIENCE
 from zlayer_native import blocking
+from zlayer_native.identity import files
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(120)]
 
@@ -90,6 +91,18 @@ async def test_a_client_keeps_the_servers_that_it_was_told_of(
         await one.values.get("a")
         await asyncio.to_thread(eventually, file.exists, within=30, what="the list of servers")
     assert json.loads(file.read_text()) == {"servers": [f"127.0.0.1:{running.worker_port}"]}
+
+
+async def test_a_client_leaves_the_renewal_of_another_process_alone(
+    client: Callable[..., Options], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("zlayer_native.worker.client._FOLLOW_SECS", 0.01)
+    options = client()
+    folder = Path(str(options["data_dir"])) / "client" / "identity"
+    async with zl.Client(**options):
+        files.write_private(folder / "next-cert.pem", files.read_public(folder / "cert.pem"))
+        await asyncio.sleep(0.3)
+        assert files.exists(folder / "next-cert.pem")
 
 
 async def test_a_waiter_that_is_cancelled_leaves_nothing_behind(
