@@ -1,6 +1,7 @@
 """The guard's client against the real guard."""
 
 import asyncio
+import json
 import os
 import signal
 import subprocess
@@ -9,10 +10,16 @@ from pathlib import Path
 
 import pytest
 
+from tests.builds import ROOT
+from zlayer_native._bridge.spec import fields_for_guard
 from zlayer_native.errors import ZLayerError
 from zlayer_native.replicas.driver import boot_ms
 from zlayer_native.replicas.guard import GuardClient, GuardGone, GuardRefused, empty_guard
 from zlayer_native.replicas.guard_program import VARIABLE, find_guard, start_guard
+from zlayer_native.replicas.guard_spec import SPEC_VERSION
+
+#: The core's tests require that these specs use every key.
+GOLDEN = ROOT / "rust/zlayer-core/src/feature_level/golden"
 
 
 @pytest.fixture
@@ -92,6 +99,20 @@ async def test_a_refusal_has_its_code(client: GuardClient) -> None:
     assert await client.renew_lease(until - 1) == until
     with pytest.raises(ZLayerError, match="at most"):
         await client.start(script("x" * (2 << 20)))
+
+
+async def test_the_guard_knows_every_job_key_that_it_is_sent(client: GuardClient) -> None:
+    """Add a new key to the guard's `TaskPolicy`, or to `NOT_FOR_THE_GUARD` in `guard_spec.rs`."""
+    files = sorted(GOLDEN.glob("specs-level-*.jsonl"))
+    specs = [json.loads(line) for file in files for line in file.read_text().splitlines()]
+    jobs = [spec for spec in specs if spec.get("job")]
+    assert jobs
+    for number, job in enumerate(jobs):
+        tasks = fields_for_guard(job, [], 1, SPEC_VERSION)["tasks"]
+        state = await client.start(script("", replica=f"lane.{number}", tasks=tasks))
+        assert state["phase"] == "idle"
+    with pytest.raises(GuardRefused, match="planted"):
+        await client.start(script("", tasks={**tasks, "planted": True}))
 
 
 async def test_a_wait_for_output_holds_up_no_other_request(client: GuardClient) -> None:
