@@ -26,7 +26,7 @@ _PROGRAM = """
 import signal, time
 signal.signal(signal.SIGTERM, lambda *_: (time.sleep(0.5), exit(0)))
 print("up", flush=True)
-while True: signal.pause()
+while True: time.sleep(0.1)
 """
 
 
