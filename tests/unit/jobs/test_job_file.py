@@ -11,10 +11,9 @@ from zlayer_native._bridge.generated.spec import JobSpec
 from zlayer_native.errors import ConfigError
 from zlayer_native.jobs.declaration import Job
 from zlayer_native.jobs.reading import read_jobs
-from zlayer_native.jobs.spec import job_declaration_of, job_to_spec
+from zlayer_native.jobs.spec import _fields, job_declaration_of, job_to_spec
 from zlayer_native.services import read_services
 from zlayer_native.services.advice import advise
-from zlayer_native.services.workload import Workload
 
 PAGE = (Path(__file__).parents[3] / "docs/jobs.md").read_text()
 HEAD = "name: a\nkind: job\nexec: [a]\n"
@@ -89,9 +88,7 @@ def test_only_a_gang_has_ranks() -> None:
 
 
 def test_the_file_and_the_core_have_the_same_keys() -> None:
-    # The back-off is where a service has its restarts.
-    keys = Job.model_fields.keys() - Workload.model_fields.keys() - {"backoff"}
-    assert keys == {field.removesuffix("_ms") for field in JobSpec.__annotations__}
+    assert {field for _, field in _fields()} == JobSpec.__annotations__.keys()
 
 
 def test_the_page_has_every_key_and_its_default(tmp_path: Path) -> None:
