@@ -1,0 +1,330 @@
+"""Work in a folder that others can change meanwhile, without following any link that they make.
+
+A `Folder` is an open descriptor, so it stays the same folder whatever happens to its path. Names
+are relative to it, and a link anywhere in a name raises `LinkRefused`.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import functools
+import os
+import stat
+import struct
+import sys
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import BinaryIO, NamedTuple, Self
+
+#: Opens a path without reading it, which needs no permission on its last part.
+_PATH = getattr(os, "O_PATH", os.O_RDONLY)
+_LISTING = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW
+_OPENAT2, _AT_FDCWD, _RESOLVE_NO_SYMLINKS = 437, -100, 0x04
+#: Most links in one path, as in Linux.
+LINKS_MAX = 40
+
+
+class LinkRefused(OSError):
+    """A path has a link that is not followed; `filename` is that link."""
+
+    def __init__(self, link: str | Path, why: str = "is a link") -> None:
+        super().__init__(errno.ELOOP, why, str(link))
+
+    def __str__(self) -> str:
+        return f"{self.filename} {self.strerror}"
+
+
+class Entry(NamedTuple):
+    """Something that `Folder.walk` has found."""
+
+    #: Relative to the `Folder`.
+    name: str
+    status: os.stat_result
+    #: For `dir_fd`, until the walk goes on: its folder, and its name in that.
+    parent: int
+    base: str
+
+
+class Folder:
+    """An open folder. Close it, or use it in a `with`.
+
+    Args:
+        path: with no link in it; relative to `within`, if that is given.
+        within: another folder.
+
+    Raises:
+        OSError: it can't be opened, as from all methods.
+    """
+
+    def __init__(self, path: str | Path, within: Folder | None = None) -> None:
+        #: Where it was when it was opened. For messages: it may lead elsewhere by now.
+        self.path: Path = Path(path).absolute() if within is None else within.path / path
+        self.fd = _open(within, str(path if within else self.path), _PATH | os.O_DIRECTORY)
+
+    @classmethod
+    def own(cls, path: str | Path) -> Self:
+        """Open a folder whose path only this account or root can change, following its links."""
+        return cls(os.path.realpath(path))
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def close(self) -> None:
+        """Close the descriptor."""
+        os.close(self.fd)
+
+    def folder(self, name: str | Path) -> Folder:
+        """Open a folder below this one."""
+        return Folder(name, self)
+
+    def open(self, name: str | Path, flags: int, mode: int = 0o600) -> int:
+        """Return a new descriptor, like `os.open`."""
+        return _open(self, str(name), flags, mode)
+
+    def read(self, name: str | Path) -> BinaryIO:
+        """Open a regular file for reading. A pipe or a device is refused without being opened."""
+        with _closing(self.open(name, _PATH | os.O_NONBLOCK)) as found:
+            if not stat.S_ISREG(os.fstat(found).st_mode):
+                raise OSError(errno.EINVAL, "Not a regular file", str(self.path / name))
+            try:
+                again = os.open(_by_descriptor(found), os.O_RDONLY | os.O_NONBLOCK)
+            except OSError as error:
+                raise OSError(error.errno, error.strerror, str(self.path / name)) from None
+        return os.fdopen(again, "rb")
+
+    def create(self, name: str | Path, mode: int = 0o600) -> BinaryIO:
+        """Open a new file for writing. Nothing may have its name."""
+        return os.fdopen(self.open(name, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode), "wb")
+
+    @contextlib.contextmanager
+    def at(self, name: str | Path) -> Iterator[tuple[int, str]]:
+        """Yield the `dir_fd` and the last part of a name, for a call that follows no link there."""
+        *above, base = _parts(str(name)) or ["."]
+        with self.folder("/".join(above)) as parent:
+            yield parent.fd, base
+
+    def status(self, name: str | Path = "") -> os.stat_result:
+        """Return the status of a name; of a link, its own."""
+        with self.at(name) as (parent, base):
+            return os.lstat(base, dir_fd=parent)
+
+    def target(self, name: str | Path) -> str:
+        """Return the text of a link."""
+        with self.at(name) as (parent, base):
+            return os.readlink(base, dir_fd=parent)
+
+    def names(self, name: str | Path = "") -> list[str]:
+        """Return the sorted names in a folder."""
+        with _closing(self.open(name, _LISTING)) as listed:
+            return sorted(os.listdir(listed))  # noqa: PTH208 - of a descriptor
+
+    def resolve(self, name: str | Path) -> str:
+        """Return the name without links that a name stands for. It need not exist.
+
+        Raises:
+            LinkRefused: a link leads out of this folder, or in a circle.
+        """
+        done: list[str] = []
+        left, link, links = str(name).split("/")[::-1], str(name), 0
+        while left:
+            if (part := left.pop()) == "..":
+                if not done:
+                    raise LinkRefused(self.path / link, f"leads out of {self.path}")
+                done.pop()
+            elif part not in ("", "."):
+                try:
+                    target = Path(self.target("/".join([*done, part])))
+                except OSError:
+                    done.append(part)
+                    continue
+                link, links = "/".join([*done, part]), links + 1
+                if links > LINKS_MAX:
+                    raise LinkRefused(self.path / link, "leads in a circle")
+                if target.is_relative_to(self.path):
+                    done, target = [], target.relative_to(self.path)
+                elif target.is_absolute():
+                    raise LinkRefused(self.path / link, f"leads out of {self.path}")
+                left += target.parts[::-1]
+        return "/".join(done)
+
+    def walk(
+        self,
+        name: str | Path = "",
+        *,
+        folders_last: bool = False,
+        enters: Callable[[Entry], bool] = lambda _: True,
+        on_error: Callable[[str, OSError], object] | None = None,
+    ) -> Iterator[Entry]:
+        """Yield all that is below a folder, in the order of names, to any depth.
+
+        Args:
+            name: of the folder.
+            folders_last: whether a folder comes after what is in it.
+            enters: is asked before each folder is opened.
+            on_error: gets the name of what can't be read, and why; by default that is raised.
+                What has been removed meanwhile is left out.
+        """
+        prefix = "".join(f"{part}/" for part in _parts(str(name)))
+        above: list[tuple[list[str], os.stat_result, str, os.stat_result]] = []
+        here = self.open(name, _LISTING)  # The only descriptor, however deep the folders are.
+        try:
+            left = _listed(here)
+            while left or above:
+                if not left:
+                    left, outer, base, status = above.pop()
+                    here, inner = os.open("..", _LISTING, dir_fd=here), here
+                    os.close(inner)
+                    prefix = prefix[: -len(base) - 1]
+                    if not os.path.samestat(os.fstat(here), outer):
+                        moved = str(self.path / prefix / base)
+                        raise OSError(errno.ESTALE, "Moved while it was read", moved)
+                    yield from [Entry(prefix + base, status, here, base)] * folders_last
+                    continue
+                base = left.pop()
+                try:
+                    entry = Entry(prefix + base, os.lstat(base, dir_fd=here), here, base)
+                    is_entered = stat.S_ISDIR(entry.status.st_mode) and enters(entry)
+                    if not (is_entered and folders_last):
+                        yield entry
+                    if is_entered:
+                        with _closing(os.open(base, _LISTING, dir_fd=here)) as inner:
+                            os.lstat("..", dir_fd=inner)  # There must be a way back.
+                            names = _listed(inner)
+                            above.append((left, os.fstat(here), base, entry.status))
+                            os.dup2(inner, here, inheritable=False)
+                        left, prefix = names, f"{prefix}{base}/"
+                except FileNotFoundError:
+                    continue
+                except OSError as error:
+                    error.filename = str(self.path / prefix / base)
+                    if on_error is None:
+                        raise
+                    on_error(prefix + base, error)
+        finally:
+            os.close(here)
+
+    def delete(self, name: str | Path) -> None:
+        """Delete a name, if it is there, with all below it, also where that is read-only."""
+        with contextlib.suppress(FileNotFoundError), self.at(name) as (parent, base):
+            top = Entry(str(name), os.lstat(base, dir_fd=parent), parent, base)
+            if stat.S_ISDIR(top.status.st_mode) and _unlock(top):
+                for entry in self.walk(name, folders_last=True, enters=_unlock):
+                    _remove(entry)
+            _remove(top)
+
+    def give(self, uid: int, gid: int) -> None:
+        """Give this folder, with all that is in it, to an account.
+
+        A file with several names may have one outside. It is given only if it belongs to the
+        folder's present owner. The folder comes last, so that an interrupted change is noticed.
+        """
+        former = os.fstat(self.fd).st_uid
+        for entry in self.walk():
+            with (
+                contextlib.suppress(FileNotFoundError),
+                _closing(os.open(entry.base, _PATH | os.O_NOFOLLOW, dir_fd=entry.parent)) as one,
+            ):
+                found = os.fstat(one)
+                if stat.S_ISDIR(found.st_mode) or found.st_nlink == 1 or found.st_uid == former:
+                    os.chown(_by_descriptor(one), uid, gid)
+        os.chown(_by_descriptor(self.fd), uid, gid)
+
+
+def _by_descriptor(descriptor: int) -> str:
+    """Return a path of exactly the file that is open, for calls that refuse `O_PATH`."""
+    return f"/proc/self/fd/{descriptor}" if sys.platform == "linux" else f"/dev/fd/{descriptor}"
+
+
+@contextlib.contextmanager
+def _closing(descriptor: int) -> Iterator[int]:
+    try:
+        yield descriptor
+    finally:
+        os.close(descriptor)
+
+
+def _listed(folder: int) -> list[str]:
+    return sorted(os.listdir(folder), reverse=True)
+
+
+def _unlock(entry: Entry) -> bool:
+    if entry.status.st_mode & stat.S_IRWXU != stat.S_IRWXU:
+        flags = _PATH | os.O_DIRECTORY | os.O_NOFOLLOW
+        with (
+            contextlib.suppress(OSError),
+            _closing(os.open(entry.base, flags, dir_fd=entry.parent)) as folder,
+        ):
+            Path(_by_descriptor(folder)).chmod(0o700)
+    return True
+
+
+def _remove(entry: Entry) -> None:
+    remove = os.rmdir if stat.S_ISDIR(entry.status.st_mode) else os.unlink
+    with contextlib.suppress(FileNotFoundError):
+        remove(entry.base, dir_fd=entry.parent)
+
+
+def _parts(name: str) -> list[str]:
+    parts = [part for part in name.split("/") if part not in ("", ".")]
+    if name.startswith("/") or ".." in parts or "\0" in name:
+        raise OSError(errno.EINVAL, "Not a name within the folder", name)
+    return parts
+
+
+def _open(within: Folder | None, name: str, flags: int, mode: int = 0) -> int:
+    """Open a name in a folder, or else an absolute path."""
+    parts = _parts(name if within else name.lstrip("/")) or ["."]
+    if within is None:
+        parts[0] = f"/{parts[0]}"
+    start, mode = within.fd if within else None, mode if flags & os.O_CREAT else 0
+    if flags & _PATH:
+        flags &= ~os.O_NONBLOCK
+    if (found := _open_at_once(start, "/".join(parts), flags & ~os.O_NOFOLLOW, mode)) >= 0:
+        return found
+    # Linux before 5.6 has no openat2. After any other error, this finds the part to blame.
+    shown = within.path if within else Path()
+    with contextlib.ExitStack() as opened:
+        for part in parts[:-1]:
+            start = _open_part(start, part, _PATH | os.O_DIRECTORY, 0, shown := shown / part)
+            opened.close()
+            opened.callback(os.close, start)
+        return _open_part(start, parts[-1], flags, mode, shown / parts[-1])
+
+
+def _open_part(parent: int | None, part: str, flags: int, mode: int, shown: Path) -> int:
+    try:
+        found = os.open(part, flags | os.O_NOFOLLOW, mode, dir_fd=parent)
+    except OSError as error:
+        is_link = False
+        with contextlib.suppress(OSError):
+            is_link = stat.S_ISLNK(os.lstat(part, dir_fd=parent).st_mode)
+        if not is_link or isinstance(error, FileExistsError):
+            raise OSError(error.errno, error.strerror, str(shown)) from None
+        raise LinkRefused(shown) from None
+    if stat.S_ISLNK(os.fstat(found).st_mode):  # `O_PATH` opens the link itself.
+        os.close(found)
+        raise LinkRefused(shown)
+    return found
+
+
+def _open_at_once(start: int | None, name: str, flags: int, mode: int) -> int:
+    """Return the descriptor that `openat2` gives, or -1."""
+    if (call := _system_call()) is None:
+        return -1
+    how = struct.pack("QQQ", flags | os.O_CLOEXEC, mode, _RESOLVE_NO_SYMLINKS)
+    return call(_OPENAT2, _AT_FDCWD if start is None else start, os.fsencode(name), how, len(how))
+
+
+@functools.cache
+def _system_call() -> Callable[..., int] | None:
+    with contextlib.suppress(ImportError, OSError):
+        import ctypes  # An idle worker does without it.
+
+        number, text = ctypes.c_long, ctypes.c_char_p
+        prototype = ctypes.CFUNCTYPE(number, number, number, text, text, number)
+        return prototype(("syscall", ctypes.CDLL(None))) if sys.platform == "linux" else None
+    return None
