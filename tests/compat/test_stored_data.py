@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import platform
 import signal
 import subprocess
 from collections.abc import Callable, Iterator
@@ -16,7 +17,7 @@ import pytest
 import zlayer_native
 from tests.builds import RECORDED, RELEASES, TODAY
 from tests.compat.record import STORED
-from tests.compat.stored import guard, samples
+from tests.compat.stored import guard, samples, team
 from tests.compat.stored.site import READ_S, Site, address, differences, flat, site
 from tests.compat.stored.write import unpack
 from tests.harness import eventually
@@ -77,13 +78,17 @@ def test_servers_have_their_state_from_a_snapshot_and_the_entries_after_it(opene
             assert opened.site.send(name, "POST", f"locks/{name}", lock)["fence"] > written["fence"]
 
 
-def test_all_work_is_in_the_project_default_and_no_token_is_limited(opened: Opened) -> None:
-    (project,) = opened.site.get("first", "projects")["items"]
-    assert project["name"] == "default"
-    for kind in ("services", "jobs"):
-        assert project[kind] == len(opened.site.get("first", kind)["items"])
+def test_work_and_tokens_are_in_their_projects_and_older_ones_in_default(opened: Opened) -> None:
+    has_team = "team" in opened.written
+    projects = opened.site.get("first", "projects")["items"]
+    assert [one["name"] for one in projects] == ["default", *[team.PROJECT] * has_team]
+    for project in projects:
+        for kind in ("services", "jobs"):
+            listed = opened.site.get("first", f"{kind}?project={project['name']}")["items"]
+            assert project[kind] == len(listed)
     tokens = opened.site.get("first", "cluster/api-tokens")["items"]
-    assert not any("project" in token for token in tokens)
+    limited = {token["name"]: token["project"] for token in tokens if "project" in token}
+    assert limited == ({"ada": team.PROJECT} if has_team else {})
 
 
 def test_a_worker_is_the_same_node_without_a_token(opened: Opened) -> None:
@@ -105,6 +110,8 @@ def test_a_worker_is_the_same_node_without_a_token(opened: Opened) -> None:
         )
     if "jobs shards name" in state:
         check_jobs(opened)
+    if "team" in opened.written:
+        check_team(opened)
     eventually(
         lambda: (
             opened.site.get("first", f"cluster/nodes/{node['id']}")["profile"]["version"]
@@ -130,6 +137,27 @@ def check_jobs(opened: Opened) -> None:
         assert f"task {task} of the artifact with {samples.SECRET} and {samples.SECRET}" in out, err
 
 
+def check_team(opened: Opened) -> None:
+    """Each database runs on its own rows and keeps its route; outputs and the image are there."""
+    running, written = opened.site, opened.written["team"]
+    for project, rows in written["rows"].items():
+        eventually(
+            lambda project=project: running.get("first", f"services/db?project={project}")["ready"],
+            within=LONG_PATIENCE,
+            what=lambda project=project: str(
+                running.get("first", f"services/db?project={project}")
+            ),
+        )
+        assert team.rows(running, project) == rows
+        assert f"Host(`{project}.example.com`)" in str(running.get("first", "discovery/traefik"))
+    team.as_ada(running, "job", "get", "train", "0", "--to", "fetched")
+    assert [file.read_text() for file in (running.root / "fetched").rglob("*.pt")] == [team.MODEL]
+    # Its registry is gone. The cache holds root's layers, for the architecture that pulled them.
+    if os.geteuid() == 0 and platform.machine() == written["machine"]:
+        require(by="test-programs-setup", podman="podman", crun="crun", busybox="busybox-static")
+        assert team.IN_THE_IMAGE in team.read_image(running, written["image"], "reader")
+
+
 def test_an_unused_join_token_admits(opened: Opened) -> None:
     node = opened.site.start_worker("newcomer", "--token-file", "unused.token")
     state = opened.written["servers"]["first"]["state"]
@@ -145,6 +173,7 @@ def test_a_backup_is_restored(opened: Opened) -> None:
     running.start_server("restored")
     # A restored cluster has other servers, and none of the old one's join tokens.
     kept = ("cluster/nodes 10", "cluster/api-tokens", "services", "jobs", "secrets")
+    kept += ("projects", "volumes")
     state = {name: value for name, value in written["state"].items() if name.startswith(kept)}
     assert differences(state, running.state("restored")) == []
     opened.check_values("restored", written)
@@ -181,7 +210,7 @@ def test_a_guard_goes_on_from_the_state_and_the_logs(commit: str, tmp_path: Path
     stored, program = tmp_path / "data/guard", TODAY.guard()
     version = json.loads((stored / guard.STATE).read_text())["version"]
     subprocess.run([program, "accepts", str(version)], check=True)
-    files = sorted(path for path in (stored / "logs").rglob("*") if path.is_file())
+    files = sorted(path for path in (stored / "logs").rglob("[0-9]*") if path.is_file())
     assert guard.OUTPUT in subprocess.check_output([program, "cat", *files])
     with guard.resumed(program, stored) as (folder, pid), guard.connect(folder) as ask:
         (replica,) = ask("list")[0]

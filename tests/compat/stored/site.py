@@ -45,6 +45,11 @@ _LISTS = {
     "services": "name version wanted",
     "jobs": "name version",
     "secrets": "name version",
+    "projects": "name user quota weight max_priority select allowed_paths sandbox",
+    "volumes?project=default": "name node_id created_ms",
+    "volumes?project=lab": "name node_id created_ms",
+    "services?project=lab": "name version wanted",
+    "jobs?project=lab": "name version owner",
 }
 
 
@@ -150,8 +155,9 @@ class Site:
             answer, fields = self.request(server, "GET", path), names.split()
             for item in answer.json()["items"] if answer.is_success else ():
                 found |= {f"{path} {item[fields[0]]} {f}": item[f] for f in fields if f in item}
-                if path in ("services", "jobs"):
-                    service = self.get(server, f"{path}/{item['name']}")
+                kind, *query = path.partition("?")
+                if kind in ("services", "jobs"):
+                    service = self.get(server, f"{kind}/{item['name']}{''.join(query)}")
                     found |= flat(f"{path} {item['name']} ", service["spec"])
         return found
 

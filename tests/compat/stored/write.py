@@ -11,13 +11,16 @@ from pathlib import Path
 from typing import Any
 
 from tests.builds import Build
-from tests.compat.stored import guard, samples
+from tests.compat.stored import guard, samples, team
 from tests.compat.stored.site import WRITTEN_S, Site, address, flat, site
 from tests.harness import eventually
 from tests.patience import LONG_PATIENCE
 
 #: In the archive: what the release said that it had stored.
 WRITTEN = "written.json"
+
+#: What is kept of a guard's folder: the replicas' folders and volumes, and the image cache.
+_USERS_DATA = {"work", "volumes-made", "images"}
 
 
 def write(build: Build, scratch: Path, archive: Path) -> None:
@@ -41,8 +44,10 @@ def write(build: Build, scratch: Path, archive: Path) -> None:
         guard.write(build.guard(), root / "lane", Path(tempfile.mkdtemp(dir=scratch)), is_lane=True)
     (root / WRITTEN).write_text(json.dumps(written, indent=1))
     # What belongs to processes that ran here: sockets, pids, and paths of this machine.
-    for folder in (*root.glob("*/run"), *root.glob("*/**/guard.lock")):
-        shutil.rmtree(folder if folder.is_dir() else folder.parent, ignore_errors=True)
+    guards = [lock.parent for lock in root.glob("*/**/guard.lock")]
+    of_guards = [path for one in guards for path in one.iterdir() if path.name not in _USERS_DATA]
+    for path in (*root.glob("*/run"), *of_guards):
+        shutil.rmtree(path) if path.is_dir() else path.unlink()
     with tarfile.open(archive, "x:xz") as packed:
         for path in sorted(root.iterdir()):
             packed.add(path, path.name, filter=_without_owner)
@@ -57,7 +62,9 @@ def unpack(archive: Path, to: Path) -> Any:
     return json.loads((to / WRITTEN).read_text())
 
 
-def _without_owner(member: tarfile.TarInfo) -> tarfile.TarInfo:
+def _without_owner(member: tarfile.TarInfo) -> tarfile.TarInfo | None:
+    if member.isdev():  # Podman makes one in its store whenever it is missing.
+        return None
     member.uid, member.gid, member.uname, member.gname = 0, 0, "", ""
     return member
 
@@ -118,6 +125,8 @@ def _cluster(running: Site, written: dict[str, Any], is_later: bool) -> None:
     if running.offers("jobs"):
         _jobs(running)
         written["next_run_ms"] = running.get("first", "jobs/yearly")["next_run_ms"]
+    if running.offers("projects"):
+        written["team"] = team.write(running)
 
     running.kill("first")
     filled = _fill(running, "first", "joined")

@@ -57,6 +57,7 @@ class _Visit:
             "config": cluster.root / "server.json",
             "service": cluster.root / "web.json",
             "job": cluster.root / "shards.json",
+            "database": cluster.root / "db.json",
             "token-file": cluster.root / "join.token",
             "url": cluster.url,
         }
@@ -76,6 +77,7 @@ class _Visit:
         values["token-file"].write_text(made["token"])
         values["service"].write_text(json.dumps(tour.SERVICE))
         values["job"].write_text(json.dumps(tour.JOB))
+        values["database"].write_text(json.dumps(tour.DATABASE))
         runs_web = ["--label", "gpu=a100"]
         if cluster.client.get("/api/v1/services").is_success:
             runs_web += ["--set", f"services.ports={free_ports_for_replicas()}"]

@@ -24,6 +24,16 @@ JOB = {
     "exec": ["sh", "-c", "echo hello"],
 }
 
+DATABASE = {
+    "name": "db",
+    "exec": ["sleep", "600"],
+    "select": "gpu=a100",
+    "ports": {"http": "auto"},
+    "volumes": {"data": {}},
+    "route": {"host": "db.example.com"},
+    "update": {"healthy_for": "0s"},
+}
+
 #: A step in capitals is a request: method, path, body. The others get `-o json` from `zlayerd`.
 STEPS = """
 version
@@ -98,6 +108,27 @@ job cancel shards
 GET /api/v1/artifacts
 job rm shards --yes --wait
 secret rm password
+project create lab --quota cpu=8 --weight 2 --max-priority 5
+project update lab --weight 3
+project ls
+project inspect lab
+api-token create ada --scope operate --project lab
+apply -f <database> --project lab --dry-run
+apply -f <database> --project lab --wait
+service ls --project lab
+service inspect db --project lab
+service ps db --project lab
+volume ls
+volume inspect db.0.data --project lab
+top --project lab
+queue
+usage
+GET /api/v1/discovery/traefik
+GET /api/v1/volumes
+service rm db --yes --wait --project lab
+volume rm db.0.data --yes --project lab
+api-token revoke ada
+project rm lab
 ui --no-open
 GET /api/v1/whoami
 GET /api/v1/cluster/nodes
