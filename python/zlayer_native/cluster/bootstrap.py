@@ -24,6 +24,8 @@ _SINGLE_SECS = 10.0
 _RETRY_SECS = 0.05
 #: The same, for announcing an address: that waits for other servers to be up.
 _ANNOUNCE_RETRY_SECS = 1.0
+#: The core takes the timeout of a heartbeat, and holds an election after at most so many.
+_HEARTBEATS_PER_ELECTION_TIMEOUT = 7
 
 _log = get_logger(__name__)
 
@@ -60,6 +62,7 @@ def raft_options(cluster: WorkerTierServer | Raft, api_addr: str | None) -> Raft
         "advertise": "" if takes_any_port else own.raft_addr,
         "api_addr": own.api_addr if several or api_addr is None else api_addr,
         "members": members,
+        "heartbeat_ms": (cluster.election_timeout or 0) * 1000 // _HEARTBEATS_PER_ELECTION_TIMEOUT,
     }
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Annotated, Literal
 
 from zlayer_native.config.cluster_mode import ClusterMode
-from zlayer_native.config.fields import BindAddressOrNull, Items, ServerId
+from zlayer_native.config.fields import BindAddressOrNull, ElectionTimeout, Items, ServerId
 from zlayer_native.config.peers import RaftPeer, peer_checks
 from zlayer_native.config.reporting import registry
 
@@ -25,9 +25,13 @@ class Raft(ClusterMode):
         peers: all voters, including this node. More than seven cause a warning.
         raft_bind: `host:port` to listen on for the other voters, if different from this node's
             `raft_addr`. Port 0 selects a free port, which is announced to the other voters.
+        election_timeout: seconds without a heartbeat from the leader after which this server
+            starts an election; 0.7 unless set. Raise it between sites. A killed leader is replaced
+            at once, and the time in which this server was stalled does not count.
     """
 
     mode: Literal["raft"] = "raft"
     node_id: ServerId
     peers: Annotated[tuple[RaftPeer, ...], _VOTERS, peer_checks(_VOTERS)]
     raft_bind: BindAddressOrNull = None
+    election_timeout: ElectionTimeout = None

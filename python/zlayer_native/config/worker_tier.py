@@ -20,6 +20,7 @@ from zlayer_native.config.fields import (
     BindAddress,
     BindAddressOrNull,
     DialAddressOrNull,
+    ElectionTimeout,
     FilePath,
     FilePathOrNull,
     Items,
@@ -90,6 +91,7 @@ class WorkerTier(ClusterMode):
         node_id: int | None = None
         peers: tuple[RaftPeer, ...] = ()
         raft_bind: str | None = None
+        election_timeout: int | None = None
         worker_grpc_addr: str | None = None
         worker_advertise: str | None = None
         worker_limits: WorkerLimits | None = None
@@ -146,6 +148,9 @@ class WorkerTierServer(WorkerTier):
             has formed, add and remove servers with `zlayerd raft`.
         raft_bind: `host:port` to listen on for the other voters, if different from this node's
             `raft_addr`. Port 0 selects a free port, which is announced to the other voters.
+        election_timeout: seconds without a heartbeat from the leader after which this server
+            starts an election; 0.7 unless set. Raise it between sites. A killed leader is replaced
+            at once, and the time in which this server was stalled does not count.
         worker_grpc_addr: `host:port` to listen on for workers.
         worker_advertise: `host:port` that workers are told to connect to, if different from the
             listen address: behind NAT, or with a wildcard in `worker_grpc_addr`.
@@ -160,6 +165,7 @@ class WorkerTierServer(WorkerTier):
     node_id: ServerId
     peers: Annotated[tuple[RaftPeer, ...], _SERVERS, peer_checks(_SERVERS)]
     raft_bind: BindAddressOrNull = None
+    election_timeout: ElectionTimeout = None
     worker_grpc_addr: BindAddress = "0.0.0.0:3670"
     worker_advertise: DialAddressOrNull = None
     worker_limits: WorkerLimits = WorkerLimits()
@@ -218,6 +224,7 @@ class WorkerTierWorker(WorkerTier):
         node_id: ClassVar[int | None] = None
         peers: ClassVar[tuple[RaftPeer, ...]] = ()
         raft_bind: ClassVar[str | None] = None
+        election_timeout: ClassVar[int | None] = None
         worker_grpc_addr: ClassVar[str | None] = None
         worker_advertise: ClassVar[str | None] = None
         worker_limits: ClassVar[WorkerLimits | None] = None

@@ -30,6 +30,7 @@ pub mod reconcile;
 pub mod record;
 pub mod retention;
 pub mod rollout;
+pub mod running_time;
 pub mod schedule;
 pub mod scheduling;
 #[cfg(feature = "schema")]

@@ -189,8 +189,8 @@ pub struct RaftOptions {
     /// member, the others are also dialled at these addresses: that is how servers find each other that all moved.
     #[serde(default)]
     pub members: Vec<MemberOptions>,
-    /// Time between the leader's heartbeats, milliseconds; 0 takes the engine's default. An election begins after 5.5 to
-    /// 7 times as long without one.
+    /// Timeout of the leader's heartbeats, milliseconds; 0 takes the engine's default. An election begins after 5.5 to
+    /// 7 times as long without one. They are sent at least every 100 ms.
     #[serde(default)]
     pub heartbeat_ms: u64,
 }

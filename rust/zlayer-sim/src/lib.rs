@@ -17,6 +17,7 @@
 //!
 //! [`ServiceWorld`] is a world of another kind: services on a few workers, with jobs or without. See `services/mod.rs`. [`StaticWorld`] has the
 //! nodes of mode `static`, which have no vote. [`FleetWorld`] has up to 100,000 workers with services on several servers.
+//! [`StallWorld`] has the election timeouts of three servers on a host that stalls.
 //!
 //! # Invariants and their bounds
 //!
@@ -76,6 +77,7 @@ mod scenario;
 mod server_time;
 mod services;
 mod settings;
+mod stalls;
 mod time;
 mod trace;
 mod worker;
@@ -91,5 +93,6 @@ pub use services::{
     UnevenWorld, VerdictBug,
 };
 pub use settings::Settings;
+pub use stalls::{StallBug, StallWorld};
 pub use time::Ms;
 pub use world::World;

@@ -53,6 +53,7 @@ FIELDS: dict[str, tuple[type[ClusterMode], dict[str, Any]]] = {
             "node_id": 1,
             "peers": tuple(RaftPeer(id=n, raft_addr=r, api_addr=a) for n, r, a in _RAFT_PEERS),
             "raft_bind": None,
+            "election_timeout": None,
         },
     ),
     "static": (
@@ -78,6 +79,7 @@ FIELDS: dict[str, tuple[type[ClusterMode], dict[str, Any]]] = {
             "node_id": 1,
             "peers": tuple(RaftPeer(id=n, raft_addr=r, api_addr=a) for n, r, a in _RAFT_PEERS),
             "raft_bind": None,
+            "election_timeout": None,
             "worker_grpc_addr": "0.0.0.0:3670",
             "worker_advertise": None,
             "worker_limits": WorkerLimits(

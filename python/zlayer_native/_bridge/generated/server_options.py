@@ -162,8 +162,9 @@ class RaftOptions(TypedDict):
     """
     heartbeat_ms: NotRequired[int]
     """
-    Time between the leader's heartbeats, milliseconds; 0 takes the engine's default. An
-    election begins after 5.5 to 7 times as long without one.
+    Timeout of the leader's heartbeats, milliseconds; 0 takes the engine's default. An
+    election begins after 5.5 to 7 times as long without one. They are sent at least every 100
+    ms.
     """
 
 

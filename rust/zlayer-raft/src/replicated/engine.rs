@@ -12,8 +12,10 @@ use zlayer_core::time::UnixMs;
 use zlayer_wal::Wal;
 
 use crate::error::OpenError;
-use crate::leadership::Leadership;
+use crate::leadership::{LeaderId, Leadership};
 use crate::replicated::confirmed_until::ConfirmedUntil;
+use crate::replicated::encoded_entry::EncodedEntry;
+use crate::replicated::held_entries::HeldEntries;
 use crate::replicated::log_limit::LogLimit;
 use crate::replicated::options::Timers;
 use crate::replicated::pending::{PendingProposals, Slot};
@@ -24,6 +26,15 @@ use crate::replicated::state_machine::adapter::StateMachine;
 use crate::replicated::state_machine::core::StateMachineCore;
 use crate::replicated::storage::log_store::LogStore;
 use crate::replicated::types::Types;
+
+/// An entry on its way to openraft.
+pub(crate) struct Proposed {
+    pub(crate) encoded: EncodedEntry,
+    /// The leadership that it is conditional on.
+    pub(crate) only_as: Option<LeaderId>,
+    /// The proposals that it holds.
+    pub(crate) slots: Vec<Arc<Slot>>,
+}
 
 /// The parts of a running engine. Proposals, reads, health and membership changes are `impl` blocks in other files.
 pub(crate) struct Engine {
@@ -40,8 +51,13 @@ pub(crate) struct Engine {
     /// Writes of values that wait for the next turn of the engine's thread, to share an entry.
     pub(crate) gathered: Mutex<Vec<(Command, Arc<Slot>)>>,
     pub(crate) leadership: watch::Sender<Leadership>,
-    /// Until when this leader is confirmed.
+    /// Until when no other leader can be elected.
     pub(crate) confirmed: ConfirmedUntil,
+    /// Until when this leader's last quorum is more recent than its own timeout, in real time. The leadership outlasts that
+    /// only after a stall.
+    pub(crate) in_touch: ConfirmedUntil,
+    /// Entries that were proposed while this server led, and was not in touch.
+    pub(crate) held: HeldEntries<Proposed>,
     pub(crate) confirmations: SharedRounds,
     pub(crate) barriers: SharedRounds,
     pub(crate) elections: AtomicU64,
@@ -59,6 +75,11 @@ pub(crate) struct Engine {
 }
 
 impl Engine {
+    /// Returns whether this server led before a stall, and has not heard since whether it still does.
+    pub(crate) fn is_in_doubt(&self) -> bool {
+        !self.in_touch.is_now() && self.leadership.borrow().own.is_some()
+    }
+
     /// Returns why the engine stopped, if it did: the first cause, since openraft's error is mostly a consequence.
     pub(crate) fn failure(&self) -> Option<String> {
         if let Some(error) = self.state_machine.failed.get() {

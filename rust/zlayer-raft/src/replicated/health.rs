@@ -46,7 +46,9 @@ impl Engine {
                 _ if stopped.is_some() => Role::Stopped,
                 ServerState::Learner => Role::Learner,
                 ServerState::Candidate => Role::Candidate,
-                ServerState::Leader if leadership.own.is_some() => Role::Leader,
+                ServerState::Leader if leadership.own.is_some() && self.in_touch.is_now() => {
+                    Role::Leader
+                }
                 // A leader that no quorum confirms decides nothing, as a follower.
                 ServerState::Follower | ServerState::Leader => Role::Follower,
                 ServerState::Shutdown => Role::Stopped,

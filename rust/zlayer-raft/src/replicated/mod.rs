@@ -12,7 +12,7 @@
 //! |---|---|
 //! | `replica` `open` | the public type, and how it is opened |
 //! | `engine` | the parts of a running server, which the calls work with |
-//! | `propose` `pending` `reads` `health` | proposals, linearizable reads, a look at the engine |
+//! | `propose` `pending` `held_entries` `reads` `health` | proposals, linearizable reads, the state of the engine |
 //! | `transition_log` | an operator's log lines about elections and lost servers |
 //! | `commit_trace` | where the time of a commit goes |
 //! | `supervisor` `confirmed_until` | the task that watches the leader, purges, finishes membership changes |
@@ -22,7 +22,7 @@
 //! | `rpc/` | requests between the servers |
 //! | `storage/` | the log and the snapshots on disk |
 //! | `state_machine/` | applying, and making snapshots |
-//! | `async_runtime` | how openraft starts tasks and sleeps |
+//! | `async_runtime` `running_instant` | how openraft starts tasks and sleeps, and its clock |
 //! | `types` `encoded_entry` `byte_codec` `log_position` | openraft's type parameters, and bytes |
 //! | `testing/` `planted` | for tests |
 
@@ -33,6 +33,7 @@ mod confirmed_until;
 mod encoded_entry;
 mod engine;
 mod health;
+mod held_entries;
 mod leader_hint;
 mod log_limit;
 mod log_position;
@@ -47,6 +48,7 @@ mod propose;
 mod reads;
 mod replica;
 mod rpc;
+mod running_instant;
 mod shared_rounds;
 mod stalled_disk;
 mod state_machine;

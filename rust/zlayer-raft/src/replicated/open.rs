@@ -14,11 +14,13 @@ use crate::error::OpenError;
 use crate::leadership::Leadership;
 use crate::replicated::confirmed_until::ConfirmedUntil;
 use crate::replicated::engine::{Engine, EngineRuntime};
+use crate::replicated::held_entries::HeldEntries;
 use crate::replicated::log_limit::LogLimit;
 use crate::replicated::options::ReplicatedOptions;
 use crate::replicated::pending::PendingProposals;
 use crate::replicated::planted::PlantedRaftBug;
 use crate::replicated::replica::{EngineTasks, Replicated};
+use crate::replicated::rpc::leader_loss::LeaderWatch;
 use crate::replicated::rpc::network::PeerNetworkFactory;
 use crate::replicated::rpc::peer_client::PeerClient;
 use crate::replicated::rpc::rpc_server::RpcServer;
@@ -106,6 +108,11 @@ impl Replicated {
             log_limit: log_limit.clone(),
             raft: raft.clone(),
             peer_client: Arc::clone(&peer_client),
+            leader_watch: LeaderWatch {
+                raft: raft.clone(),
+                peer_client: Arc::clone(&peer_client),
+                checking: Arc::default(),
+            },
             state_machine: Arc::clone(&state_machine),
             snapshot_receiver: SnapshotReceiver::default(),
             snapshot_bytes_max: limits.snapshot_bytes_max,
@@ -124,6 +131,8 @@ impl Replicated {
             gathered: Mutex::default(),
             leadership: watch::channel(Leadership::default()).0,
             confirmed: ConfirmedUntil::default(),
+            in_touch: ConfirmedUntil::default(),
+            held: HeldEntries::default(),
             confirmations: SharedRounds::default(),
             barriers: SharedRounds::default(),
             elections: AtomicU64::default(),

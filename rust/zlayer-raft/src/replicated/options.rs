@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use openraft::{Config, SnapshotPolicy, StepDownPolicy};
+use zlayer_core::running_time::PROMISE_MIN;
 
 use crate::error::OpenError;
 
@@ -29,10 +30,13 @@ pub struct ReplicatedOptions {
     pub limits: ReplicatedLimits,
 }
 
-/// Timeouts and intervals. docs/performance.md has the failover times with the defaults.
+/// Longest interval between heartbeats. Followers notice by it that a leader is overdue, and the leader that a follower is.
+pub(crate) const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Timeouts and intervals. Elections count the time in which the server ran. docs/performance.md has the failover times with the defaults.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Timers {
-    /// Interval between heartbeats.
+    /// Timeout of a heartbeat, and the interval between two if it is shorter than 100 ms.
     pub heartbeat: Duration,
     /// Lower bound of the election timeout. A follower waits for `election_max` without a sign of the leader, then for
     /// a random time between the two bounds, and then asks to be elected.
@@ -48,9 +52,9 @@ pub struct Timers {
 impl Default for Timers {
     fn default() -> Self {
         Self {
-            heartbeat: Duration::from_millis(100),
+            heartbeat: HEARTBEAT_INTERVAL,
             election_min: Duration::from_millis(200),
-            election_max: Duration::from_millis(350),
+            election_max: PROMISE_MIN,
             propose: Duration::from_secs(10),
             snapshot: Duration::from_secs(60),
         }
@@ -108,7 +112,7 @@ impl Timers {
     /// Longest delay between two attempts to send entries to a server that does not answer: one that comes back is
     /// reached before it asks to be elected.
     pub(crate) fn retry_max(&self) -> Duration {
-        self.election_min
+        self.election_min.min(2 * HEARTBEAT_INTERVAL)
     }
 
     /// openraft's settings.

@@ -18,7 +18,7 @@ use crate::control_log::ProposeFuture;
 use crate::error::ProposeError;
 use crate::leadership::LeaderId;
 use crate::replicated::encoded_entry::EncodedEntry;
-use crate::replicated::engine::Engine;
+use crate::replicated::engine::{Engine, Proposed};
 use crate::replicated::log_limit::FullLog;
 use crate::replicated::pending::{AnswerReceiver, Slot};
 use crate::replicated::types::{ProposalReply, RaftLeaderId, Types};
@@ -138,8 +138,22 @@ impl Engine {
         self.pending.begin(bytes as u64)
     }
 
-    /// Hands an entry to openraft; its answer goes to the proposals that it holds.
+    /// Hands an entry to openraft, at once or when the leadership is no longer in doubt.
     fn send(&self, encoded: EncodedEntry, only_as: Option<LeaderId>, slots: Vec<Arc<Slot>>) {
+        if let Some(entry) =
+            self.held.pass(Proposed { encoded, only_as, slots }, self.is_in_doubt())
+        {
+            self.write(entry);
+        }
+    }
+
+    /// Hands the entries that were held back to openraft.
+    pub(crate) fn release_held(&self) {
+        self.held.release(|entry| self.write(entry));
+    }
+
+    /// Puts an entry into openraft's queue; its answer goes to the proposals that it holds.
+    fn write(&self, Proposed { encoded, only_as, slots }: Proposed) {
         let slots = Arc::new(slots);
         let reply = ProposalReply::new({
             let slots = Arc::clone(&slots);

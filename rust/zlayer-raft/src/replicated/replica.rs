@@ -260,6 +260,7 @@ impl Replicated {
         // Ends the supervisor.
         stop.send_replace(true);
         engine.leadership.send_replace(Leadership::default());
+        engine.release_held();
         engine.wal.stop();
         engine.state_machine.close();
         // A panic of that thread ended the snapshots and nothing else.

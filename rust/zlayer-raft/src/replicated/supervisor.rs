@@ -1,5 +1,5 @@
-//! The engine's supervising task: publishes the leadership, purges the log, finishes membership changes that were left
-//! half done, gives up proposals that get no answer.
+//! The engine's supervising task: keeps its clock running, publishes the leadership, purges the log, finishes membership changes
+//! that were left half done, gives up proposals that get no answer.
 
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -13,10 +13,13 @@ use openraft::{ChangeMembers, Instant, Precondition, RaftMetrics, ServerState};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{MissedTickBehavior, interval, timeout};
+use zlayer_core::running_time::confirmed_for;
 
 use crate::leadership::{LeaderId, Leadership};
 use crate::replicated::engine::Engine;
+use crate::replicated::options::HEARTBEAT_INTERVAL;
 use crate::replicated::rpc::peer_client::PeerClient;
+use crate::replicated::running_instant::check_in;
 use crate::replicated::stalled_disk::DiskWatch;
 use crate::replicated::transition_log::TransitionLog;
 use crate::replicated::types::{StoredMembership, Types};
@@ -30,6 +33,12 @@ const TICKS_SLOW: u64 = 10;
 
 /// Time between two checks of a leader that is the only member, for which all changes slowly.
 const TICK_ALONE: Duration = Duration::from_millis(500);
+
+/// Silence of the leader after which a follower checks whether its process is gone: a heartbeat and a half.
+const OVERDUE: Duration = Duration::from_millis(150);
+
+/// Shortest stall that is logged, and after which a leader asks its followers at once. A shorter one leaves it confirmed.
+const STALL_LONG: Duration = Duration::from_millis(250);
 
 /// Timeout of one try to finish a membership change.
 const FINISH_LIMIT: Duration = Duration::from_secs(10);
@@ -71,16 +80,26 @@ impl Supervisor {
 
     /// Runs until the engine stops.
     pub(crate) async fn run(self) {
-        stop_on_panic(&Arc::clone(&self.engine), self.supervise()).await;
+        let engine = Arc::clone(&self.engine);
+        stop_on_panic(&engine, self.supervise()).await;
+        engine.release_held();
     }
 
     async fn supervise(mut self) {
         let mut server = self.engine.raft.server_metrics();
         let mut progress = self.engine.raft.metrics();
-        let mut ticks = interval(TICK_MAX.min(self.engine.timers.heartbeat / 2));
+        let tick = TICK_MAX.min(self.engine.timers.heartbeat / 2);
+        let mut ticks = interval(tick);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut count: u64 = 0;
         loop {
+            let stall = check_in(if self.is_ticking { tick } else { TICK_ALONE });
+            if stall >= STALL_LONG && count > 0 {
+                let stalled_ms = stall.as_millis() as u64;
+                tracing::warn!(stalled_ms, "this server was stalled; no timeout counts that time");
+                // Proposals wait until the followers have answered.
+                self.send_heartbeat().await;
+            }
             // A leader serves from a quorum's first answer on, not from the next tick.
             let awaits_quorum =
                 leads(&progress.borrow_watched()) && !self.engine.confirmed.is_now();
@@ -100,6 +119,11 @@ impl Supervisor {
                     }
                     self.engine.pending.sweep(self.engine.timers.propose);
                     self.disk.look(&self.engine);
+                    self.check_overdue_leader();
+                    // openraft has one setting for the interval of heartbeats and for their timeout.
+                    if self.engine.timers.heartbeat > HEARTBEAT_INTERVAL && count.is_multiple_of(2) {
+                        self.send_heartbeat().await;
+                    }
                     if !self.is_ticking {
                         ticks.reset_after(TICK_ALONE);
                     }
@@ -123,6 +147,27 @@ impl Supervisor {
             }
             self.note_committed();
             self.note_leadership();
+            if !self.engine.is_in_doubt() {
+                self.engine.release_held();
+            }
+        }
+    }
+
+    /// Checks the process of a leader whose heartbeat is overdue, until the election timeout takes over.
+    fn check_overdue_leader(&self) {
+        let Engine { peer_client, timers, rpc_server, handle, .. } = &*self.engine;
+        let overdue = OVERDUE..2 * timers.election_max;
+        if peer_client.leader_silence().is_some_and(|silence| overdue.contains(&silence)) {
+            rpc_server.leader_watch.check(handle);
+        }
+    }
+
+    /// Sends a heartbeat now, if this server leads.
+    async fn send_heartbeat(&self) {
+        let is_leader = leads(&self.engine.raft.metrics().borrow_watched());
+        if is_leader {
+            // Fails only if the engine has ended.
+            let _ = self.engine.raft.trigger().heartbeat().await;
         }
     }
 
@@ -186,10 +231,10 @@ impl Supervisor {
             self.engine.timers.election_max,
         );
         self.transitions.note(&self.engine.raft.metrics().borrow_watched(), &now);
-        self.engine.confirmed.note(|| {
-            let metrics = self.engine.raft.metrics();
-            confirmed_for(&metrics.borrow_watched(), self.engine.timers.election_max)
-        });
+        let election_max = self.engine.timers.election_max;
+        let age = || quorum_age(&self.engine.raft.metrics().borrow_watched());
+        self.engine.confirmed.note(|| age()?.left(|age| confirmed_for(age, election_max)));
+        self.engine.in_touch.note(|| age()?.left(|age| election_max.checked_sub(age)));
         let leader = now.leader.map(|node| LeaderId { term: now.term, node });
         if leader.is_some() && leader != self.seen {
             self.seen = leader;
@@ -258,6 +303,7 @@ pub(super) async fn stop_on_panic(engine: &Engine, task: impl Future<Output = ()
 async fn stop_for_good(engine: &Engine, why: String) {
     tracing::error!(why, "the control log has stopped");
     engine.confirmed.note(|| None);
+    engine.in_touch.note(|| None);
     if engine.raft.shutdown().await.is_err() {
         tracing::debug!("the engine had ended by a panic");
     }
@@ -272,17 +318,34 @@ fn leads(metrics: &RaftMetrics<Types>) -> bool {
         && metrics.vote.leader_id.node_id == metrics.id
 }
 
-/// Returns how long this leader is still confirmed; `None` if it is not, or does not lead.
-fn confirmed_for(metrics: &RaftMetrics<Types>, election_max: Duration) -> Option<Duration> {
-    let id = metrics.id;
+/// How long ago a quorum last confirmed the leader.
+enum QuorumAge {
+    /// The leader is a quorum by itself.
+    Alone,
+    /// In real time: the others' promises run out while the leader is stalled.
+    Real(Duration),
+}
+
+impl QuorumAge {
+    /// Returns the time that a rule leaves the leader.
+    fn left(self, rule: impl FnOnce(Duration) -> Option<Duration>) -> Option<Duration> {
+        match self {
+            Self::Alone => Some(Duration::MAX),
+            Self::Real(age) => rule(age),
+        }
+    }
+}
+
+/// Returns the age of this leader's confirmation; `None` if it has had none, or does not lead.
+fn quorum_age(metrics: &RaftMetrics<Types>) -> Option<QuorumAge> {
     if !leads(metrics) {
         return None;
     }
     let mut voters = metrics.membership_config.voter_ids();
-    if voters.next() == Some(id) && voters.next().is_none() {
-        return Some(Duration::MAX);
+    if voters.next() == Some(metrics.id) && voters.next().is_none() {
+        return Some(QuorumAge::Alone);
     }
-    election_max.checked_sub(metrics.last_quorum_acked?.elapsed())
+    Some(QuorumAge::Real(metrics.last_quorum_acked?.real_elapsed()))
 }
 
 /// Returns the leadership, by openraft's metrics and by when the leader was last heard.
@@ -301,6 +364,7 @@ pub(crate) fn leadership(
         return Leadership { term, leader: own.map(|own| own.node), own };
     }
     let leader = metrics.current_leader.filter(|leader| *leader != id);
-    let leader = leader.filter(|_| peer_client.has_heard_within(2 * election_max));
+    let leader =
+        leader.filter(|_| peer_client.leader_silence().is_some_and(|time| time < 2 * election_max));
     Leadership { term, leader, own: None }
 }

@@ -440,8 +440,10 @@ pub(crate) fn metrics(admin: &Admin, port_gauges: &[(&str, u64)]) -> Vec<u8> {
         admin.sessions.leases.engine.stats(),
         cluster_health(admin),
     );
-    let leads =
-        admin.sessions.leases.engine.is_leader() && admin.sessions.mode.may_lead(&admin.common);
+    // A leader that has just woken from a stall does not have that role until a quorum has answered it.
+    let leads = admin.sessions.leases.engine.is_leader()
+        && admin.sessions.mode.may_lead(&admin.common)
+        && health.role == Role::Leader;
     let (members, events, level) = admin.common.state.with_state(|state| {
         (state.node_count() as u64, state.event_counts(), state.feature_level())
     });

@@ -2,10 +2,10 @@
 //!
 //! A killed process leaves a trace: the kernel ends its connections, and refuses new ones. A follower that sees both needs no
 //! timeout. It gives up the leader's lease, which would keep it from voting for another one, and asks the others by a pre-vote.
-//! Each of them looks for itself before it answers: one server whose view is wrong changes nothing.
+//! Each of them checks for itself before it answers: one server whose view is wrong changes nothing.
 //!
-//! What a follower watches is the leader's stream of entries, which opens with the first entry after the follower has caught up.
-//! Until then the timeout applies.
+//! A follower checks when the leader's stream of entries ends. An idle cluster may have no such stream, so it also checks when a
+//! heartbeat is overdue.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,27 +14,30 @@ use openraft::Raft;
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::TransferLeaderRequest;
 use tokio::runtime::Handle;
+use tokio::sync::Mutex;
 use tokio::time::sleep;
 
 use super::peer_client::PeerClient;
 use crate::replicated::state_machine::adapter::StateMachine;
 use crate::replicated::types::{Types, Vote};
 
-/// Pauses between looks whether the process is gone. Chosen: its connections may end a moment before it listens no more.
-const LOOKS_MS: [u64; 3] = [2, 10, 40];
+/// Pauses between checks whether the process is gone: its connections may end a moment before it stops listening.
+const CHECKS_MS: [u64; 3] = [2, 10, 40];
 
-/// Time between the first pre-votes of two followers, so that they do not stand against each other. Chosen: an election takes
-/// less, unless a disk is slow.
+/// Time between the first pre-votes of two followers, so that they do not stand against each other. An election takes less,
+/// unless a disk is slow.
 const TURN: Duration = Duration::from_millis(40);
 
-/// Pre-votes of one follower. Chosen: after these the ordinary timeout is near.
+/// Pre-votes of one follower after one check.
 const ROUNDS: usize = 4;
 
-/// Looks for the process of the leader.
+/// Checks whether the process of the leader is gone.
 #[derive(Clone)]
 pub(crate) struct LeaderWatch {
     pub(crate) raft: Raft<Types, StateMachine>,
     pub(crate) peer_client: Arc<PeerClient>,
+    /// Locked by the task that checks, so that there is one at a time.
+    pub(crate) checking: Arc<Mutex<()>>,
 }
 
 /// Watches a stream of entries, whose end may be that of the leader's process.
@@ -48,8 +51,8 @@ pub(crate) struct EntriesWatch {
 
 impl Drop for EntriesWatch {
     fn drop(&mut self) {
-        if let Some(vote) = self.leader_watch.leader().filter(|vote| leader_of(vote) == self.from) {
-            self.runtime.spawn(self.leader_watch.clone().replace_if_gone(vote));
+        if self.leader_watch.leader().is_some_and(|vote| leader_of(&vote) == self.from) {
+            self.leader_watch.check(&self.runtime);
         }
     }
 }
@@ -59,6 +62,17 @@ fn leader_of(vote: &Vote) -> u64 {
 }
 
 impl LeaderWatch {
+    /// Start to check the leader's process, and to replace it if it is gone, unless that is under way.
+    pub(crate) fn check(&self, runtime: &Handle) {
+        let Some(vote) = self.leader() else { return };
+        let Ok(checking) = Arc::clone(&self.checking).try_lock_owned() else { return };
+        let watch = self.clone();
+        runtime.spawn(async move {
+            watch.replace_if_gone(vote).await;
+            drop(checking);
+        });
+    }
+
     /// Return the vote by which another server leads, as far as this one knows.
     fn leader(&self) -> Option<Vote> {
         let vote = self.raft.server_metrics().borrow_watched().vote;
@@ -78,8 +92,8 @@ impl LeaderWatch {
         self.raft.handle_transfer_leader(give_up).await.is_ok()
     }
 
-    /// Look for the leader's process before a pre-vote is answered: a lease of nobody must not refuse it.
-    pub(crate) async fn look_for(&self, candidate: u64) {
+    /// Check the leader's process before a pre-vote is answered: a lease of nobody must not refuse it.
+    pub(crate) async fn check_for(&self, candidate: u64) {
         if let Some(vote) = self.leader().filter(|vote| leader_of(vote) != candidate) {
             self.give_up(vote).await;
         }
@@ -90,9 +104,9 @@ impl LeaderWatch {
         let known = self.peer_client.membership.read();
         let mut others = known.members.voters.iter().filter(|id| **id != leader_of(&vote));
         let Some(turn) = others.position(|id| *id == self.peer_client.id) else { return };
-        let mut looks = LOOKS_MS.into_iter();
+        let mut pauses = CHECKS_MS.into_iter();
         while !self.give_up(vote).await {
-            let Some(pause) = looks.next() else { return };
+            let Some(pause) = pauses.next() else { return };
             sleep(Duration::from_millis(pause)).await;
         }
         tracing::info!(leader = leader_of(&vote), "the leader's process is gone");

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
+use openraft::Instant as _;
 use openraft::raft::{StreamAppendError, StreamAppendResult};
 use thiserror::Error;
 
@@ -17,6 +18,7 @@ use crate::replicated::rpc::acknowledged::AcknowledgedEntries;
 use crate::replicated::rpc::envelope::{self, AnswerError, Envelope};
 use crate::replicated::rpc::refusal::PeerRefusal;
 use crate::replicated::rpc::transport::{RequestKind, Target, Transport, TransportError};
+use crate::replicated::running_instant::RunningInstant;
 use crate::replicated::types::{Types, Vote};
 
 /// Time after which a refusal of the same kind by the same server is logged again.
@@ -47,7 +49,7 @@ pub(crate) struct PeerClient {
     /// Bytes of a snapshot in one message.
     pub(crate) piece_bytes: usize,
     /// When the leader was last heard.
-    heard: Mutex<Option<Instant>>,
+    heard: Mutex<Option<RunningInstant>>,
     /// Whether a member has said that this server was removed.
     is_retired: AtomicBool,
     refusals: Mutex<BTreeMap<u64, PeerRefusal>>,
@@ -210,13 +212,12 @@ impl PeerClient {
 
     /// Notes that the leader was heard.
     pub(crate) fn note_leader(&self) {
-        *self.heard.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+        *self.heard.lock().unwrap_or_else(PoisonError::into_inner) = Some(RunningInstant::now());
     }
 
-    /// Returns whether the leader was heard within `time`.
-    pub(crate) fn has_heard_within(&self, time: Duration) -> bool {
-        let heard = self.heard.lock().unwrap_or_else(PoisonError::into_inner);
-        heard.is_some_and(|heard| heard.elapsed() < time)
+    /// Returns the running time since the leader was last heard, if one ever was.
+    pub(crate) fn leader_silence(&self) -> Option<Duration> {
+        self.heard.lock().unwrap_or_else(PoisonError::into_inner).map(|heard| heard.elapsed())
     }
 
     /// Returns whether a member has said that this server was removed.

@@ -47,6 +47,7 @@ pub(crate) struct RpcServer {
     pub(crate) runtime: Handle,
     pub(crate) raft: Raft<Types, StateMachine>,
     pub(crate) peer_client: Arc<PeerClient>,
+    pub(crate) leader_watch: LeaderWatch,
     pub(crate) state_machine: Arc<StateMachineCore>,
     pub(crate) snapshot_receiver: SnapshotReceiver,
     pub(crate) snapshot_bytes_max: u64,
@@ -273,10 +274,6 @@ impl RpcServer {
         self.peer_client.lost().map_or(Ok(()), |why| Err(stopped(why)))
     }
 
-    fn leader_watch(&self) -> LeaderWatch {
-        LeaderWatch { raft: self.raft.clone(), peer_client: Arc::clone(&self.peer_client) }
-    }
-
     async fn vote(&self, envelope: &Envelope, request: VoteRequest<Types>) -> Refused<Bytes> {
         self.check_stranger(envelope.from, request.last_log_id.as_ref())?;
         if request.vote.leader_id().node_id != envelope.from {
@@ -285,7 +282,7 @@ impl RpcServer {
         let term = request.vote.leader_id().term;
         let answer = match envelope.kind {
             RequestKind::PreVote => {
-                self.leader_watch().look_for(envelope.from).await;
+                self.leader_watch.check_for(envelope.from).await;
                 self.raft.pre_vote(request).await
             }
             _ => self.raft.vote(request).await,
@@ -355,8 +352,11 @@ impl RpcServer {
         from: u64,
         requests: AppendRequests,
     ) -> impl Stream<Item = Bytes> + Send + 'static {
-        let watch =
-            EntriesWatch { leader_watch: self.leader_watch(), runtime: self.runtime.clone(), from };
+        let watch = EntriesWatch {
+            leader_watch: self.leader_watch.clone(),
+            runtime: self.runtime.clone(),
+            from,
+        };
         let answers = requests.map(move |request| {
             let rpc_server = Arc::clone(&self);
             // openraft gets the requests in the order in which they are first polled: no budget may interfere.

@@ -48,6 +48,30 @@ async fn a_leader_that_was_killed_is_replaced_without_a_timeout() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_killed_leader_is_replaced_without_a_timeout_in_a_cluster_that_has_had_no_entry() {
+    let mut cluster = patient(PATIENCE).await;
+    let (killed, _) = cluster.leader().await;
+    let others: Vec<u64> = cluster.ids().into_iter().filter(|id| *id != killed).collect();
+    cluster.converge().await;
+    // A restart ends the stream of entries, and nothing opens another one.
+    for id in &others {
+        cluster.kill(*id);
+        cluster.restart(*id);
+        cluster.converge().await;
+    }
+    let deadline = Instant::now() + PATIENCE;
+    while cluster.healths().values().any(|health| health.leader != Some(killed)) {
+        assert!(Instant::now() < deadline, "they do not follow: {:?}", cluster.healths());
+        sleep(LOOK).await;
+    }
+    cluster.network.keep_elections_for(others[0]);
+    let began = Instant::now();
+    cluster.kill(killed);
+    assert_eq!(cluster.leader().await.0, others[0]);
+    assert!(began.elapsed() < PATIENCE, "{:?}", began.elapsed());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_is_silent_has_its_time() {
     let timeout = Duration::from_secs(2);
     let cluster = patient(timeout).await;
