@@ -19,6 +19,7 @@ from typing import Any, ParamSpec, TypeVar
 
 from zlayer_native.errors import CoreStopped
 from zlayer_native.log import get_logger
+from zlayer_native.time_limits import time_limit
 
 #: Seconds until a task that failed is started again: the first time, and at most.
 _RESTART_FIRST_SECS, _RESTART_MAX_SECS = 1.0, 60.0
@@ -165,7 +166,7 @@ async def end_process(child: Process) -> None:
             with contextlib.suppress(ProcessLookupError):
                 os.kill(child.pid, signal.SIGKILL)  # `kill` could reap it ahead of asyncio.
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(1):
+                async with time_limit(1):
                     await child.wait()
     finally:
         child._transport.close()  # type: ignore[attr-defined]

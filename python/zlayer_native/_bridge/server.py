@@ -45,6 +45,7 @@ from zlayer_native._bridge.threads import in_thread
 from zlayer_native._bridge.values import KeyCondition, KeyWrite, StoredValue, WatchPart
 from zlayer_native._native import ServerNode
 from zlayer_native.errors import CoreStopped, InvalidRequest, RemovedFromCluster
+from zlayer_native.time_limits import time_limit_at
 
 #: Most values on one page; the core bounds its bytes, too. Chosen: some milliseconds to read.
 _VALUES_PAGE = 500
@@ -292,7 +293,7 @@ class Server(Requests):
         while (revision := self._node.revision()) <= after and not self._stopped:
             changed = self._changed
             try:
-                async with asyncio.timeout_at(deadline):
+                async with time_limit_at(deadline):
                     await changed.wait()
             except TimeoutError:
                 return self._node.revision()

@@ -7,6 +7,7 @@ import contextlib
 from collections.abc import Awaitable, Callable
 
 from zlayer_native.errors import ZLayerError
+from zlayer_native.time_limits import time_limit
 
 #: Seconds that a refusal is held back at most, as while there is no leader. Chosen.
 WAIT_SECS = 2.0
@@ -32,7 +33,7 @@ class CatchUp:
         self._waiting += 1
         try:
             with contextlib.suppress(TimeoutError, ZLayerError):
-                async with asyncio.timeout(WAIT_SECS), self._lock:
+                async with time_limit(WAIT_SECS), self._lock:
                     if self._ended <= too_early:
                         self._begun += 1
                         await self._barrier()

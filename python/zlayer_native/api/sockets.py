@@ -25,6 +25,7 @@ from zlayer_native.api.problem import Problem, problem_of
 from zlayer_native.errors import Unreachable, ZLayerError
 from zlayer_native.streams.stream import Stream
 from zlayer_native.supervision import first_of
+from zlayer_native.time_limits import time_limit
 
 #: WebSockets of one token at one server. Each is a connection, and up to 4 MiB of buffers.
 SOCKETS_MAX = 256
@@ -109,7 +110,7 @@ class Socket:
         self._socket.scope["state"]["code"] = problem.code  # For the audit line.
         access.localize(self.request, problem)
         response = problem.response()
-        async with asyncio.timeout(_END_SECS):
+        async with time_limit(_END_SECS):
             if self._socket.application_state is WebSocketState.CONNECTING:
                 await self._socket.send_denial_response(response)
             elif self._is_open:
@@ -162,6 +163,6 @@ class Sockets:
         while not self._stopping.is_set():
             check_token()
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(_CHECK_SECS):
+                async with time_limit(_CHECK_SECS):
                     await self._stopping.wait()
         raise Problem(503, "core_stopped", "the server is stopping", "ask another server")

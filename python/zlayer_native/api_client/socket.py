@@ -4,13 +4,13 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 
 from websockets.asyncio.client import connect
 from websockets.exceptions import WebSocketException
 
 from zlayer_native.api_client.socket_base import MESSAGE_BYTES_MAX, SILENCE_SECS, SocketBase
+from zlayer_native.time_limits import time_limit
 
 
 class _Connect(connect):
@@ -51,7 +51,7 @@ class Socket(SocketBase):
         # Twice, since the first time may have passed while this process was suspended.
         for _ in range(2):
             try:
-                async with asyncio.timeout(SILENCE_SECS / 2):
+                async with time_limit(SILENCE_SECS / 2):
                     return await self._connection.recv()
             except TimeoutError:
                 continue

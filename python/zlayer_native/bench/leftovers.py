@@ -18,6 +18,7 @@ from pathlib import Path
 import psutil
 
 from zlayer_native.replicas.guard import end_guard
+from zlayer_native.time_limits import time_limit
 
 _PREFIX = "zlayer-"
 #: File with the id of the process that a folder belongs to, which also holds a lock on it.
@@ -76,7 +77,7 @@ def end_guards(data_dirs: Iterable[Path]) -> None:
 
     async def end() -> None:
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(_END_SECS):
+            async with time_limit(_END_SECS):
                 await asyncio.gather(*(end_guard(folder, timeout_ms=0) for folder in folders))
 
     if folders:

@@ -19,6 +19,7 @@ from zlayer_native.enroll.address_race import first_address
 from zlayer_native.errors import IdentityError, ZLayerError
 from zlayer_native.identity.certificate import is_issued_by
 from zlayer_native.identity.names import server_name
+from zlayer_native.time_limits import time_limit
 
 #: Seconds for another server to show its certificate. Chosen: twice a handshake over a bad network.
 _HANDSHAKE_SECS = 3.0
@@ -142,7 +143,7 @@ async def _look(addr: str, name: str, context: ssl.SSLContext) -> x509.Certifica
         connections.push_async_callback(_close, writer)
         shown[ip] = writer.get_extra_info("ssl_object").getpeercert(binary_form=True)
 
-    async with connections, asyncio.timeout(_HANDSHAKE_SECS):
+    async with connections, time_limit(_HANDSHAKE_SECS):
         first = await first_address(host, port, shake_hands)
     return x509.load_der_x509_certificate(shown[first])
 
@@ -150,5 +151,5 @@ async def _look(addr: str, name: str, context: ssl.SSLContext) -> x509.Certifica
 async def _close(writer: asyncio.StreamWriter) -> None:
     writer.close()
     with contextlib.suppress(OSError, TimeoutError):
-        async with asyncio.timeout(_HANDSHAKE_SECS):
+        async with time_limit(_HANDSHAKE_SECS):
             await writer.wait_closed()

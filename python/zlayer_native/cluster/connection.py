@@ -33,6 +33,7 @@ from zlayer_native.inside.commands import Command, inputs_of
 from zlayer_native.inside.ports import PortForward, forward
 from zlayer_native.jobs.queue import joined, page_windows
 from zlayer_native.log import get_logger
+from zlayer_native.time_limits import time_limit
 
 _PAGE = 1000
 #: Bytes of a command's output that `exec` keeps in memory.
@@ -262,7 +263,7 @@ class Connection(ProcessBound):
         given = input.encode() if isinstance(input, str) else input
         written = {1: bytearray(), 2: bytearray()}
         try:
-            async with asyncio.timeout(timeout), contextlib.AsyncExitStack() as stack:
+            async with time_limit(timeout), contextlib.AsyncExitStack() as stack:
                 found = await targets.find(self._backend, target)
                 stream = stack.enter_context(await found.open(self._backend, "exec"))
                 run = Command(stream, {"argv": [*map(str, command)]}, inputs_of([given]))

@@ -19,6 +19,7 @@ from zlayer_native.cluster.model import LeaderInfo
 from zlayer_native.errors import NoLeader
 from zlayer_native.identity.authority import Authority
 from zlayer_native.identity.server_certificates import ServerCertificates
+from zlayer_native.time_limits import time_limit
 
 #: Seconds between two tries to read while there is no leader. Chosen.
 _RETRY_SECS = 0.02
@@ -92,7 +93,7 @@ class CoreCluster(Cluster):
     async def wait_ready(self, timeout: float | None = None) -> None:
         """Wait for a leader; see `Cluster.wait_ready`."""
         try:
-            async with asyncio.timeout(timeout):
+            async with time_limit(timeout):
                 while True:
                     with contextlib.suppress(NoLeader):
                         await self.core.read_barrier()

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 from collections.abc import AsyncGenerator, AsyncIterator
 from dataclasses import dataclass
@@ -11,6 +10,7 @@ from zlayer_native._bridge.generated.services import ServicesNews
 from zlayer_native._public import public
 from zlayer_native.cluster.service_watch import ServiceState, follow_services
 from zlayer_native.errors import FeatureLevelTooLow, InvalidRequest, NoLeader, ServiceNotFound
+from zlayer_native.time_limits import time_limit
 
 #: Seconds to wait for the services. A new leader waits 10 s for reports, a large fleet's longer.
 _READ_SECS = 15.0
@@ -82,7 +82,7 @@ async def read_services(parts: AsyncGenerator[ServicesNews]) -> list[ServiceStat
                 return
 
     try:
-        async with contextlib.aclosing(parts), asyncio.timeout(_READ_SECS):
+        async with contextlib.aclosing(parts), time_limit(_READ_SECS):
             return [service async for service in follow_services(listing())]
     except TimeoutError:
         raise NoLeader(f"the leader did not list the services within {_READ_SECS:g} s") from None

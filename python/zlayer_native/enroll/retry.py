@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from typing import TypeVar
 
 from zlayer_native.errors import EnrollmentError
+from zlayer_native.time_limits import time_limit
 
 _Result = TypeVar("_Result")
 
@@ -96,7 +97,7 @@ async def try_servers(
         pause_least_s, are_wrong, is_clock_wrong = 0.0, True, False
         for server in rotated:
             try:
-                async with asyncio.timeout(retry.attempt_secs):
+                async with time_limit(retry.attempt_secs):
                     return await attempt(server)
             except TimeoutError:
                 text = f"{server}: no answer within {retry.attempt_secs:g} s"

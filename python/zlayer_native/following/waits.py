@@ -14,6 +14,7 @@ from zlayer_native.following.backend import RETRY_SECS, Backend, Document, Troub
 from zlayer_native.jobs import runs
 from zlayer_native.services import rollout
 from zlayer_native.supervision import start
+from zlayer_native.time_limits import TimeLimit, time_limit
 
 #: Longest wait of one request for a job. Why a run waits may change without a new revision.
 _JOB_MS = 2000
@@ -46,9 +47,9 @@ async def _looks(
     deadline = time.monotonic() + (math.inf if timeout is None else timeout)
     trouble, found, least = Trouble(backend.note), None, backend.least_secs
 
-    def limit(least: float) -> asyncio.Timeout:
+    def limit(least: float) -> TimeLimit:
         left = max(deadline - time.monotonic(), least)
-        return asyncio.timeout(None if left == math.inf else left)
+        return time_limit(None if left == math.inf else left)
 
     with contextlib.suppress(TimeoutError):
         while True:
@@ -91,7 +92,7 @@ async def service_states(
         least, most = rollout.pause(found)
         await asyncio.sleep(least)
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(0 if watching[0].done() else most - least):
+            async with time_limit(0 if watching[0].done() else most - least):
                 await changed.wait()
 
     try:

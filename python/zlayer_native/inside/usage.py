@@ -9,6 +9,7 @@ from typing import TypedDict
 from zlayer_native.errors import InvalidRequest, ServiceNotFound, ZLayerError
 from zlayer_native.following.backend import Backend, Document, Kind, code_of
 from zlayer_native.services import units
+from zlayer_native.time_limits import time_limit
 
 #: Most services and running jobs of one request, and most nodes.
 WORKLOADS_MAX, NODES_MAX = 500, 500
@@ -54,7 +55,7 @@ async def measure(backend: Backend, names: Sequence[str]) -> list[ReplicaUsage]:
     async def ask(node_id: int, rows: dict[str, ReplicaUsage]) -> None:
         detail, used = "not running", {}
         try:
-            async with room, asyncio.timeout(_ANSWER_SECS):
+            async with room, time_limit(_ANSWER_SECS):
                 with await backend.open_stream(node_id, "usage", "") as stream:
                     used = (await stream.receive())[0]["usage"]
         except (ZLayerError, TimeoutError) as error:

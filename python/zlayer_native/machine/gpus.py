@@ -14,6 +14,7 @@ from zlayer_native.errors import ZLayerError
 from zlayer_native.log import get_logger
 from zlayer_native.machine.interpreter import find_interpreter
 from zlayer_native.supervision import end_process, start_process
+from zlayer_native.time_limits import time_limit
 
 #: Wait for the driver, seconds. Chosen: it may take two for each GPU that nobody uses yet.
 _DRIVER_SECS = 30.0
@@ -100,7 +101,7 @@ async def _ask(secs: float) -> bytes:
         stderr=asyncio.subprocess.PIPE,
     )
     try:
-        async with asyncio.timeout(secs):
+        async with time_limit(secs):
             answer, errors = await child.communicate()
     except TimeoutError:
         raise ZLayerError(

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import random
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any, cast
@@ -11,6 +10,7 @@ from zlayer_native._bridge.documents import parse
 from zlayer_native.errors import InvalidRequest, Refused, Unreachable
 from zlayer_native.services.image_reference import IMAGE_LOOKUP_SECS
 from zlayer_native.streams.opening import open_stream
+from zlayer_native.time_limits import time_limit
 
 if TYPE_CHECKING:
     from zlayer_native._bridge.server import Server
@@ -42,7 +42,7 @@ async def pin_image(core: Server, spec: Any, actor: str) -> None:
         " daemon, whose log says what it lacks"
     )
     try:
-        async with asyncio.timeout(IMAGE_LOOKUP_SECS):
+        async with time_limit(IMAGE_LOOKUP_SECS):
             for node in random.sample(nodes, min(len(nodes), _NODES_MAX)):
                 try:
                     with await open_stream(core, node["id"], "image", actor) as stream:

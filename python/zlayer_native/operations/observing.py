@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 from collections.abc import Sequence
 
@@ -10,6 +9,7 @@ from zlayer_native._bridge.documents import parse
 from zlayer_native._bridge.generated.views import Node
 from zlayer_native._bridge.server import Server
 from zlayer_native.errors import ZLayerError
+from zlayer_native.time_limits import time_limit
 
 #: Seconds for the leader to say what it observes. Chosen: a list does not wait for a dead one.
 _OBSERVE_SECS = 1.0
@@ -30,7 +30,7 @@ async def observe(core: Server, nodes: Sequence[Node]) -> bool:
     if status.get("leader") is None or status["feature_level"]["level"] < _OBSERVE_LEVEL:
         return False
     with contextlib.suppress(ZLayerError, TimeoutError):
-        async with asyncio.timeout(_OBSERVE_SECS):
+        async with time_limit(_OBSERVE_SECS):
             observed = await core.admin_request({"observed": {"ids": unknown}})
         for node in nodes:
             if (seen := observed.get(str(node["id"]))) is not None:

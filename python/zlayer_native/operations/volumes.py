@@ -12,6 +12,7 @@ from zlayer_native._bridge.server import Server
 from zlayer_native.config.projects import local_name, project_of, qualify
 from zlayer_native.errors import Refused, Unreachable, VolumeInUse, VolumeNotFound, ZLayerError
 from zlayer_native.streams.opening import VOLUMES_KIND, open_stream
+from zlayer_native.time_limits import time_limit
 
 #: Workers that are asked at a time, volumes in one question, and seconds for all answers.
 _ASKED_MAX, _NAMES_MAX, _MEASURE_SECS = 32, 200, 15.0
@@ -96,7 +97,7 @@ class VolumeOperations:
 
         async def ask(own: list[VolumeSummary]) -> None:
             try:
-                async with asyncio.timeout(_MEASURE_SECS), room:
+                async with time_limit(_MEASURE_SECS), room:
                     while own:
                         await self._measure(own[:_NAMES_MAX])
                         own = own[_NAMES_MAX:]

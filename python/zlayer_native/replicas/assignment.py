@@ -9,6 +9,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from typing import TypeAlias
 
 from zlayer_native._public import public
+from zlayer_native.time_limits import time_limit
 
 
 class StopRequest:
@@ -42,7 +43,7 @@ class StopRequest:
             self._wakers.add(wake)
         try:
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(timeout):
+                async with time_limit(timeout):
                     await woken.wait()
         finally:
             with self._lock:

@@ -16,6 +16,7 @@ from zlayer_native.replicas.assignment import Assignment, Handler
 from zlayer_native.replicas.backoff import Backoff
 from zlayer_native.replicas.handler_call import HandlerCall
 from zlayer_native.supervision import spawn
+from zlayer_native.time_limits import time_limit
 
 #: Most characters of a status's detail; the cluster keeps 256 bytes.
 _DETAIL_MAX = 250
@@ -105,7 +106,7 @@ class AttachedReplica:
             if wait is not None and not self._stopping.is_set():
                 self._note("unhealthy", end)
                 with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout(wait):
+                    async with time_limit(wait):
                         await self._stopping.wait()
             if wait is None or self._stopping.is_set():
                 self._note("ended", self._why_stopped or end)

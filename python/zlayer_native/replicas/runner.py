@@ -32,6 +32,7 @@ from zlayer_native.replicas.additions import NOTHING, Additions
 from zlayer_native.replicas.assigned import name_of
 from zlayer_native.replicas.driver import CannotStart, Driver, boot_ms
 from zlayer_native.replicas.lanes import is_any_awaited
+from zlayer_native.time_limits import time_limit
 
 if TYPE_CHECKING:
     from zlayer_native.replicas.preparer import Preparer
@@ -105,7 +106,7 @@ class ServiceRunner:
             self._driver.changed.clear()
             must_retry = await self._try_step()
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(_RETRY_SECS if must_retry else None):
+                async with time_limit(_RETRY_SECS if must_retry else None):
                     await self._driver.changed.wait()
 
     def take(self, request: SessionEvent) -> None:
@@ -132,7 +133,7 @@ class ServiceRunner:
             secs: for the move; with 0 they are stopped at once.
         """
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(secs):
+            async with time_limit(secs):
                 if secs > 0 and self.has_replicas:
                     _log.info("moving replicas to other nodes before stopping", secs=secs)
                 self._is_draining = True
@@ -158,7 +159,7 @@ class ServiceRunner:
         """Wait for the cluster to record the last outcomes, before this node leaves it."""
         outcomes = self._driver.outcomes()
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(_RECORD_SECS):
+            async with time_limit(_RECORD_SECS):
                 while outcomes and (plan := self._session.plan([])) is not None:
                     if not is_any_awaited(plan.get("lanes", ()), outcomes):
                         return
@@ -180,7 +181,7 @@ class ServiceRunner:
         sent = self._session.state()["beats"]
         self._session.set_replicas({**self._reported, "restarting": True})
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(_ANNOUNCE_SECS):
+            async with time_limit(_ANNOUNCE_SECS):
                 acks = self._session.state()["acks"]
                 while (now := self._session.state())["state"] == "connected":
                     await asyncio.sleep(_ANNOUNCE_LOOK_SECS)

@@ -18,6 +18,7 @@ from zlayer_native.streams.opening import open_stream
 from zlayer_native.streams.read_ahead import ReadAhead
 from zlayer_native.streams.stream import Stream
 from zlayer_native.supervision import spawn, start
+from zlayer_native.time_limits import time_limit
 
 if TYPE_CHECKING:
     from zlayer_native._bridge.generated.services import LogsQuery
@@ -48,7 +49,7 @@ class _Worker:
             return None
         self._answers[number := next(self._ids)] = self._stream.get_loop().create_future()
         try:
-            async with asyncio.timeout(secs):
+            async with time_limit(secs):
                 await stream.send({**request, "id": number})
                 return await self._answers[number]
         except (ZLayerError, TimeoutError):

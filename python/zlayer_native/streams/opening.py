@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import secrets
 import time
@@ -11,6 +10,7 @@ from typing import TYPE_CHECKING
 from zlayer_native.errors import FeatureLevelTooLow, Refused
 from zlayer_native.streams.socket_stream import SocketStream
 from zlayer_native.streams.stream import Stream, broken
+from zlayer_native.time_limits import time_limit
 
 if TYPE_CHECKING:
     from zlayer_native._bridge.generated.commands import NoteAccess
@@ -41,7 +41,7 @@ async def open_stream(
     stream = await SocketStream.of(core.expect_stream(node_id, number))
     try:
         await stream.send({"kind": kind, "caller": caller, "replica": replica})
-        async with asyncio.timeout(_OPEN_SECS):
+        async with time_limit(_OPEN_SECS):
             can = await core.admin_request(
                 {"open_stream": {"node_id": node_id, "server": core.node_id, "id": number}}
             )

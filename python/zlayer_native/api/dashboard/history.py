@@ -13,6 +13,7 @@ from zlayer_native.api.dashboard.service_health import ServiceCounts, counts_of
 from zlayer_native.api.status import shown_status
 from zlayer_native.errors import ZLayerError
 from zlayer_native.supervision import restarted
+from zlayer_native.time_limits import time_limit
 
 STEP_SECS, POINTS_MAX = 10, 360
 #: Feature level from which there are projects.
@@ -60,7 +61,7 @@ class History:
         # Below that level the leader may refuse the question.
         is_new = shown_status(self._core)["feature_level"]["level"] >= _PROJECTS_LEVEL
         with contextlib.suppress(ZLayerError, TimeoutError):  # Without a leader there is a gap.
-            async with asyncio.timeout(LIST_SECS):
+            async with time_limit(LIST_SECS):
                 pages = pages_of(self._core, "services", all_projects=is_new)
                 services = counts_of([one async for page in pages for one in page["items"]])
         status = shown_status(self._core)

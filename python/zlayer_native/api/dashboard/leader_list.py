@@ -16,6 +16,7 @@ from zlayer_native.api.dashboard.service_health import ServiceCounts, counts_of
 from zlayer_native.api.problem import Problem
 from zlayer_native.errors import PASSING, ZLayerError
 from zlayer_native.supervision import restarted
+from zlayer_native.time_limits import time_limit
 from zlayer_native.verdicts import unknown
 
 #: Seconds that the leader has for a listing before the last one counts as stale.
@@ -85,7 +86,7 @@ class LeaderList(Generic[Row]):
     async def _list(self) -> None:
         noted, self._noted = self._noted, set()
         try:
-            async with asyncio.timeout(LIST_SECS):
+            async with time_limit(LIST_SECS):
                 pages = await self._read()
         except self._EXPECTED:
             self._noted |= noted
@@ -163,7 +164,7 @@ async def pages_of(
 async def wait_for(event: asyncio.Event, secs: float) -> bool:
     """Wait for an event, at most `secs` seconds; return whether it is set."""
     with contextlib.suppress(TimeoutError):
-        async with asyncio.timeout(secs):
+        async with time_limit(secs):
             await event.wait()
     return event.is_set()
 

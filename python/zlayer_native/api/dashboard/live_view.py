@@ -25,6 +25,7 @@ from zlayer_native.api.server_origins import ServerOrigins
 from zlayer_native.api.status import shown_status
 from zlayer_native.errors import CoreStopped, ZLayerError
 from zlayer_native.supervision import background_tasks, restarted, spawn
+from zlayer_native.time_limits import time_limit
 
 #: Seconds between two updates: at least, and at most.
 _TICK_SECS, _QUIET_SECS = 0.5, 1.5
@@ -70,7 +71,7 @@ class LiveView:
     async def wait_for_services(self) -> None:
         """Wait a moment for the first listing of the services, and the first verdict."""
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(_SERVICES_SECS):
+            async with time_limit(_SERVICES_SECS):
                 await self.services.was_tried.wait()
                 await self._was_judged.wait()
 

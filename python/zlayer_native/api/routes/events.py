@@ -30,6 +30,7 @@ from zlayer_native.api.project_core import core_of
 from zlayer_native.api.resuming import Marks, Resumption
 from zlayer_native.errors import PASSING
 from zlayer_native.supervision import start
+from zlayer_native.time_limits import time_limit
 
 #: Events that a stream takes from the core at once: what one slow client can hold in memory.
 _BATCH = 100
@@ -306,7 +307,7 @@ async def _disconnected(receive: Receive) -> None:
 
 async def send_chunk(send: Send, chunk: bytes) -> None:
     """Send a part of a stream; fail if the client does not take it in time."""
-    async with asyncio.timeout(SEND_TIMEOUT):
+    async with time_limit(SEND_TIMEOUT):
         await send({"type": "http.response.body", "body": chunk, "more_body": True})
 
 

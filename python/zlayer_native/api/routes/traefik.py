@@ -23,6 +23,7 @@ from zlayer_native.cluster.service_watch import ServiceState, follow_services, s
 from zlayer_native.config.projects import project_of
 from zlayer_native.errors import CoreStopped, NoLeader
 from zlayer_native.supervision import spawn
+from zlayer_native.time_limits import time_limit
 
 #: Seconds for which services are followed after the last poll, and that a poll waits for them.
 _FOLLOW_SECS, _WAIT_SECS = 60.0, 15.0
@@ -79,7 +80,7 @@ class Traefik:
             self._task = spawn(self._follow(), "zlayer-routes")
         await self._core.read_barrier()
         try:
-            async with asyncio.timeout(_WAIT_SECS):
+            async with time_limit(_WAIT_SECS):
                 await self._is_listed.wait()
         except TimeoutError:
             raise NoLeader(f"no leader listed the services within {_WAIT_SECS:g} s") from None

@@ -24,6 +24,7 @@ from zlayer_native.bench.server_options import server_options
 from zlayer_native.bench.suites.plain_log import PlainLog, PlainTrio, record, replay
 from zlayer_native.bench.suites.rounds import measure
 from zlayer_native.process.reserved_ports import ReservedPorts
+from zlayer_native.time_limits import time_limit
 
 GROUP, ENTRIES = 64, 5_000
 VALUE = base64.b64encode(bytes(100)).decode()
@@ -51,7 +52,7 @@ class Servers:
     async def _start(self, each: Sequence[ServerOptions]) -> Server:
         for options in each:
             self._running.append(await Server.start(options))
-        async with asyncio.timeout(_ELECTION_SECS):
+        async with time_limit(_ELECTION_SECS):
             while True:
                 for server in self._running:
                     status = parse(server.status())

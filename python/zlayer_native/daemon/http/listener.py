@@ -26,6 +26,7 @@ from zlayer_native.daemon.http.tls_files import TlsFiles
 from zlayer_native.errors import ConfigError, ZLayerError
 from zlayer_native.streams.frames import FRAME_BYTES_MAX
 from zlayer_native.supervision import start
+from zlayer_native.time_limits import time_limit
 
 #: Connections that are admitted however few descriptors there are.
 _TOTAL_MIN = 16
@@ -57,7 +58,7 @@ class _Uvicorn(Server):
         """
         while not await self.on_tick(0):
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(_DATE_SECS):
+                async with time_limit(_DATE_SECS):
                     await self._stopping.wait()
 
     @contextlib.contextmanager

@@ -13,6 +13,7 @@ from zlayer_native.log import get_logger
 from zlayer_native.replicas.account import Ids
 from zlayer_native.replicas.workdir import delete_tree
 from zlayer_native.supervision import end_process, start_process
+from zlayer_native.time_limits import time_limit
 
 if TYPE_CHECKING:
     from zlayer_native._bridge.generated.inventory import ContainerSupport
@@ -86,11 +87,11 @@ async def _test(folder: Path, *, with_overlay: bool) -> str:
                 stderr=asyncio.subprocess.PIPE,
             )
         try:
-            async with asyncio.timeout(_TEST_SECS):
+            async with time_limit(_TEST_SECS):
                 _, said = await child.communicate()
         except asyncio.CancelledError:
             with contextlib.suppress(TimeoutError):  # It is about to delete its folder.
-                async with asyncio.timeout(1):
+                async with time_limit(1):
                     await child.communicate()
             raise
         finally:

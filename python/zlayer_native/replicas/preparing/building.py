@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import dataclasses
 import os
 import re
@@ -19,6 +18,7 @@ from zlayer_native.replicas.preparing.helper import run_step
 from zlayer_native.replicas.preparing.recipe import hash_of
 from zlayer_native.replicas.progress import Progress
 from zlayer_native.services.variables import fill, named_in
+from zlayer_native.time_limits import time_limit
 
 #: Seconds that a build may take, as an installation.
 _BUILD_SECS = 3600
@@ -75,7 +75,7 @@ class Build:
             order = self._inputs | {"target": target.resolve(), "scratch": scratch}
             order |= {"variables": variables, "hidden": [*secrets.values()]}
             try:
-                async with asyncio.timeout(_BUILD_SECS):
+                async with time_limit(_BUILD_SECS):
                     size = await run_step("build", {"order": order}, progress.output)
             except TimeoutError:
                 told = f"the build did not finish within {_BUILD_SECS} s"

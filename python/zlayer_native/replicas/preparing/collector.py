@@ -12,6 +12,7 @@ from zlayer_native.replicas.preparing.cache import Cache
 from zlayer_native.replicas.preparing.failure import Failure
 from zlayer_native.replicas.preparing.helper import run_step
 from zlayer_native.supervision import spawn
+from zlayer_native.time_limits import time_limit
 
 #: Seconds from a change until the cache is cleaned, so that a start has the disk to itself; and
 #: between two rounds without a change, while the cache is too large and otherwise.
@@ -63,7 +64,7 @@ class Collector:
     async def _run(self) -> None:
         while True:
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(_OVER_SECS if self._is_over else _INTERVAL_SECS):
+                async with time_limit(_OVER_SECS if self._is_over else _INTERVAL_SECS):
                     await self._due.wait()
             await asyncio.sleep(_DELAY_SECS)
             self._due.clear()

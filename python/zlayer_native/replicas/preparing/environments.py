@@ -23,6 +23,7 @@ from zlayer_native.replicas.preparing.recipe import Recipe, hash_of
 from zlayer_native.replicas.progress import Progress
 from zlayer_native.services.variables import fill
 from zlayer_native.supervision import start
+from zlayer_native.time_limits import time_limit
 
 if TYPE_CHECKING:
     from zlayer_native.replicas.preparing.install import Installed
@@ -151,7 +152,7 @@ async def install(
         environments = [{**cache.notes(one), "folder": folder} for one, folder in known.items()]
         reminder = start(_remind(progress), "zlayer-install")
         try:
-            async with asyncio.timeout(_INSTALL_SECS):
+            async with time_limit(_INSTALL_SECS):
                 arguments = {"order": order, "known": environments}
                 done: Installed = await run_step("install", arguments, progress.output)
         except TimeoutError:

@@ -30,6 +30,7 @@ from zlayer_native.replicas.progress import Progress
 from zlayer_native.replicas.status import NODE_FAULT
 from zlayer_native.services.image_reference import for_podman
 from zlayer_native.supervision import spawn
+from zlayer_native.time_limits import time_limit
 
 #: Seconds after its last use at which an image goes, and between two looks for such. Chosen.
 _UNUSED_SECS, _LOOK_SECS = 30 * 86400, 86400
@@ -148,7 +149,7 @@ class Images:
             except (Failure, OSError) as error:
                 _log.warning("unused images can't be removed", why=str(error))
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(_LOOK_SECS):
+                async with time_limit(_LOOK_SECS):
                     await self._changed.wait()
 
     async def _evict(self) -> None:

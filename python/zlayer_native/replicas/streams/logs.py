@@ -13,6 +13,7 @@ from zlayer_native.streams.frames import CHUNK_BYTES
 from zlayer_native.streams.read_ahead import ReadAhead
 from zlayer_native.streams.stream import ALIVE_SECS, Stream
 from zlayer_native.supervision import first_of, spawn
+from zlayer_native.time_limits import time_limit
 
 if TYPE_CHECKING:
     from zlayer_native.replicas.driver import Driver
@@ -76,7 +77,7 @@ async def _wait(driver: Driver, asked: Any) -> bool:
     """Return whether the log has more, or has ended, within `wait_ms`."""
     pause, hold = _LOOK_SECS_MIN, bool(asked.get("hold"))
     with contextlib.suppress(TimeoutError):
-        async with asyncio.timeout(asked["wait_ms"] / 1000):
+        async with time_limit(asked["wait_ms"] / 1000):
             while True:
                 found, _ = await driver.read_logs(
                     asked, max_bytes=1, wait_ms=asked["wait_ms"], hold=hold

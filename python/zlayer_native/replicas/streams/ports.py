@@ -11,6 +11,7 @@ from zlayer_native.replicas.streams.call import Call
 from zlayer_native.streams.frames import CHUNK_BYTES
 from zlayer_native.streams.stream import Stream
 from zlayer_native.streams.tunnel import tunnel
+from zlayer_native.time_limits import time_limit
 
 _CONNECT_SECS = 5.0
 
@@ -30,7 +31,7 @@ async def serve(stream: Stream, call: Call) -> None:
         return await stream.send({"port": number})
     for host in filter(None, ("127.0.0.1", "::1", replica.get("address"))):
         with contextlib.suppress(OSError):
-            async with asyncio.timeout(_CONNECT_SECS):
+            async with time_limit(_CONNECT_SECS):
                 reader, writer = await asyncio.open_connection(host, number, limit=CHUNK_BYTES)
             break
     else:

@@ -15,6 +15,7 @@ from zlayer_native.replicas.streams.call import Call
 from zlayer_native.streams.socket_stream import SocketStream
 from zlayer_native.streams.stream import ALIVE_SECS
 from zlayer_native.supervision import first_of, spawn
+from zlayer_native.time_limits import time_limit
 
 if TYPE_CHECKING:
     from zlayer_native._bridge.generated.session import NewReplica
@@ -86,7 +87,7 @@ class StreamServer:
             await first_of(stream.discard(), _show_alive(stream, _IDLE_SECS))
 
     async def _answer(self, stream: SocketStream) -> None:
-        async with asyncio.timeout(_OPEN_SECS):
+        async with time_limit(_OPEN_SECS):
             opening, _ = await stream.receive()
         self._check(kind := opening["kind"])
         module = importlib.import_module(f"{__package__}.{_KINDS[kind]}")

@@ -19,6 +19,7 @@ from zlayer_native.errors import ConfigError
 from zlayer_native.identity import files
 from zlayer_native.identity.authority_files import CA_PEM, is_there, read_cluster_id
 from zlayer_native.identity.certificate import parse_pem
+from zlayer_native.time_limits import time_limit
 
 #: Seconds to wait for another server to accept a connection.
 _CONNECT_SECS = 3.0
@@ -179,7 +180,7 @@ def _answers(addr: str) -> bool | None:
 
 async def _connect(ip: str, port: int) -> None:
     # Each address has the whole time: a server that is overlooked leads to two clusters.
-    async with asyncio.timeout(_CONNECT_SECS):
+    async with time_limit(_CONNECT_SECS):
         loop = asyncio.get_running_loop()
         transport, _ = await loop.create_connection(asyncio.Protocol, ip, port)
     transport.close()
