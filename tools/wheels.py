@@ -83,7 +83,8 @@ def _unpacked_sdist() -> Path:
     with contextlib.chdir(_ROOT):  # Where a backend is called.
         sdist = work / "sdist" / build_sdist(str(work / "sdist"))
     with tarfile.open(sdist) as archive:
-        archive.extractall(work / "source", filter="data")
+        archive.extraction_filter = getattr(tarfile, "data_filter", None)  # Since Python 3.11.4.
+        archive.extractall(work / "source")  # noqa: S202 - it was built just now
     # An sdist has one old time for all files: cargo would keep what it built from earlier ones.
     for path in (work / "source").rglob("*"):
         path.touch()

@@ -31,7 +31,8 @@ def test_it_has_all_sources_and_gives_the_same_again_outside_git(tmp_path: Path,
     monkeypatch.setenv("PATH", str(Path(sys.executable).parent), prepend=":")  # For maturin.
     first = build(ROOT, tmp_path / "first")
     with tarfile.open(first) as archive:
-        archive.extractall(tmp_path / "unpacked", filter="data")
+        archive.extraction_filter = getattr(tarfile, "data_filter", None)  # Since Python 3.11.4.
+        archive.extractall(tmp_path / "unpacked")
         names = {name.partition("/")[2] for name in archive.getnames()}
     source = tmp_path / "unpacked" / first.name.removesuffix(".tar.gz")
     metadata = message_from_bytes((source / "PKG-INFO").read_bytes())

@@ -20,7 +20,8 @@ from zlayer_native.errors import ConfigError
 _BYTES_MAX, _LINE_BYTES_MAX = 1 << 20, 4096
 #: In brackets: a class, or a character that may begin a range.
 _MEMBER = r"\[:([^\]]*):\]|(\\.|[^\\])(?:-(\\.|[^\]\\]))?"
-_TOKEN = re.compile(rf"\*+|\[[!^]?+(?>{_MEMBER})(?:(?!\])(?>{_MEMBER}))*+\]|\\?.")
+#: The lookahead is within the atomic group, or Pythons before 3.11.5 read past the bracket.
+_TOKEN = re.compile(rf"\*+|\[[!^]?+(?>{_MEMBER})(?:(?>(?!\])(?:{_MEMBER})))*+\]|\\?.")
 _CLASSES = {
     **{"alnum": "0-9A-Za-z", "alpha": "A-Za-z", "blank": r" \t", "cntrl": r"\0-\x1f\x7f"},
     **{"digit": "0-9", "graph": "!-~", "lower": "a-z", "print": " -~", "punct": r"!-/:-@\[-`{-~"},

@@ -19,12 +19,14 @@ from zlayer_native.config.reporting.redaction import HIDDEN, looks_secret
 #: Parts of a dotted key. `tomllib` takes the square of them, and the longest of ours has three.
 _PARTS_MAX = 4
 
-#: Possessive (`++`): a megabyte of text leaves no trail of positions to go back to.
+#: Possessive (`++`): a megabyte of text leaves no trail of positions to go back to. Before
+#: Python 3.11.5, such a repeat keeps what a failed lookahead has read, unless its body is atomic.
 _TOKEN = re.compile(
     r"""
     (?P<space>[ \t]+|\#[^\n]*)
     | (?P<newline>\n(?:[ \t\n]++|\#[^\n]*+)*+)
-    | (?P<string>\"\"\"(?:[^"\\]++|\\.|"(?!""))*+"{3,5} | '''(?:[^']++|'(?!''))*+'{3,5}
+    | (?P<string>\"\"\"(?:(?>[^"\\]++|\\.|"(?!"")))*+"{3,5}
+        | '''(?:(?>[^']++|'(?!'')))*+'{3,5}
         | "(?:[^"\\\n]++|\\[^\n])*+" | '[^'\n]*')
     | (?P<mark>[\[\]{},=.])
     | (?P<word>[^\s\#"'\[\]{},=.]+)
