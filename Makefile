@@ -3,17 +3,24 @@ SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
 
-PYTHON ?= python3
+# The system's Python if it will do: servers run on that one, and it is a third faster than one that pyenv has built.
+PYTHON ?= $(shell /usr/bin/python3 -c 'import ensurepip, tomllib' 2>/dev/null && echo /usr/bin/python3 || echo python3)
 VENV ?= .venv
 BIN := $(VENV)/bin
 CARGO ?= cargo
 DEV_SECONDS ?=
 # Processes for the Python tests, and threads for the Rust tests: most tests wait more than they compute.
 TEST_PROCESSES ?= 3
-CLUSTER_TEST_PROCESSES ?= 3
+CLUSTER_TEST_PROCESSES ?= 4
+TIMING_TEST_PROCESSES ?= 4
 TEST_THREADS ?= 4
 PIP_INSTALL := $(BIN)/python -m pip install --quiet --disable-pip-version-check
-PYTEST := $(BIN)/pytest -q --benchmark-disable
+# Runs all of its arguments as commands, also after one has failed.
+EACH := tools/each.sh
+# tools/stages.py sets TEST_REPORTS, and reads the durations of the tests there.
+PYTEST = $(BIN)/pytest -q --benchmark-disable --failures-at-once $(if $(TEST_REPORTS),--junitxml "$(TEST_REPORTS)/$@.xml")
+# A file's tests stay in one process, so that what they share is set up once. tests/conftest.py puts long files first.
+BY_FILE := --dist loadfile --no-loadscope-reorder
 CARGO_TEST := RUST_TEST_THREADS=$(TEST_THREADS) $(CARGO) test --quiet --locked --no-fail-fast
 # Rust tests that are beside the code, but run whole clusters.
 RAFT_CLUSTER_TESTS := replicated::tests::
@@ -23,7 +30,7 @@ RUST_SOURCES := Cargo.toml Cargo.lock $(shell find rust benches/load -name tests
 
 .PHONY: help
 help: ## List the targets
-	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 16
+	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 24
 
 # --- Set-up -------------------------------------------------------------------------------------
 
@@ -102,60 +109,93 @@ dev: build ## Set all up and run the main job: a server, three workers, a live t
 
 .PHONY: test
 test: test-setup ## Set all up and run the unit, contract and boundary tests, and one real cluster
-	$(CARGO_TEST) --lib --bins -- --skip $(RAFT_CLUSTER_TESTS)
-	$(PYTEST) -n $(TEST_PROCESSES) --dist worksteal -m 'quick and not slow'
+	@$(EACH) \
+	  '$(CARGO_TEST) --lib --bins -- --skip $(RAFT_CLUSTER_TESTS)' \
+	  '$(PYTEST) -n $(TEST_PROCESSES) --dist worksteal -m "quick and not timing and not slow"'
 
 # --- Gates --------------------------------------------------------------------------------------
 
 .PHONY: test-setup
 test-setup: system-packages build $(VENV)/.dev-installed
 
-# Two parts of the set-up, which .ci/run makes side by side.
+# Two parts of the set-up, which are stages of .ci/run.
 .PHONY: test-tools test-binaries
 test-tools: system-packages test-programs-setup $(VENV)/.dev-installed
 test-binaries:
 	$(CARGO_TEST) --no-run
 
 .PHONY: check
-check: lint test test-rest ## Format, lint, types, architecture and all tests but the slow ones; writes nothing
+check: ## Format, lint, types, architecture and all tests but the slow ones, or only STAGES; changes no source
+	@set -f; .ci/run $(STAGES)
 
 .PHONY: test-rest
-test-rest: test-sim test-system ## What `make test` leaves out: the next two
+test-rest: ## What `make test` leaves out: the next two
+	@$(EACH) '$(MAKE) test-sim' '$(MAKE) test-system'
 
 .PHONY: test-sim
 test-sim: ## The simulations; no test of theirs depends on the machine's speed
-	$(CARGO) test --quiet --locked -p zlayer-sim --profile sim
+	$(CARGO) test --quiet --locked --no-fail-fast -p zlayer-sim --profile sim
 
-# A file's tests stay in one process, so that what they share is set up once.
 .PHONY: test-system
-test-system: test-setup test-programs-setup ## Clusters, security, property tests, earlier releases, the docs' commands, real programs
-	$(CARGO_TEST) --lib $(RAFT_CLUSTER_TESTS)
-	$(CARGO_TEST) --test '*'
-	$(CARGO_TEST) --doc
-	$(PYTEST) -n $(TEST_PROCESSES) --dist loadfile -m 'not quick and not slow' --ignore tests/cluster
-	$(PYTEST) -n $(CLUSTER_TEST_PROCESSES) --dist loadfile -m 'not quick and not slow' tests/cluster
+test-system: ## Everything with real processes or real time: the next three
+	@$(EACH) '$(MAKE) test-clusters' '$(MAKE) test-rust-system' '$(MAKE) test-timing'
 
-.PHONY: lint
-lint: build $(VENV)/.dev-installed ## The part of check that runs no tests
-	$(CARGO) fmt --all --check
-	$(BIN)/typos
-	$(BIN)/ruff format --check .
-	$(BIN)/ruff check .
-	$(BIN)/lint-imports --no-cache
-	$(BIN)/python tools/layers.py
-	$(BIN)/python tools/circles.py
-	$(BIN)/python tools/gen_blocking.py --check
-	$(BIN)/buf lint
-	$(BIN)/buf format --diff --exit-code
-	$(BIN)/buf breaking --against $(PROTOS_BASELINE)
-	$(BIN)/python tools/gen_protos.py --check
-	$(BIN)/python tools/gen_bridge.py --check
-	$(BIN)/python tools/gen_openapi.py --check
-	$(BIN)/python tools/gen_tables.py --check
-	$(BIN)/mypy
-	$(BIN)/python -m mypy.stubtest zlayer_native._native
-	$(CARGO) clippy --quiet --locked --workspace --all-targets -- -D warnings
-	$(CARGO) check --quiet --locked --workspace --features zlayer-py/as-in-tests # Without the simulator's planted bugs.
+.PHONY: test-clusters
+test-clusters: test-setup test-programs-setup ## Clusters, security, property tests, earlier releases, the docs' commands, real programs
+	$(PYTEST) -n $(CLUSTER_TEST_PROCESSES) $(BY_FILE) -m "not quick and not timing and not slow"
+
+.PHONY: test-rust-system
+test-rust-system: ## Rust's tests of whole servers, Raft clusters and the guard; many have real deadlines
+	@$(EACH) \
+	  '$(CARGO_TEST) --lib $(RAFT_CLUSTER_TESTS)' \
+	  '$(CARGO_TEST) --test "*"' \
+	  '$(CARGO_TEST) --doc'
+
+.PHONY: test-timing
+test-timing: test-setup test-programs-setup ## The Python tests of real deadlines; let nothing else compute meanwhile
+	$(PYTEST) -n $(TIMING_TEST_PROCESSES) $(BY_FILE) -m "timing and not slow"
+
+STRESS_OPTIONS = $(if $(ROUNDS),--rounds $(ROUNDS)) $(if $(SEED),--seed $(SEED)) $(if $(STALL),--stall $(STALL)) \
+  $(if $(LOAD),--load $(LOAD)) $(if $(MINUTES),--minutes $(MINUTES))
+
+.PHONY: stress
+stress: test-setup ## Repeat TEST (arguments of pytest or cargo test) under load and stalls; also ROUNDS, SEED, STALL, LOAD, MINUTES
+	$(if $(TEST),,$(error name a test, as in TEST=tests/cluster/jobs/test_jobs.py or TEST='--test servers forwarding::'))
+	$(BIN)/python tools/stress.py $(strip $(STRESS_OPTIONS)) -- $(TEST)
+
+.PHONY: lint lint-rust lint-sources lint-built
+lint: ## The part of check that runs no tests
+	@$(EACH) '$(MAKE) lint-sources' '$(MAKE) lint-built' '$(MAKE) lint-rust'
+
+# The last one compiles the simulator without its planted bugs; `make build` does so for the other crates.
+lint-rust:
+	@$(EACH) \
+	  '$(CARGO) fmt --all --check' \
+	  '$(CARGO) clippy --quiet --locked --keep-going --workspace --all-targets -- -D warnings' \
+	  '$(CARGO) check --quiet --locked -p zlayer-sim --profile sim'
+
+# These need nothing compiled.
+lint-sources: $(VENV)/.dev-installed
+	@$(EACH) \
+	  '$(BIN)/typos' \
+	  '$(BIN)/ruff format --check .' \
+	  '$(BIN)/ruff check .' \
+	  'PYTHONPATH=python $(BIN)/lint-imports --no-cache' \
+	  '$(BIN)/python tools/layers.py' \
+	  '$(BIN)/python tools/circles.py' \
+	  '$(BIN)/buf lint' \
+	  '$(BIN)/buf format --diff --exit-code' \
+	  '$(BIN)/buf breaking --against $(PROTOS_BASELINE)' \
+	  '$(BIN)/mypy'
+
+lint-built: build $(VENV)/.dev-installed
+	@$(EACH) \
+	  '$(BIN)/python tools/gen_blocking.py --check' \
+	  '$(BIN)/python tools/gen_protos.py --check' \
+	  '$(BIN)/python tools/gen_bridge.py --check' \
+	  '$(BIN)/python tools/gen_openapi.py --check' \
+	  '$(BIN)/python tools/gen_tables.py --check' \
+	  '$(BIN)/python -m mypy.stubtest zlayer_native._native'
 
 .PHONY: fix
 fix: $(VENV)/.dev-installed ## Format and apply the safe fixes
@@ -217,17 +257,15 @@ lock: ## Lock the Python dependencies again (needs uv)
 
 # --- Long runs and benchmarks -------------------------------------------------------------------
 
+RELEASE_CHECK = $(PYTHON) tools/release_check.py $(if $(PROFILE),--profile $(PROFILE))
+
+.PHONY: release-check
+release-check: ## All that `check` leaves out, or only PARTS; PARTS=--list names them, and PROFILE=dev saves the optimised build
+	@set -f; $(RELEASE_CHECK) $(PARTS)
+
 .PHONY: test-slow
-test-slow: system-packages test-application-setup test-engines-setup build-release ## The tests that take minutes: long pauses, 10,000 workers, made-up requests, simulations
-	$(BIN)/pytest -q -m slow --override-ini timeout=1200
-	$(CARGO) run --quiet --release --locked -p zlayer-sim -- --seed 1 --workers 10000 --hours 24
-	$(CARGO) run --quiet --release --locked -p zlayer-sim -- --services --seeds 1..5000
-	$(CARGO) run --quiet --release --locked -p zlayer-sim -- --jobs --seeds 1..1000
-	$(CARGO) run --quiet --release --locked -p zlayer-sim -- --static --seeds 1..1000
-	$(CARGO) run --quiet --release --locked -p zlayer-sim -- --tight --seeds 1..10000
-	$(CARGO) run --quiet --release --locked -p zlayer-sim -- --uneven --seeds 1..10000
-	$(CARGO) run --quiet --release --locked -p zlayer-sim -- --shared --seeds 1..500
-	$(CARGO) run --quiet --release --locked -p zlayer-sim -- --fleet --workers 100000 --servers 7
+test-slow: ## The parts of release-check that are slow tests and long simulations
+	@$(RELEASE_CHECK) 'slow-*' 'sim-*'
 
 .PHONY: bench
 bench: build-release ## pytest-benchmark and criterion suites
@@ -322,5 +360,4 @@ wheels: $(VENV)/.dev-installed $(VENV)/.wheels-installed ## Build the sdist and 
 
 .PHONY: test-bounds
 test-bounds: system-packages build ## The Python tests with the oldest, then the newest dependencies that pyproject.toml allows (needs uv)
-	$(BIN)/python tools/bounds.py lowest-direct
-	$(BIN)/python tools/bounds.py highest
+	@$(EACH) '$(BIN)/python tools/bounds.py lowest-direct' '$(BIN)/python tools/bounds.py highest'

@@ -22,6 +22,7 @@ _PROGRAMS = Path(__file__).parents[1] / "target" / "programs" / "bin"
 _QUICK = [Path(__file__).with_name(name) for name in ("boundary", "contract", "unit")]
 
 _UMASK = 0o022
+_LINES_AT_ONCE = 30
 
 #: Signals that tests send, or that a shell or a service manager may have turned off.
 _SIGNALS = (
@@ -62,8 +63,25 @@ _PREFIXES = ("GRPC_", "LC_", "RUST_", "ZLAYER")
 _SUFFIXES = ("_PROXY",)
 
 
-def pytest_configure() -> None:
+class _FailuresAtOnce:
+    """Prints the end of each failure when it happens; pytest's own report comes after all tests."""
+
+    def __init__(self, config: pytest.Config) -> None:
+        self._config = config
+
+    def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
+        terminal = self._config.pluginmanager.get_plugin("terminalreporter")
+        if report.failed and terminal is not None:
+            lines = report.longreprtext.splitlines()[-_LINES_AT_ONCE:]
+            terminal.write(
+                "\n".join(["", f"--- {report.nodeid} has failed", *lines, ""]), flush=True
+            )
+
+
+def pytest_configure(config: pytest.Config) -> None:
     """Sets signals, umask and environment before any test module is imported."""
+    if config.getoption("--failures-at-once") and not hasattr(config, "workerinput"):
+        config.pluginmanager.register(_FailuresAtOnce(config))
     for number in _SIGNALS:
         if signal.getsignal(number) is signal.SIG_IGN:
             signal.signal(number, signal.SIG_DFL)
@@ -91,12 +109,29 @@ def pytest_collection():
 
 
 @pytest.hookimpl(tryfirst=True)  # Before -m selects.
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Marks the tests of `make test`. Property tests, with thousands of examples, are not."""
     for item in items:
         is_property = hasattr(getattr(item, "obj", None), "hypothesis")
         if not is_property and any(map(item.path.is_relative_to, _QUICK)):
             item.add_marker("quick")
+    if not config.getoption("loadscopereorder", True):
+        _put_long_files_first(items)
+
+
+def _put_long_files_first(items: list[pytest.Item]) -> None:
+    """Sorts the files by their tests' time limits, so that no long file is left for the end.
+
+    xdist's own order is by the number of tests, and a file with one test is often the longest.
+    """
+    weights: dict[Path, tuple[float, bool]] = {}
+    for item in items:
+        if not item.get_closest_marker("slow"):
+            limit = item.get_closest_marker("timeout")
+            seconds = limit.args[0] if limit and limit.args else 0
+            weight = (seconds, "cluster" in item.keywords)  # The marker, or the folder.
+            weights[item.path] = max(weight, weights.get(item.path, weight))
+    items.sort(key=lambda item: weights.get(item.path, (0, False)), reverse=True)
 
 
 @pytest.fixture(scope="module", autouse=True)
@@ -106,6 +141,9 @@ def _ports_for_replicas():
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption(
+        "--failures-at-once", action="store_true", help="print each failure when it happens"
+    )
     parser.addoption(
         "--fail-on-skip",
         action="store_true",

@@ -1,4 +1,4 @@
-# The gate, the slow tests, instruction counts, the documentation, the bounds of the dependencies, and what the Rust crates are licensed under.
+# The gate, the parts of the release check, the documentation, the bounds of the dependencies, and what the Rust crates are licensed under.
 name: CI
 
 on:
@@ -30,35 +30,51 @@ jobs:
         env:
           PYTEST_ADDOPTS: --fail-on-skip
 
-  slow:
+  # All parts of `make release-check` but those that the jobs below run for every change.
+  release-check:
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
     runs-on: ubuntu-24.04
-    timeout-minutes: 360
+    timeout-minutes: 120
     permissions:
       contents: read
+    strategy:
+      fail-fast: false
+      matrix:
+        part:
+          - slow-releases
+          - slow-tutorial
+          - slow-programs
+          - slow-engines
+          - slow-guides
+          - slow-life
+          - slow-services
+          - slow-jobs
+          - slow-faults
+          - slow-other
+          - slow-failover
+          - slow-fleets
+          - slow-hour
+          - sim-fleets
+          - sim-services
+          - sim-jobs
+          - sim-placement
+          - wheel-manylinux-x86_64
+          - wheel-manylinux-aarch64
+          - wheel-musllinux-x86_64
+          - wheel-musllinux-aarch64
+          - instructions
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
           fetch-depth: 0 # The earlier releases are built from the history.
+      - if: matrix.part == 'instructions'
+        run: sudo apt-get update --quiet && sudo apt-get install --yes --quiet valgrind
       # tools/conda_program.sh installs Traefik with the runner's own /usr/bin/conda.
-      - run: sudo --preserve-env env "PATH=$PATH" make test-slow
+      - run: sudo --preserve-env env "PATH=$PATH" make release-check PARTS="$PART"
         env:
+          PART: ${{ matrix.part }}
           PYTEST_ADDOPTS: --fail-on-skip
-
-  instructions:
-    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
-    runs-on: ubuntu-24.04
-    timeout-minutes: 90
-    permissions:
-      contents: read
-    steps:
-      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
-        with:
-          persist-credentials: false
-          fetch-depth: 0 # The last release is built from the history.
-      - run: sudo apt-get update --quiet && sudo apt-get install --yes --quiet valgrind
-      - run: make bench-instructions
 
   docs:
     runs-on: ubuntu-24.04
@@ -70,7 +86,7 @@ jobs:
         with:
           persist-credentials: false
       - run: sudo tools/system_packages.sh tests
-      - run: make docs
+      - run: make release-check PARTS=docs
       - run: .venv/bin/pytest -q -m slow --override-ini timeout=1200 tests/examples/test_pages.py
 
   bounds:
@@ -82,20 +98,19 @@ jobs:
       fail-fast: false
       matrix:
         include:
-          - { python: "3.11", resolution: lowest-direct }
-          - { python: "3.14", resolution: lowest-direct }
-          - { python: "3.11", resolution: highest }
-          - { python: "3.14", resolution: highest }
+          - { python: "3.11", part: bounds-lowest }
+          - { python: "3.14", part: bounds-lowest }
+          - { python: "3.11", part: bounds-highest }
+          - { python: "3.14", part: bounds-highest }
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
       - uses: astral-sh/setup-uv@20cfd1bf945f4377ade1205e4dbc17946fc9a30d # v10.0.1
       - run: sudo tools/system_packages.sh tests
-      - run: make system-packages build
-      - run: .venv/bin/python tools/bounds.py "$RESOLUTION"
+      - run: make release-check PARTS="$PART"
         env:
-          RESOLUTION: ${{ matrix.resolution }}
+          PART: ${{ matrix.part }}
           UV_PYTHON: ${{ matrix.python }}
 
   crates:
