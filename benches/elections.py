@@ -61,7 +61,7 @@ def ours(seconds: float) -> dict[str, int]:
     """Return the elections of our servers, and how much they wrote meanwhile."""
     with (
         tempfile.TemporaryDirectory() as folder,
-        contextlib.closing(SlowServers(Path(folder))) as running,
+        contextlib.closing(SlowServers(Path(folder), real_times=True)) as running,
     ):
         before = running.form().status()["term"]
         with WriteLoad(running, writers=WRITERS, repeat=True) as load:

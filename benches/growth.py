@@ -77,7 +77,7 @@ def measure(args: argparse.Namespace, at: Mapping[str, int]) -> dict[str, Any]:
     workers, has_quorum = at["workers"], at["servers"] >= QUORUM_SERVERS
     with (
         tempfile.TemporaryDirectory(dir=args.dir) as folder,
-        servers(Path(folder), at["servers"], **CLUSTER) as running,
+        servers(Path(folder), at["servers"], real_times=True, **CLUSTER) as running,
     ):
         store = Ours(running, Path(folder), at="leader")
         with store.client("fill", at["values"], VALUE_BYTES) as client:

@@ -100,7 +100,7 @@ def main() -> None:
     with (
         tempfile.TemporaryDirectory() as root,
         Network(SWARM + args.cuts) as network,
-        servers(Path(root), 1, network) as running,
+        servers(Path(root), 1, network, real_times=True) as running,
     ):
         server, token = running[SERVER], running.token(uses=total)
         for name, host in real.items():

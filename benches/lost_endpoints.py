@@ -40,7 +40,7 @@ class DnsServers(Servers):
     """Servers that each have a DNS port."""
 
     def __init__(self, root: Path) -> None:
-        super().__init__(root, heartbeat_grace=300)
+        super().__init__(root, real_times=True, heartbeat_grace=300)
         self.dns = {server.node_id: free_port() for server in self.all}
 
     def start(self, server: OneServer, program=ZLAYERD) -> None:

@@ -63,7 +63,7 @@ def main() -> None:
     with (
         tempfile.TemporaryDirectory() as root,
         Network(WORKER) as network,
-        servers(Path(root), len(SERVERS), network) as running,
+        servers(Path(root), len(SERVERS), network, real_times=True) as running,
     ):
         token = running.token(uses=1)
 

@@ -8,6 +8,7 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
 
+from tests.patience import patient
 from tests.ports import free_port
 from zlayer_native import Cluster, Config
 from zlayer_native.identity.authority import Authority
@@ -42,10 +43,10 @@ def configs(mode: str, root: Path) -> list[Config]:
         if mode != "single-node":
             cluster |= {"node_id": number, "peers": peers}
         if mode == "static":
-            cluster |= {"heartbeat_interval": 1, "failure_threshold": 8}
+            cluster |= {"heartbeat_interval": 1, "failure_threshold": 30}
         if mode == "worker-tier":
             cluster |= {"role": "server", "worker_grpc_addr": "127.0.0.1:0"}
-        found.append(Config(name=f"node-{number}", data_dir=data_dir, cluster=cluster))
+        found.append(Config(name=f"node-{number}", data_dir=data_dir, cluster=patient(cluster)))
     if count > 1:
         share_authority([config.data_dir for config in found])
     return found
@@ -55,6 +56,12 @@ def share_authority(data_dirs: list[Path]) -> None:
     """Makes one authority, in every data folder."""
     first, *others = data_dirs
     Authority.create(first / "cluster")
+    first.chmod(0o700)
+    copy_authority(first, others)
+
+
+def copy_authority(first: Path, others: list[Path]) -> None:
+    """Copies the authority of one data folder into new ones."""
     for data_dir in others:
         (data_dir / "cluster").mkdir(parents=True, mode=0o700)
         data_dir.chmod(0o700)

@@ -22,7 +22,7 @@ from typing import Any, TypeVar
 
 import psutil
 
-from tests.patience import LONG_PATIENCE, PATIENCE
+from tests.patience import LONG_PATIENCE, PATIENCE, patient
 from tests.ports import free_port
 from zlayer_native.bench.local_daemons import Daemon, LocalServer, LocalWorker
 from zlayer_native.bench.settling import LEVEL_MAX, wait_settled
@@ -121,13 +121,25 @@ class Server(LocalServer):
 
 
 class Folder:
-    """The processes of a test below one folder."""
+    """The processes of a test below one folder.
 
-    def __init__(self, root: Path) -> None:
+    Its servers get the long timeouts of `patient`. With `real_times` they keep the product's, for a
+    test or a benchmark of those; so they do once a server of an earlier release has been started.
+    """
+
+    def __init__(self, root: Path, *, real_times: bool = False) -> None:
         self.root = root
+        self._real_times = real_times
         self.processes: list[Process] = []
         #: The latest worker of each name.
         self.started_workers: dict[str, LocalWorker] = {}
+
+    def _note_server_program(self, program: Sequence[str]) -> None:
+        """An earlier release has an interpreter of its own, and may not know today's keys."""
+        self._real_times |= sys.executable not in program
+
+    def _with_times(self, cluster: dict[str, Any]) -> dict[str, Any]:
+        return cluster if self._real_times else patient(cluster)
 
     def launch(self, daemon: Daemon, program: Sequence[str] = ZLAYERD) -> Process:
         """Starts a daemon with this program; does not wait."""
@@ -161,11 +173,13 @@ class Cluster(Server, Folder):
 
     request_secs = 30.0
 
-    def __init__(self, root: Path, *, config: dict[str, Any] | None = None) -> None:
+    def __init__(
+        self, root: Path, *, config: dict[str, Any] | None = None, real_times: bool = False
+    ) -> None:
         Server.__init__(self, "server", root / "server", root / "server.log")
         #: As `wait_states` saw them last: a killed worker's node is still Ready for a while.
         self._incarnations: dict[str, int] = {}
-        Folder.__init__(self, root)
+        Folder.__init__(self, root, real_times=real_times)
         self.http_port, self.worker_port = (
             int(address.rpartition(":")[2]) for address in (self.http, self.workers)
         )
@@ -182,6 +196,7 @@ class Cluster(Server, Folder):
 
         A server of an earlier release needs a lower `level`; 0 is any.
         """
+        self._note_server_program(program)
         config = self.root / "server.json"
         config.write_text(json.dumps(self._document()))
         self.args = ["server", "-c", str(config)]
@@ -202,7 +217,7 @@ class Cluster(Server, Folder):
             "name": "server-1",
             "data_dir": str(self.data),
             "http": {"bind": self.http},
-            "cluster": cluster,
+            "cluster": self._with_times(cluster),
         }
 
     # --- workers ------------------------------------------------------------------------------
@@ -308,9 +323,9 @@ def end_guards(root: Path) -> None:
 
 
 @contextlib.contextmanager
-def cluster(root: Path, **config: Any) -> Iterator[Cluster]:
+def cluster(root: Path, *, real_times: bool = False, **config: Any) -> Iterator[Cluster]:
     """A cluster whose processes all end with the block."""
-    running = Cluster(root, config=config)
+    running = Cluster(root, config=config, real_times=real_times)
     try:
         running.start_server()
         yield running

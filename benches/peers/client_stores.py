@@ -176,7 +176,7 @@ def cpu_seconds(pid: int) -> float:
 @contextlib.contextmanager
 def our_store(folder: Path, *, at: At = "leader") -> Iterator[Store]:
     """Three of our servers, whose clients know those that `at` says."""
-    with servers(folder) as running:
+    with servers(folder, real_times=True) as running:
         yield Ours(running, folder, at=at)
 
 

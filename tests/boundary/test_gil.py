@@ -9,7 +9,7 @@ import pytest
 
 from tests.harness import Cluster, eventually
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 
 HOLD_SECONDS = 30
 TTL, GRACE = 2, 1
@@ -20,7 +20,7 @@ def held(trigger: Path) -> list[str]:
     return [sys.executable, WRAPPER, str(trigger), str(HOLD_SECONDS)]
 
 
-@pytest.mark.timeout(180)
+@pytest.mark.timeout(300)
 def test_held_gil_on_server_and_worker_makes_nobody_suspect(tmp_path: Path):
     on_server, on_worker = tmp_path / "server.trigger", tmp_path / "worker.trigger"
     running = Cluster(tmp_path, config={"heartbeat_min_ttl": TTL, "heartbeat_grace": GRACE})

@@ -16,6 +16,7 @@ import pytest
 import uvloop
 
 from tests.boundary.real_core import create_token, real_core, redeem, server_options
+from tests.patience import PATIENCE
 from zlayer_native._bridge.server import Server
 from zlayer_native.errors import CoreError, CoreStopped, Overloaded, TokenNotFound
 from zlayer_native.identity.authority import Authority
@@ -123,7 +124,7 @@ async def test_a_stop_answers_every_command_and_its_answers_are_true(tmp_path: P
         tasks = [asyncio.create_task(propose(server)) for _ in range(300)]
         # On a busy disk, a stop after a short pause may come before every commit.
         await (asyncio.sleep(random.random() / 100) if number else tasks[0])
-        async with asyncio.timeout(20):
+        async with asyncio.timeout(PATIENCE):
             await server.stop()
             await asyncio.gather(*tasks)
         assert server._completions._pending == {}
@@ -179,7 +180,7 @@ async def test_waiters_for_a_revision_wake_with_it_or_with_the_time(tmp_path: Pa
         late = asyncio.create_task(core.server.wait_revision(99, 3600))
         await asyncio.sleep(0)
         await core.server.stop()
-        async with asyncio.timeout(5):
+        async with asyncio.timeout(PATIENCE):
             assert await late == 1
 
 

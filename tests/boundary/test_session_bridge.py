@@ -14,6 +14,7 @@ import pytest
 import uvloop
 
 from tests.boundary.real_core import RealCore, real_core
+from tests.patience import PATIENCE
 from tests.ports import free_port
 from zlayer_native._bridge.session import Session
 from zlayer_native.errors import CoreStopped
@@ -27,7 +28,7 @@ async def core(tmp_path: Path) -> AsyncIterator[RealCore]:
 
 async def until(session: Session, kind: str) -> dict[str, Any]:
     """The next event of this kind."""
-    async with asyncio.timeout(20):
+    async with asyncio.timeout(PATIENCE):
         while (event := await session.next_event())["type"] != kind:
             pass
         return event

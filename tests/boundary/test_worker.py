@@ -517,7 +517,7 @@ def test_a_killed_parent_is_missed_at_once_although_its_forked_child_lives(
         command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL
     ) as process:
         child = int(process.stdout.readline())
-        assert process.wait(10) == -signal.SIGKILL
+        assert process.wait(PATIENCE) == -signal.SIGKILL
         eventually(lambda: "suspect" in server.kinds("w1"), within=60, what="it is Suspect")
         os.kill(child, 0)  # It is still there.
         process.stdin.close()

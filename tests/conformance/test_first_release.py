@@ -19,7 +19,7 @@ from tests.conformance.protos import PACKAGE, message
 from tests.harness import Cluster
 from tests.patience import PATIENCE
 
-pytestmark = [pytest.mark.cluster, pytest.mark.timeout(120)]
+pytestmark = pytest.mark.cluster
 
 
 async def call(running: Cluster, token: Token, method: str, **fields: Any) -> Any:

@@ -17,7 +17,7 @@ from tests.conformance.nodes import address, ended, enrolled, is_in, kinds, read
 from tests.harness import Cluster, eventually
 from tests.patience import PATIENCE
 
-pytestmark = [pytest.mark.cluster, pytest.mark.timeout(120)]
+pytestmark = pytest.mark.cluster
 
 
 def test_the_client_imports_nothing_of_the_product() -> None:

@@ -20,7 +20,7 @@ from tests.conformance.client import Identity, Refused, Session
 from tests.conformance.nodes import address, ended, enrolled, flood, read_token, session
 from tests.harness import Cluster
 
-pytestmark = [pytest.mark.cluster, pytest.mark.timeout(120)]
+pytestmark = pytest.mark.cluster
 
 #: Tag of a field that no message has, number 14, length-delimited.
 UNKNOWN = b"\x72"

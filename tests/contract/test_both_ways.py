@@ -21,7 +21,7 @@ import pytest_asyncio
 import zlayer_native as zl
 from tests.clusters import share_authority
 from tests.harness import Folder, Server
-from tests.patience import PATIENCE
+from tests.patience import PATIENCE, patient
 from tests.ports import free_port
 from zlayer_native import blocking, errors
 from zlayer_native.api_client import context_file
@@ -66,7 +66,7 @@ async def ways(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Ways]:
             "name": both[node_id].name,
             "data_dir": str(both[node_id].data),
             "services": {"ports": f"{port}-{port}", "stop_timeout": 0},
-            "cluster": {"mode": "raft", "node_id": node_id, "peers": peers},
+            "cluster": patient({"mode": "raft", "node_id": node_id, "peers": peers}),
         }
 
     (file := root / "one.json").write_text(

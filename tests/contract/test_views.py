@@ -11,6 +11,7 @@ import pytest
 
 from tests.boundary.real_core import RealCore, real_core
 from tests.contract.golden import load, mismatch
+from tests.patience import PATIENCE
 from zlayer_native._bridge.server import Server
 from zlayer_native._bridge.session import Session
 
@@ -75,7 +76,7 @@ async def connected(core: RealCore) -> Session:
 
 async def reported(server: Server) -> dict[str, Any]:
     """The node once its use has come with a beat and its arrival is recorded."""
-    async with asyncio.timeout(20):
+    async with asyncio.timeout(PATIENCE):
         while True:
             (node,) = json.loads(server.nodes({}))["items"]
             if node["resources"] is not None and node["state"] == "Ready":

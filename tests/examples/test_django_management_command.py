@@ -14,7 +14,7 @@ import pytest
 from tests.examples.conftest import STAND_INS
 from zlayer_native import blocking
 
-pytestmark = [pytest.mark.cluster, pytest.mark.timeout(120)]
+pytestmark = pytest.mark.cluster
 
 
 @pytest.fixture

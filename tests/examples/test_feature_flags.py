@@ -10,7 +10,7 @@ from examples.feature_flags import Flags
 from tests.harness import Cluster, eventually
 from zlayer_native import blocking
 
-pytestmark = [pytest.mark.cluster, pytest.mark.timeout(120)]
+pytestmark = pytest.mark.cluster
 
 
 def test_flags_follow_what_is_put_and_deleted(

@@ -15,7 +15,7 @@ from tests.harness import Cluster
 from tests.requirements import require
 from zlayer_native.api.compat import DEPRECATED
 
-pytestmark = [pytest.mark.cluster, pytest.mark.timeout(120)]
+pytestmark = pytest.mark.cluster
 
 MONITORING = Path(__file__).parents[2] / "docs" / "monitoring"
 RULES = MONITORING / "alerts.yml"

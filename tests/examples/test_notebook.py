@@ -13,7 +13,7 @@ from tests.examples.kernel import Kernel, kernel
 from tests.harness import eventually
 from zlayer_native import blocking
 
-pytestmark = [pytest.mark.cluster, pytest.mark.timeout(120)]
+pytestmark = pytest.mark.cluster
 
 _TASKS = "sorted(task.get_coro().__qualname__ for task in asyncio.all_tasks())"
 

@@ -19,7 +19,7 @@ from tests.examples.cells import python_blocks, run_cell
 from tests.harness import Cluster, end_guards
 from tests.patience import PATIENCE
 
-pytestmark = [pytest.mark.cluster, pytest.mark.timeout(180)]
+pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300)]
 
 ROOT = Path(__file__).parents[2]
 README = ROOT / "README.md"

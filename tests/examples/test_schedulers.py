@@ -13,7 +13,7 @@ import pytest
 
 from tests.harness import Process, eventually
 
-pytestmark = [pytest.mark.cluster, pytest.mark.timeout(120)]
+pytestmark = pytest.mark.cluster
 
 _CELERY = """
     from celery.signals import after_task_publish

@@ -14,7 +14,7 @@ from tests.examples.forking import started
 from tests.harness import Process, eventually
 from tests.ports import free_port
 
-pytestmark = [pytest.mark.cluster, pytest.mark.timeout(120)]
+pytestmark = pytest.mark.cluster
 
 
 @pytest.fixture

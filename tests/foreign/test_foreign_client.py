@@ -12,7 +12,7 @@ import pytest
 from tests.harness import Cluster, Process, cluster, event_kinds, eventually
 from tests.requirements import require
 
-pytestmark = [pytest.mark.cluster, pytest.mark.slow, pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.cluster, pytest.mark.slow, pytest.mark.timeout(300)]
 
 CLIENT = ["node", str(Path(__file__).with_name("client.mjs"))]
 LOCK, OWN_KEY, AWAITED_KEY = "foreign/lock", "foreign/from-client", "foreign/to-client"

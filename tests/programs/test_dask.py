@@ -30,7 +30,7 @@ INSTALLED = f"requirements=None, python={sys.executable!r}"
 
 @pytest.fixture(scope="module")
 def running():
-    with TemporaryCluster(workers=2) as made:
+    with TemporaryCluster(workers=2, settings={"cluster.heartbeat_grace": 60}) as made:
         yield made
 
 

@@ -9,6 +9,7 @@ from typing import Any
 import grpc
 import grpc.aio
 
+from tests.patience import PATIENCE
 from tests.unit.enroll.cluster import RunningCluster
 from zlayer_native._proto.zlayer.cluster.v1 import enrollment_pb2 as pb
 from zlayer_native.enroll.dial import Trust, open_channel
@@ -45,7 +46,7 @@ async def raw(cluster: RunningCluster, method: str, content: bytes, **options: A
     async with channel_to(cluster) as channel:
         call = channel.unary_unary(METHODS + method)
         try:
-            return await call(content, timeout=20, **options)
+            return await call(content, timeout=PATIENCE, **options)
         except grpc.aio.AioRpcError as error:
             raise Refusal(error) from None
 

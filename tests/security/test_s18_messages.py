@@ -12,6 +12,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from tests.patience import PATIENCE
 from tests.security.calls import METHODS, Refusal, channel_to, nonce, raw, register
 from tests.security.http2 import (
     DATA,
@@ -67,7 +68,7 @@ async def test_s18_a_compressed_message_is_refused(cluster: RunningCluster) -> N
     async with channel_to(cluster) as channel:
         call = channel.unary_unary(METHODS + "Register")
         with pytest.raises(grpc.aio.AioRpcError) as refused:
-            await call(request, compression=grpc.Compression.Gzip, timeout=10)
+            await call(request, compression=grpc.Compression.Gzip, timeout=PATIENCE)
     assert refused.value.code() in (
         grpc.StatusCode.UNIMPLEMENTED,
         grpc.StatusCode.INTERNAL,
@@ -96,7 +97,7 @@ async def test_s18_a_length_prefix_that_lies_is_refused(
         promises_more = int.from_bytes(prefix[1:], "big") > 16
         flags = 0 if promises_more else END_STREAM
         writer.write(frame(DATA, flags, 1, prefix + bytes(16)))
-        await asyncio.wait_for(until_over(reader), 10)
+        await asyncio.wait_for(until_over(reader), PATIENCE)
     assert cluster.service.counts["register"] == 0
     assert cluster.state.proposed == []
     assert await nonce(cluster)
@@ -110,7 +111,7 @@ async def test_s18_a_compression_bomb_is_not_unpacked(cluster: RunningCluster) -
         headers = request_headers("Register", ("grpc-encoding", "gzip"))
         writer.write(frame(HEADERS, END_HEADERS, 1, headers))
         writer.write(frame(DATA, END_STREAM, 1, message))
-        await asyncio.wait_for(until_over(reader), 10)
+        await asyncio.wait_for(until_over(reader), PATIENCE)
     assert cluster.service.counts == {}
     assert await nonce(cluster)
 
@@ -165,7 +166,7 @@ async def test_s18_long_headers_are_refused(cluster: RunningCluster) -> None:
     async with channel_to(cluster) as channel:
         call = channel.unary_unary(METHODS + "Challenge")
         with pytest.raises(grpc.aio.AioRpcError) as refused:
-            await call(b"", metadata=(("x-long", "a" * 20_000),), timeout=10)
+            await call(b"", metadata=(("x-long", "a" * 20_000),), timeout=PATIENCE)
     assert refused.value.code() is not grpc.StatusCode.OK
     assert cluster.service.counts == {}
     assert await nonce(cluster)
@@ -179,7 +180,7 @@ async def test_s18_other_methods_are_unimplemented(cluster: RunningCluster) -> N
             "/zlayer.cluster.v1.ControlPlaneService/ReportStatus",
         ):
             with pytest.raises(grpc.aio.AioRpcError) as refused:
-                await channel.unary_unary(path)(b"", timeout=10)
+                await channel.unary_unary(path)(b"", timeout=PATIENCE)
             assert refused.value.code() is grpc.StatusCode.UNIMPLEMENTED
 
 
@@ -195,7 +196,7 @@ async def test_t23_a_tls_1_2_caller_is_refused_and_counted(cluster: RunningClust
         async with connection(cluster, tls=version) as (reader, writer):
             writer.write(frame(HEADERS, END_HEADERS, 1, request_headers("Register")))
             writer.write(frame(DATA, END_STREAM, 1, message))
-            await asyncio.wait_for(until_over(reader), 10)
+            await asyncio.wait_for(until_over(reader), PATIENCE)
         assert cluster.service.counts[reason] == 1
     assert cluster.service.counts["register"] == 1
 

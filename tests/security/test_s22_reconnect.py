@@ -87,10 +87,11 @@ class ServerProcess:
 @pytest.mark.parametrize(
     ("workers", "seconds"),
     [
-        pytest.param(300, 15, marks=pytest.mark.timeout(240)),
+        pytest.param(300, 15, marks=pytest.mark.timeout(300)),
         pytest.param(10_000, 120, marks=[pytest.mark.slow, pytest.mark.timeout(1200)]),
     ],
 )
+@pytest.mark.timing
 def test_s22_a_fleet_is_back_within_a_minute_and_nobody_was_called_dead(
     tmp_path: Path, workers: int, seconds: int
 ) -> None:

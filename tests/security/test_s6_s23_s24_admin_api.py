@@ -16,6 +16,7 @@ import pytest
 
 from tests.boundary.real_core import redeem
 from tests.captured_logs import capture_logs
+from tests.patience import PATIENCE
 from tests.unit.api.api import EVENTS, NODES, TOKENS, problem
 from tests.unit.api.over_core import Running, api_over_core
 from zlayer_native.api import Scope
@@ -41,7 +42,7 @@ async def raw(running: Running, *lines: str, body: bytes = b"") -> tuple[int, st
     try:
         writer.write("".join(f"{line}\r\n" for line in (*lines, "")).encode("latin-1") + body)
         answer = b""
-        async with asyncio.timeout(20):
+        async with asyncio.timeout(PATIENCE):
             while b"\r\n\r\n" not in answer and (chunk := await reader.read(65_536)):
                 answer += chunk
     finally:

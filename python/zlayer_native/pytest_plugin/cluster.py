@@ -34,6 +34,8 @@ _SHORT_LEASES = {
     "cluster.heartbeat_grace": 3,
     "cluster.failover_heartbeat_ttl": 10,
 }
+#: A busy machine causes no election. Only a paused leader takes this long to replace.
+_CALM_ELECTIONS = {"cluster.election_timeout": 4}
 _FOR_PEOPLE = {"log.format": "text"}
 _ALL_GRANTS = ("kv:rw:", "lock:", "elect:", "nodes:read", "services:read", "events:read")
 #: Lines of each log in a report, services in it, and seconds for each of its requests.
@@ -76,7 +78,8 @@ class TemporaryCluster:
         settings = settings or {}
         # These four limit each other, so a test that sets one gets none of ours.
         leases = _SHORT_LEASES if _SHORT_LEASES.keys().isdisjoint(settings) else {}
-        self._settings = {**_FOR_PEOPLE, **leases, **settings}
+        elections = _CALM_ELECTIONS if servers > 1 else {}
+        self._settings = {**_FOR_PEOPLE, **leases, **elections, **settings}
         self._running: Daemons | None = None
         self._clients: dict[tuple[str, ...], dict[str, Any]] = {}
         self._numbers = itertools.count(1)

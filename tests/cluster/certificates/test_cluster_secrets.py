@@ -27,7 +27,8 @@ def answers(servers: list[OneServer], secret: str) -> set[int]:
     headers = {"Authorization": f"Bearer {secret}"}
     paths = (f"{server.url}/api/v1/cluster/nodes" for server in servers)
     return {
-        httpx.get(path, headers=headers, timeout=20, verify=NO_CAS).status_code for path in paths
+        httpx.get(path, headers=headers, timeout=PATIENCE, verify=NO_CAS).status_code
+        for path in paths
     }
 
 

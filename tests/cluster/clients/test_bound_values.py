@@ -15,7 +15,7 @@ import zlayer_native as zl
 from tests.cluster.support.servers import Servers, servers
 from tests.patience import PATIENCE
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 
 TTL, GRACE = 2, 8
 #: Seconds that a busy machine may add to the end of a lease.
@@ -47,7 +47,7 @@ def _addresses(running: Servers) -> list[str]:
     return [server.workers for server in running.all]
 
 
-@pytest.mark.timeout(180)
+@pytest.mark.timeout(300)
 async def test_a_killed_workers_value_is_gone_when_its_lease_has_ended(tmp_path: Path) -> None:
     # A chance election starts the lease again, and must not make it longer.
     with _cluster(tmp_path, failover_heartbeat_ttl=TTL + GRACE) as running:

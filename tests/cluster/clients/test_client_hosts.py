@@ -14,7 +14,7 @@ from tests.boundary.scripts import run_script
 from tests.harness import cluster
 from zlayer_native import blocking
 
-pytestmark = [pytest.mark.cluster, pytest.mark.timeout(120)]
+pytestmark = pytest.mark.cluster
 
 
 @pytest.fixture(scope="module")

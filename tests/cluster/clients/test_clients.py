@@ -23,7 +23,7 @@ from tests.patience import PATIENCE
 from zlayer_native import blocking
 from zlayer_native.identity import files
 
-pytestmark = [pytest.mark.cluster, pytest.mark.timeout(120)]
+pytestmark = pytest.mark.cluster
 
 ALL = ("kv:rw:", "lock:", "elect:", "nodes:read", "events:read")
 
@@ -89,7 +89,9 @@ async def test_a_client_keeps_the_servers_that_it_was_told_of(
     file = Path(str(options["data_dir"])) / "client" / "identity" / "servers.json"
     async with zl.Client(**options) as one:
         await one.values.get("a")
-        await asyncio.to_thread(eventually, file.exists, within=30, what="the list of servers")
+        await asyncio.to_thread(
+            eventually, file.exists, within=PATIENCE, what="the list of servers"
+        )
     assert json.loads(file.read_text()) == {"servers": [f"127.0.0.1:{running.worker_port}"]}
 
 
@@ -232,12 +234,15 @@ def holder(running: Cluster, client: Callable[..., Options], tmp_path: Path) -> 
     args = [str(server), str(options["token_file"]), str(options["data_dir"])]
     process = Process(args, tmp_path / "holder.log", script)
     try:
-        eventually(lambda: process.text().strip().isdigit(), within=30, what="it holds the lock")
+        eventually(
+            lambda: process.text().strip().isdigit(), within=PATIENCE, what="it holds the lock"
+        )
         yield process
     finally:
         process.close()
 
 
+@pytest.mark.timing
 async def test_a_holder_that_is_killed_is_followed_within_its_ttl(
     holder: Process, client: Callable[..., Options]
 ) -> None:
@@ -253,6 +258,7 @@ async def test_a_holder_that_is_killed_is_followed_within_its_ttl(
             await asyncio.sleep(0.1)
 
 
+@pytest.mark.timing
 async def test_a_holder_that_was_paused_learns_that_it_lost_the_lock(
     holder: Process, client: Callable[..., Options]
 ) -> None:
@@ -260,7 +266,9 @@ async def test_a_holder_that_was_paused_learns_that_it_lost_the_lock(
         holder.popen.send_signal(signal.SIGSTOP)
         async with next_one.lock("holder", ttl=30):
             holder.popen.send_signal(signal.SIGCONT)
-            eventually(lambda: "lost" in holder.text(), within=20, what="it learns of the loss")
+            eventually(
+                lambda: "lost" in holder.text(), within=PATIENCE, what="it learns of the loss"
+            )
 
 
 def _in_child(options: Options, answers: multiprocessing.Queue[object]) -> None:
@@ -421,10 +429,10 @@ def test_a_watch_in_a_shell_tells_what_there_is_and_what_changes(
             patched.setenv(name, value)
         watch = Process(["kv", "watch", "watched/"], tmp_path / "watch.log")
     try:
-        eventually(lambda: "watched/a" in watch.text(), within=30, what="what there is")
+        eventually(lambda: "watched/a" in watch.text(), within=PATIENCE, what="what there is")
         running.cli("kv", "put", "watched/b", "2")
         running.cli("kv", "del", "watched/a")
-        eventually(lambda: "deleted" in watch.text(), within=30, what="what changes")
+        eventually(lambda: "deleted" in watch.text(), within=PATIENCE, what="what changes")
     finally:
         watch.close()
     told = [line.split(" ")[:2] for line in watch.text().splitlines()]
@@ -466,9 +474,9 @@ def test_a_command_that_is_told_to_end_while_it_waits_leaves_the_queue(
                 patched.setenv(name, value)
             command = Process(["lock", "queue", "--ttl", "10m", "--", "true"], tmp_path / "log")
         try:
-            eventually(lambda: waiters() == 1, within=30, what="it waits")
+            eventually(lambda: waiters() == 1, within=PATIENCE, what="it waits")
             assert command.terminate() == 128 + signal.SIGTERM
-            eventually(lambda: waiters() == 0, within=30, what="its place is free")
+            eventually(lambda: waiters() == 0, within=PATIENCE, what="its place is free")
         finally:
             command.close()
 
@@ -485,7 +493,7 @@ def test_a_command_is_stopped_when_its_lock_is_lost(running: Cluster) -> None:
             items = running.get("/api/v1/locks")["items"]
             return [item for item in items if item["name"] == "stolen"]
 
-        eventually(lambda: bool(held()), within=30, what="it is held")
+        eventually(lambda: bool(held()), within=PATIENCE, what="it is held")
         fence = held()[0]["fence"]
         running.client.delete("/api/v1/locks/stolen", params={"fence": fence})  # type: ignore[dict-item]
 

@@ -12,7 +12,7 @@ import pytest
 import zlayer_native as zl
 from tests.cluster.support.servers import OneServer, Servers, servers
 
-pytestmark = [pytest.mark.cluster, pytest.mark.timeout(180)]
+pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300)]
 
 #: More than one call and one entry hold.
 COUNT = 300

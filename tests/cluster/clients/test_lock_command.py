@@ -145,6 +145,7 @@ def test_options_that_the_command_does_not_get_are_pointed_out(running, words, p
         pytest.param(os.killpg, signal.SIGKILL, marks=pytest.mark.slow),
     ],
 )
+@pytest.mark.timing
 def test_the_command_ends_before_the_lock_of_a_dead_or_suspended_holder(job, kill, number):
     holder = job.start(TREE, *SHORT_TTL)
     kill(holder.pid, number)

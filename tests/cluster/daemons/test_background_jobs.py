@@ -37,7 +37,7 @@ def test_an_interrupt_of_the_foreground_is_not_for_them(tmp_path: Path) -> None:
             assert process.terminate(within=60) == 0, process.text()
 
 
-@pytest.mark.timeout(120)
+@pytest.mark.timeout(300)
 def test_one_that_waits_for_its_token_can_be_ended(tmp_path: Path) -> None:
     pipe = tmp_path / "token"
     os.mkfifo(pipe)

@@ -53,7 +53,7 @@ def folder(process: Process) -> Path:
     return Path(found[1])
 
 
-@pytest.mark.timeout(120)
+@pytest.mark.timeout(300)
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGHUP])
 def test_a_signal_ends_all_of_it_and_removes_its_folder(dev: Process, number: signal.Signals):
     children, data = family(dev), folder(dev)
@@ -64,14 +64,14 @@ def test_a_signal_ends_all_of_it_and_removes_its_folder(dev: Process, number: si
     assert not data.exists()
 
 
-@pytest.mark.timeout(120)
+@pytest.mark.timeout(300)
 def test_killed_itself_it_leaves_no_process(dev: Process):
     children = family(dev)
     dev.kill()
     assert psutil.wait_procs(children, PATIENCE)[1] == []
 
 
-@pytest.mark.timeout(120)
+@pytest.mark.timeout(300)
 def test_it_stops_by_itself_when_told_to_and_a_death_is_shown(tmp_path: Path):
     done = subprocess.run(
         [*ZLAYERD, "dev", "--workers", "2", "--seconds", "1"],
@@ -84,7 +84,7 @@ def test_it_stops_by_itself_when_told_to_and_a_death_is_shown(tmp_path: Path):
     assert done.stdout.endswith("all stopped, nothing left behind\n")
 
 
-@pytest.mark.timeout(120)
+@pytest.mark.timeout(300)
 def test_the_death_of_its_server_ends_it_with_that_reason(dev: Process):
     children, data = family(dev), folder(dev)
     next(child for child in children if "server" in command_of(child)).kill()
@@ -94,7 +94,7 @@ def test_the_death_of_its_server_ends_it_with_that_reason(dev: Process):
     assert not data.exists()
 
 
-@pytest.mark.timeout(120)
+@pytest.mark.timeout(300)
 def test_the_death_of_a_worker_is_shown(dev: Process):
     workers = [child for child in family(dev) if "worker" in command_of(child)]
     workers[0].kill()
@@ -105,7 +105,7 @@ def test_the_death_of_a_worker_is_shown(dev: Process):
     assert guards(data) == []
 
 
-@pytest.mark.timeout(120)
+@pytest.mark.timeout(300)
 def test_init_makes_a_cluster_once_and_a_server_goes_on_from_it(tmp_path: Path):
     command = [*ZLAYERD, "init", "--data-dir", str(tmp_path / "data"), "--cluster-id", "c-1"]
     first = subprocess.run(command, capture_output=True, text=True, check=True)
@@ -165,7 +165,7 @@ def test_a_second_server_on_the_same_folder_is_told_why_it_can_t_be(tmp_path: Pa
         first.close()
 
 
-@pytest.mark.timeout(120)
+@pytest.mark.timeout(300)
 def test_bench_prints_one_object_with_every_figure():
     command = [*ZLAYERD, "bench", "heartbeats", "--workers", "20", "--seconds", "1", "--json"]
     done = subprocess.run(command, capture_output=True, text=True, check=False)

@@ -10,7 +10,7 @@ import pytest
 
 from tests.harness import Process, cluster
 
-pytestmark = [pytest.mark.cluster, pytest.mark.timeout(120)]
+pytestmark = pytest.mark.cluster
 
 PAGE = Path(__file__).parents[3] / "docs" / "guides" / "python.md"
 

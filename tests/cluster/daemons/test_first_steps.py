@@ -11,7 +11,7 @@ import pytest
 from tests.harness import Cluster, cluster, eventually
 from zlayer_native.identity.authority import Authority
 
-pytestmark = [pytest.mark.cluster, pytest.mark.timeout(120)]
+pytestmark = pytest.mark.cluster
 
 
 def test_ps_says_that_there_are_no_workers(tmp_path: Path) -> None:

@@ -22,7 +22,7 @@ from zlayer_native.api.auth import ApiToken
 pytestmark = pytest.mark.cluster
 
 
-@pytest.mark.timeout(120)
+@pytest.mark.timeout(300)
 def test_both_live_on_and_read_what_has_changed(tmp_path: Path) -> None:
     with cluster(tmp_path) as running:
         server = running.server or running.start_server()
@@ -78,7 +78,7 @@ def document(folder: Path, **blocks: Any) -> dict[str, Any]:
     return {"data_dir": data, "http": http, "cluster": {"mode": "single-node"}, **blocks}
 
 
-@pytest.mark.timeout(120)
+@pytest.mark.timeout(300)
 def test_a_new_pair_of_files_is_taken_over_and_what_waits_is_named(tmp_path: Path) -> None:
     pairs = [self_signed(tmp_path, name) for name in ("old", "new")]
     https = [dict(zip(("cert_file", "key_file"), map(str, pair), strict=True)) for pair in pairs]
@@ -102,7 +102,7 @@ def test_a_new_pair_of_files_is_taken_over_and_what_waits_is_named(tmp_path: Pat
         process.close()
 
 
-@pytest.mark.timeout(120)
+@pytest.mark.timeout(300)
 def test_what_came_from_a_pipe_stays(tmp_path: Path) -> None:
     config = tmp_path / "pipe"
     os.mkfifo(config)

@@ -19,7 +19,7 @@ from tests.harness import Cluster, cluster, command_of, eventually, guards
 from tests.patience import PATIENCE
 from tests.ports import free_port, free_ports_for_replicas
 
-pytestmark = [pytest.mark.cluster, pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300)]
 
 #: Answers to SIGTERM only after a while, so that a stop that does not wait is noticed.
 _PROGRAM = """

@@ -92,7 +92,7 @@ def check_replicas(node: OneServer) -> None:
     )
 
 
-@pytest.mark.timeout(240)
+@pytest.mark.timeout(300)
 def test_a_session_goes_on_at_another_server_when_the_leader_dies(tmp_path: Path) -> None:
     with servers(tmp_path) as cluster:
         leader = cluster.leader()
@@ -124,7 +124,7 @@ def test_a_session_goes_on_at_another_server_when_the_leader_dies(tmp_path: Path
         check_link_of_a_dead_server(unused, leader, other)
 
 
-@pytest.mark.timeout(240)
+@pytest.mark.timeout(300)
 def test_static_nodes_show_their_replicas_and_whom_they_miss(tmp_path: Path) -> None:
     nodes = StaticNodes(tmp_path, threshold=10)
 

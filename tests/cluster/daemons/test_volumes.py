@@ -17,7 +17,7 @@ from tests.harness import Process, cluster, end_guards, eventually, guards
 from tests.patience import PATIENCE
 from tests.ports import free_port
 
-pytestmark = [pytest.mark.cluster, pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300)]
 
 #: Leaves in its folder what no state of a daemon may look like.
 _UNTIDY = "umask 0; ln -sf /nowhere link; touch open; exec sleep 1000"

@@ -14,7 +14,7 @@ import pytest
 
 from tests.harness import Process, cluster, eventually
 
-pytestmark = [pytest.mark.cluster, pytest.mark.timeout(180)]
+pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300), pytest.mark.timing]
 
 #: Seconds that systemd allows here between two signs.
 _ALLOWED = 1.5

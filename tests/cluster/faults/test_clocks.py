@@ -22,7 +22,7 @@ from tests.harness import ZLAYERD, Process, eventually
 from tests.patience import PATIENCE
 from zlayer_native.errors import CoreError
 
-pytestmark = [pytest.mark.cluster, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.cluster, pytest.mark.timeout(600), pytest.mark.timing]
 
 HOUR, DAY = 3600, 86_400
 TOKENS = "/api/v1/cluster/tokens"

@@ -19,7 +19,7 @@ from tests.harness import ZLAYERD
 from tests.requirements import require
 from tests.results import keep, quantile
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 
 WRITERS = 4
 #: Seconds between two writes of a writer: 50 rounds fit into the tokens that a cluster keeps.
@@ -42,7 +42,7 @@ def test_a_killed_leader_costs_a_moment_and_no_acknowledged_write(
     tmp_path: Path, rounds: int, p50_max: float, p99_max: float
 ):
     took: list[float] = []
-    with servers(tmp_path) as running:
+    with servers(tmp_path, real_times=True) as running:
         trails = [Trail(server) for server in running.all]
         with WriteLoad(running, writers=WRITERS, pause=PAUSE) as load:
             for _ in range(rounds):
@@ -151,7 +151,7 @@ def test_a_leader_that_is_lost_otherwise_costs_no_acknowledged_write(
 ):
     took: list[float] = []
     without_beats: list[float] = []
-    with servers(tmp_path, 3, network, **UNLIMITED) as running:
+    with servers(tmp_path, 3, network, real_times=True, **UNLIMITED) as running:
         trails = [Trail(server) for server in running.all]
         leader, *others = running.all
         beats = BeatLoad(running, others[-1])
@@ -214,12 +214,12 @@ def judge(
 @pytest.mark.parametrize(
     "seconds",
     [
-        pytest.param(15, marks=pytest.mark.timeout(180), id="share"),
+        pytest.param(15, marks=pytest.mark.timeout(300), id="share"),
         pytest.param(600, marks=[pytest.mark.slow, pytest.mark.timeout(1200)], id="whole"),
     ],
 )
 def test_nobody_is_elected_while_the_leader_is_only_busy(tmp_path: Path, seconds: int):
-    with contextlib.closing(Servers(tmp_path)) as running:
+    with contextlib.closing(Servers(tmp_path, real_times=True)) as running:
         # The writes are to keep it busy, not other programs. Only root gets the priority.
         leader = running.form(["nice", "-n", "-15", *ZLAYERD])
         before = {server.node_id: ballot(server.status()) for server in running.all}

@@ -10,7 +10,7 @@ from tests.cluster.long_runs.fencing import FAULTS, Runs, fleet
 from tests.cluster.support.namespaces import why_not
 from tests.requirements import require
 
-pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300), pytest.mark.timing]
 
 
 @pytest.fixture(scope="module")

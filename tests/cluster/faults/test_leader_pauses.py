@@ -23,7 +23,7 @@ from tests.cluster.support.servers import OneServer, Servers, servers
 from tests.cluster.support.write_load import WriteLoad
 from tests.harness import eventually
 
-pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300), pytest.mark.timing]
 
 #: Seconds; together less than the pauses from 5 s on, so that a pause could end a lease.
 TTL = GRACE = 2
@@ -42,7 +42,7 @@ def test_a_leader_that_slept_does_nothing_on_its_own(tmp_path: Path, pause: int)
         "heartbeat_grace": GRACE,
         "failover_heartbeat_ttl": TTL + GRACE,
     }
-    with servers(tmp_path, **lease) as running, ThreadPoolExecutor() as threads:
+    with servers(tmp_path, real_times=True, **lease) as running, ThreadPoolExecutor() as threads:
         trails = [Trail(server) for server in running.all]
         token = running.token(uses=len(NAMES))
         for name in NAMES:

@@ -24,7 +24,7 @@ from tests.cluster.support.write_load import WriteLoad
 from tests.harness import ZLAYERD, eventually
 from tests.requirements import require
 
-pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300), pytest.mark.timing]
 
 SERVERS = 3
 #: Their host hears all servers, whatever is cut between those.
@@ -75,7 +75,10 @@ def mute(network: Network, server: int, others: list[int]) -> None:
 def test_a_leader_that_is_cut_off_acknowledges_nothing_and_another_one_leads(
     tmp_path: Path, network: Network, cut: Callable[[Network, int, list[int]], None]
 ):
-    with servers(tmp_path, SERVERS, network) as running, ThreadPoolExecutor() as threads:
+    with (
+        servers(tmp_path, SERVERS, network, real_times=True) as running,
+        ThreadPoolExecutor() as threads,
+    ):
         trails = [Trail(server) for server in running.all]
         old = running.leader()
         others = running.others(old)
@@ -112,7 +115,7 @@ def test_a_leader_that_is_cut_off_acknowledges_nothing_and_another_one_leads(
 def test_a_bridge_between_two_servers_that_do_not_hear_each_other_is_enough(
     tmp_path: Path, network: Network
 ):
-    with servers(tmp_path, SERVERS, network) as running:
+    with servers(tmp_path, SERVERS, network, real_times=True) as running:
         trails = [Trail(server) for server in running.all]
         # The leader is one end: the other end hears nobody who leads, and wants to.
         end = running.leader()
@@ -153,7 +156,7 @@ def test_workers_of_a_leader_that_is_cut_off_go_on_with_another_server(
         "failover_heartbeat_ttl": ttl + grace,
     }
     assert seconds >= 2 * (ttl + grace), "no lease could end"
-    with servers(tmp_path, SERVERS, network, **lease) as running:
+    with servers(tmp_path, SERVERS, network, real_times=True, **lease) as running:
         trails = [Trail(server) for server in running.all]
         token = running.token(uses=4)
         old = running.leader()
@@ -200,7 +203,7 @@ def wait_ready(running: Servers, among: list[OneServer], count: int) -> None:
 def test_cuts_that_come_and_go_cost_no_acknowledged_write(
     tmp_path: Path, network: Network, seconds: int
 ):
-    with servers(tmp_path, SERVERS, network) as running:
+    with servers(tmp_path, SERVERS, network, real_times=True) as running:
         trails = [Trail(server) for server in running.all]
         with WriteLoad(running, writers=WRITERS, pause=PAUSE) as load:
             load.ledger.wait_count(STEADY, within=60)

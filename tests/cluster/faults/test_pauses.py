@@ -10,7 +10,7 @@ import pytest
 
 from tests.harness import cluster
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 
 
 @pytest.mark.parametrize(

@@ -14,7 +14,7 @@ import zlayer_native as zl
 from tests.cluster.support.servers import servers
 from tests.harness import eventually
 
-pytestmark = [pytest.mark.cluster, pytest.mark.timeout(180)]
+pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300), pytest.mark.timing]
 
 
 async def test_a_client_leaves_a_server_that_answers_nothing(tmp_path: Path) -> None:

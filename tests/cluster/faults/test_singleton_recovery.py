@@ -70,7 +70,7 @@ class Site:
 
 @pytest.fixture
 def site(tmp_path: Path) -> Iterator[Site]:
-    with cluster(tmp_path) as running:
+    with cluster(tmp_path, real_times=True) as running:
         yield Site(running)
 
 

@@ -13,13 +13,15 @@ from tests.harness import eventually
 from tests.patience import PATIENCE
 from zlayer_native.worker.server_list import ServerList
 
-pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300), pytest.mark.timing]
 
 TTL = GRACE = 3
 
 
 def test_the_workers_of_a_follower_that_stands_still_are_not_declared_dead(tmp_path: Path) -> None:
-    with servers(tmp_path, heartbeat_min_ttl=TTL, heartbeat_grace=GRACE) as cluster:
+    with servers(
+        tmp_path, heartbeat_min_ttl=TTL, heartbeat_grace=GRACE, real_times=True
+    ) as cluster:
         leader = cluster.leader()
         follower = cluster.others(leader)[0]
         cluster.start_worker("w", cluster.token(), [follower])

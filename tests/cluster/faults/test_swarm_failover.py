@@ -14,7 +14,7 @@ from tests.cluster.support.swarm import Swarm
 from tests.harness import eventually, ordered
 from tests.results import keep, quantile
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 
 CAP = 50
 #: Seconds in which a worker has to be back.
@@ -31,7 +31,7 @@ RECONNECT = 30.0
 def test_a_killed_leader_costs_no_worker_its_life(tmp_path: Path, workers: int, kills: int):
     whole: list[float] = []
     hit: list[int] = []
-    with servers(tmp_path, max_heartbeats_per_second=CAP) as running:
+    with servers(tmp_path, max_heartbeats_per_second=CAP, real_times=True) as running:
         trails = [Trail(server) for server in running.all]
         token = running.token(uses=workers).read_text().strip()
         with Swarm(running, workers, token) as swarm:
@@ -99,7 +99,7 @@ def test_a_killed_leader_costs_no_worker_its_life(tmp_path: Path, workers: int, 
 @pytest.mark.timeout(900)
 def test_a_whole_fleet_is_back_in_time_after_the_loss_of_the_server_that_held_it(tmp_path: Path):
     workers = 10_000
-    with servers(tmp_path, max_heartbeats_per_second=CAP) as running:
+    with servers(tmp_path, max_heartbeats_per_second=CAP, real_times=True) as running:
         leader = running.leader()
         survivors = running.others(leader)
         token = running.token(uses=workers).read_text().strip()
@@ -139,7 +139,7 @@ def test_a_whole_fleet_is_back_in_time_after_the_loss_of_the_server_that_held_it
 @pytest.mark.timeout(300)
 def test_a_server_that_is_back_gets_its_share_of_workers_and_no_worker_is_suspect(tmp_path: Path):
     workers = 60
-    with servers(tmp_path, max_heartbeats_per_second=CAP) as running:
+    with servers(tmp_path, max_heartbeats_per_second=CAP, real_times=True) as running:
         trail = Trail(running.all[0])
         token = running.token(uses=workers).read_text().strip()
         with Swarm(running, workers, token) as swarm:

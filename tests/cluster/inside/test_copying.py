@@ -19,7 +19,7 @@ from tests.harness import ZLAYERD, cluster, eventually
 from tests.patience import PATIENCE
 from zlayer_native.errors import InvalidRequest, Refused
 
-pytestmark = [pytest.mark.cluster, pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300)]
 
 BYTES = random.Random(1).randbytes(2_050_000)
 ODD_NAMES = ["-rf", "a b", "a:b", "*", "$(x)'\"", "é€", "a\\tb", "line\n", "n" * 255]

@@ -20,7 +20,7 @@ from tests.patience import PATIENCE
 from zlayer_native import blocking
 from zlayer_native.errors import ApiError, ExecTimeout, Refused
 
-pytestmark = [pytest.mark.cluster, pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300)]
 
 BYTES = random.Random(1).randbytes(3 << 20)
 #: Prints the id of a child, and waits for it.

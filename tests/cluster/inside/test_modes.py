@@ -12,7 +12,7 @@ from tests.cluster.inside.caller import Caller, tree
 from tests.cluster.support.servers import OneServer, Servers
 from tests.cluster.support.static_nodes import StaticNodes
 
-pytestmark = [pytest.mark.cluster, pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300)]
 
 
 class SingleNode(Servers):

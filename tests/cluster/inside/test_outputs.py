@@ -26,7 +26,7 @@ from tests.harness import Cluster, eventually
 from tests.patience import PATIENCE
 from zlayer_native.errors import Refused
 
-pytestmark = [pytest.mark.cluster, pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300)]
 
 LIMITS = {"max_outputs_per_job": "1MiB"}
 WORKER = ["--set", "services.max_unpacked_size=2MiB"]

@@ -22,7 +22,7 @@ from tests.patience import PATIENCE
 from tests.ports import free_ports_for_replicas
 from zlayer_native.errors import Refused
 
-pytestmark = [pytest.mark.cluster, pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300)]
 
 #: The first byte of a connection chooses: `e` echoes, `h` answers the whole input with its hash,
 #: and `s` shuts its own side first, and stores the hash.

@@ -19,7 +19,7 @@ from tests.clusters import configs
 from tests.harness import ZLAYERD, Cluster, cluster, end_guards, eventually
 from tests.patience import PATIENCE
 
-pytestmark = [pytest.mark.cluster, pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300)]
 
 JOBS = "/api/v1/jobs"
 

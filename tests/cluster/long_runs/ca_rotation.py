@@ -58,7 +58,7 @@ def run(root: Path, count: int, off: int, spread: int) -> dict[str, Any]:
         leader.kill()
         running.restart(leader)
 
-    with servers(root) as running:
+    with servers(root, real_times=True) as running:
         token = running.token(uses=count)
         names = [f"w{number}" for number in range(count)]
         workers = {name: running.start_worker(name, token) for name in names}

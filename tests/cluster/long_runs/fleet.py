@@ -134,7 +134,10 @@ class Fleet:
 
 def run(root: Path, workers: int, count: int, hold: float, *, settle: float) -> dict[str, Any]:
     limits = {"connections_per_source_max": 20_000}  # All come from loopback.
-    with servers(root, count, worker_limits=limits) as running, contextlib.ExitStack() as stack:
+    with (
+        servers(root, count, worker_limits=limits, real_times=True) as running,
+        contextlib.ExitStack() as stack,
+    ):
         fleet = Fleet(running, workers)
         report = {"workers": workers, "servers": count, "services": len(fleet.names)}
         report |= {"enrolled_s": fleet.enrol(stack), "placed_s": fleet.declare()}

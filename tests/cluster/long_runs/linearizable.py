@@ -47,7 +47,7 @@ def run(root: Path, seconds: float, seed: int, clients: int) -> tuple[Load, Faul
     """Lets clients work under faults for so long. Servers are cut off only where hosts can be."""
     with contextlib.ExitStack() as stack:
         network = None if why_not() else stack.enter_context(Network(CLIENTS))
-        running = stack.enter_context(servers(root, SERVERS, network))
+        running = stack.enter_context(servers(root, SERVERS, network, real_times=True))
         grants = ["--role", "client", "--allow", "kv:rw:", "--allow", "lock:"]
         token = running.token(*grants, uses=clients)
         load = Load([each.workers for each in running.all], token, root, clients, seed)

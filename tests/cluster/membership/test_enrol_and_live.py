@@ -12,7 +12,8 @@ from tests.patience import PATIENCE
 
 pytestmark = pytest.mark.cluster
 
-TTL, GRACE = 2, 1
+#: Seconds. The grace outlasts a stall of a live worker, and the tests wait for it to end.
+TTL, GRACE = 2, 8
 WORKERS = 20
 
 
@@ -86,7 +87,7 @@ def test_twenty_workers_five_deaths_and_a_killed_server(running: Cluster):
     assert "no uses left" in again.text()
 
 
-@pytest.mark.timeout(180)
+@pytest.mark.timeout(300)
 def test_a_stopped_worker_expires_and_recovers_with_the_same_id(running: Cluster):
     workers = start_workers(running, 3)
     before = running.nodes()["w00"]
@@ -99,7 +100,7 @@ def test_a_stopped_worker_expires_and_recovers_with_the_same_id(running: Cluster
     assert event_kinds(running.events(revision), "w01") == []
 
 
-@pytest.mark.timeout(180)
+@pytest.mark.timeout(300)
 def test_sigterm_is_a_farewell_and_a_restart_needs_no_token(patient: Cluster):
     workers = start_workers(patient, 2)
     node_id = patient.nodes()["w00"]["id"]
@@ -114,7 +115,7 @@ def test_sigterm_is_a_farewell_and_a_restart_needs_no_token(patient: Cluster):
     assert event_kinds(patient.events(revision), "w00") == ["left", "joined"]
 
 
-@pytest.mark.timeout(180)
+@pytest.mark.timeout(300)
 def test_a_removed_node_is_cut_off_and_stays_out(patient: Cluster):
     workers = start_workers(patient, 2)
     node = patient.nodes()["w00"]

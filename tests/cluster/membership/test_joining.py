@@ -13,7 +13,7 @@ import pytest
 
 from tests.cluster.support.servers import OneServer
 from tests.harness import ZLAYERD, Folder, Process, event_kinds, eventually
-from tests.patience import PATIENCE
+from tests.patience import ELECTION_TIMEOUT, PATIENCE
 from zlayer_native.bench.local_daemons import LocalWorker
 from zlayer_native.bench.settling import wait_settled
 
@@ -35,7 +35,7 @@ class Growing(Folder):
         return server
 
     def run(self, server: OneServer, *args: str) -> None:
-        server.args = server.flags(*args)
+        server.args = server.flags(f"--set=cluster.election_timeout={ELECTION_TIMEOUT}", *args)
         self.launch(server)
         server.wait_answering(PATIENCE)
 

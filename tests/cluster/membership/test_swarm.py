@@ -9,7 +9,7 @@ import pytest
 
 from tests.harness import ZLAYERD
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 
 CAP = 50
 
@@ -17,7 +17,7 @@ CAP = 50
 @pytest.mark.parametrize(
     ("workers", "seconds"),
     [
-        pytest.param(500, 15, marks=pytest.mark.timeout(240)),
+        pytest.param(500, 15, marks=pytest.mark.timeout(300)),
         pytest.param(10_000, 300, marks=[pytest.mark.slow, pytest.mark.timeout(1200)]),
     ],
 )

@@ -16,7 +16,7 @@ import zlayer_native as zl
 from tests.harness import Cluster, Process, cluster, eventually
 from tests.ports import free_ports_for_replicas
 
-pytestmark = [pytest.mark.cluster, pytest.mark.timeout(180)]
+pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300)]
 
 PAGE = Path(__file__).parents[3] / "docs/services.md"
 

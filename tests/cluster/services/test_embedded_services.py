@@ -27,7 +27,7 @@ from zlayer_native import (
     blocking,
 )
 
-pytestmark = [pytest.mark.cluster, pytest.mark.timeout(180)]
+pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300)]
 
 
 QUICK = {"healthy_for": "100ms"}

@@ -14,7 +14,7 @@ from tests.ports import free_ports_for_replicas
 from zlayer_native import Cluster, ServicesConfig
 from zlayer_native.errors import InvalidRequest
 
-pytestmark = [pytest.mark.cluster, pytest.mark.timeout(120)]
+pytestmark = pytest.mark.cluster
 
 _WEB = {
     "name": "web",

@@ -12,7 +12,7 @@ import pytest
 from tests.harness import Cluster, cluster, eventually
 from tests.ports import free_port
 
-pytestmark = [pytest.mark.cluster, pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300)]
 
 #: Quick restarts: a crash loop is then known after its least time, and nothing else waits.
 QUICK = {"restart": {"delay": "200ms", "factor": 1}, "update": {"healthy_for": "200ms"}}

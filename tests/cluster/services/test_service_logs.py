@@ -11,7 +11,7 @@ import pytest
 from tests.harness import cluster, eventually
 from tests.patience import PATIENCE
 
-pytestmark = [pytest.mark.cluster, pytest.mark.timeout(180)]
+pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300)]
 
 REPLICAS, LINES, DOTS = 4, 4_000, 15_000
 

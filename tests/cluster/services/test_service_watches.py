@@ -16,7 +16,7 @@ from tests.cluster.support.servers import OneServer, Servers, servers
 from tests.patience import PATIENCE
 from tests.ports import free_ports_for_replicas
 
-pytestmark = [pytest.mark.cluster, pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300)]
 
 WEB = {
     "name": "web",

@@ -19,7 +19,7 @@ from tests.harness import NO_CAS, Cluster, Process, cluster, eventually, guards
 from tests.patience import PATIENCE
 from tests.ports import free_ports_for_replicas
 
-pytestmark = [pytest.mark.cluster, pytest.mark.timeout(180)]
+pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300)]
 
 WORKERS = ("a", "b", "c")
 #: An hour, by `make test-slow` only.
@@ -101,6 +101,7 @@ def fleet(tmp_path: Path) -> Iterator[Fleet]:
         yield Fleet(running)
 
 
+@pytest.mark.timing
 def test_a_service_lives_on_through_what_happens_to_its_workers(fleet: Fleet):
     zlayerd = fleet.cluster.cli
     web = fleet.declare(disconnect={"lost_after": "10s"})  # A daemon may be slow to start.

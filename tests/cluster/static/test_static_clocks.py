@@ -13,7 +13,7 @@ from tests.cluster.support.static_nodes import StaticNodes
 from tests.cluster.support.wall_clock import WallClock, build
 from tests.harness import ZLAYERD
 
-pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300), pytest.mark.timing]
 
 HOUR, DAY = 3600, 86_400
 #: By node, in seconds. Node 5 has the right time.

@@ -61,6 +61,7 @@ def declare(nodes: StaticNodes, through: OneServer) -> None:
     assert done.returncode == 0, done.stderr
 
 
+@pytest.mark.timing
 def test_services_outlive_the_leader_and_it_leads_again_with_what_was_changed(
     nodes: StaticNodes,
 ) -> None:
@@ -81,6 +82,7 @@ def test_services_outlive_the_leader_and_it_leads_again_with_what_was_changed(
 
 
 @pytest.mark.timeout(300)
+@pytest.mark.timing
 def test_a_node_whose_interpreter_is_blocked_stays_healthy(nodes: StaticNodes) -> None:
     """The probes are answered without the GIL, to the other nodes and to strangers."""
     for blocked in nodes.all:

@@ -12,7 +12,7 @@ from tests.cluster.support.namespaces import Network, why_not
 from tests.cluster.support.static_nodes import StaticNodes
 from tests.requirements import require
 
-pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300), pytest.mark.timing]
 
 SEED = 7
 

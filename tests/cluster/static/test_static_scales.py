@@ -9,7 +9,7 @@ import pytest
 from tests.cluster.long_runs.static_scales import SERVICES, Kills
 from tests.cluster.support.static_nodes import StaticNodes
 
-pytestmark = [pytest.mark.cluster, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.cluster, pytest.mark.timeout(600), pytest.mark.timing]
 
 
 @pytest.mark.parametrize("kills", [2, pytest.param(20, marks=pytest.mark.slow)])

@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 import copy
 import json
-import shutil
 import subprocess
 from collections.abc import Iterator, Sequence
 from pathlib import Path
@@ -14,14 +13,13 @@ from typing import Any
 import httpx
 
 from tests.cluster.support.namespaces import Network, address
+from tests.clusters import copy_authority, share_authority
 from tests.harness import ZLAYERD, Folder, Process, Server, eventually
 from tests.patience import PATIENCE
 from tests.ports import free_port
 from zlayer_native.bench.local_daemons import LocalWorker
 from zlayer_native.bench.settling import LEVEL_MAX, wait_leader, wait_settled
 
-#: What makes the four files of an authority: they are the same on every server.
-AUTHORITY = ("ca.key", "ca.pem", "token.key", "cluster.json")
 #: The attributes of a server that are addresses.
 PORTS = ("http", "workers", "raft")
 
@@ -71,9 +69,15 @@ class Servers(Folder):
     """Servers of one cluster below one folder, by id from 1."""
 
     def __init__(
-        self, root: Path, count: int = 3, network: Network | None = None, **cluster: Any
+        self,
+        root: Path,
+        count: int = 3,
+        network: Network | None = None,
+        *,
+        real_times: bool = False,
+        **cluster: Any,
     ) -> None:
-        super().__init__(root)
+        super().__init__(root, real_times=real_times)
         self.all = [OneServer(root, node_id, network) for node_id in range(1, count + 1)]
         self._cluster = cluster
 
@@ -91,6 +95,7 @@ class Servers(Folder):
 
         Servers of an earlier release need a lower feature `level`; 0 is any.
         """
+        self._note_server_program(program)
         self._share_authority(program)
         for server in self.all:
             self.start(server, program)
@@ -98,21 +103,14 @@ class Servers(Folder):
         return self.leader()
 
     def _share_authority(self, program: Sequence[str]) -> None:
-        first, *others = self.all
-        made = subprocess.run(
-            [*program, "init", "-c", str(self.config(first))],
-            capture_output=True,
-            text=True,
-            timeout=60,
-            check=False,
-        )
+        data_dirs = [server.data for server in self.all]
+        if list(program) == ZLAYERD:
+            share_authority(data_dirs)  # It saves the start of a process.
+            return
+        command = [*program, "init", "-c", str(self.config(self.all[0]))]
+        made = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE)
         assert made.returncode == 0, made.stderr
-        for server in others:
-            folder = server.data / "cluster"
-            folder.mkdir(parents=True, mode=0o700)
-            server.data.chmod(0o700)
-            for name in AUTHORITY:
-                shutil.copy(first.data / "cluster" / name, folder / name)
+        copy_authority(data_dirs[0], data_dirs[1:])
 
     def config(self, server: OneServer) -> Path:
         """Writes a server's configuration."""
@@ -121,7 +119,7 @@ class Servers(Folder):
             "name": f"server-{server.node_id}",
             "data_dir": str(server.data),
             "http": {"bind": server.http},
-            "cluster": self.cluster_block(server),
+            "cluster": self._with_times(self.cluster_block(server)),
         }
         path.write_text(json.dumps(document))
         return path
@@ -139,6 +137,7 @@ class Servers(Folder):
 
     def start(self, server: OneServer, program: Sequence[str] = ZLAYERD) -> None:
         """Starts a server, or starts it again on what it has; does not wait."""
+        self._note_server_program(program)
         server.args = ["server", "-c", str(self.config(server))]
         self.launch(server, server.program(program))
 
@@ -237,10 +236,10 @@ class Servers(Folder):
 
 @contextlib.contextmanager
 def servers(
-    root: Path, count: int = 3, network: Network | None = None, **cluster: Any
+    root: Path, count: int = 3, network: Network | None = None, **options: Any
 ) -> Iterator[Servers]:
-    """A formed cluster of servers whose processes all end with the block."""
-    running = Servers(root, count, network, **cluster)
+    """A formed cluster of servers whose processes all end with the block; options as `Servers`."""
+    running = Servers(root, count, network, **options)
     try:
         running.form()
         yield running

@@ -13,6 +13,7 @@ from typing import Any
 import httpx
 import uvicorn
 
+from tests.patience import PATIENCE
 from tests.unit.api.api import EVENTS, Api, running_api
 from zlayer_native.api import Scope
 
@@ -104,7 +105,7 @@ class Frames:
         """
         frame = Frame()
         while True:
-            async with asyncio.timeout(20):
+            async with asyncio.timeout(PATIENCE):
                 line = await anext(self._lines)
             if not line:
                 return frame

@@ -12,6 +12,7 @@ from typing import Any
 import httpx
 
 from tests.boundary.real_core import RealCore, real_core
+from tests.patience import PATIENCE
 from tests.unit.api.documented import Documented
 from tests.unit.api.live import served
 from zlayer_native.api import ApiOptions, ApiTokens, Scope, create_app, new_secret
@@ -67,6 +68,6 @@ async def api_over_core(root: Path, **options: Any) -> AsyncIterator[Running]:
         url = await stack.enter_async_context(served(Documented(app)))
         stack.callback(stopping.set)
         headers = {"authorization": f"Bearer {known.secrets[Scope.ADMIN]}"}
-        client = httpx.AsyncClient(base_url=url, headers=headers, timeout=20)
+        client = httpx.AsyncClient(base_url=url, headers=headers, timeout=PATIENCE)
         await stack.enter_async_context(client)
         yield Running(core, url, known.secrets, client, app.state.history)

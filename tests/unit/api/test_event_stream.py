@@ -13,6 +13,7 @@ import pytest
 from starlette.applications import Starlette
 from starlette.routing import Route
 
+from tests.patience import PATIENCE
 from tests.unit.api.api import EVENTS, settled
 from tests.unit.api.fake_core import FakeCore
 from tests.unit.api.live import Live, frames, live, served
@@ -31,7 +32,7 @@ async def running() -> AsyncIterator[Live]:
 
 async def until(check: Callable[[], bool]) -> None:
     """Lets the loop run until `check` is true."""
-    async with asyncio.timeout(20):
+    async with asyncio.timeout(PATIENCE):
         while True:
             if check():
                 return
@@ -263,7 +264,7 @@ async def test_streams_are_counted_and_given_back(
         assert refused.response.headers["retry-after"] == "1"
         assert (await running.api.call("GET", EVENTS)).status_code == 200  # Pages are no streams.
     for _ in range(10):  # The places of readers that have gone are free again.
-        async with asyncio.timeout(20):
+        async with asyncio.timeout(PATIENCE):
             while True:
                 async with running.stream() as stream:
                     if stream.response.status_code == 200:

@@ -12,6 +12,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from tests.captured_logs import capture_logs
+from tests.patience import PATIENCE
 from tests.unit.api.api import EVENTS, JTI, NODES, TOKENS, Api, running_api
 from zlayer_native.api import Scope
 from zlayer_native.identity.authority import Authority
@@ -102,7 +103,7 @@ async def answer(api: Api, scope: dict[str, Any], body: bytes) -> list[Any]:
     async def send(message: MutableMapping[str, Any]) -> None:
         sent.append(message)
 
-    async with asyncio.timeout(10):
+    async with asyncio.timeout(PATIENCE):
         await api.app(scope, receive, send)
     return sent
 

@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 from tests.captured_logs import capture_logs
+from tests.patience import PATIENCE
 from tests.unit.api.api import EVENTS, NODES, RAFT, TOKENS, Api, problem, running_api
 from tests.unit.api.test_auth import SERVICES
 from zlayer_native.api import Scope
@@ -348,7 +349,7 @@ def unknown(lines: Sequence[Mapping[str, Any]]) -> int:
 
 
 async def until(check: Callable[[], bool]) -> None:
-    async with asyncio.timeout(20):
+    async with asyncio.timeout(PATIENCE):
         while not check():  # noqa: ASYNC110 - nothing to wait on
             await asyncio.sleep(0.01)
 

@@ -103,6 +103,7 @@ def test_a_host_with_one_address_is_not_probed(
         assert api.get("/a") == api.get("/a") == {}
 
 
+@pytest.mark.timing
 def test_a_recovery_finds_a_running_server_behind_a_silent_address(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

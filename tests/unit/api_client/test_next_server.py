@@ -21,6 +21,7 @@ def client(*ports: int, timeout: float = PATIENCE) -> Api:
     return Remote(",".join(f"http://127.0.0.1:{port}" for port in ports), timeout=timeout).connect()
 
 
+@pytest.mark.timing
 def test_a_read_goes_on_after_silence_and_the_next_call_begins_there() -> None:
     with (
         scripted([SILENCE]) as first,

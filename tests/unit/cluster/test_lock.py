@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from tests.patience import PATIENCE
 from zlayer_native._bridge.coordination import LockLease
 from zlayer_native.cluster.election import campaign
 from zlayer_native.cluster.lock import Lock
@@ -219,7 +220,7 @@ async def test_a_cancellation_by_somebody_else_is_not_swallowed_with_it(core: Fa
         await asyncio.Event().wait()
 
     with pytest.raises(asyncio.CancelledError):
-        await asyncio.wait_for(asyncio.ensure_future(body()), 10)
+        await asyncio.wait_for(asyncio.ensure_future(body()), PATIENCE)
 
 
 async def test_an_object_is_for_one_use_at_a_time(core: FakeCore) -> None:

@@ -18,6 +18,7 @@ import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 
+from tests.patience import PATIENCE
 from tests.ports import free_port
 from tests.unit.api.api import EVENTS, NODES, Api, running_api
 from tests.unit.cli.certificates import self_signed
@@ -64,7 +65,7 @@ class Running:
         return connected
 
     async def until(self, check: Callable[[], Any]) -> None:
-        async with asyncio.timeout(20):
+        async with asyncio.timeout(PATIENCE):
             while not check():  # noqa: ASYNC110 - nothing to wait on
                 await asyncio.sleep(0.01)
 
@@ -125,7 +126,7 @@ async def test_a_name_is_listened_on_at_all_its_addresses_that_are_here(
         listener.start(api.app)
         try:
             for host in hosts[:2]:
-                async with httpx.AsyncClient(timeout=20) as client:
+                async with httpx.AsyncClient(timeout=PATIENCE) as client:
                     answer = await client.get(f"http://{host}:{port}/health")
                 assert answer.status_code in (200, 421)
         finally:
@@ -204,7 +205,7 @@ async def test_the_end_of_the_server_is_noticed(monkeypatch: pytest.MonkeyPatch)
 
         # Of this server alone: others run in threads beside it.
         monkeypatch.setattr(http_listener._Uvicorn, "on_tick", fail)
-        async with asyncio.timeout(20):
+        async with asyncio.timeout(PATIENCE):
             assert "no ticks left" in str(await failed)
 
 

@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from tests.patience import PATIENCE
 from zlayer_native.daemon.server_process import ServerProcess
 from zlayer_native.errors import CoreStopped, ZLayerError
 
@@ -36,7 +37,7 @@ async def test_the_end_of_the_http_part_ends_the_wait(
     process, _, http = parts
     waiting = asyncio.create_task(process.wait(asyncio.Event()))
     http.failed.set_result("the HTTP API has stopped")
-    async with asyncio.timeout(20):
+    async with asyncio.timeout(PATIENCE):
         with pytest.raises(ZLayerError, match="the HTTP API has stopped"):
             await waiting
 

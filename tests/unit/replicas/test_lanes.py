@@ -238,6 +238,7 @@ async def test_no_task_starts_again_in_its_lane_after_the_guard_has_died(worker:
     assert worker.ran() == [0, 1, 2, 3]
 
 
+@pytest.mark.timing
 async def test_a_task_that_exited_while_the_guard_was_paused_has_not_timed_out(
     worker: Worker,
 ) -> None:

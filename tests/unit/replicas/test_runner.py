@@ -217,6 +217,7 @@ async def test_one_that_needs_the_lease_waits_for_it(
     await session.until(lambda states: states == {1: "ended"})
 
 
+@pytest.mark.timing
 async def test_the_next_process_renews_the_lease_for_what_it_adopts(
     runs: Run, tmp_path: Path
 ) -> None:

@@ -93,9 +93,9 @@ fn outcome(answered: AdminResponse) -> Outcome {
 }
 
 impl Fleet {
-    /// Start `count` servers that know no others.
+    /// Start `count` servers that know no others. A busy machine starts no election among them; a killed leader is replaced at once.
     pub(crate) fn new(count: u64) -> Self {
-        Self::beating(count, 0)
+        Self::beating(count, 500)
     }
 
     /// As [`Fleet::new`], with this time between heartbeats.
@@ -142,12 +142,12 @@ impl Fleet {
         Self::new(count).form()
     }
 
-    /// As [`Fleet::formed`], for a test that needs its leader to stay: a short stall of the machine starts no election.
+    /// As [`Fleet::formed`], with twice the election timeout, for a test that needs its leader to stay.
     pub(crate) fn steady(count: u64) -> Self {
         Self::formed_beating(count, 1_000)
     }
 
-    /// As [`Fleet::formed`], with this time between heartbeats; an election begins after 2.5 to 4 times as long.
+    /// As [`Fleet::formed`], with this time between heartbeats; an election begins after 5.5 to 7 times as long.
     pub(crate) fn formed_beating(count: u64, heartbeat_ms: u64) -> Self {
         Self::beating(count, heartbeat_ms).form()
     }
