@@ -163,7 +163,7 @@ def test_each_project_has_its_own_pages(fleet, tab):
     fleet.change("PUT", "jobs/look?project=vision", {"exec": ["echo", "seen"]})
     tab.sign_in(sign_in_link(fleet.leader))
     tab.show("events?q=vision")
-    tab.main.get_by_role("link", name="vision..look").first.click()
+    tab.main.get_by_role("link", name="vision/look").first.click()
     expect(tab.page.get_by_role("heading", name="look")).to_be_visible()
     expect(tab.page.get_by_label("Project")).to_have_value("vision")
     tab.show("jobs/look?tab=logs")

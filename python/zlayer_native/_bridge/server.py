@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import copy
 import functools
 import json
 from collections.abc import Awaitable, Callable, Collection, Sequence
+from dataclasses import dataclass, field
 from typing import cast, overload
 
 from zlayer_native._bridge.documents import Document, Metrics, T, parse
@@ -54,17 +56,29 @@ _VALUES_PAGE = 500
 _HAND_OVER_SECS = 2.0
 
 
-class Server(Requests):
-    """Owner of a `ServerNode` on one event loop. Make it with `await Server.start(options)`."""
+@dataclass
+class _Progress:
+    """What changes while a core runs; all scopes of a server share it."""
 
-    #: The project of names that are not qualified. The HTTP API has stand-ins for the others.
-    project = "default"
+    #: Set, and replaced, whenever the core wakes the loop.
+    changed: asyncio.Event = field(default_factory=asyncio.Event)
+    is_stopped: bool = False
+
+
+class Server(Requests):
+    """Owner of a `ServerNode` on one event loop. Make it with `await Server.start(options)`.
+
+    Attributes:
+        node_id: id of this server.
+        scope: the project that requests and views are limited to; None for the whole cluster.
+    """
 
     def __init__(self, node: ServerNode, node_id: int) -> None:
         super().__init__(node, f"server {node_id}")
         self._node = node
-        self._changed = asyncio.Event()
-        self._stopped = False
+        self.node_id = node_id
+        self.scope: str | None = None
+        self._progress = _Progress()
         self._watches: set[int] = set()
         #: Done when the core has ended by itself.
         self.failed: asyncio.Future[CoreStopped] = asyncio.get_running_loop().create_future()
@@ -78,6 +92,23 @@ class Server(Requests):
         """
         payload = json.dumps(options).encode()
         return cls(await asyncio.to_thread(ServerNode.start, payload), options["node_id"])
+
+    def within(self, project: str | None) -> Server:
+        """Return the same server with another scope: one project, or for None the whole cluster.
+
+        Within a project, the core takes and gives local names, and leaves out the others' things.
+        Commands are not limited: as in the log, their names are qualified.
+        """
+        if project == self.scope:
+            return self
+        scoped = copy.copy(self)
+        scoped.scope = project
+        return scoped
+
+    @property
+    def project(self) -> str:
+        """The project of names that are not qualified."""
+        return self.scope or "default"
 
     @property
     def address(self) -> str:
@@ -165,7 +196,8 @@ class Server(Requests):
     async def admin_request(self, request: admin.AdminRequest) -> object: ...
     async def admin_request(self, request: admin.AdminRequest) -> object:
         """Send a request to the servers and return the answer; see `calls.Administers`."""
-        return await self._send_settled(self._node.admin_request, request)
+        send = functools.partial(self._node.admin_request, project=self.scope)
+        return await self._send_settled(send, request)
 
     async def _send_settled(self, send: Callable[[int, bytes], None], document: object) -> object:
         """Send a document and return the answer; wait for a feature level that is about to rise."""
@@ -269,13 +301,13 @@ class Server(Requests):
 
     def _drain(self) -> None:
         super()._drain()
-        self._changed.set()
-        self._changed = asyncio.Event()
+        self._progress.changed.set()
+        self._progress.changed = asyncio.Event()
         self._check_health()
 
     def _check_health(self) -> None:
         stopped = self._node.stopped()
-        if stopped is not None and not self.failed.done() and not self._stopped:
+        if stopped is not None and not self.failed.done() and not self._progress.is_stopped:
             kind = RemovedFromCluster if self._node.was_removed() else CoreStopped
             self.failed.set_result(kind(stopped))
 
@@ -290,8 +322,8 @@ class Server(Requests):
         """
         self._wakeup.check()
         deadline = asyncio.get_running_loop().time() + timeout
-        while (revision := self._node.revision()) <= after and not self._stopped:
-            changed = self._changed
+        while (revision := self._node.revision()) <= after and not self._progress.is_stopped:
+            changed = self._progress.changed
             try:
                 async with time_limit_at(deadline):
                     await changed.wait()
@@ -301,11 +333,11 @@ class Server(Requests):
 
     def nodes(self, query: NodesQuery) -> Document[NodesPage]:
         """A page of nodes in order of id."""
-        return Document(self._node.nodes(json.dumps(query).encode()))
+        return Document(self._node.nodes(json.dumps(query).encode(), self.scope))
 
     def node(self, node_id: int) -> Document[Node] | None:
         """The node with this id, or None."""
-        return _document(self._node.node(node_id))
+        return _document(self._node.node(node_id, self.scope))
 
     def clients(self, after: int, limit: int) -> Document[ClientsPage]:
         """A page of the clients with ids above `after`, in order."""
@@ -329,7 +361,7 @@ class Server(Requests):
 
     def service_spec(self, name: str, version: int) -> Document[Spec] | None:
         """The declaration of a version of a service, or None if that version is not kept."""
-        return _document(self._node.service_spec(name, version))
+        return _document(self._node.service_spec(name, version, self.scope))
 
     def projects(self, name: str | None = None) -> Document[views.ProjectViews]:
         """All projects, or the one with this name."""
@@ -339,21 +371,25 @@ class Server(Requests):
         """Whether there is such a project."""
         return self._node.has_project(name)
 
-    def has_artifact(self, project: str, sha256: str) -> bool:
-        """Whether a project has uploaded or produced an artifact."""
-        return self._node.has_artifact(project, sha256)
+    def project_count(self) -> int:
+        """The number of projects, `default` included."""
+        return self._node.project_count()
+
+    def owned_work(self, owner: str) -> Document[views.OwnedWork]:
+        """The services and jobs that go on in the name of an owner."""
+        return Document(self._node.owned_work(owner, self.scope))
 
     def secrets(self) -> Document[views.SecretsPage]:
-        """All secrets of services, without their values."""
-        return Document(self._node.secrets())
+        """The secrets of services, without their values."""
+        return Document(self._node.secrets(self.scope))
 
     def volumes(self) -> Document[views.VolumeList]:
-        """All named volumes."""
-        return Document(self._node.volumes())
+        """The named volumes; their services' names are qualified in any scope."""
+        return Document(self._node.volumes(self.scope))
 
     def routes(self) -> Document[views.RouteList]:
-        """The routes of all services."""
-        return Document(self._node.routes())
+        """The routes; their services' names are qualified in any scope."""
+        return Document(self._node.routes(self.scope))
 
     async def next_material_request(self) -> views.MaterialRequest:
         """Wait for a worker's next request for private material that it is entitled to."""
@@ -361,17 +397,12 @@ class Server(Requests):
 
     async def open_secret(self, name: str) -> str | None:
         """Return the value of a secret; None if there is none, or if it is not text."""
-        answer = await self._call(lambda ticket: self._node.open_secret(ticket, name))
+        answer = await self._call(lambda ticket: self._node.open_secret(ticket, name, self.scope))
         return cast("str | None", answer["text"])
 
     def expect_stream(self, node_id: int, number: int) -> int:
         """Return a new descriptor for the stream that the request `open_stream` will ask for."""
         return self._node.expect_stream(node_id, number)
-
-    @functools.cached_property
-    def node_id(self) -> int:
-        """Id of this server."""
-        return parse(self.status())["node_id"]
 
     def send_material(self, request_id: int, content: bytes) -> None:
         """Answer such a request."""
@@ -420,7 +451,6 @@ class Server(Requests):
         classes: Collection[EventClass] = (),
         *,
         before: int | None = None,
-        project: str | None = None,
     ) -> Document[EventsPage]:
         """At most `limit` events above the revision `after`, oldest first.
 
@@ -429,16 +459,14 @@ class Server(Requests):
             limit: the most events.
             classes: only these classes; none for all.
             before: only revisions below it, and of those the newest.
-            project: only this project's events, and those of nodes.
         """
         query: EventsQuery = {
             "after": after,
             "before": before,
             "limit": limit,
             "classes": list(classes),
-            "project": project,
         }
-        return Document(self._node.events(json.dumps(query).encode()))
+        return Document(self._node.events(json.dumps(query).encode(), self.scope))
 
     def members(self) -> admin.MembersView:
         """The servers as this one knows them; the request `members` asks the leader."""
@@ -446,7 +474,7 @@ class Server(Requests):
 
     def status(self) -> Document[Status]:
         """The cluster at a glance."""
-        return Document(self._node.status())
+        return Document(self._node.status(self.scope))
 
     def cluster_time_s(self) -> float:
         """The cluster's time in Unix seconds: what a majority of the servers' clocks agree on."""
@@ -471,13 +499,13 @@ class Server(Requests):
         Raises:
             ForkedProcess: this is a forked child; the parent's server goes on.
         """
-        if self._stopped:
+        if self._progress.is_stopped:
             return
         self._wakeup.check()
-        self._stopped = True
+        self._progress.is_stopped = True
         self._writes.flush()
         self._completions.close()
-        self._changed.set()
+        self._progress.changed.set()
         try:
             await in_thread(self._node.hand_over, _HAND_OVER_SECS)
             await in_thread(self._node.shutdown, timeout)

@@ -11,11 +11,15 @@ from zlayer_native._bridge.grants import grants_allow
 from zlayer_native._bridge.server import Server
 from zlayer_native.api.auth import ApiToken, Scope
 from zlayer_native.api.needed_grants import NeededGrant
-from zlayer_native.api.parsing import PROJECT_PARAMETER, invalid_field
+from zlayer_native.api.parsing import PROJECT_PARAMETER, AcrossProjects, invalid_field
 from zlayer_native.api.problem import Problem
-from zlayer_native.api.project_core import core_of
 from zlayer_native.config.grants import is_grant
-from zlayer_native.config.projects import DEFAULT, PROJECT_EXPECTED, is_project_name, localized
+from zlayer_native.config.projects import (
+    DEFAULT,
+    OTHER_PROJECTS_HEADER,
+    PROJECT_EXPECTED,
+    is_project_name,
+)
 from zlayer_native.errors import ProjectNotFound
 
 #: The grants that end with a key or a name.
@@ -71,17 +75,30 @@ def project(request: Request) -> str:
 
 def core(request: Request) -> Server:
     """Return the core as the request's project sees it."""
-    return core_of(request.app.state.core, named(request))
+    whole: Server = request.app.state.core
+    return whole.within(named(request))
+
+
+def lists_all(request: Request, query: AcrossProjects) -> bool:
+    """Return whether a list is asked for all projects.
+
+    Raises:
+        Problem: the request also names one.
+    """
+    if query.all_projects and PROJECT_PARAMETER in request.query_params:
+        raise invalid_field("all_projects", f"can't be combined with {PROJECT_PARAMETER}")
+    return query.all_projects
+
+
+def other_projects(request: Request) -> dict[str, str]:
+    """Return the header that tells a caller who may see all projects how many others there are."""
+    others = 0 if token(request).project else request.app.state.core.project_count() - 1
+    return {OTHER_PROJECTS_HEADER: str(others)} if others else {}
 
 
 def may_force(request: Request, asked: bool) -> bool:
     """Return whether a change may cancel the runs of other owners. `default` has no such rule."""
     return project(request) != DEFAULT and (asked or token(request).scope is Scope.ADMIN)
-
-
-def localize(request: Request, problem: Problem) -> None:
-    """Let a problem name things as the request's project does."""
-    problem.detail = localized(project(request), problem.detail)
 
 
 def check_allowed(request: Request, needed: Scope, grant: NeededGrant | None) -> None:

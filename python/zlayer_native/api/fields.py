@@ -149,6 +149,16 @@ NameOrEmpty = Annotated[
     Field(json_schema_extra={"pattern": f"^({labels.NAME_PATTERN})?$"}),
     Expected(labels.NAME_EXPECTED),
 ]
+QualifiedOrEmpty = Annotated[
+    str,
+    _only(lambda text: not text or projects.is_qualified(text)),
+    Field(
+        json_schema_extra={
+            "pattern": rf"^(({projects.PROJECT_PATTERN}\.\.)?{labels.NAME_PATTERN})?$"
+        }
+    ),
+    Expected(labels.NAME_EXPECTED),
+]
 LabelKey = Annotated[str, _only(labels.is_label_key), Expected(labels.KEY_EXPECTED)]
 LabelValue = Annotated[str, _only(labels.is_label_value), Expected(labels.VALUE_EXPECTED)]
 Labels = Annotated[

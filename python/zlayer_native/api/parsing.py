@@ -8,7 +8,7 @@ from typing import Annotated, Any, TypeVar, get_args, get_origin
 from pydantic import BaseModel, ConfigDict, ValidationError
 from starlette.requests import Request
 
-from zlayer_native.api.fields import Whole
+from zlayer_native.api.fields import Switch, Whole
 from zlayer_native.api.problem import Problem
 
 #: Items of one page: default and most. Chosen: a page of nodes stays below 1 MiB.
@@ -42,6 +42,14 @@ class Page(Parameters):
 
     #: Maximum number of items per page.
     limit: Annotated[int, Whole(1, PAGE_MAX)] = PAGE_DEFAULT
+
+
+class AcrossProjects(Parameters):
+    """Parameters of lists that cover `default` unless a project is named."""
+
+    #: Cover all projects that the token may see. Names outside `default` are then `PROJECT..NAME`;
+    #: a project's token gets its own project, as without this.
+    all_projects: Switch = False
 
 
 def invalid_field(field: str, why: str) -> Problem:

@@ -102,6 +102,8 @@ class ApiRoute(Route):
             arguments["body"] = await _body(request, self.hints["body"])
         answer: Response = await self.handler(request, **arguments)
         if self.is_conditional and answer.status_code == HTTPStatus.OK and isinstance(answer, Json):
+            if self.reach is Reach.PROJECT:
+                answer.headers.update(access.other_projects(request))
             return unless_known(request, answer)
         return answer
 
@@ -114,5 +116,4 @@ async def _body(request: Request, kind: Any) -> object:
 
 def _problem_response(request: Request, problem: Problem) -> Response:
     request.scope["state"]["code"] = problem.code  # For the audit line.
-    access.localize(request, problem)
     return problem.response({"retry-after": "1"} if problem.status in (429, 503) else None)

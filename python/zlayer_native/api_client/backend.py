@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import contextlib
+import copy
 import threading
 from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, BinaryIO, TypeVar
+from typing import TYPE_CHECKING, Any, BinaryIO, Self, TypeVar
 
 from zlayer_native.api_client.client import Api, Query
 from zlayer_native.api_client.connection import TIMEOUT_SECS
@@ -60,11 +61,25 @@ class HttpBackend:
         with self.errors():
             return await self.get(workload_path(kind, name), **query)
 
-    async def listing(self, kind: Kind, after: str, limit: int) -> Sequence[Document]:  # noqa: D102
-        return [*(await self.get(f"/api/v1/{kind}", after=after, limit=limit))["items"]]
+    async def listing(  # noqa: D102 - see Backend
+        self, kind: Kind, after: str, limit: int, *, all_projects: bool = False
+    ) -> Sequence[Document]:
+        return await self.items(f"/api/v1/{kind}", all_projects, after=after, limit=limit)
+
+    async def items(self, path: str, all_projects: bool, **query: Any) -> Sequence[Document]:
+        """Get the items of a list that covers `default` unless told more."""
+        backend = self.everywhere() if all_projects else self
+        return [*(await backend.get(path, all_projects=all_projects, **query))["items"]]
+
+    def everywhere(self) -> Self:
+        """Return a backend for one call, whose requests name no project."""
+        self.check()
+        whole = copy.copy(self)
+        whole.api = self.api.everywhere()
+        return whole
 
     async def node(self, node_id: int) -> Document:  # noqa: D102 - see Backend
-        return await self.get(f"{NODES}/{int(node_id)}", consistency="linearizable")
+        return await self.everywhere().get(f"{NODES}/{int(node_id)}", consistency="linearizable")
 
     async def download(self, sha256: str, file: BinaryIO) -> None:  # noqa: D102 - see Backend
         await self.call(self.api.copy, f"{ARTIFACTS}/{sha256}", file.write)

@@ -5,6 +5,7 @@ Every failure is an `ApiError` with the way out in its `hint`; the secret is in 
 
 from __future__ import annotations
 
+import copy
 import json
 import re
 from collections import deque
@@ -18,6 +19,7 @@ from zlayer_native.api_client import compat
 from zlayer_native.api_client.dialling import Dialler
 from zlayer_native.api_client.target import Address, Secret
 from zlayer_native.api_client.transport import Response, Transport, TransportError
+from zlayer_native.config.projects import DEFAULT, OTHER_PROJECTS_HEADER, shown
 from zlayer_native.errors import ApiError, ConfigError, Unreachable
 from zlayer_native.process import collector, text
 from zlayer_native.process.exits import UNKNOWN_CODE
@@ -69,6 +71,10 @@ class Api:
     ) -> None:
         #: The parameter by which each request names its project; empty for none.
         self.project_query = {"project": project} if project else {}
+        #: The project that was chosen, also where requests leave it out; empty for none.
+        self.project = project
+        #: Number of projects beside one that the token may see, as the last answer said.
+        self.other_projects = 0
         self._secret = secret
         self._timeout = timeout
         self._ca = ca
@@ -83,6 +89,18 @@ class Api:
         self._clients: dict[Address, Transport] = {}
         self._client(self._address)
         collector.started()
+
+    def everywhere(self) -> Api:
+        """Return a client on the same connections whose requests name no project."""
+        whole = copy.copy(self)
+        whole.project_query = {}
+        return whole
+
+    def shown(self, qualified: str) -> str:
+        """Return a name from an answer about all projects as people read it, and may type it."""
+        # With another project chosen, a bare name would lead there.
+        is_elsewhere = self.other_projects and self.project not in ("", DEFAULT)
+        return shown(qualified, "" if is_elsewhere else DEFAULT)
 
     @property
     def timeout(self) -> float:
@@ -267,6 +285,8 @@ class Api:
             if document is None:
                 raise self._unexpected_response("without a JSON object")
             compat.complete(path, document)
+            if (others := response.header(OTHER_PROJECTS_HEADER)).isdecimal():
+                self.other_projects = int(others[:9])
             return document
 
     @contextmanager

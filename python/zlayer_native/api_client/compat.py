@@ -48,6 +48,8 @@ def older_server(problem: dict[str, Any]) -> OlderServer | None:
     # Commands ask only for paths that their own release serves.
     if problem["detail"] == _NO_PATH:
         return OlderServer("this command")
+    if str(problem["detail"]).startswith("all_projects: unknown parameter"):
+        return OlderServer("how to list all projects")
     if not problem.get("is_old"):
         return None
     if problem["code"] in ("not_found", "method_not_allowed"):

@@ -55,6 +55,7 @@ class Remote:
         typed: names of the options that were typed, and do not come from a variable.
         token: a secret that a program has given; it wins over all others.
         project: `--project`; it wins over ZLAYERD_PROJECT, and that over the context's.
+        ignores_project: requests name no project, because they are about the whole cluster.
     """
 
     addr: str | None = None
@@ -65,18 +66,24 @@ class Remote:
     typed: frozenset[str] = frozenset()
     token: str | None = field(default=None, repr=False)
     project: str | None = None
+    ignores_project: bool = False
 
-    def connect(self, timeout: float | None = None) -> Api:
-        """Make a client of the API, with another timeout if one is given. Nothing is sent yet.
+    def connect(self, timeout: float | None = None, *, all_projects: bool = False) -> Api:
+        """Make a client of the API. Nothing is sent yet.
+
+        Args:
+            timeout: seconds, in place of the attribute.
+            all_projects: its requests name no project.
 
         Raises:
             ConfigError: an address, the context or the CA file can't be used.
             ApiError: there is no secret, or it may not be sent there.
         """
         addresses, secret, ca = self._resolve()
-        return Api(
+        api = Api(
             addresses, secret, ca=ca, timeout=timeout or self.timeout, project=self._project()
         )
+        return api.everywhere() if all_projects or self.ignores_project else api
 
     def _context_name(self) -> str | None:
         if self.context is None and self.addr is None:

@@ -6,7 +6,7 @@ import os
 from urllib.parse import quote
 
 from zlayer_native.config.labels import NAME_EXPECTED, is_name
-from zlayer_native.config.projects import is_project_name, local_name, project_of
+from zlayer_native.config.projects import typed
 from zlayer_native.errors import ApiError
 
 ARTIFACTS = "/api/v1/artifacts"
@@ -29,8 +29,8 @@ def workload_path(kind: str, name: str) -> str:
     """
     if not is_name(name):
         why = f"there is no such {kind[:-1]}: a name is {NAME_EXPECTED}"
-        project, own = project_of(name), local_name(name)
-        hint = f"use {own} with --project {project}" * (is_project_name(project) and is_name(own))
+        project, own = typed(name)
+        hint = f"use {own} with --project {project}" * is_name(own)
         raise ApiError(why, status=404, code=f"{kind[:-1]}_not_found", hint=hint)
     return f"/api/v1/{kind}/{name}"
 

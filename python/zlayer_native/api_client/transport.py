@@ -54,9 +54,18 @@ class TransportError(Exception):
 class Response:
     """A status, and a body that can be read once."""
 
-    def __init__(self, status_code: int, pieces: Iterable[bytes]) -> None:
-        self.status_code, self._pieces = status_code, pieces
+    def __init__(
+        self,
+        status_code: int,
+        pieces: Iterable[bytes],
+        headers: http.client.HTTPMessage | None = None,
+    ) -> None:
+        self.status_code, self._pieces, self._headers = status_code, pieces, headers
         self.is_success = 200 <= status_code < 300
+
+    def header(self, name: str) -> str:
+        """Return the value of a header; empty if there is none."""
+        return "" if self._headers is None else self._headers.get(name, "")
 
     def iter_bytes(self) -> Iterator[bytes]:
         """Yield the pieces of the body as they arrive; raises `TransportError`."""
@@ -108,7 +117,9 @@ class Transport:
                 own.settimeout(read_timeout or timeout)
                 response = connection.getresponse()
             with response:
-                yield Response(response.status, self._pieces(connection, response))
+                yield Response(
+                    response.status, self._pieces(connection, response), response.headers
+                )
 
     def close(self) -> None:
         """Close the unused connections, and the others when their requests end."""

@@ -9,7 +9,7 @@ import functools
 import inspect
 import math
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Annotated, Any
 
@@ -18,11 +18,14 @@ import typer
 from zlayer_native.api_client import context_file
 from zlayer_native.api_client.connection import SERVICE_CHANGE_SECS, TIMEOUT_SECS, Remote
 from zlayer_native.api_client.context_file import LOCAL_ADDR
+from zlayer_native.cli import projects
 from zlayer_native.cli.options import seconds
 from zlayer_native.process import text
 
 #: Seconds; the shortest --timeout. No answer comes faster over a network.
 _TIMEOUT_MIN = 0.1
+#: The verbs about nodes, servers and backups. They concern all projects, whichever one is chosen.
+_OF_CLUSTER = ("zlayer_native.cli.verbs.node.", "zlayer_native.cli.verbs.raft.")
 
 _Addr = Annotated[
     str | None,
@@ -95,7 +98,7 @@ _Project = Annotated[
         "--project",
         metavar="NAME",
         help="Project to act in. Defaults to ZLAYERD_PROJECT, then to that of the context, then to"
-        " that of the token.",
+        " that of the token. A name may also be given as PROJECT/NAME.",
     ),
 ]
 
@@ -155,10 +158,15 @@ def with_connection_options(function: Callable[..., Any]) -> Callable[..., Any]:
         if name not in own
     ]
 
+    names = [name for name, each in own.items() if projects.is_in_project(each.annotation)]
+    is_of_cluster = function.__module__.startswith(_OF_CLUSTER)
+
     @functools.wraps(function)
     def command(**given: Any) -> Any:
         timeout = default.seconds if "timeout" in own else given["timeout"]
         remote = remote_of(given["context"], timeout)
+        remote, local = projects.split_names(remote, {name: given[name] for name in names})
+        remote, given = replace(remote, ignores_project=is_of_cluster), given | local
         chosen = {"--context": remote.context, "--project": remote.project}
         text.hint_options = {flag: value for flag, value in chosen.items() if value}
         return function(remote=remote, **{name: given[name] for name in own})

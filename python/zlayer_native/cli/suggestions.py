@@ -20,6 +20,7 @@ from zlayer_native.api_client.paths import (
     VALUES,
     VOLUMES,
 )
+from zlayer_native.cli.projects import in_project
 from zlayer_native.errors import ZLayerError
 
 #: A word, and what is said beside it by shells that can.
@@ -77,28 +78,33 @@ def projects(ctx: typer.Context, incomplete: str) -> list[_Word]:
     return [(item["name"], f"weight {item['weight']}") for item in _items(ctx, PROJECTS, {})]
 
 
+@in_project
 def services(ctx: typer.Context, incomplete: str) -> list[_Word]:
     """Suggest the names of services."""
     items = _items(ctx, SERVICES, {"limit": _WORDS_MAX})
     return [(item["name"], f"{item['ready']}/{item['wanted']} ready") for item in items]
 
 
+@in_project
 def jobs(ctx: typer.Context, incomplete: str) -> list[_Word]:
     """Suggest the names of jobs."""
     items = _items(ctx, JOBS, {"limit": _WORDS_MAX})
     return [(item["name"], item["run"]["state"] if item["run"] else "scheduled") for item in items]
 
 
+@in_project
 def secrets(ctx: typer.Context, incomplete: str) -> list[_Word]:
     """Suggest the names of secrets."""
     return [(item["name"], f"version {item['version']}") for item in _items(ctx, SECRETS, {})]
 
 
+@in_project
 def volumes(ctx: typer.Context, incomplete: str) -> list[_Word]:
     """Suggest the names of volumes."""
     return [(item["name"], item["state"]) for item in _items(ctx, VOLUMES, {})]
 
 
+@in_project
 def scales(ctx: typer.Context, incomplete: str) -> list[_Word]:
     """Suggest the services with an equals sign, for their new number."""
     return [(f"{name}=", text) for name, text in services(ctx, incomplete)]

@@ -24,6 +24,9 @@ class ClusterBackend(Backend, Protocol):
     def now(self) -> float:
         """Return the cluster's time, as well as it is known here, in Unix seconds."""
 
+    def everywhere(self) -> ClusterBackend:
+        """Return a backend for one call that ignores a chosen project."""
+
     async def apply(
         self,
         declared: Workload,
@@ -44,7 +47,7 @@ class ClusterBackend(Backend, Protocol):
     async def store(self, packed: Packed) -> None:
         """Make sure that the cluster has an artifact."""
 
-    async def secrets(self) -> Sequence[Any]:
+    async def secrets(self, *, all_projects: bool = False) -> Sequence[Any]:
         """Return the secrets, without their values."""
 
     async def put_secret(self, name: str, value: bytes | None) -> Any:
@@ -71,5 +74,5 @@ class ClusterBackend(Backend, Protocol):
     async def accounting(self, since_ms: int) -> Any:
         """Return what projects and owners have reserved since then."""
 
-    async def usage(self, names: Sequence[str]) -> Sequence[Any]:
+    async def usage(self, names: Sequence[str], *, all_projects: bool = False) -> Sequence[Any]:
         """Return what the replicas of these services and jobs, or of all, use now."""

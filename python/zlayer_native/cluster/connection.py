@@ -61,6 +61,9 @@ class Connection(ProcessBound):
         self.services, self.jobs = ClusterServices(backend), ClusterJobs(backend)
         self.secrets = ClusterSecrets(backend)
 
+    def _across(self, all_projects: bool) -> ClusterBackend:
+        return self._backend.everywhere() if all_projects else self._backend
+
     async def apply(
         self,
         *paths: str | os.PathLike[str],
@@ -137,27 +140,33 @@ class Connection(ProcessBound):
         parts, ids = self._backend.event_news(revision), [node.id for node in nodes]
         return nodes, follow_nodes(parts, lambda node: selects.matches(dict(node.labels)), ids)
 
-    async def events(self, after: int = 0, *, follow: bool = False) -> AsyncIterator[Event]:
-        """Yield the events above the revision `after`; with `follow`, also new ones."""
-        while items := (await self._backend.events(after, _PAGE))["items"]:
+    async def events(
+        self, after: int = 0, *, follow: bool = False, all_projects: bool = False
+    ) -> AsyncIterator[Event]:
+        """Yield the events above the revision `after`; with `follow`, also new ones.
+
+        Without a project, or with `all_projects`, it covers all that the caller may see.
+        """
+        while items := (await self._across(all_projects).events(after, _PAGE))["items"]:
             for item in items:
                 yield Event(**of_view(Event, item))
             after = items[-1]["revision"]
         if follow:
-            async with contextlib.aclosing(self._backend.event_news(after)) as parts:
+            async with contextlib.aclosing(self._across(all_projects).event_news(after)) as parts:
                 async for part in parts:
                     for item in part["items"]:
                         yield Event(**of_view(Event, item))
 
-    async def health(self) -> ClusterHealth:
+    async def health(self, *, all_projects: bool = False) -> ClusterHealth:
         """Return the cluster's health, and what needs attention, as `zlayerd status` shows it.
 
-        The leader gives the verdict. Without one it is `down`, after up to three seconds.
+        The leader gives the verdict. Without one it is `down`, after up to three seconds. With a
+        project, only its services and jobs count, unless `all_projects` is set.
 
         Raises:
             Closed: the cluster was closed.
         """
-        return ClusterHealth.of(await self._backend.health())
+        return ClusterHealth.of(await self._across(all_projects).health())
 
     async def cordon(self, node_id: int) -> None:
         """Stop placing new replicas on a node; its current replicas keep running.
@@ -300,7 +309,9 @@ class Connection(ProcessBound):
         """
         return await forward(self._backend, target, str(port), local)
 
-    async def queue(self, *, owner: str | None = None, waiting: bool = False) -> list[QueueEntry]:
+    async def queue(
+        self, *, owner: str | None = None, waiting: bool = False, all_projects: bool = False
+    ) -> list[QueueEntry]:
         """Return what runs and what waits, in the scheduler's order.
 
         Without a project, it covers all that the caller may see.
@@ -308,31 +319,43 @@ class Connection(ProcessBound):
         Args:
             owner: only the work of the token with this name.
             waiting: only work that waits.
+            all_projects: ignore a chosen project.
         """
         pages: list[Any] = []
+        backend = self._across(all_projects)
         for window in page_windows(pages, None):
-            page = await self._backend.queue(owner=owner or None, waiting=waiting, **window)
+            page = await backend.queue(owner=owner or None, waiting=waiting, **window)
             pages.append(page)
         return [*map(QueueEntry.of, joined(pages)["items"])]
 
-    async def accounting(self, since: float = 7 * 86_400) -> list[OwnerUsage]:
+    async def accounting(
+        self, since: float = 7 * 86_400, *, all_projects: bool = False
+    ) -> list[OwnerUsage]:
         """Return the CPU, memory and device time that was reserved, as `zlayerd usage` does.
 
         Args:
             since: seconds to look back. The start is rounded down to the hour, and beyond two
                 days to the day in UTC.
+            all_projects: ignore a chosen project.
 
         Raises:
             InvalidRequest: `since` is not a number of seconds.
         """
         if not isinstance(since, int | float) or not since >= 0:
             raise InvalidRequest(f"since: expected 0 or more seconds, got {since!r}")
-        report = await self._backend.accounting(int(max(0, time.time() - since) * 1000))
+        since_ms = int(max(0, time.time() - since) * 1000)
+        report = await self._across(all_projects).accounting(since_ms)
         return [OwnerUsage(**of_view(OwnerUsage, report | one)) for one in report["items"]]
 
-    async def usage(self, *names: str) -> list[Usage]:
-        """Return what the replicas and tasks of these services and jobs, or of all, use now."""
-        return [Usage(**of_view(Usage, one)) for one in await self._backend.usage(names)]
+    async def usage(self, *names: str, all_projects: bool = False) -> list[Usage]:
+        """Return what the replicas and tasks of these services and jobs, or of all, use now.
+
+        `all_projects`, in place of names, covers all projects that the caller may see.
+        """
+        if names and all_projects:
+            raise TypeError("usage takes either names or all_projects")
+        found = await self._backend.usage(names, all_projects=all_projects)
+        return [Usage(**of_view(Usage, one)) for one in found]
 
 
 def _as_end(path: str | os.PathLike[str]) -> str:

@@ -21,6 +21,7 @@ from zlayer_native.jobs.declaration import Job
 from zlayer_native.jobs.spec import job_declaration_of
 from zlayer_native.operations.artifacts import ArtifactOperations
 from zlayer_native.operations.jobs import JobOperations, read_job
+from zlayer_native.operations.listing import page_of
 from zlayer_native.operations.nodes import NodeOperations
 from zlayer_native.operations.observing import observe
 from zlayer_native.operations.output import run_parts, service_parts
@@ -63,10 +64,16 @@ class LocalBackend:
         found = await self._core.admin_request({"service": {"name": name, "why": why}})
         return {**found, "spec": declaration_of(name, found["wanted"], found["spec"])}
 
-    async def listing(self, kind: Kind, after: str, limit: int) -> Sequence[Any]:
-        request: Any = {kind: {"after": after, "limit": limit}}
-        page: Any = await self._core.admin_request(request)
+    async def listing(
+        self, kind: Kind, after: str, limit: int, *, all_projects: bool = False
+    ) -> Sequence[Any]:
+        if all_projects and not after:
+            await self._core.read_barrier()  # A project may be new to this server.
+        page = await page_of(self._core, kind, after, limit, all_projects=all_projects)
         return [*page["items"]]
+
+    def everywhere(self) -> LocalBackend:
+        return self  # Nobody has chosen its scope: it is the whole cluster, or a token's limit.
 
     async def apply(
         self,
@@ -108,8 +115,8 @@ class LocalBackend:
     async def accounting(self, since_ms: int) -> Any:
         return await self._core.admin_request({"usage": {"since_ms": since_ms}})
 
-    async def usage(self, names: Sequence[str]) -> Sequence[Any]:
-        return await measure(self, names)
+    async def usage(self, names: Sequence[str], *, all_projects: bool = False) -> Sequence[Any]:
+        return await measure(self, names, all_projects=all_projects)
 
     async def admit(self, size: int) -> None:
         from zlayer_native.services.packing import NO_SHA256
@@ -125,8 +132,9 @@ class LocalBackend:
         with (await ArtifactOperations(self._core, sha256).file()).open("rb") as stored:
             await asyncio.to_thread(shutil.copyfileobj, stored, file)
 
-    async def secrets(self) -> Sequence[Any]:
-        return await SecretOperations(self._core, self._key, owner()).summaries()
+    async def secrets(self, *, all_projects: bool = False) -> Sequence[Any]:
+        secrets = SecretOperations(self._core, self._key, owner())
+        return await secrets.summaries(all_projects=all_projects)
 
     async def put_secret(self, name: str, value: bytes | None) -> Any:
         secrets = SecretOperations(self._core, self._key, owner())

@@ -91,8 +91,13 @@ class ClusterSecrets(ProcessBound):
         """
         await self._backend.put_secret(name, None)
 
-    async def list(self) -> list[Secret]:
-        """Return all secrets, sorted by name."""
+    async def list(self, *, all_projects: bool = False) -> list[Secret]:
+        """Return the project's secrets, sorted by name.
+
+        Args:
+            all_projects: those of all projects that the caller may see. Outside `default`, their
+                names are then `PROJECT..NAME`.
+        """
         return [
             Secret(
                 name=item["name"],
@@ -102,5 +107,5 @@ class ClusterSecrets(ProcessBound):
                 services=tuple(item["services"]),
                 is_readable=item["is_readable"],
             )
-            for item in await self._backend.secrets()
+            for item in await self._backend.secrets(all_projects=all_projects)
         ]

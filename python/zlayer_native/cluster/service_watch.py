@@ -5,9 +5,8 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Sequence
 from dataclasses import dataclass
-from typing import cast
+from typing import TYPE_CHECKING, cast
 
-from zlayer_native._bridge.calls import Administers
 from zlayer_native._bridge.generated.services import (
     ItemOfService,
     ItemOfServiceReplica,
@@ -17,8 +16,10 @@ from zlayer_native._bridge.generated.services import (
 )
 from zlayer_native._public import public
 from zlayer_native.cluster.replica import Replica
-from zlayer_native.config.projects import SEPARATOR
 from zlayer_native.errors import PASSING
+
+if TYPE_CHECKING:
+    from zlayer_native._bridge.server import Server
 
 #: Seconds until the leader is asked again where none answered. Chosen.
 _RETRY_SECS = 0.2
@@ -107,7 +108,7 @@ def _state(name: str, items: dict[int, ItemOfService]) -> ServiceState:
 
 
 async def services_of_core(
-    core: Administers, names: Sequence[str], *, all_projects: bool = False
+    core: Server, names: Sequence[str], *, all_projects: bool = False
 ) -> AsyncGenerator[ServicesNews]:
     """Yield the state of these services, or of all, for as long as the core runs.
 
@@ -116,6 +117,7 @@ async def services_of_core(
     Raises:
         CoreStopped: the core ended.
     """
+    core = core if all_projects else core.within(core.project)
     position: TablePosition = {"table": 0, "change": 0, "begin": 0}
     while True:
         try:
@@ -126,6 +128,6 @@ async def services_of_core(
             await asyncio.sleep(_RETRY_SECS)
             continue
         position = part["position"]
-        seen = (one for one in part["changes"] if all_projects or SEPARATOR not in one["service"])
+        seen = part["changes"]
         part = {**part, "changes": [one for one in seen if not names or one["service"] in names]}
         yield part

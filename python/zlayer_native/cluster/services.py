@@ -119,9 +119,14 @@ class ClusterServices(ProcessBound):
         """Stop all replicas of a service, then delete it and its versions."""
         return await self._change(name, "remove")
 
-    async def list(self) -> Sequence[ServiceSummary]:
-        """Return all services, sorted by name."""
-        return [*map(ServiceSummary.of, await listed(self._backend, "services"))]
+    async def list(self, *, all_projects: bool = False) -> Sequence[ServiceSummary]:
+        """Return the project's services, sorted by name.
+
+        Args:
+            all_projects: those of all projects that the caller may see. Outside `default`, their
+                names are then `PROJECT..NAME`.
+        """
+        return [*map(ServiceSummary.of, await listed(self._backend, "services", all_projects))]
 
     async def get(self, name: str) -> ServiceView:
         """Return a service's declaration, versions and replicas, and what it is waiting for.

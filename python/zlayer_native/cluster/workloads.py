@@ -23,11 +23,12 @@ _PAGE = 500
 _log = get_logger("zlayer_native.cluster.services")
 
 
-async def listed(backend: ClusterBackend, kind: Kind) -> list[Document]:
-    """Return all services or jobs."""
+async def listed(backend: ClusterBackend, kind: Kind, all_projects: bool) -> list[Document]:
+    """Return the services or jobs of one project, or of all."""
     found: list[Document] = []
     while True:
-        found += (page := await backend.listing(kind, found[-1]["name"] if found else "", _PAGE))
+        after = found[-1]["name"] if found else ""
+        found += (page := await backend.listing(kind, after, _PAGE, all_projects=all_projects))
         if len(page) < _PAGE:
             return found
 

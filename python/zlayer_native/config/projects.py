@@ -4,12 +4,16 @@ from __future__ import annotations
 
 import re
 
+from zlayer_native.config.labels import is_name
+
 #: The project of everything that names none.
 DEFAULT = "default"
 #: Between the project and the name; no name contains it.
 SEPARATOR = ".."
 #: Names the project for `zlayerd` and `connect`. Replicas outside `default` have it.
 PROJECT_VARIABLE = "ZLAYERD_PROJECT"
+#: In the answer to a read: the number of projects beside one, if the token may see any.
+OTHER_PROJECTS_HEADER = "zlayer-other-projects"
 
 PROJECT_PATTERN = r"[a-z0-9](?:[-a-z0-9]{0,30}[a-z0-9])?"
 PROJECT_EXPECTED = "1 to 32 of a-z, 0-9 and '-', with a letter or digit at both ends"
@@ -41,8 +45,19 @@ def sibling(qualified: str, name: str) -> str:
     return qualify(project_of(qualified), name)
 
 
-def localized(project: str, message: str) -> str:
-    """Return a message with a project's names in their local form, except within paths."""
-    if (prefix := project + SEPARATOR) not in message:
-        return message
-    return re.sub(rf"(?<![\w./-]){re.escape(prefix)}(?=[A-Za-z0-9])", "", message)
+def shown(qualified: str, reader: str = DEFAULT) -> str:
+    """Return a name as people in a project read it: `web` in its own, else `vision/web`."""
+    project, name = project_of(qualified), local_name(qualified)
+    return name if project == reader else f"{project}/{name}"
+
+
+def typed(text: str) -> tuple[str | None, str]:
+    """Split `vision/web`, or `vision..web` as JSON has it. Any other text names no project."""
+    found = re.fullmatch(rf"({PROJECT_PATTERN})(?:/|\.\.)([A-Za-z0-9](?:(?!\.\.)[^/])*)", text)
+    return (found[1], found[2]) if found else (None, text)
+
+
+def is_qualified(text: str) -> bool:
+    """Return whether a text is a qualified name, in its only spelling."""
+    project, name = project_of(text), local_name(text)
+    return is_project_name(project) and is_name(name) and qualify(project, name) == text

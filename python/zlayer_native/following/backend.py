@@ -29,8 +29,10 @@ class Backend(Protocol):
     async def show(self, kind: Kind, name: str, **query: Any) -> Document:
         """Return a service or a job."""
 
-    async def listing(self, kind: Kind, after: str, limit: int) -> Sequence[Document]:
-        """Return a page of the services or jobs."""
+    async def listing(
+        self, kind: Kind, after: str, limit: int, *, all_projects: bool = False
+    ) -> Sequence[Document]:
+        """Return a page of the services or jobs, of one project or of all."""
 
     async def node(self, node_id: int) -> Document:
         """Return a node, with all acknowledged changes."""

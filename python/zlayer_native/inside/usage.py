@@ -37,14 +37,16 @@ class ReplicaUsage(TypedDict):
     detail: str
 
 
-async def measure(backend: Backend, names: Sequence[str]) -> list[ReplicaUsage]:
+async def measure(
+    backend: Backend, names: Sequence[str], *, all_projects: bool = False
+) -> list[ReplicaUsage]:
     """Return the usage of the replicas of these services and jobs, or of all, by name.
 
     Raises:
         InvalidRequest: there are too many.
     """
     by_node: dict[int, dict[str, ReplicaUsage]] = {}
-    for found in await _workloads(backend, names):
+    for found in await _workloads(backend, names, all_projects):
         for view in found.get("replicas") or found.get("lanes", ()):
             if view["state"] is not None and view.get("task", 0) is not None:
                 row = _row(found, view)
@@ -71,13 +73,15 @@ async def measure(backend: Backend, names: Sequence[str]) -> list[ReplicaUsage]:
     )
 
 
-async def _workloads(backend: Backend, names: Sequence[str]) -> list[Document]:
+async def _workloads(backend: Backend, names: Sequence[str], all_projects: bool) -> list[Document]:
     wanted: list[tuple[Kind, str]] = []
     busy: dict[Kind, str] = {"services": "running", "jobs": "active_runs"}
     for kind, is_busy in busy.items():
         wanted += [(kind, name) for name in dict.fromkeys(names)]
         after = ""
-        while not names and (page := await backend.listing(kind, after, _PAGE)):
+        while not names and (
+            page := await backend.listing(kind, after, _PAGE, all_projects=all_projects)
+        ):
             wanted += [(kind, one["name"]) for one in page if one[is_busy]]
             after = page[-1]["name"]
     _check_count(len({name for _, name in wanted}), WORKLOADS_MAX, "services and jobs")

@@ -10,7 +10,7 @@ from zlayer_native._bridge.generated.commands import Command, SecretWritten
 from zlayer_native._bridge.limits import VALUE_BYTES_MAX
 from zlayer_native._bridge.server import Server
 from zlayer_native.config import labels
-from zlayer_native.config.projects import local_name, project_of, qualify
+from zlayer_native.config.projects import local_name, qualify
 from zlayer_native.errors import InvalidRequest
 from zlayer_native.identity.secret_key import SecretKey
 
@@ -70,20 +70,20 @@ class SecretOperations:
         _check_name(name)
         await self._propose({"type": "remove_secret", "name": qualify(self.core.project, name)})
 
-    async def summaries(self) -> list[SecretSummary]:
-        """Return all secrets, by name."""
+    async def summaries(self, *, all_projects: bool = False) -> list[SecretSummary]:
+        """Return the project's secrets by name, or all in the core's scope."""
+        core = self.core if all_projects else self.core.within(self.core.project)
         await self.core.read_barrier()
         return [
             {
-                "name": local_name(item["name"]),
+                "name": item["name"],
                 "version": item["version"],
                 "updated_ms": item["updated_ms"],
                 "updated_by": item["updated_by"],
-                "services": [*map(local_name, item["services"])],
+                "services": item["services"],
                 "is_readable": item["key_id"] == self.key.key_id,
             }
-            for item in parse(self.core.secrets())["items"]
-            if project_of(item["name"]) == self.core.project
+            for item in parse(core.secrets())["items"]
         ]
 
     async def _propose(self, command: Command) -> object:

@@ -75,8 +75,7 @@ class VolumeOperations:
                 "size_bytes": None,
                 "detail": "its node was removed" if one["node_name"] is None else "not measured",
             }
-            for one in parse(self.core.volumes())["items"]
-            if project in (None, project_of(one["service"]))
+            for one in parse(self.core.within(project).volumes())["items"]
         ]
 
     async def find(self, project: str, name: str) -> VolumeSummary:

@@ -8,6 +8,8 @@ import time
 import unicodedata
 from collections.abc import Mapping
 
+from zlayer_native.config.projects import shown
+
 #: Control, format (direction marks, zero width), surrogate, private, and line ends: a terminal may
 #: act on them, or hide what is there.
 _HIDDEN = frozenset({"Cc", "Cf", "Cs", "Co", "Cn", "Zl", "Zp"})
@@ -134,6 +136,6 @@ def word(value: object) -> str:
 def gpus(count: int, held: dict[str, int]) -> str:
     """Say how many GPUs are in use, from the thousandths that each holder has: `2/8: train 2`."""
     most = sorted(held.items(), key=lambda one: (-one[1], one[0]))
-    holders = ", ".join(f"{name} {share / 1000:g}" for name, share in most[:5])
+    holders = ", ".join(f"{shown(name)} {share / 1000:g}" for name, share in most[:5])
     more = f" and {len(most) - 5} more" if most[5:] else ""
     return f"{sum(held.values()) / 1000:g}/{count}" + f": {holders}{more}" * bool(held)

@@ -152,11 +152,11 @@ class RemoteBackend(HttpBackend):
     async def accounting(self, since_ms: int) -> Any:
         return await self.get("/api/v1/accounting", since_ms=since_ms)
 
-    async def usage(self, names: Sequence[str]) -> Sequence[Any]:
-        return [*(await self.get("/api/v1/usage", name=[*names]))["items"]]
+    async def usage(self, names: Sequence[str], *, all_projects: bool = False) -> Sequence[Any]:
+        return await self.items("/api/v1/usage", all_projects, name=[*names])
 
-    async def secrets(self) -> Sequence[Any]:
-        return [*(await self.get(SECRETS))["items"]]
+    async def secrets(self, *, all_projects: bool = False) -> Sequence[Any]:
+        return await self.items(SECRETS, all_projects)
 
     async def put_secret(self, name: str, value: bytes | None) -> Any:
         if not is_name(name):  # It may not fit into a path.
@@ -171,7 +171,9 @@ class RemoteBackend(HttpBackend):
 
     async def nodes(self, selector: str, after: int, limit: int, *, stale: bool) -> Document:
         fresh = {} if stale or after else _FRESH
-        return await self.get(NODES, selector=selector, after=after, limit=limit, **fresh)
+        return await self.everywhere().get(
+            NODES, selector=selector, after=after, limit=limit, **fresh
+        )
 
     async def change_node(self, node_id: int, what: str, **body: Any) -> None:
         await self.call(self.api.put, f"{NODES}/{int(node_id)}/{what}", body)

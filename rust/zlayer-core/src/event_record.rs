@@ -248,4 +248,24 @@ impl EventRecord {
             _ => None,
         }
     }
+
+    /// Return its detail with another form of the qualified name in it; none if it has no such name.
+    ///
+    /// The kind says which word that is. All other words stay, whatever they look like.
+    pub fn detail_with(&self, form: impl FnOnce(&str) -> String) -> Option<String> {
+        let at = match self.kind {
+            EventKind::SecretChanged | EventKind::SecretRemoved => 0,
+            EventKind::ReplicaEntered => 1,
+            EventKind::ServiceChanged | EventKind::Conflict
+                if self.detail.starts_with("secret ") =>
+            {
+                1
+            }
+            _ => return None,
+        };
+        let mut words: Vec<&str> = self.detail.split(' ').collect();
+        let name = form(words.get(at)?);
+        words[at] = &name;
+        Some(words.join(" "))
+    }
 }

@@ -35,6 +35,7 @@ pub mod schedule;
 pub mod scheduling;
 #[cfg(feature = "schema")]
 mod schema;
+pub mod scope;
 pub mod secret;
 pub mod selector;
 pub mod service;

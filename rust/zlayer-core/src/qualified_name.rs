@@ -31,6 +31,12 @@ impl<'a> QualifiedName<'a> {
         let (project, name) = text.split_once(SEPARATOR).unwrap_or((DEFAULT, text));
         Self { project, name }
     }
+
+    /// Return it as people in a project read it: `web` in its own, and `vision/web` in any other.
+    pub fn seen_from(self, reader: &str) -> String {
+        let Self { project, name } = self;
+        if project == reader { name.to_owned() } else { format!("{project}/{name}") }
+    }
 }
 
 impl fmt::Display for QualifiedName<'_> {

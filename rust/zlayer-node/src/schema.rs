@@ -101,6 +101,7 @@ impl Schemas {
             .gives::<secrets::ApiTokensPage>()
             .gives::<secrets::CaView>()
             .gives::<crate::answers::projects::ProjectViews>()
+            .gives::<crate::answers::projects::OwnedWork>()
             .gives::<material::SecretsPage>()
             .gives::<material::MaterialRequest>()
             .gives::<claims::VolumeList>()

@@ -6,9 +6,10 @@ use std::os::fd::IntoRawFd;
 use pyo3::prelude::*;
 use pyo3::types::PyTuple;
 use zlayer_core::command::HeldLock;
+use zlayer_core::scope::Scope;
 use zlayer_core::state::EventsQuery;
 use zlayer_node::{
-    LockRequest, NodesQuery, ServerNode as Node, ServerOptions, TokensQuery,
+    LockRequest, NodesQuery, ServerNode as Node, ServerOptions, TokensQuery, Within,
     admin_request_from_json, command_from_json,
 };
 
@@ -23,6 +24,13 @@ use crate::values::{ValueTuple, send_writes, value_tuple};
 pub(crate) struct ServerNode {
     owner: OwnerProcess,
     node: Node,
+}
+
+impl ServerNode {
+    /// The server as a project sees it, or without one as the whole cluster does.
+    fn within(&self, project: Option<&str>) -> Within<'_> {
+        self.node.within(Scope::of(project))
+    }
 }
 
 #[pymethods]
@@ -59,11 +67,17 @@ impl ServerNode {
         self.node.raft_addr().map(|address| address.to_string())
     }
 
-    fn admin_request(&self, ticket: u64, request_json: &[u8]) -> PyResult<()> {
+    #[pyo3(signature = (ticket, request_json, project=None))]
+    fn admin_request(
+        &self,
+        ticket: u64,
+        request_json: &[u8],
+        project: Option<&str>,
+    ) -> PyResult<()> {
         self.owner.check()?;
         let asked = admin_request_from_json(request_json)
             .map_err(|error| CoreError::new_err(format!("request: {error}")))?;
-        self.node.admin_request(ticket, asked);
+        self.within(project).admin_request(ticket, asked);
         Ok(())
     }
 
@@ -152,15 +166,17 @@ impl ServerNode {
         completion_tuples(py, self.node.drain(max))
     }
 
-    fn nodes(&self, py: Python<'_>, query_json: &[u8]) -> PyResult<Vec<u8>> {
+    #[pyo3(signature = (query_json, project=None))]
+    fn nodes(&self, py: Python<'_>, query_json: &[u8], project: Option<&str>) -> PyResult<Vec<u8>> {
         let query: NodesQuery = serde_json::from_slice(query_json)
             .map_err(|error| CoreError::new_err(format!("query: {error}")))?;
-        self.owner.run_detached(py, || Ok::<_, PyErr>(self.node.nodes_json(&query)))
+        self.owner.run_detached(py, || Ok::<_, PyErr>(self.within(project).nodes_json(&query)))
     }
 
-    fn node(&self, node_id: u64) -> PyResult<Option<Vec<u8>>> {
+    #[pyo3(signature = (node_id, project=None))]
+    fn node(&self, node_id: u64, project: Option<&str>) -> PyResult<Option<Vec<u8>>> {
         self.owner.check()?;
-        Ok(self.node.node_json(node_id))
+        Ok(self.within(project).node_json(node_id))
     }
 
     fn clients(&self, py: Python<'_>, after: u64, limit: usize) -> PyResult<Vec<u8>> {
@@ -193,20 +209,29 @@ impl ServerNode {
         Ok(self.node.has_project(name))
     }
 
-    fn has_artifact(&self, py: Python<'_>, project: &str, sha256: &str) -> PyResult<bool> {
-        self.owner.run_detached(py, || Ok::<_, PyErr>(self.node.has_artifact(project, sha256)))
+    fn project_count(&self) -> PyResult<usize> {
+        self.owner.check()?;
+        Ok(self.node.project_count())
     }
 
-    fn secrets(&self, py: Python<'_>) -> PyResult<Vec<u8>> {
-        self.owner.run_detached(py, || Ok::<_, PyErr>(self.node.secrets_json()))
+    #[pyo3(signature = (owner, project=None))]
+    fn owned_work(&self, py: Python<'_>, owner: &str, project: Option<&str>) -> PyResult<Vec<u8>> {
+        self.owner.run_detached(py, || Ok::<_, PyErr>(self.within(project).owned_work_json(owner)))
     }
 
-    fn volumes(&self, py: Python<'_>) -> PyResult<Vec<u8>> {
-        self.owner.run_detached(py, || Ok::<_, PyErr>(self.node.volumes_json()))
+    #[pyo3(signature = (project=None))]
+    fn secrets(&self, py: Python<'_>, project: Option<&str>) -> PyResult<Vec<u8>> {
+        self.owner.run_detached(py, || Ok::<_, PyErr>(self.within(project).secrets_json()))
     }
 
-    fn routes(&self, py: Python<'_>) -> PyResult<Vec<u8>> {
-        self.owner.run_detached(py, || Ok::<_, PyErr>(self.node.routes_json()))
+    #[pyo3(signature = (project=None))]
+    fn volumes(&self, py: Python<'_>, project: Option<&str>) -> PyResult<Vec<u8>> {
+        self.owner.run_detached(py, || Ok::<_, PyErr>(self.within(project).volumes_json()))
+    }
+
+    #[pyo3(signature = (project=None))]
+    fn routes(&self, py: Python<'_>, project: Option<&str>) -> PyResult<Vec<u8>> {
+        self.owner.run_detached(py, || Ok::<_, PyErr>(self.within(project).routes_json()))
     }
 
     fn next_material_request(&self, ticket: u64) -> PyResult<()> {
@@ -215,9 +240,10 @@ impl ServerNode {
         Ok(())
     }
 
-    fn open_secret(&self, ticket: u64, name: String) -> PyResult<()> {
+    #[pyo3(signature = (ticket, name, project=None))]
+    fn open_secret(&self, ticket: u64, name: &str, project: Option<&str>) -> PyResult<()> {
         self.owner.check()?;
-        self.node.open_secret(ticket, name);
+        self.node.open_secret(ticket, Scope::of(project).qualify(name));
         Ok(())
     }
 
@@ -237,9 +263,15 @@ impl ServerNode {
         Ok(self.node.secret_holder_json(hash))
     }
 
-    fn service_spec(&self, name: &str, version: u64) -> PyResult<Option<Vec<u8>>> {
+    #[pyo3(signature = (name, version, project=None))]
+    fn service_spec(
+        &self,
+        name: &str,
+        version: u64,
+        project: Option<&str>,
+    ) -> PyResult<Option<Vec<u8>>> {
         self.owner.check()?;
-        Ok(self.node.service_spec_json(name, version))
+        Ok(self.within(project).service_spec_json(name, version))
     }
 
     fn ca(&self) -> PyResult<Vec<u8>> {
@@ -290,10 +322,16 @@ impl ServerNode {
         self.owner.run_detached(py, || Ok::<_, PyErr>(self.node.locks_json()))
     }
 
-    fn events(&self, py: Python<'_>, query_json: &[u8]) -> PyResult<Vec<u8>> {
+    #[pyo3(signature = (query_json, project=None))]
+    fn events(
+        &self,
+        py: Python<'_>,
+        query_json: &[u8],
+        project: Option<&str>,
+    ) -> PyResult<Vec<u8>> {
         let query: EventsQuery = serde_json::from_slice(query_json)
             .map_err(|error| CoreError::new_err(format!("query: {error}")))?;
-        self.owner.run_detached(py, || Ok::<_, PyErr>(self.node.events_json(&query)))
+        self.owner.run_detached(py, || Ok::<_, PyErr>(self.within(project).events_json(&query)))
     }
 
     fn revision(&self) -> PyResult<u64> {
@@ -311,9 +349,10 @@ impl ServerNode {
         Ok(self.node.stopped())
     }
 
-    fn status(&self) -> PyResult<Vec<u8>> {
+    #[pyo3(signature = (project=None))]
+    fn status(&self, project: Option<&str>) -> PyResult<Vec<u8>> {
         self.owner.check()?;
-        Ok(self.node.status_json())
+        Ok(self.within(project).status_json())
     }
 
     fn cluster_time_ms(&self) -> PyResult<u64> {

@@ -93,10 +93,15 @@ def test_the_option_wins_over_the_variable_and_that_over_the_context(admin, tmp_
             within.secrets.put(name, b"x")
     env = {"XDG_CONFIG_HOME": str(tmp_path)}
     assert admin.cli("context", "add", "lab", admin.url, "--project", "one", **env)[0] == 0
-    listing = ("secret", "ls", "-o", "name", "--context", "lab")
-    assert admin.cli(*listing, **env) == (0, "one")
-    assert admin.cli(*listing, **env, ZLAYERD_PROJECT="two") == (0, "two")
-    assert admin.cli(*listing, "--project", "three", **env, ZLAYERD_PROJECT="two") == (0, "three")
+
+    def assert_lists(name: str, *options: str, **more: str) -> None:
+        listing = ("secret", "ls", "-o", "name", "--context", "lab", *options)
+        code, printed = admin.cli(*listing, **env, **more)
+        assert (code, printed.split(";")[0]) == (0, f"{name} this covers only the project {name}")
+
+    assert_lists("one")
+    assert_lists("two", ZLAYERD_PROJECT="two")
+    assert_lists("three", "--project", "three", ZLAYERD_PROJECT="two")
 
 
 def test_another_owners_run_is_cancelled_only_by_force(admin):

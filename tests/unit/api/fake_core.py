@@ -74,6 +74,15 @@ class FakeCore(FakeValues):
     def cluster_time_s(self) -> float:
         return time.time()
 
+    def within(self, project: str | None) -> FakeCore:
+        return self
+
+    def project_count(self) -> int:
+        return 1
+
+    def owned_work(self, owner: str) -> bytes:
+        return b'{"items": [], "total": 0}'
+
     async def propose(self, command: dict[str, Any]) -> dict[str, Any]:
         self.proposed.append(json.loads(json.dumps(command)))
         await asyncio.sleep(0)

@@ -33,6 +33,15 @@ class FakeCore:
         self.changed = asyncio.Event()
         self._state = state
 
+    def within(self, project: str | None) -> FakeCore:
+        return self
+
+    def project_count(self) -> int:
+        return 1
+
+    def owned_work(self, owner: str) -> bytes:
+        return b'{"items": [], "total": 0}'
+
     async def propose(self, command: dict[str, Any]) -> dict[str, Any]:
         self._state.propose(command)
         return {"type": "done"}

@@ -150,6 +150,18 @@ class ProjectView(TypedDict):
     """
 
 
+class OwnedItem(TypedDict):
+    """A service, or a job with a schedule or with runs that have not ended."""
+
+    name: str
+    """`PROJECT..NAME`, or `NAME` alone in the project `default`."""
+    is_job: bool
+    next_run_ms: int | None
+    """When its schedule starts the owner's next run; null if it does not."""
+    runs: list[int]
+    """The owner's runs that have not ended."""
+
+
 class SecretView(TypedDict):
     """A secret, without its value."""
 
@@ -496,6 +508,15 @@ class ProjectViews(TypedDict):
     items: list[ProjectView]
 
 
+class OwnedWork(TypedDict):
+    """The work that goes on in the name of an owner."""
+
+    items: list[OwnedItem]
+    """The first 100, by name."""
+    total: int
+    """Number of services and jobs, listed or not."""
+
+
 class SecretsPage(TypedDict):
     """All secrets, sorted by name."""
 
@@ -599,6 +620,11 @@ class Event(EventBase):
     """
     Number of liveness changes since the node's previous event that were not logged as
     separate events.
+    """
+    text: NotRequired[str]
+    """
+    `detail` as people read it, with `vision/web` for `vision..web`. Omitted if that is the
+    same.
     """
 
 

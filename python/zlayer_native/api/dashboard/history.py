@@ -9,15 +9,13 @@ from typing import TypedDict, cast
 
 from zlayer_native._bridge.server import Server
 from zlayer_native.api.dashboard.leader_list import LIST_SECS, pages_of
-from zlayer_native.api.dashboard.service_health import ServiceCounts, counts_of
 from zlayer_native.api.status import shown_status
+from zlayer_native.config.projects import project_of
 from zlayer_native.errors import ZLayerError
 from zlayer_native.supervision import restarted
 from zlayer_native.time_limits import time_limit
 
 STEP_SECS, POINTS_MAX = 10, 360
-#: Feature level from which there are projects.
-_PROJECTS_LEVEL = 5
 
 
 class HistoryColumns(TypedDict):
@@ -38,7 +36,11 @@ class HistoryColumns(TypedDict):
     replicas_wanted: list[int | None]
 
 
-_COLUMNS = tuple(HistoryColumns.__annotations__)[1:]
+#: Those of the whole cluster. The last two are a project's own.
+_COLUMNS = tuple(HistoryColumns.__annotations__)[1:-2]
+
+#: Ready and wanted replicas by project; None for the whole cluster.
+_Replicas = dict[str | None, tuple[int, int]]
 
 
 class History:
@@ -47,6 +49,7 @@ class History:
     def __init__(self, core: Server) -> None:
         self._core = core
         self._points: deque[tuple[int | None, ...]] = deque(maxlen=POINTS_MAX)
+        self._replicas: deque[_Replicas | None] = deque(maxlen=POINTS_MAX)
 
     @restarted("the dashboard's history")
     async def record(self) -> None:
@@ -57,13 +60,10 @@ class History:
 
     async def sample(self) -> None:
         """Add a point."""
-        services: ServiceCounts | None = None
-        # Below that level the leader may refuse the question.
-        is_new = shown_status(self._core)["feature_level"]["level"] >= _PROJECTS_LEVEL
+        replicas = None
         with contextlib.suppress(ZLayerError, TimeoutError):  # Without a leader there is a gap.
             async with time_limit(LIST_SECS):
-                pages = pages_of(self._core, "services", all_projects=is_new)
-                services = counts_of([one async for page in pages for one in page["items"]])
+                replicas = await self._count_replicas()
         status = shown_status(self._core)
         nodes, log = status["workers"], status["log"]
         point = {
@@ -75,12 +75,25 @@ class History:
             "beats_per_second": status["beats_per_second"],
             "commit_p99_us": log["commit_p99_us"],
             "fsync_p99_us": log["fsync_p99_us"],
-            "replicas_ready": services["replicas_ready"] if services else None,
-            "replicas_wanted": services["replicas_wanted"] if services else None,
         }
         self._points.append(tuple(point[name] for name in _COLUMNS))
+        # Points that are alike share their memory: there may be 1,000 projects.
+        is_same = self._replicas and self._replicas[-1] == replicas
+        self._replicas.append(self._replicas[-1] if is_same else replicas)
 
-    def columns(self) -> HistoryColumns:
-        """Return all points."""
+    async def _count_replicas(self) -> _Replicas:
+        found: _Replicas = {}
+        async for page in pages_of(self._core, "services", all_projects=True):
+            for one in (one for one in page["items"] if one["intent"] == "run"):
+                for scope in (None, project_of(one["name"])):
+                    ready, wanted = found.get(scope, (0, 0))
+                    found[scope] = ready + one["ready"], wanted + one["wanted"]
+        return found
+
+    def columns(self, project: str | None = None) -> HistoryColumns:
+        """Return all points, with the replicas of one project or of all."""
         found = {name: [point[at] for point in self._points] for at, name in enumerate(_COLUMNS)}
+        own = [(None, None) if at is None else at.get(project, (0, 0)) for at in self._replicas]
+        found["replicas_ready"] = [ready for ready, _ in own]
+        found["replicas_wanted"] = [wanted for _, wanted in own]
         return cast("HistoryColumns", {"step_ms": STEP_SECS * 1000, **found})

@@ -15,6 +15,7 @@ from zlayer_native._bridge.server import Server
 from zlayer_native.api.dashboard.service_health import ServiceCounts, counts_of
 from zlayer_native.api.problem import Problem
 from zlayer_native.errors import PASSING, ZLayerError
+from zlayer_native.operations.listing import page_of
 from zlayer_native.supervision import restarted
 from zlayer_native.time_limits import time_limit
 from zlayer_native.verdicts import unknown
@@ -32,7 +33,7 @@ Row = TypeVar("Row", bound=ServiceSummary | JobSummary)
 
 
 class LeaderList(Generic[Row]):
-    """A list as the leader last gave it; current while `list_forever` runs.
+    """The list of a scope as the leader last gave it; current while `list_forever` runs.
 
     Attributes:
         rows: the items, in order of name.
@@ -100,7 +101,7 @@ class LeaderList(Generic[Row]):
         self.listings += 1
 
     async def _read(self) -> list[Any]:
-        return [page async for page in pages_of(self._core, self.kind)]
+        return [page async for page in pages_of(self._core, self.kind, all_projects=True)]
 
     def _put(self, listed: Iterable[Row]) -> None:
         rows = {row["name"]: row for row in listed}
@@ -146,16 +147,14 @@ async def pages_of(
 ) -> AsyncIterator[Any]:
     """Yield the leader's pages of services or jobs, until they have more than `most` items.
 
+    With `all_projects` they cover the core's whole scope, and not only `default`.
+
     Raises:
         NoLeader: no server leads.
     """
     after = ""
     while most >= 0:
-        request: Any = {kind: {"after": after, "limit": _PAGE}}
-        if all_projects:
-            request[kind]["project"] = "*"
-        page: Any = await core.admin_request(request)
-        yield page
+        yield (page := await page_of(core, kind, after, _PAGE, all_projects=all_projects))
         if len(page["items"]) < _PAGE:
             return
         after, most = page["items"][-1]["name"], most - _PAGE

@@ -19,7 +19,7 @@ from zlayer_native.api.dashboard.node_index import NodeIndex
 from zlayer_native.api.dashboard.replica_index import ReplicaIndex
 from zlayer_native.api.dashboard.shared_reads import SharedReads
 from zlayer_native.api.dashboard.updates import Changes, DashboardUpdate, FleetSummary, is_news
-from zlayer_native.api.project_core import core_of
+from zlayer_native.api.parsing import AcrossProjects
 from zlayer_native.api.protocol import ApiOptions
 from zlayer_native.api.server_origins import ServerOrigins
 from zlayer_native.api.status import shown_status
@@ -165,7 +165,7 @@ class Dashboard:
         """Return the running view of a project or the cluster, and keep it for another while."""
         view = self._views.get(project)
         if view is None or view.is_over:
-            core = core_of(self._core, project)
+            core = self._core.within(project)
             view = self._views[project] = LiveView(core, self._options, self._origins)
             view.task.add_done_callback(self._forget)
         view.keep()
@@ -176,6 +176,14 @@ class Dashboard:
 
 
 def view_of(request: Request) -> LiveView:
-    """Return the running view of the server that got a request."""
+    """Return the running view of a request's project, or without one of the whole cluster."""
     dashboard: Dashboard = request.app.state.dashboard
     return dashboard.view(access.named(request))
+
+
+def lists_of(request: Request, query: AcrossProjects) -> LiveView:
+    """Return the view for a list of services or jobs, which covers `default` unless told more."""
+    dashboard: Dashboard = request.app.state.dashboard
+    if access.lists_all(request, query) or access.core(request).project_count() == 1:
+        return view_of(request)
+    return dashboard.view(access.project(request))

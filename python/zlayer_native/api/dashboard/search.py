@@ -20,10 +20,11 @@ from zlayer_native._bridge.generated.views import NodesPage, NodeState
 from zlayer_native.api import fields, parsing
 from zlayer_native.api.dashboard import paging
 from zlayer_native.api.dashboard.leader_list import LIST_SECS, LeaderList, Row, not_listed, wait_for
-from zlayer_native.api.dashboard.live_view import LiveView, view_of
+from zlayer_native.api.dashboard.live_view import LiveView, lists_of, view_of
 from zlayer_native.api.dashboard.node_index import STATES, NodeSort
 from zlayer_native.api.dashboard.service_health import HEALTHS, health_of
 from zlayer_native.api.links import next_page
+from zlayer_native.config.projects import SEPARATOR
 from zlayer_native.operations.observing import observe
 
 T = TypeVar("T")
@@ -80,7 +81,7 @@ class Search(paging.Window):
         Raises:
             Problem: so is `after`, which needs the plain order.
         """
-        given = self.model_fields_set - {"after", "limit", *plain}
+        given = self.model_fields_set - {"after", "limit", "all_projects", *plain}
         if given and "after" in self.model_fields_set:
             why = f"can't be combined with {min(given)}; a search is paged with offset"
             raise parsing.invalid_field("after", why)
@@ -100,6 +101,7 @@ class Search(paging.Window):
         if not listed.listings:
             raise not_listed(listed.kind)
         text = self.q.lower()
+        text = text.replace("/", SEPARATOR)  # People type `vision/web`.
         rows = [row for name, row in listed.rows.items() if text in name.lower()]
         if owner:
             rows = [row for row in rows if row.get("owner") == owner]
@@ -162,7 +164,7 @@ class NodeSearch(Search):
         return {**empty, **self.page_with(nodes, len(rows)), "counts": by_state}
 
 
-class ServiceSearch(Search):
+class ServiceSearch(Search, parsing.AcrossProjects):
     """Which services to list, and in which order."""
 
     #: What to sort by; `health` puts the worst first.
@@ -175,11 +177,11 @@ class ServiceSearch(Search):
 
     async def find(self, request: Request) -> _Found[ServiceSummary]:
         """Search the services as they were a second or two ago."""
-        services = view_of(request).services
+        services = lists_of(request, self).services
         return await self._find_in(services, health_of, HEALTHS, self.health, self.sort)
 
 
-class JobSearch(Search):
+class JobSearch(Search, parsing.AcrossProjects):
     """Which jobs to list, and in which order."""
 
     #: What to sort by; `state` puts failed and running jobs first.
@@ -191,7 +193,7 @@ class JobSearch(Search):
 
     async def find(self, request: Request) -> _Found[JobSummary]:
         """Search the jobs as they were a second or two ago."""
-        jobs = view_of(request).jobs
+        jobs = lists_of(request, self).jobs
         return await self._find_in(
             jobs, job_state, get_args(JobState), self.state, self.sort, self.owner
         )

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
-from typing import Annotated, TypedDict
+import contextlib
+from typing import Annotated, NotRequired, TypedDict
 
 from pydantic import Field
 from starlette.requests import Request
 
+from zlayer_native._bridge.documents import parse
 from zlayer_native._bridge.generated.commands import ApiScope, ApiSecret, Command, CreateApiToken
-from zlayer_native._bridge.generated.views import ApiTokensPage
+from zlayer_native._bridge.generated.views import ApiTokensPage, OwnedWork
 from zlayer_native._bridge.server import Server
 from zlayer_native.api import fields, parsing
 from zlayer_native.api.answers import Created, Json
@@ -17,7 +19,7 @@ from zlayer_native.api.consistency import Consistency, wait_until_fresh
 from zlayer_native.api.handlers import Handlers
 from zlayer_native.api.problem import Problem
 from zlayer_native.api.protocol import ApiOptions
-from zlayer_native.errors import TokenNotFound
+from zlayer_native.errors import PASSING, TokenNotFound
 
 #: Longest life of a secret, and longest time that the one before stays good. Chosen.
 _TTL_MAX, _KEEP_MAX = 10 * 365 * 24 * 3600, 30 * 24 * 3600
@@ -80,6 +82,8 @@ class ApiTokenRevoked(TypedDict):
 
     name: str
     revoked: bool
+    #: The services and jobs that go on in its name; omitted if there are none.
+    work: NotRequired[OwnedWork]
 
 
 class ApiTokenHandlers(Handlers):
@@ -134,10 +138,18 @@ class ApiTokenHandlers(Handlers):
         return Json(_made(name, secret, hashed))
 
     async def revoke(self, request: Request) -> Json[ApiTokenRevoked]:
-        """Revoke an API token. Each server rejects its secrets once the change reaches it."""
+        """Revoke an API token. Each server rejects its secrets once the change reaches it.
+
+        Its services, schedules and runs go on. The answer names them.
+        """
         name = request.path_params["name"]
         await self._change(request, {"type": "revoke_api_token", "name": name})
-        return Json({"name": name, "revoked": True})
+        with contextlib.suppress(*PASSING):  # It is revoked all the same.
+            await self._core.read_barrier()
+        answer: ApiTokenRevoked = {"name": name, "revoked": True}
+        if (work := parse(self._core.owned_work(name)))["total"]:
+            answer["work"] = work
+        return Json(answer)
 
     async def _change(self, request: Request, command: Command) -> None:
         try:

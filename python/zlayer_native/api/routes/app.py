@@ -238,7 +238,7 @@ def _dashboard_routes(core: Server, dashboard: Dashboard, options: ApiOptions) -
     return [
         _in_project("GET", f"{base}/summary", Scope.READ, whole.summary),
         _in_project("GET", f"{base}/stream", Scope.READ, whole.stream),
-        _shared("GET", f"{base}/history", Scope.READ, whole.history),
+        _in_project("GET", f"{base}/history", Scope.READ, whole.history),
         _in_project("GET", f"{base}/events", Scope.READ, DashboardEvents().index),
         _in_project("GET", f"{base}/map", Scope.READ, nodes.map),
         _in_project("GET", f"{base}/nodes", Scope.READ, nodes.index),

@@ -9,6 +9,7 @@ from starlette.requests import Request
 from starlette.types import Send
 
 from zlayer_native._bridge.server import Server
+from zlayer_native.api import access
 from zlayer_native.api.answers import Json
 from zlayer_native.api.dashboard.history import HistoryColumns
 from zlayer_native.api.dashboard.live_view import Dashboard, view_of
@@ -25,7 +26,7 @@ class DashboardHandlers:
         self._streams = Events(core, stopping)
 
     async def summary(self, request: Request) -> Json[FleetSummary]:
-        """Get the cluster status and the service counts by health."""
+        """Get the cluster status and the service counts by health; without a project, of all."""
         view = view_of(request)
         await view.wait_for_services()
         return Json(view.summary())
@@ -47,5 +48,8 @@ class DashboardHandlers:
                 await send_chunk(send, b"event: update\ndata: %b\n\n" % update)
 
     async def history(self, request: Request) -> Json[HistoryColumns]:
-        """Get key metrics for the last hour, or since this server started if that is shorter."""
-        return Json(self._dashboard.history.columns())
+        """Get key metrics for the last hour, or since this server started if that is shorter.
+
+        With a project, only its replicas are counted.
+        """
+        return Json(self._dashboard.history.columns(access.named(request)))

@@ -15,6 +15,7 @@ from zlayer_native.api import access, fields, parsing
 from zlayer_native.api.answers import Json
 from zlayer_native.api.dashboard import paging
 from zlayer_native.api.routes.events import CLASSES
+from zlayer_native.config.projects import shown
 
 #: Events that one request searches, and that it reads at once. Chosen: some 50 ms in all.
 SEARCHED_MAX, _BATCH = 10_000, 500
@@ -39,13 +40,14 @@ class EventSearch(parsing.Parameters):
     #: Only events about this node.
     node_id: Annotated[int | None, fields.Whole(1, fields.ID_MAX)] = None
     #: Only events about this service.
-    service: fields.NameOrEmpty = ""
+    service: fields.QualifiedOrEmpty = ""
     #: Only events with this text in a name, the detail or the actor (case-insensitive).
     q: paging.Text = ""
 
     def matches(self, event: Event) -> bool:
         """Return whether an event of the wanted classes passes the other filters."""
-        texts = (event["node_name"], event["service"], event["detail"], event["actor"])
+        texts = [event["node_name"], event["service"], event["detail"], event["actor"]]
+        texts += [shown(event["service"]), event.get("text") or ""] if self.q else []
         return (
             self.node_id in (None, event["node_id"])
             and self.service in ("", event["service"])

@@ -26,7 +26,6 @@ from zlayer_native.api.answers import Json
 from zlayer_native.api.consistency import Consistency, wait_until_fresh
 from zlayer_native.api.links import next_page
 from zlayer_native.api.problem import Problem
-from zlayer_native.api.project_core import core_of
 from zlayer_native.api.resuming import Marks, Resumption
 from zlayer_native.errors import PASSING
 from zlayer_native.supervision import start
@@ -235,7 +234,7 @@ class Events:
         loop = asyncio.get_running_loop()
         comment_at = loop.time() + self._keep_alive
         while not self._stopping.is_set():
-            page = parse(core_of(self._core, project).events(after, _BATCH, classes))
+            page = parse(self._core.within(project).events(after, _BATCH, classes))
             gap = lost(page, after)
             frames: list[bytes] = []
             if gap is not None and (gap["resumes_after"] < after or gap["complete_from"] > told):

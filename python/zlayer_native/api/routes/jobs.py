@@ -25,6 +25,7 @@ from zlayer_native.jobs.output_part import Position, RunOutput
 from zlayer_native.jobs.runs import WAIT_MS_MAX
 from zlayer_native.jobs.spec import job_declaration_of
 from zlayer_native.operations.jobs import JobChanged, JobOperations, read_job
+from zlayer_native.operations.listing import page_of
 from zlayer_native.services.cursors import PATTERN
 
 #: A job in the job file's form; `read_workload` checks it.
@@ -38,7 +39,7 @@ class JobsParameters(parsing.Page, JobSearch):
     """Which jobs to list."""
 
     #: Only names after this one; pass the last name of the previous page.
-    after: fields.NameOrEmpty = ""
+    after: fields.QualifiedOrEmpty = ""
 
 
 class JobsListed(JobsPage, SearchedCopy):
@@ -129,9 +130,10 @@ class Jobs:
         if query.is_search():
             found = await query.find(request)
             return Json(found, next_link(request, found))
-        page = await access.core(request).admin_request(
-            {"jobs": {"after": query.after, "limit": query.limit}}
-        )
+        core, is_all = access.core(request), access.lists_all(request, query)
+        if is_all:
+            await core.read_barrier()  # A project may have been created through another server.
+        page = await page_of(core, "jobs", query.after, query.limit, all_projects=is_all)
         names = [job["name"] for job in page["items"]]
         return Json(cast("JobsListed", page), next_page(request, query.limit, names))
 

@@ -37,9 +37,10 @@ class SecretRemoved(TypedDict):
 class Secrets(Handlers):
     """Handlers that put, list and remove the secrets of services."""
 
-    async def index(self, request: Request) -> Json[SecretsAnswer]:
+    async def index(self, request: Request, query: parsing.AcrossProjects) -> Json[SecretsAnswer]:
         """List the secrets, with the services that use them."""
-        return Json({"items": await self._operations(request).summaries()})
+        is_all = access.lists_all(request, query)
+        return Json({"items": await self._operations(request).summaries(all_projects=is_all)})
 
     async def put(self, request: Request, body: NewSecret) -> Json[SecretStored]:
         """Create or update a secret. Services that use a different value get a new version."""

@@ -20,7 +20,6 @@ from zlayer_native._bridge.generated.services import (
     ServiceQuery,
     ServicesNews,
     ServicesPage,
-    ServicesQuery,
 )
 from zlayer_native.api import access, actor, fields, parsing
 from zlayer_native.api.answers import Created, Json
@@ -34,6 +33,7 @@ from zlayer_native.api.workloads import NoteParameters, read_workload
 from zlayer_native.cluster.service_watch import follow_services, services_of_core
 from zlayer_native.config.labels import NAME_EXPECTED, is_name
 from zlayer_native.errors import VersionNotFound
+from zlayer_native.operations.listing import page_of
 from zlayer_native.operations.services import ServiceOperations
 from zlayer_native.services import Service, declaration_of
 from zlayer_native.services.fields import REPLICAS_MAX
@@ -47,7 +47,7 @@ class ServicesParameters(parsing.Page, ServiceSearch):
     """Which services to list."""
 
     #: Only names after this one; pass the last name of the previous page.
-    after: fields.NameOrEmpty = ""
+    after: fields.QualifiedOrEmpty = ""
 
 
 class ServicesListed(ServicesPage, SearchedCopy):
@@ -159,15 +159,22 @@ class Services:
                 raise parsing.invalid_field("Accept", "a stream can't be searched or sorted")
             found = await query.find(request)
             return Json(found, next_link(request, found))
+        core, is_all = access.core(request), access.lists_all(request, query)
         if accepts_stream(request):
-            return self._events.new_stream(lambda send: self._watch(request, (), send))
-        wanted: ServicesQuery = {"after": query.after, "limit": query.limit}
-        page = await access.core(request).admin_request({"services": wanted})
+            return self._events.new_stream(lambda send: self._watch(request, (), send, is_all))
+        if is_all:
+            await core.read_barrier()  # A project may have been created through another server.
+        page = await page_of(core, "services", query.after, query.limit, all_projects=is_all)
         names = [service["name"] for service in page["items"]]
         return Json(cast("ServicesListed", page), next_page(request, query.limit, names))
 
-    async def _watch(self, request: Request, names: Sequence[str], send: Send) -> None:
-        parts: AsyncIterator[ServicesNews] = services_of_core(access.core(request), names)
+    async def _watch(
+        self, request: Request, names: Sequence[str], send: Send, all_projects: bool = False
+    ) -> None:
+        core = access.core(request)
+        parts: AsyncIterator[ServicesNews] = services_of_core(
+            core, names, all_projects=all_projects
+        )
         if "last-event-id" in request.headers:
             parts = _with_listing_marked(parts, send)
         states = follow_services(parts)

@@ -20,7 +20,6 @@ from zlayer_native.api.protocol import ApiOptions
 from zlayer_native.api.server_origins import ServerOrigins
 from zlayer_native.cluster.endpoints import endpoints_of
 from zlayer_native.cluster.service_watch import ServiceState, follow_services, services_of_core
-from zlayer_native.config.projects import project_of
 from zlayer_native.errors import CoreStopped, NoLeader
 from zlayer_native.supervision import spawn
 from zlayer_native.time_limits import time_limit
@@ -84,9 +83,8 @@ class Traefik:
                 await self._is_listed.wait()
         except TimeoutError:
             raise NoLeader(f"no leader listed the services within {_WAIT_SECS:g} s") from None
-        project, routes = access.named(request), parse(self._core.routes())["items"]
-        own = (one for one in routes if project in (None, project_of(one["service"])))
-        return Json(configuration(own, self._services, query.ping))
+        routes = parse(access.core(request).routes())["items"]
+        return Json(configuration(routes, self._services, query.ping))
 
     async def _follow(self) -> None:
         try:

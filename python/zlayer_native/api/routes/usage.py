@@ -33,6 +33,10 @@ class UsageParameters(parsing.Parameters):
     name: list[fields.Name] = Field(default_factory=list)
 
 
+class UsageListed(UsageParameters, parsing.AcrossProjects):
+    """Whose usage, and in which projects."""
+
+
 class UsageAnswer(TypedDict):
     """The replicas and running tasks, sorted by name."""
 
@@ -42,9 +46,12 @@ class UsageAnswer(TypedDict):
 class Usages(Handlers):
     """Handler of what replicas use."""
 
-    async def index(self, request: Request, query: UsageParameters) -> Json[UsageAnswer]:
+    async def index(self, request: Request, query: UsageListed) -> Json[UsageAnswer]:
         """Get the CPU and memory that replicas and tasks use now, as their workers measure it."""
-        return Json({"items": await measure(LocalBackend(access.core(request)), query.name)})
+        if (is_all := access.lists_all(request, query)) and query.name:
+            raise parsing.invalid_field("all_projects", "can't be combined with name")
+        backend = LocalBackend(access.core(request))
+        return Json({"items": await measure(backend, query.name, all_projects=is_all)})
 
     async def metrics(self, request: Request, query: UsageParameters) -> Metrics:
         """Get the usage of a project's replicas and tasks in the Prometheus text format.

@@ -71,13 +71,15 @@ class Connection(ProcessBound):
         now, later = self._loop.run(self._inner.watch_nodes(selector))
         return now, self._loop.each(later)
 
-    def events(self, after: int = 0, *, follow: bool = False) -> Iterator[Event]:
+    def events(
+        self, after: int = 0, *, follow: bool = False, all_projects: bool = False
+    ) -> Iterator[Event]:
         """Yield the events above the revision `after`; with `follow`, also new ones."""
-        return self._loop.each(self._inner.events(after, follow=follow))
+        return self._loop.each(self._inner.events(after, follow=follow, all_projects=all_projects))
 
-    def health(self) -> ClusterHealth:
+    def health(self, *, all_projects: bool = False) -> ClusterHealth:
         """Return the cluster's health, and what needs attention, as `zlayerd status` shows it."""
-        return self._loop.run(self._inner.health())
+        return self._loop.run(self._inner.health(all_projects=all_projects))
 
     def cordon(self, node_id: int) -> None:
         """Stop placing new replicas on a node; its current replicas keep running."""
@@ -134,14 +136,20 @@ class Connection(ProcessBound):
         """Make a port of a replica reachable on 127.0.0.1. Raises as `exec`."""
         return self._loop.run(self._inner.port_forward(target, port, local))
 
-    def queue(self, *, owner: str | None = None, waiting: bool = False) -> list[QueueEntry]:
+    def queue(
+        self, *, owner: str | None = None, waiting: bool = False, all_projects: bool = False
+    ) -> list[QueueEntry]:
         """Return what runs and what waits, in the scheduler's order."""
-        return self._loop.run(self._inner.queue(owner=owner, waiting=waiting))
+        return self._loop.run(
+            self._inner.queue(owner=owner, waiting=waiting, all_projects=all_projects)
+        )
 
-    def accounting(self, since: float = 7 * 86400) -> list[OwnerUsage]:
+    def accounting(
+        self, since: float = 7 * 86400, *, all_projects: bool = False
+    ) -> list[OwnerUsage]:
         """Return the CPU, memory and device time that was reserved, as `zlayerd usage` does."""
-        return self._loop.run(self._inner.accounting(since))
+        return self._loop.run(self._inner.accounting(since, all_projects=all_projects))
 
-    def usage(self, *names: str) -> list[Usage]:
+    def usage(self, *names: str, all_projects: bool = False) -> list[Usage]:
         """Return what the replicas and tasks of these services and jobs, or of all, use now."""
-        return self._loop.run(self._inner.usage(*names))
+        return self._loop.run(self._inner.usage(*names, all_projects=all_projects))

@@ -56,9 +56,9 @@ class ClusterJobs(ProcessBound):
         """Stop all tasks of a job, then delete it and its runs. `force` is as for `cancel`."""
         return self._loop.run(self._inner.remove(name, force=force))
 
-    def list(self) -> Sequence[JobSummary]:
-        """Return all jobs, sorted by name."""
-        return self._loop.run(self._inner.list())
+    def list(self, *, all_projects: bool = False) -> Sequence[JobSummary]:
+        """Return the project's jobs, sorted by name."""
+        return self._loop.run(self._inner.list(all_projects=all_projects))
 
     def get(self, name: str, run: int | None = None) -> JobView:
         """Return a job's declaration and runs, and one run's failures (default: the newest)."""

@@ -30,6 +30,6 @@ class ClusterSecrets(ProcessBound):
         """Remove a secret."""
         self._loop.run(self._inner.remove(name))
 
-    def list(self) -> list[Secret]:
-        """Return all secrets, sorted by name."""
-        return self._loop.run(self._inner.list())
+    def list(self, *, all_projects: bool = False) -> list[Secret]:
+        """Return the project's secrets, sorted by name."""
+        return self._loop.run(self._inner.list(all_projects=all_projects))

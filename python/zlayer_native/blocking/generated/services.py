@@ -83,9 +83,9 @@ class ClusterServices(ProcessBound):
         """Stop all replicas of a service, then delete it and its versions."""
         return self._loop.run(self._inner.remove(name))
 
-    def list(self) -> Sequence[ServiceSummary]:
-        """Return all services, sorted by name."""
-        return self._loop.run(self._inner.list())
+    def list(self, *, all_projects: bool = False) -> Sequence[ServiceSummary]:
+        """Return the project's services, sorted by name."""
+        return self._loop.run(self._inner.list(all_projects=all_projects))
 
     def get(self, name: str) -> ServiceView:
         """Return a service's declaration, versions and replicas, and what it is waiting for."""

@@ -21,6 +21,7 @@ class Listing:
         name: key of an item's id or name.
         empty: what is said where there is no item.
         gives_way: columns that a narrow terminal does without, the first ones first.
+        afterwards: prints a remark after a page, in any format.
     """
 
     headers: Sequence[str]
@@ -29,11 +30,14 @@ class Listing:
     empty: str
     wide_headers: Sequence[str] = ()
     gives_way: Sequence[str] = ()
+    afterwards: Callable[[], None] | None = None
 
     def show(self, form: Format, page: Mapping[str, Any]) -> None:
         """Print a page of the API in the wanted format."""
         names = (item[self.name] for item in page["items"])
         output.show(form, page, names, lambda wide: self.draw(page["items"], wide))
+        if self.afterwards:
+            self.afterwards()
 
     def draw(self, items: Sequence[Any], wide: bool) -> None:
         """Print the table; `wide` adds columns, and none gives way."""

@@ -13,10 +13,11 @@ from zlayer_native.api_client.client import Api
 from zlayer_native.api_client.compat import OlderServer
 from zlayer_native.api_client.connection import Remote
 from zlayer_native.api_client.event_stream import EVENTS, LOST, follow
-from zlayer_native.cli import options, output, suggestions
+from zlayer_native.cli import options, output, projects, suggestions
 from zlayer_native.cli.output import Cell, Format
 from zlayer_native.cli.output.listing import Listing
 from zlayer_native.cli.verbs.node.choice import listed
+from zlayer_native.config.projects import shown as shown_name
 from zlayer_native.errors import ApiError
 from zlayer_native.process import text
 
@@ -187,6 +188,7 @@ def events(
             min=0,
         ),
     ] = None,
+    all_projects: projects.AllProjects = False,
     form: options.Output = Format.TABLE,
 ) -> None:
     """Print the newest events, or the events after a revision, oldest first.
@@ -204,14 +206,15 @@ def events(
         kinds={item.value for item in kind or ()},
         nodes=set(listed(node)),
     )
-    with remote.connect() as api:
+    with remote.connect(all_projects=all_projects) as api:
         if do_follow:
-            _follow(api, form, after, wanted, limit)
+            _follow(api, form, after, wanted, limit, all_projects)
             return
         most = _LIMIT if limit is None else limit
         page = newest(api, wanted, most) if after is None else oldest(api, after, wanted, most)
     _print_gap(page["lost"])
     _EVENTS.show(form, page)
+    projects.note_limit(api, all_projects, unless_named=True)
 
 
 def newest(api: Api, wanted: EventFilter, most: int) -> dict[str, Any]:
@@ -261,7 +264,12 @@ def oldest(api: Api, after: int, wanted: EventFilter, most: int) -> dict[str, An
 
 
 def _follow(
-    api: Api, form: Format, after: int | None, wanted: EventFilter, limit: int | None
+    api: Api,
+    form: Format,
+    after: int | None,
+    wanted: EventFilter,
+    limit: int | None,
+    all_projects: bool,
 ) -> None:
     if limit is not None or after is None:
         most = _LIMIT_FOLLOW if limit is None else limit
@@ -271,6 +279,9 @@ def _follow(
         after = max(int(past["revision"]), after or 0)
     else:
         shown = []
+        if api.project_query:
+            newest(api, EventFilter(), 0)  # Its answer says whether there are other projects.
+    projects.note_limit(api, all_projects, unless_named=True)
     if form in (Format.TABLE, Format.WIDE):
         output.fixed([Cell(header) for header in _EVENTS.headers], (*_WIDTHS, 0))
     for item in shown:
@@ -292,7 +303,7 @@ def _row(item: dict[str, Any], _wide: bool = False) -> list[Cell]:
         Cell(item["revision"]),
         Cell(text.local_time(item["at_ms"])),
         Cell(item["kind"], _STYLES.get(str(item["kind"]), "")),
-        Cell(about or item.get("service", "")),
+        Cell(about or shown_name(item.get("service", ""))),
         Cell(item["reason"]),
         Cell(item.get("actor")),
         Cell(_detail(item)),
@@ -309,7 +320,7 @@ _EVENTS = Listing(
 
 
 def _detail(item: dict[str, Any]) -> str:
-    detail, folded = str(item["detail"]), int(item.get("folded", 0))
+    detail, folded = str(item.get("text") or item["detail"]), int(item.get("folded", 0))
     if not folded:
         return detail
     return "; ".join(filter(None, (detail, f"{folded} earlier changes are not listed")))

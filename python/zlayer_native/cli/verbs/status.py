@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import time
-from functools import partial
 from typing import Annotated, Any
 
 import typer
@@ -11,10 +10,11 @@ import typer
 from zlayer_native.api_client.client import Api
 from zlayer_native.api_client.compat import OlderServer
 from zlayer_native.api_client.connection import Remote
-from zlayer_native.cli import options, output
+from zlayer_native.cli import options, output, projects
 from zlayer_native.cli.output import Cell, Format, watching
 from zlayer_native.cli.output.health import verdict_cell
 from zlayer_native.cli.verbs.clock import lacks_measurements, signed_span, wrong_clocks
+from zlayer_native.config.projects import shown
 from zlayer_native.errors import ApiError, Unreachable
 from zlayer_native.following.backend import is_passing
 from zlayer_native.process import exits, text
@@ -48,10 +48,13 @@ def status(
         str | None,
         options.duration("First wait up to this long for the server to be running and ready."),
     ] = None,
+    all_projects: projects.AllProjects = False,
     watch: options.Watch = False,
     form: options.Output = Format.TABLE,
 ) -> None:
     """Show a summary of the cluster's status.
+
+    With a project, only its services and jobs count towards the health.
 
     Examples:
         zlayerd status --wait 30s
@@ -63,11 +66,16 @@ def status(
     if wait is not None:
         limit = options.seconds(wait, "--wait")
         _wait_until_ready(remote, limit)
-    with remote.connect() as api:
+
+    def show(found: dict[str, Any]) -> None:
+        output.show(form, found, [found["cluster_id"]], lambda _: _print(found))
+        projects.note_limit(api, all_projects, unless_named=True)
+
+    with remote.connect(all_projects=all_projects) as api:
         if watch:
-            watching.show(api, watch, form, lambda: _fetch(api), partial(_show, form))
+            watching.show(api, watch, form, lambda: _fetch(api), show)
         found = _fetch(api)
-    _show(form, found)
+    show(found)
     leader, health = found["servers"]["leader"], found["health"]
     if check and not health["by_leader"] and found["expiry_held"] is None and leader is not None:
         output.note(f"not checked: whether lease expiry is held; ask the leader, server {leader}")
@@ -135,10 +143,6 @@ def _health(api: Api) -> dict[str, Any] | None:
     except OlderServer:
         return None
     return None if health["is_leader_older"] else health
-
-
-def _show(form: Format, found: dict[str, Any]) -> None:
-    output.show(form, found, [found["cluster_id"]], lambda _: _print(found))
 
 
 def _clocks(found: dict[str, Any]) -> Cell:
@@ -222,7 +226,8 @@ def _print(found: dict[str, Any]) -> None:
 
 def _finding(finding: dict[str, Any]) -> tuple[str, Cell]:
     cell = verdict_cell(finding)
-    told = f"{finding['kind']} {finding['name'] or finding['id']}: {cell.text}"
+    name = shown(finding["name"]) if finding["kind"] in ("service", "job") else finding["name"]
+    told = f"{finding['kind']} {name or finding['id']}: {cell.text}"
     return "alarm" if finding["verdict"]["alarm"] else "notice", Cell(told, cell.style)
 
 

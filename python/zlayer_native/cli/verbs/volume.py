@@ -8,7 +8,7 @@ import typer
 
 from zlayer_native.api_client.connection import Remote
 from zlayer_native.api_client.paths import VOLUMES, volume_path
-from zlayer_native.cli import options, output, suggestions
+from zlayer_native.cli import options, output, projects, suggestions
 from zlayer_native.cli.output import Cell, Format
 from zlayer_native.cli.output.confirm import check_can_ask, confirm
 from zlayer_native.cli.output.listing import Listing
@@ -30,14 +30,17 @@ _Name = Annotated[
 
 
 @app.command("ls")
-def list_command(remote: Remote, form: options.Output = Format.TABLE) -> None:
+def list_command(
+    remote: Remote, all_projects: projects.AllProjects = False, form: options.Output = Format.TABLE
+) -> None:
     """List volumes with their nodes and sizes; without --project, those of all projects.
 
     Example:
         zlayerd volume ls
     """
-    with remote.connect() as api:
+    with remote.connect(all_projects=all_projects) as api:
         _VOLUMES.show(form, api.get(VOLUMES, {"sizes": "true"}))
+    projects.note_limit(api, all_projects, unless_named=True)
 
 
 def _node(item: dict[str, Any]) -> str:

@@ -97,9 +97,14 @@ class ClusterJobs(ProcessBound):
         """Stop all tasks of a job, then delete it and its runs. `force` is as for `cancel`."""
         return JobChange.of(await self._backend.change("jobs", name, "remove", force=force))
 
-    async def list(self) -> Sequence[JobSummary]:
-        """Return all jobs, sorted by name."""
-        return [*map(JobSummary.of, await listed(self._backend, "jobs"))]
+    async def list(self, *, all_projects: bool = False) -> Sequence[JobSummary]:
+        """Return the project's jobs, sorted by name.
+
+        Args:
+            all_projects: those of all projects that the caller may see. Outside `default`, their
+                names are then `PROJECT..NAME`.
+        """
+        return [*map(JobSummary.of, await listed(self._backend, "jobs", all_projects))]
 
     async def get(self, name: str, run: int | None = None) -> JobView:
         """Return a job's declaration and runs, and one run's failures (default: the newest)."""

@@ -4,9 +4,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::grant::Grant;
 use crate::level_range::{FeatureLevel, LevelRange};
+use crate::qualified_name::local_name;
 use crate::record::NodeId;
 
 /// Why a command was refused. `snake_case` names are stable: Python maps each to one exception.
+///
+/// Its fields have qualified names. Its text has local ones, because the caller has named the project.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[serde(tag = "code", rename_all = "snake_case")]
 pub enum Refusal {
@@ -169,7 +172,10 @@ pub enum Refusal {
         contents: String,
     },
     /// The change would end another owner's run, or delete its outputs.
-    #[error("this would cancel or delete run {run} of {name}, which belongs to {owner}")]
+    #[error(
+        "this would cancel or delete run {run} of {}, which belongs to {owner}",
+        local_name(name)
+    )]
     NotOwner {
         /// Name of the job.
         name: String,
@@ -179,19 +185,19 @@ pub enum Refusal {
         owner: String,
     },
     /// No such service.
-    #[error("there is no service {name}")]
+    #[error("there is no service {}", local_name(name))]
     ServiceNotFound {
         /// Name that was asked for.
         name: String,
     },
     /// No such job.
-    #[error("there is no job {name}")]
+    #[error("there is no job {}", local_name(name))]
     JobNotFound {
         /// Name that was asked for.
         name: String,
     },
     /// The service has no such version.
-    #[error("{name} has no version {version}; available versions: {known}")]
+    #[error("{} has no version {version}; available versions: {known}", local_name(name))]
     VersionNotFound {
         /// Name of the service.
         name: String,
@@ -201,32 +207,33 @@ pub enum Refusal {
         known: String,
     },
     /// Other changes of the service kept coming.
-    #[error("{name} is being changed by others; try again")]
+    #[error("{} is being changed by others; try again", local_name(name))]
     ServiceBusy {
         /// Name of the service.
         name: String,
     },
     /// No such volume.
-    #[error("there is no volume {name}: see `zlayerd volume ls`")]
+    #[error("there is no volume {}: see `zlayerd volume ls`", local_name(name))]
     VolumeNotFound {
         /// `SERVICE.SLOT.NAME` that was asked for.
         name: String,
     },
     /// A replica has the volume.
-    #[error("volume {name} is in use: stop or remove its service first")]
+    #[error("volume {} is in use: stop or remove its service first", local_name(name))]
     VolumeInUse {
         /// `SERVICE.SLOT.NAME` of the volume.
         name: String,
     },
     /// No such secret.
-    #[error("there is no secret {name}")]
+    #[error("there is no secret {}", local_name(name))]
     SecretNotFound {
         /// Name that was asked for.
         name: String,
     },
     /// Services use the secret.
     #[error(
-        "secret {name} is in use by {services}: remove it from each service or job, and wait for the update to finish; `zlayerd job rm` removes a finished job"
+        "secret {} is in use by {services}: remove it from each service or job, and wait for the update to finish; `zlayerd job rm` removes a finished job",
+        local_name(name)
     )]
     SecretInUse {
         /// Name of the secret.

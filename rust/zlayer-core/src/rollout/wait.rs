@@ -3,6 +3,7 @@
 use std::fmt;
 
 use crate::node_names::NodeNames;
+use crate::qualified_name::local_name;
 use crate::record::NodeId;
 use crate::time::MonoMs;
 
@@ -111,7 +112,7 @@ struct Named<'a> {
 
 impl fmt::Display for Named<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (service, name) = (self.service, |node: &NodeId| self.names.of(*node));
+        let (service, name) = (local_name(self.service), |node: &NodeId| self.names.of(*node));
         match self.what {
             WaitFor::Place { slot } => write!(f, "a node for {service}.{slot}"),
             WaitFor::Preparation { slot, node } => {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use crate::placement::{Avoid, Demand, Miss, PlacementReason, ServiceId};
-use crate::project::{DEFAULT, project_of};
+use crate::project::{DEFAULT, QualifiedName, local_name, project_of};
 use crate::reconcile::{PlanBug, QueuePosition, node_of};
 use crate::record::NodeId;
 use crate::service::{Kind, ServiceRecord, Spec};
@@ -77,8 +77,12 @@ impl FleetState {
                 reason => reason.to_string(),
             };
             let named = holders.iter().take(HOLDERS_NAMED);
-            let mut named: Vec<_> =
-                named.map(|((name, kind), _)| format!("{kind} {name}")).collect();
+            let mut named: Vec<_> = named
+                .map(|((name, kind), _)| match *kind {
+                    "project" => format!("project {name}"),
+                    _ => format!("{kind} {}", shown(wanted, name)),
+                })
+                .collect();
             if holders.len() > named.len() {
                 named.push(format!("{} more", holders.len() - named.len()));
             }
@@ -153,7 +157,7 @@ impl FleetState {
         let ahead =
             self.ahead_of(wanted, &misses).map(|name| match foreign_project(wanted, name) {
                 Some(project) => format!("project {project} is ahead in the queue"),
-                None => format!("{name} is ahead in the queue"),
+                None => format!("{} is ahead in the queue", shown(wanted, name)),
             });
         let has_room = |miss: &Miss| miss.reason == PlacementReason::NotChosen;
         let mut start = String::new();
@@ -192,7 +196,7 @@ impl FleetState {
         let mut slots = slots.iter().take_while(|_| spec.has_named_volumes());
         let (slot, own) = slots
             .find_map(|slot| Some((slot, self.view.volumes.of_slot(&service.name, *slot)?)))?;
-        let name = format!("{}.{slot}.{}", service.name, own.names.keys().next()?);
+        let name = format!("{}.{slot}.{}", local_name(&service.name), own.names.keys().next()?);
         let mut misses = self.fleet.misses(service.id, &spec.demand(), Some(own.node), avoid);
         misses.retain(|miss| miss.node == own.node);
         let why = match self.obstacles(wanted, misses).pop() {
@@ -247,6 +251,11 @@ impl FleetState {
 fn foreign_project<'a>(wanted: &Wanted<'_>, name: &'a str) -> Option<&'a str> {
     let own = project_of(&wanted.service.name);
     Some(project_of(name)).filter(|other| own != DEFAULT && *other != own)
+}
+
+/// Return the name of a service or job as it is read in the project that wants room.
+fn shown(wanted: &Wanted<'_>, name: &str) -> String {
+    QualifiedName::of(name).seen_from(project_of(&wanted.service.name))
 }
 
 /// Return how much a replica with this demand and these ports holds of what a reason says is missing.

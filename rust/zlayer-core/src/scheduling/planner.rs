@@ -21,6 +21,7 @@ use super::{optional_keys, project_rules};
 use crate::command::{Command, Refusal};
 use crate::job::JobVerb;
 use crate::placement::Failures;
+use crate::qualified_name::local_name;
 use crate::reconcile::{
     Change, PlanBug, QueuePosition, rebalance, reconcile, reconcile_unheard, release,
 };
@@ -288,7 +289,8 @@ impl Planner {
         }
         let if_revision = known.map_or(0, |known| known.revision);
         if request.if_revision.is_some_and(|wanted| wanted != if_revision) {
-            let refusal = Refusal::RevisionMismatch { key: name.clone(), revision: if_revision };
+            let key = local_name(name).to_owned();
+            let refusal = Refusal::RevisionMismatch { key, revision: if_revision };
             return Err(Undecided::Refused(refusal));
         }
         let service = match known {
@@ -296,7 +298,7 @@ impl Planner {
                 if known.job.is_some()
                     && !matches!(verb, ServiceVerb::Apply { .. } | ServiceVerb::Job(_)) =>
             {
-                let why = format!("{name} is a job: use `zlayerd job`");
+                let why = format!("{} is a job: use `zlayerd job`", local_name(name));
                 Err(Refusal::Invalid { field: "name".into(), why })
             }
             Some(known) => {
@@ -486,7 +488,7 @@ impl Planner {
         let detail = self.fleet.statuses.get(&fence).map(|status| status.detail.as_str());
         let detail = detail.filter(|detail| !detail.is_empty())?;
         let node = self.fleet.names.of(node);
-        Some(format!("{}.{slot} on node {node}: {detail}", service.name))
+        Some(format!("{}.{slot} on node {node}: {detail}", local_name(&service.name)))
     }
 
     /// Note that a decision was committed.

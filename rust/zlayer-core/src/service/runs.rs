@@ -7,6 +7,7 @@ use crate::job::{
     Firing, GangAttempt, Halt, JobRecord, JobSpec, JobStep, JobVerb, LANE_TASKS_MAX, Lane,
     LanePlace, LaneTrace, NewLane, Output, RunRecord, TaskEnd, TaskOutcome, UNFINISHED_RUNS_MAX,
 };
+use crate::qualified_name::local_name;
 use crate::time::UnixMs;
 
 use super::error::{ServiceError, invalid};
@@ -100,7 +101,7 @@ impl ServiceRecord {
         at_ms: UnixMs,
         by: &str,
     ) -> Result<(), ServiceError> {
-        let (name, version) = (&self.name, self.rollout.target());
+        let (name, version) = (local_name(&self.name), self.rollout.target());
         let count = self.job_spec().map(|spec| spec.count);
         let (Some(job), Some(count)) = (&mut self.job, count) else {
             return invalid("name", format!("{name} is a service: use `zlayerd service`"));

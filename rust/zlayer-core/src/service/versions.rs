@@ -7,6 +7,7 @@ use crate::labels::NAME_RULE;
 use crate::needs::{Needs, WaitingVersion};
 use crate::placement::ServiceId;
 use crate::qualified_name::is_qualified;
+use crate::qualified_name::local_name;
 use crate::rollout::{Phase, Rollout};
 use crate::time::UnixMs;
 
@@ -80,7 +81,8 @@ impl ServiceRecord {
     ) -> Result<(), ServiceError> {
         let removes = matches!(verb, ServiceVerb::Remove | ServiceVerb::Job(JobVerb::Remove));
         if self.intent == Intent::Remove && !removes {
-            let why = format!("{} is being removed; try again once it is gone", self.name);
+            let why =
+                format!("{} is being removed; try again once it is gone", local_name(&self.name));
             return invalid("name", why);
         }
         match verb {

@@ -11,6 +11,7 @@ use super::node::NodeFacts;
 use super::server::ServerFacts;
 use super::service::ServiceFacts;
 use crate::record::{Liveness, NodeId, NodeRecord};
+use crate::scope::Scope;
 
 /// Findings of one kind that are listed; the others are counted. Chosen: a screenful in all.
 const LISTED_MAX: usize = 5;
@@ -158,6 +159,8 @@ pub struct Survey {
     is_certain: bool,
     /// What is counted so far.
     sums: ClusterHealth,
+    /// Whom the headlines are worded for.
+    scope: Scope,
 }
 
 impl Survey {
@@ -168,6 +171,7 @@ impl Survey {
             node_alarms: BTreeMap::new(),
             is_certain: false,
             sums: ClusterHealth::of(HealthState::Ok, Vec::new()),
+            scope: Scope::All,
         };
         for server in servers {
             let (id, name, verdict) = (Some(server.id), server.name.clone(), server.verdict());
@@ -180,6 +184,12 @@ impl Survey {
         survey.sums.can_lose =
             (voters > 0).then(|| count(ServerFacts::can_lead).saturating_sub(voters / 2 + 1));
         survey
+    }
+
+    /// Name services and jobs as this scope does.
+    #[must_use]
+    pub fn within(self, scope: Scope) -> Self {
+        Self { scope, ..self }
     }
 
     /// Add a node.
@@ -207,7 +217,8 @@ impl Survey {
     pub fn service(&mut self, name: &str, facts: &ServiceFacts) {
         let verdict = facts.verdict();
         let health = verdict.health;
-        let headline = || format!("service {name} {}", facts.headline(health));
+        let shown = self.scope.show(name);
+        let headline = || format!("service {shown} {}", facts.headline(health));
         self.note(Subject::Service, (None, name), verdict, headline);
     }
 
@@ -216,7 +227,8 @@ impl Survey {
         let (verdict, _) = facts.verdict();
         let health = verdict.health;
         if !facts.is_temporary || health == Down {
-            let headline = || format!("job {name} {}", JobFacts::headline(health));
+            let shown = self.scope.show(name);
+            let headline = || format!("job {shown} {}", JobFacts::headline(health));
             self.note(Subject::Job, (None, name), verdict, headline);
         }
     }
@@ -249,7 +261,7 @@ impl Survey {
 
     /// Judge the cluster.
     pub fn finish(self, facts: &ClusterFacts) -> ClusterHealth {
-        let Self { worst, node_alarms, is_certain, sums } = self;
+        let Self { worst, node_alarms, is_certain, sums, .. } = self;
         let of_nodes = node_alarms.into_iter().map(|(words, count)| match words {
             "Suspect" | "Unreachable" => format!("{count} {words}"),
             _ => format!("{} {words}", counted(count, "node")),

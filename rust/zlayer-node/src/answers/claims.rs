@@ -2,6 +2,7 @@
 
 use serde::Serialize;
 use zlayer_core::record::NodeId;
+use zlayer_core::scope::Scope;
 use zlayer_core::service::Route;
 use zlayer_core::state::{State, VolumeUse};
 use zlayer_core::time::UnixMs;
@@ -29,8 +30,9 @@ pub(crate) struct VolumeList<'a> {
 }
 
 impl<'a> VolumeList<'a> {
-    pub(crate) fn of(state: &'a State) -> Self {
-        let items = state.volumes().slots().flat_map(|(service, slot, own)| {
+    pub(crate) fn of(state: &'a State, scope: &Scope) -> Self {
+        let slots = state.volumes().slots().filter(|(service, ..)| scope.contains(service));
+        let items = slots.flat_map(|(service, slot, own)| {
             own.names.iter().map(move |(name, created_ms)| VolumeView {
                 service,
                 slot,
@@ -67,9 +69,9 @@ pub(crate) struct RouteList<'a> {
 }
 
 impl<'a> RouteList<'a> {
-    pub(crate) fn of(state: &'a State) -> Self {
+    pub(crate) fn of(state: &'a State, scope: &Scope) -> Self {
         let mut items = Vec::new();
-        for record in state.services_after("") {
+        for record in state.services_after("").filter(|record| scope.contains(&record.name)) {
             for Route { hosts, path, port } in record.routes() {
                 for host in hosts {
                     let serves = |own: &Route| {

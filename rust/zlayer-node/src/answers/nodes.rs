@@ -4,6 +4,7 @@ use serde::Serialize;
 use zlayer_core::event_record::{EventClass, EventKind, EventRecord};
 use zlayer_core::grant::Grant;
 use zlayer_core::record::{DrainRecord, Inventory, Labels, NodeId, Profile, Reason, TokenRole};
+use zlayer_core::scope::Scope;
 use zlayer_core::time::UnixMs;
 use zlayer_core::verdict::Verdict;
 
@@ -143,14 +144,20 @@ pub(crate) struct EventView {
     pub(crate) node_name: String,
     pub(crate) reason: Option<Reason>,
     pub(crate) detail: String,
+    /// `detail` as people read it, with `vision/web` for `vision..web`. Omitted if that is the same.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) text: Option<String>,
     /// Name of the API token that caused the event; empty for the cluster's own actions.
     pub(crate) actor: String,
     /// Number of liveness changes since the node's previous event that were not logged as separate events.
     pub(crate) folded: u32,
 }
 
-impl From<EventRecord> for EventView {
-    fn from(record: EventRecord) -> Self {
+impl EventView {
+    pub(crate) fn of(record: EventRecord, scope: &Scope) -> Self {
+        let named = record.detail_with(|name| scope.name(name).to_owned());
+        let text = record.detail_with(|name| scope.show(name));
+        let text = text.filter(|text| Some(text) != named.as_ref());
         let EventRecord {
             revision,
             at_ms,
@@ -166,14 +173,15 @@ impl From<EventRecord> for EventView {
         let class = kind.class();
         Self {
             class,
-            service,
+            service: scope.name(&service).to_owned(),
             revision,
             at_ms,
             kind,
             node_id,
             node_name,
             reason,
-            detail,
+            detail: named.unwrap_or(detail),
+            text,
             actor,
             folded,
         }

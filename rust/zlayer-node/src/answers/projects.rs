@@ -2,6 +2,7 @@
 
 use serde::Serialize;
 use zlayer_core::project::ProjectRecord;
+use zlayer_core::time::UnixMs;
 
 /// A project and what is in it.
 #[derive(Serialize)]
@@ -23,4 +24,27 @@ pub(crate) struct ProjectView<'a> {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct ProjectViews<'a> {
     pub(crate) items: Vec<ProjectView<'a>>,
+}
+
+/// A service, or a job with a schedule or with runs that have not ended.
+#[derive(Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub(crate) struct OwnedItem<'a> {
+    /// `PROJECT..NAME`, or `NAME` alone in the project `default`.
+    pub(crate) name: &'a str,
+    pub(crate) is_job: bool,
+    /// When its schedule starts the owner's next run; null if it does not.
+    pub(crate) next_run_ms: Option<UnixMs>,
+    /// The owner's runs that have not ended.
+    pub(crate) runs: Vec<u64>,
+}
+
+/// The work that goes on in the name of an owner.
+#[derive(Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub(crate) struct OwnedWork<'a> {
+    /// The first 100, by name.
+    pub(crate) items: Vec<OwnedItem<'a>>,
+    /// Number of services and jobs, listed or not.
+    pub(crate) total: usize,
 }

@@ -6,6 +6,7 @@ mod jobs;
 mod json;
 mod listings;
 mod queue;
+mod scoped;
 mod services;
 mod values;
 

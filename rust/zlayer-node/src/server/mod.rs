@@ -45,6 +45,7 @@ mod streams;
 mod supervision;
 #[cfg(test)]
 mod tests;
+mod within;
 
 use std::net::SocketAddr;
 use std::os::fd::{OwnedFd, RawFd};
@@ -55,6 +56,7 @@ use std::time::Duration;
 
 use zlayer_core::command::{Command, HeldLock};
 use zlayer_core::record::NodeId;
+use zlayer_core::scope::Scope;
 use zlayer_core::state::EventsQuery;
 use zlayer_raft::ControlLog;
 
@@ -69,11 +71,12 @@ use crate::requests::{AdminRequest, AdminResponse, NodesQuery, TokensQuery};
 use crate::requests::{StoredValue, ValueWrite};
 use crate::tls;
 use admin::state::Admin;
-use admin::{api_token_views, ca_views, members, secret_views, token_views, value_watch, views};
+use admin::{api_token_views, ca_views, members, token_views, value_watch, views};
 use control_request::ControlRequest;
 use coordination::lock_calls;
 use shared::Shared;
 use start::{RunningControl, ServerParts, Started, start};
+pub use within::Within;
 
 /// Time that `drop` gives to what `shutdown` would do. Chosen.
 const DROP_TIMEOUT: Duration = Duration::from_secs(1);
@@ -124,10 +127,14 @@ impl ServerNode {
         self.parts.net.as_ref().map(|net| net.local_addr())
     }
 
-    /// Carry out an admin request, on the leader if the request needs it. Answered as [`ServerNode::submit`] is. Never
-    /// blocks.
+    /// Return the server as a scope sees it.
+    pub fn within(&self, scope: Scope) -> Within<'_> {
+        Within { parts: &self.parts, scope }
+    }
+
+    /// [`Within::admin_request`] for the whole cluster. Answered as [`ServerNode::submit`] is.
     pub fn admin_request(&self, ticket: u64, request: AdminRequest) {
-        self.begin(ticket, ControlRequest::Admin(request));
+        self.within(Scope::All).admin_request(ticket, request);
     }
 
     fn shared(&self) -> &Shared {
@@ -270,14 +277,14 @@ impl ServerNode {
         taken
     }
 
-    /// A page of nodes, by id: `{"items": […], "revision": n}`.
+    /// [`Within::nodes_json`] for the whole cluster.
     pub fn nodes_json(&self, query: &NodesQuery) -> Vec<u8> {
-        views::nodes(self.admin(), query)
+        self.within(Scope::All).nodes_json(query)
     }
 
-    /// One node, in the form of an item of [`ServerNode::nodes_json`].
+    /// [`Within::node_json`] for the whole cluster.
     pub fn node_json(&self, id: NodeId) -> Option<Vec<u8>> {
-        views::node(self.admin(), id)
+        self.within(Scope::All).node_json(id)
     }
 
     /// A page of the clients with ids above `after`: `{"items": […], "revision": n}`.
@@ -305,11 +312,6 @@ impl ServerNode {
         api_token_views::secret_holder(self.admin(), hash)
     }
 
-    /// The declaration of a version of a service; `None` if that version is not kept.
-    pub fn service_spec_json(&self, name: &str, version: u64) -> Option<Vec<u8>> {
-        views::service_spec(self.admin(), name, version)
-    }
-
     /// All projects, or the one with this name: `{"items": […]}`.
     pub fn projects_json(&self, name: Option<&str>) -> Vec<u8> {
         admin::project_views::projects(self.admin(), name)
@@ -320,24 +322,9 @@ impl ServerNode {
         self.admin().common.state.with_state(|state| state.project(name).is_some())
     }
 
-    /// Whether a project has uploaded or produced an artifact.
-    pub fn has_artifact(&self, project: &str, sha256: &str) -> bool {
-        self.admin().common.state.with_state(|state| state.has_artifact(project, sha256))
-    }
-
-    /// All named volumes: `{"items": […]}`.
-    pub fn volumes_json(&self) -> Vec<u8> {
-        views::volumes(self.admin())
-    }
-
-    /// All routes: `{"items": […]}`.
-    pub fn routes_json(&self) -> Vec<u8> {
-        views::routes(self.admin())
-    }
-
-    /// All secrets, without their values: `{"items": […], "revision": n}`.
-    pub fn secrets_json(&self) -> Vec<u8> {
-        secret_views::secrets(self.admin())
+    /// The number of projects, `default` included.
+    pub fn project_count(&self) -> usize {
+        self.admin().common.state.with_state(|state| state.projects().count())
     }
 
     /// Wait for a worker's next request for private material that it is entitled to. Answered by a document, as
@@ -428,10 +415,9 @@ impl ServerNode {
         views::locks(self.admin())
     }
 
-    /// A page of events: `{"items": […], "revision": newest, "first_kept": …}`; from `first_kept` on every event of the
-    /// asked classes is kept.
+    /// [`Within::events_json`] for the whole cluster.
     pub fn events_json(&self, query: &EventsQuery) -> Vec<u8> {
-        views::events(self.admin(), query)
+        self.within(Scope::All).events_json(query)
     }
 
     /// Newest event revision.
@@ -449,9 +435,9 @@ impl ServerNode {
         self.shared().common.was_removed()
     }
 
-    /// State of this server, and of the cluster as it sees it.
+    /// [`Within::status_json`] for the whole cluster.
     pub fn status_json(&self) -> Vec<u8> {
-        views::status(self.admin(), env!("CARGO_PKG_VERSION"), &self.parts.local_addr.to_string())
+        self.within(Scope::All).status_json()
     }
 
     /// The cluster's time, Unix milliseconds.

@@ -4,7 +4,7 @@ import { secret, signIn } from "./lib/api.js";
 import { capital, sum } from "./lib/format.js";
 import { fleet, isPaused, lost, startLive, summary } from "./lib/live.js";
 import { useResource } from "./lib/resource.js";
-import { link, replace, route } from "./lib/route.js";
+import { elsewhere, hasProjects, link, replace, route } from "./lib/route.js";
 import { usesUtc } from "./lib/settings.js";
 import { useStore } from "./lib/store.js";
 import { html, render, useEffect, useErrorBoundary, useLayoutEffect, useRef } from "./lib/view.js";
@@ -39,6 +39,9 @@ const NoSuchPage = () => html`<${Heading} title="No such page" /><p>Go to the <a
 function Page({ path, query }) {
   const [error, retry] = useErrorBoundary(console.error);
   const Shown = PAGES.get(path[0])?.[Math.max(path.length - 1, 0)] ?? NoSuchPage;
+  const other = elsewhere({ path, query });
+  useEffect(() => void (other && location.replace(other)), [other]);
+  if (other) return null;
   if (!error) return html`<${Shown} name=${path[1]} query=${query} />`;
   return html`<${Heading} title="This page failed"><button type="button" onClick=${retry}>Try again</button><//>
     <${Notice} tone="bad" title=${String(error)}>If the servers were upgraded, reload the page.<//>`;
@@ -54,7 +57,7 @@ function title(path) {
 
 function Dashboard() {
   const { path, query } = useStore(route);
-  for (const store of [summary, fleet, lost, isPaused, usesUtc, caller]) useStore(store);
+  for (const store of [summary, fleet, lost, isPaused, usesUtc, caller, hasProjects]) useStore(store);
   const { data: who = null } = useResource("whoami", { isFixed: true });
   useLayoutEffect(() => caller.set(who), [who]);
   useEffect(() => void (document.title = title(path)));

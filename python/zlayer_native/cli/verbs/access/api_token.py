@@ -19,6 +19,7 @@ from zlayer_native.cli.output import Cell, Format, watching
 from zlayer_native.cli.output.listing import Listing
 from zlayer_native.cli.output.new_secret import secret_sink
 from zlayer_native.config.grants import GRANT_FORMS
+from zlayer_native.config.projects import DEFAULT, shown
 from zlayer_native.process import text
 
 app = options.new_app("Create, list, rotate and revoke tokens for the HTTP API.", group=True)
@@ -182,12 +183,32 @@ def rotate(
 def revoke(remote: Remote, name: _Name, form: options.Output = Format.TABLE) -> None:
     """Revoke an API token: every server rejects its secrets from now on.
 
+    Its services, schedules and runs go on, and are named on standard error.
+
     Example:
         zlayerd api-token revoke grafana
     """
     with remote.connect() as api:
         answer = api.delete(api_token_path(name))
     output.outcome(form, answer, name, f"revoked {name}")
+    if work := answer.get("work"):
+        output.note(f"work of {name} goes on until it is removed, or applied with another token:")
+        for one in work["items"]:
+            output.note(f"  {_owned(one, api.project)}")
+        if more := work["total"] - len(work["items"]):
+            output.note(f"  and {more} more")
+
+
+def _owned(one: dict[str, Any], chosen: str) -> str:
+    """Describe a service or job of a revoked token."""
+    name = shown(one["name"], "" if chosen else DEFAULT)
+    if not one["is_job"]:
+        return f"service {name}"
+    runs = ", ".join(map(str, one["runs"]))
+    parts = [f"unfinished run{'s' * (len(one['runs']) > 1)} {runs}"] if runs else []
+    if one["next_run_ms"] is not None:
+        parts.append(f"next scheduled run {text.until(one['next_run_ms'])}")
+    return f"job {name}: {'; '.join(parts)}"
 
 
 def _hand_over(

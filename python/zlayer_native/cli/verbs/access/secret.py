@@ -13,9 +13,10 @@ import typer
 
 from zlayer_native.api_client.connection import Remote
 from zlayer_native.api_client.paths import SECRETS, secret_path
-from zlayer_native.cli import options, output, suggestions
+from zlayer_native.cli import options, output, projects, suggestions
 from zlayer_native.cli.output import Cell, Format
 from zlayer_native.cli.output.listing import Listing
+from zlayer_native.config.projects import local_name, shown
 from zlayer_native.errors import ConfigError
 from zlayer_native.process import text
 from zlayer_native.process.limited_input import read_limited
@@ -77,16 +78,18 @@ def _read_value(name: str, file: str) -> bytes:
 
 
 @app.command("ls")
-def list_command(remote: Remote, form: options.Output = Format.TABLE) -> None:
+def list_command(
+    remote: Remote, all_projects: projects.AllProjects = False, form: options.Output = Format.TABLE
+) -> None:
     """List the secrets, and the services that use them.
 
     Example:
         zlayerd secret ls
     """
-    with remote.connect() as api:
-        page = api.get(SECRETS)
-    _SECRETS.show(form, page)
-    if lost := [item["name"] for item in page["items"] if not item["is_readable"]]:
+    with remote.connect(all_projects=all_projects) as api:
+        page = api.get(SECRETS, projects.query(all_projects))
+    projects.across(_SECRETS, api, all_projects).show(form, page)
+    if lost := [shown(item["name"]) for item in page["items"] if not item["is_readable"]]:
         output.note(f"restored without their key, so put them again: {', '.join(lost)}")
 
 
@@ -96,7 +99,7 @@ def _row(item: dict[str, Any], _: bool) -> list[Cell]:
         Cell(item["version"]),
         Cell(text.since(item["updated_ms"])),
         Cell(item["updated_by"]),
-        Cell(",".join(item["services"]) or "-"),
+        Cell(",".join(map(local_name, item["services"])) or "-"),
     ]
 
 

@@ -7,8 +7,9 @@ from typing import Annotated, Any
 
 import typer
 
+from zlayer_native.api_client.client import Query
 from zlayer_native.api_client.connection import Remote
-from zlayer_native.cli import options, suggestions
+from zlayer_native.cli import options, projects, suggestions
 from zlayer_native.cli.output import Cell, Format, watching
 from zlayer_native.cli.output.listing import Listing
 from zlayer_native.process import text
@@ -55,6 +56,7 @@ def command(
             help="Services and jobs; all by default.",
         ),
     ] = None,
+    all_projects: projects.AllProjects = False,
     watch: options.Watch = False,
     form: options.Output = Format.TABLE,
 ) -> None:
@@ -64,6 +66,10 @@ def command(
         zlayerd top --watch
         zlayerd top web sweep
     """
-    with remote.connect() as api:
-        fetch = partial(api.get, "/api/v1/usage", {"name": names or []})
-        watching.show(api, watch, form, fetch, partial(_USAGE.show, form))
+    if names and all_projects:
+        raise typer.BadParameter("-A takes no names: write PROJECT/NAME instead")
+    with remote.connect(all_projects=all_projects) as api:
+        query: Query = {"name": names or [], **projects.query(all_projects)}
+        listing = _USAGE if names else projects.across(_USAGE, api, all_projects)
+        fetch = partial(api.get, "/api/v1/usage", query)
+        watching.show(api, watch, form, fetch, partial(listing.show, form))

@@ -14,7 +14,7 @@ from zlayer_native.api_client.client import Query
 from zlayer_native.api_client.connection import Remote
 from zlayer_native.api_client.paging import read_list
 from zlayer_native.api_client.paths import JOBS
-from zlayer_native.cli import options, output
+from zlayer_native.cli import options, output, projects, suggestions
 from zlayer_native.cli.output import Format, watching
 from zlayer_native.cli.verbs.job import display, waiting
 from zlayer_native.cli.verbs.job.change import apply, cancel, remove, retry, trigger
@@ -57,7 +57,12 @@ app.command()(apply)
 def list_command(
     remote: Remote,
     name: Annotated[
-        str | None, typer.Argument(metavar="[NAME]", help="List the runs of this job instead.")
+        str | None,
+        typer.Argument(
+            metavar="[NAME]",
+            autocompletion=suggestions.jobs,
+            help="List the runs of this job instead.",
+        ),
     ] = None,
     owner: Annotated[
         str | None, typer.Option(metavar="NAME", help="Only those of the token with this name.")
@@ -74,6 +79,7 @@ def list_command(
             metavar="N", min=1, help="Maximum number of jobs or runs to list; all by default."
         ),
     ] = None,
+    all_projects: projects.AllProjects = False,
     watch: options.Watch = False,
     form: options.Output = Format.TABLE,
 ) -> None:
@@ -81,21 +87,24 @@ def list_command(
 
     Examples:
         zlayerd job ls --watch
-        zlayerd job ls --owner ada --state failed
+        zlayerd job ls --owner ada --state failed -A
         zlayerd job ls nightly
     """
+    if name is not None and all_projects:
+        raise typer.BadParameter("-A lists jobs, not the runs of one: write PROJECT/NAME instead")
     is_filtered = bool(owner is not None or state or active)
 
     def is_wanted(by: str | None, run: dict[str, Any] | None, is_active: bool) -> bool:
         has_state = not state or (run["state"] if run else JobState.SCHEDULED) in state
         return has_state and owner in (None, by) and (is_active or not active)
 
-    with remote.connect() as api:
+    with remote.connect(all_projects=all_projects) as api:
 
         def fetch() -> dict[str, Any]:
             if name is None:
                 most = None if is_filtered else limit
-                page = read_list(api, JOBS, {}, first="", id_of=_name_of, limit=most)
+                query = projects.query(all_projects)
+                page = read_list(api, JOBS, query, first="", id_of=_name_of, limit=most)
                 jobs = page["items"]
                 jobs = [
                     it for it in jobs if is_wanted(it.get("owner"), it["run"], it["active_runs"])
@@ -105,7 +114,7 @@ def list_command(
             found = [run for run in job["runs"] if is_wanted(run["by"], run, not run["ended_ms"])]
             return {"items": found[:limit], "revision": job["revision"]}
 
-        listing = display.JOBS if name is None else display.RUNS
+        listing = projects.across(display.JOBS, api, all_projects) if name is None else display.RUNS
         if is_filtered:
             listing = replace(listing, empty="nothing matches these filters")
         watching.show(api, watch, form, fetch, partial(listing.show, form))

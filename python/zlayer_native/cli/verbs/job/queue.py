@@ -9,7 +9,7 @@ from typing import Annotated, Any
 import typer
 
 from zlayer_native.api_client.connection import Remote
-from zlayer_native.cli import options, output
+from zlayer_native.cli import options, output, projects
 from zlayer_native.cli.output import Cell, Format, resources, watching
 from zlayer_native.jobs.queue import joined, page_windows
 from zlayer_native.process import text
@@ -61,6 +61,7 @@ def command(
         int, typer.Option(metavar="N", min=1, help="Maximum number of entries.")
     ] = 100,
     everything: Annotated[bool, typer.Option("--all", help="List all entries.")] = False,
+    all_projects: projects.AllProjects = False,
     watch: options.Watch = False,
     form: options.Output = Format.TABLE,
 ) -> None:
@@ -83,6 +84,7 @@ def command(
 
     def show(view: dict[str, Any]) -> None:
         output.show(form, view, (one["name"] for one in view["items"]), partial(_draw, view))
+        projects.note_limit(api, all_projects, unless_named=True)
 
-    with remote.connect() as api:
+    with remote.connect(all_projects=all_projects) as api:
         watching.show(api, watch, form, fetch, show)

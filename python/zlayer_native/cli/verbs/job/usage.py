@@ -9,7 +9,7 @@ from typing import Annotated, Any
 import typer
 
 from zlayer_native.api_client.connection import Remote
-from zlayer_native.cli import options, output
+from zlayer_native.cli import options, output, projects
 from zlayer_native.cli.output import Cell, Format
 from zlayer_native.process import text
 
@@ -44,6 +44,7 @@ def _draw(report: Mapping[str, Any]) -> None:
 def command(
     remote: Remote,
     since: Annotated[str, typer.Option(metavar="DURATION", help="How far to look back.")] = "7d",
+    all_projects: projects.AllProjects = False,
     form: options.Output = Format.TABLE,
 ) -> None:
     """Show the CPU, memory and GPU time that was reserved, by project and owner.
@@ -57,6 +58,7 @@ def command(
         zlayerd usage --since 30d --project vision -o json
     """
     since_ms = max(0, int(time.time() - options.seconds(since, "--since")) * 1000)
-    with remote.connect() as api:
+    with remote.connect(all_projects=all_projects) as api:
         report = api.get("/api/v1/accounting", {"since_ms": since_ms})
     output.show(form, report, (one["owner"] for one in report["items"]), lambda _: _draw(report))
+    projects.note_limit(api, all_projects, unless_named=True)

@@ -216,7 +216,7 @@ def _switch(api: Api, choice: NodeChoice, path: str, body: dict[str, Any], form:
     def change(node: Node) -> tuple[Any, str]:
         answer = api.put(f"{NODES}/{int(node['id'])}/{path}", body)
         if body.get("draining"):
-            if volumes := ", ".join(node.get("volumes_in_use", ())):
+            if volumes := ", ".join(map(api.shown, node.get("volumes_in_use", ()))):
                 output.note(
                     f"warning: the replicas with the volumes {volumes} stop and do not move; they"
                     " start again after `zlayerd node undrain`"
@@ -224,7 +224,7 @@ def _switch(api: Api, choice: NodeChoice, path: str, body: dict[str, Any], form:
                     else f"volumes hold up the drain of {named([node])}: {volumes}; their replicas"
                     " keep running until you stop their services, or use --force"
                 )
-            for service in node.get("pinned_services", ()):
+            for service in map(api.shown, node.get("pinned_services", ())):
                 output.note(
                     f"warning: {service} is pinned to {named([node])}: its replicas there stop"
                     " and do not move; they start again after `zlayerd node undrain`"

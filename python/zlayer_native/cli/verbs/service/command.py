@@ -9,7 +9,7 @@ from typing import Annotated, Any
 import typer
 
 from zlayer_native.api_client.connection import Remote
-from zlayer_native.cli import options, output
+from zlayer_native.cli import options, output, projects
 from zlayer_native.cli.output import Cell, Format, watching
 from zlayer_native.cli.output.health import verdict_cell
 from zlayer_native.cli.verbs.service import display as service_output
@@ -49,21 +49,23 @@ def list_command(
             metavar="N", min=1, help="Maximum number of services to list; all by default."
         ),
     ] = None,
+    all_projects: projects.AllProjects = False,
     watch: options.Watch = False,
     form: options.Output = Format.TABLE,
 ) -> None:
     """List services, sorted by name.
 
-    Example:
+    Examples:
         zlayerd service ls --watch
+        zlayerd service ls -A
     """
-    with remote.connect() as api:
+    with remote.connect(all_projects=all_projects) as api:
         watching.show(
             api,
             watch,
             form,
-            lambda: list_services(api, limit),
-            partial(service_output.SERVICES.show, form),
+            lambda: list_services(api, limit, all_projects),
+            partial(projects.across(service_output.SERVICES, api, all_projects).show, form),
         )
 
 

@@ -11,7 +11,7 @@ import typer
 from zlayer_native.api_client.client import Api
 from zlayer_native.api_client.paging import read_list
 from zlayer_native.api_client.paths import SERVICES, workload_path
-from zlayer_native.cli import output, suggestions
+from zlayer_native.cli import output, projects, suggestions
 from zlayer_native.cli.verbs.service.replica_causes import ReplicaCauses
 from zlayer_native.errors import ApiError
 from zlayer_native.process import exits, text
@@ -36,9 +36,12 @@ def path_of(name: str) -> str:
     return workload_path("services", name)
 
 
-def list_services(api: Api, limit: int | None = None) -> dict[str, Any]:
+def list_services(api: Api, limit: int | None = None, all_projects: bool = False) -> dict[str, Any]:
     """List services in order of name, as the API's list: all pages, or the first `limit` ones."""
-    return read_list(api, SERVICES, {}, first="", id_of=lambda one: str(one["name"]), limit=limit)
+    query = projects.query(all_projects)
+    return read_list(
+        api, SERVICES, query, first="", id_of=lambda one: str(one["name"]), limit=limit
+    )
 
 
 def wait_until_done(api: Api, changed: dict[str, Any], timeout: float, verb: str) -> None:

@@ -9,6 +9,7 @@ use crate::event_record::EventKind;
 use crate::record::{
     Binding, DrainRecord, FIRST_WORKER_ID, Labels, Liveness, NodeId, NodeRecord, Profile, Reason,
 };
+use crate::scope::Scope;
 use crate::state::control_state::{Applied, State};
 use crate::state::rules;
 
@@ -185,6 +186,7 @@ impl State {
             return Err(Refusal::NodeNotFound { node_id });
         }
         if let Some(service) = self.singleton_on(node_id).filter(|_| !force) {
+            let service = Scope::All.show(service);
             let why = format!(
                 "{node_id} runs {service}, a singleton: drain the node first, or remove it with \
                  --force, which starts {service} elsewhere while it may still run there"

@@ -10,7 +10,7 @@ use crate::command::{Outcome, Refusal};
 use crate::event_record::EventKind;
 use crate::job::JobRecord;
 use crate::labels::NAME_RULE;
-use crate::project::{QualifiedName, is_qualified, project_of, sibling};
+use crate::project::{QualifiedName, is_qualified, local_name, project_of, sibling};
 use crate::record::NodeId;
 use crate::rollout::Phase;
 use crate::secret::{SealedSecret, SecretRecord};
@@ -43,7 +43,8 @@ pub(in crate::state) fn check_secret(secret: &SecretRecord) -> Result<(), Refusa
         rules::check_actor(&secret.updated_by)?;
     }
     if secret.earlier.len() > EARLIER_MAX {
-        let what = format!("earlier values of {} that services still use", secret.name);
+        let what =
+            format!("earlier values of {} that services still use", local_name(&secret.name));
         return Err(Refusal::LimitReached { what, limit: EARLIER_MAX as u64 });
     }
     let is_id = |id: &str| id.len() == 32 && id.bytes().all(|byte| byte.is_ascii_hexdigit());
@@ -260,7 +261,8 @@ impl State {
             if let Some(used) = uses.find(|used| used.is_variable && used.secret == name) {
                 let why = format!(
                     "must be UTF-8 text without NUL bytes: service {} has it in the variable {}",
-                    service.name, used.name
+                    local_name(&service.name),
+                    used.name
                 );
                 return Err(rules::invalid("value", why));
             }
@@ -306,7 +308,8 @@ impl State {
             return Err(Refusal::SecretNotFound { name: rules::cut(name, 64).to_owned() });
         }
         if let Some(users) = self.secret_users().get(name) {
-            let named = users.iter().take(NAMED_MAX).copied().collect::<Vec<_>>().join(", ");
+            let named = users.iter().take(NAMED_MAX).map(|user| local_name(user));
+            let named = named.collect::<Vec<_>>().join(", ");
             let services = match users.len().saturating_sub(NAMED_MAX) {
                 0 => named,
                 more => format!("{named} and {more} more"),

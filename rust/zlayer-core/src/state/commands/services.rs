@@ -11,6 +11,7 @@ use crate::labels::{NAME_RULE, is_name};
 use crate::needs::NeedsStep;
 use crate::placement::ServiceId;
 use crate::project::project_of;
+use crate::qualified_name::local_name;
 use crate::record::{Inventory, Liveness, NodeId};
 use crate::rollout::{Phase, Rollout};
 use crate::service::{
@@ -121,7 +122,7 @@ impl State {
         let known = self.service(name).cloned();
         let revision = known.as_ref().map_or(0, |service| service.revision);
         if revision != if_revision {
-            return Err(Refusal::RevisionMismatch { key: name.to_owned(), revision });
+            return Err(Refusal::RevisionMismatch { key: local_name(name).to_owned(), revision });
         }
         let is_back = |(id, epoch): (&NodeId, &u64)| {
             self.nodes.get(id).is_none_or(|node| node.epoch != *epoch)

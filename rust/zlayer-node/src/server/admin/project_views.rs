@@ -1,14 +1,19 @@
-//! The list of projects, as JSON.
+//! The list of projects, and the work of an owner, as JSON.
 
+use zlayer_core::job::JobRecord;
 use zlayer_core::project::{DEFAULT, ProjectRecord, local_name};
-use zlayer_core::service::ServiceRecord;
+use zlayer_core::scope::Scope;
+use zlayer_core::service::{Intent, ServiceRecord};
 use zlayer_core::state::State;
 
 use super::state::Admin;
 use super::views::bytes;
-use crate::answers::projects::{ProjectView, ProjectViews};
+use crate::answers::projects::{OwnedItem, OwnedWork, ProjectView, ProjectViews};
 
 const OUTDATED_MAX: usize = 100;
+
+/// Services and jobs of an owner that are listed; the others are counted. Chosen.
+const OWNED_MAX: usize = 100;
 
 /// All projects, or the one with this name.
 pub(crate) fn projects(admin: &Admin, name: Option<&str>) -> Vec<u8> {
@@ -36,6 +41,30 @@ fn view<'a>(state: &'a State, settings: &'a ProjectRecord) -> ProjectView<'a> {
         tokens: tokens.map(|token| token.name.as_str()).collect(),
         outdated: outdated.take(OUTDATED_MAX).collect(),
     }
+}
+
+/// The services and jobs that go on in the name of an owner.
+pub(crate) fn owned_work(admin: &Admin, scope: &Scope, owner: &str) -> Vec<u8> {
+    admin.common.state.with_state(|state| {
+        let within = state.services_after("").filter(|one| scope.contains(&one.name));
+        let mut all = within.filter_map(|one| owned(scope, one, owner));
+        let items: Vec<_> = all.by_ref().take(OWNED_MAX).collect();
+        bytes(&OwnedWork { total: items.len() + all.count(), items })
+    })
+}
+
+fn owned<'a>(scope: &Scope, service: &'a ServiceRecord, owner: &str) -> Option<OwnedItem<'a>> {
+    let is_author = |version| service.versions.get(&version).is_some_and(|one| one.by == owner);
+    let is_declared = service.intent != Intent::Remove
+        && (is_author(service.rollout.target()) || is_author(service.declared()));
+    let job = service.job.as_ref();
+    let unfinished = job.into_iter().flat_map(JobRecord::unfinished);
+    let runs: Vec<u64> =
+        unfinished.filter(|(_, run)| service.owner_of(run) == owner).map(|(run, _)| run).collect();
+    let next_run_ms = job.and_then(|job| job.next_run_ms).filter(|_| is_declared);
+    let goes_on = (is_declared && job.is_none()) || next_run_ms.is_some() || !runs.is_empty();
+    let name = scope.name(&service.name);
+    goes_on.then_some(OwnedItem { name, is_job: job.is_some(), next_run_ms, runs })
 }
 
 /// Whether it is a job that will not run again by itself.

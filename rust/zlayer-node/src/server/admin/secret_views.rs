@@ -1,21 +1,29 @@
 //! The list of secrets, as JSON. It has no value, not even an encrypted one.
 
+use zlayer_core::scope::Scope;
+
 use super::state::Admin;
 use super::views::{bytes, consistency};
 use crate::answers::material::{SecretView, SecretsPage};
 use crate::answers::page::Page;
 
-/// All secrets, sorted by name.
-pub(crate) fn secrets(admin: &Admin) -> Vec<u8> {
+/// The secrets within a scope, sorted by name.
+pub(crate) fn secrets(admin: &Admin, scope: &Scope) -> Vec<u8> {
     admin.common.state.with_state(|state| {
         let mut users = state.secret_users();
-        let items = state.secrets().map(|secret| SecretView {
-            name: &secret.name,
+        let own = state.secrets().filter(|secret| scope.contains(&secret.name));
+        let items = own.map(|secret| SecretView {
+            name: scope.name(&secret.name),
             version: secret.version,
             updated_ms: secret.updated_ms,
             updated_by: &secret.updated_by,
             key_id: &secret.value.key_id,
-            services: users.remove(secret.name.as_str()).into_iter().flatten().collect(),
+            services: users
+                .remove(secret.name.as_str())
+                .into_iter()
+                .flatten()
+                .map(|user| scope.name(user))
+                .collect(),
         });
         let (revision, consistency) = (state.revision(), consistency(admin));
         bytes(&SecretsPage(Page { items: items.collect(), revision, consistency }))

@@ -1,12 +1,13 @@
 //! Read-only views for the API, as JSON: the control state, and what this server observes itself.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use serde::Serialize;
 use zlayer_core::placement::Affinity;
 use zlayer_core::record::{FIRST_WORKER_ID, Liveness, NodeId, NodeRecord, TokenRole};
+use zlayer_core::scope::Scope;
 use zlayer_core::service::Kind;
 use zlayer_core::state::{ClassCount, EventsQuery, State};
 use zlayer_core::time::MonoMs;
@@ -137,12 +138,12 @@ fn node_view(
     }
 }
 
-pub(crate) fn volumes(admin: &Admin) -> Vec<u8> {
-    admin.common.state.with_state(|state| bytes(&VolumeList::of(state)))
+pub(crate) fn volumes(admin: &Admin, scope: &Scope) -> Vec<u8> {
+    admin.common.state.with_state(|state| bytes(&VolumeList::of(state, scope)))
 }
 
-pub(crate) fn routes(admin: &Admin) -> Vec<u8> {
-    admin.common.state.with_state(|state| bytes(&RouteList::of(state)))
+pub(crate) fn routes(admin: &Admin, scope: &Scope) -> Vec<u8> {
+    admin.common.state.with_state(|state| bytes(&RouteList::of(state, scope)))
 }
 
 /// What this server observes of some nodes, by their ids as text; those that are no members are left out.
@@ -161,7 +162,7 @@ pub(super) fn observed(admin: &Admin, ids: &[NodeId]) -> BTreeMap<String, Observ
 /// A node's record, the number of its replicas, the services that are pinned to it, who holds its devices, and its volumes in use.
 type NodeFacts = (NodeRecord, usize, Vec<String>, Vec<DeviceUse>, Vec<String>);
 
-fn node_facts(state: &State, record: &NodeRecord) -> NodeFacts {
+fn node_facts(state: &State, scope: &Scope, record: &NodeRecord) -> NodeFacts {
     let items = state.assignments(record.id).into_iter().flat_map(|assigned| assigned.items());
     let pinned = items.filter(|item| !item.stopping).filter_map(|item| {
         let service = state.service_by_id(item.service)?;
@@ -171,18 +172,24 @@ fn node_facts(state: &State, record: &NodeRecord) -> NodeFacts {
             && !spec.has_named_volumes())
         .then_some(&service.name)
     });
-    let pinned: std::collections::BTreeSet<&String> = pinned.collect();
-    let pinned = pinned.into_iter().cloned().collect();
+    let pinned: BTreeSet<&String> = pinned.collect();
     (
         record.clone(),
         replicas_on(state, record.id),
-        pinned,
-        devices_in_use(state, record),
-        state.volumes_holding(record.id),
+        holders(scope, pinned),
+        devices_in_use(state, scope, record),
+        holders(scope, &state.volumes_holding(record.id)),
     )
 }
 
-fn devices_in_use(state: &State, node: &NodeRecord) -> Vec<DeviceUse> {
+/// Name what stays on a node; another project is named once for all of its things.
+fn holders<'a>(scope: &Scope, names: impl IntoIterator<Item = &'a String>) -> Vec<String> {
+    let mut seen = BTreeSet::new();
+    let all = names.into_iter().map(|name| scope.holder(name));
+    all.filter(|name| seen.insert(name.clone())).collect()
+}
+
+fn devices_in_use(state: &State, scope: &Scope, node: &NodeRecord) -> Vec<DeviceUse> {
     let has_devices = node.inventory.as_ref().is_some_and(|all| !all.devices.is_empty());
     let items = state.assignments(node.id).filter(|_| has_devices).into_iter();
     let replicas = items.flat_map(|assigned| assigned.items()).filter_map(|item| {
@@ -194,21 +201,22 @@ fn devices_in_use(state: &State, node: &NodeRecord) -> Vec<DeviceUse> {
             kind: device.kind.clone(),
             id: device.id.clone(),
             thousandths: device.thousandths,
-            holder: name.clone(),
+            holder: scope.holder(name),
         })
     });
     uses.collect()
 }
 
 /// Count the GPUs of the nodes that are up; none if they have no GPU.
-fn gpu_counts(state: &State) -> Option<GpuCounts> {
+fn gpu_counts(state: &State, scope: &Scope) -> Option<GpuCounts> {
     let mut counts = GpuCounts::default();
     let is_up =
         |node: &&NodeRecord| !matches!(node_state(node), NodeState::Unreachable | NodeState::Left);
     for node in state.nodes().filter(is_up) {
         let devices = node.inventory.iter().flat_map(|all| &all.devices);
         counts.total += devices.filter(|device| device.kind == "gpu").count();
-        for used in devices_in_use(state, node).into_iter().filter(|used| used.kind == "gpu") {
+        for used in devices_in_use(state, scope, node).into_iter().filter(|used| used.kind == "gpu")
+        {
             *counts.held.entry(used.holder).or_default() += u64::from(used.thousandths);
         }
     }
@@ -225,7 +233,7 @@ pub(super) fn bytes(document: &impl Serialize) -> Vec<u8> {
 }
 
 /// A page of nodes.
-pub(crate) fn nodes(admin: &Admin, query: &NodesQuery) -> Vec<u8> {
+pub(crate) fn nodes(admin: &Admin, scope: &Scope, query: &NodesQuery) -> Vec<u8> {
     let limit = if query.limit == 0 { NODES_DEFAULT } else { query.limit };
     // Records are cloned, so that the state's lock is not held while the rest is looked up.
     let (records, revision) = admin.common.state.with_state(|state| {
@@ -233,7 +241,7 @@ pub(crate) fn nodes(admin: &Admin, query: &NodesQuery) -> Vec<u8> {
             .nodes_after(query.after_id)
             .filter(|record| query.matches(record))
             .take(limit)
-            .map(|record| node_facts(state, record))
+            .map(|record| node_facts(state, scope, record))
             .collect();
         (records, state.revision())
     });
@@ -243,11 +251,11 @@ pub(crate) fn nodes(admin: &Admin, query: &NodesQuery) -> Vec<u8> {
 }
 
 /// One node; `None` if there is none.
-pub(crate) fn node(admin: &Admin, id: NodeId) -> Option<Vec<u8>> {
+pub(crate) fn node(admin: &Admin, scope: &Scope, id: NodeId) -> Option<Vec<u8>> {
     let record = admin
         .common
         .state
-        .with_state(|state| state.node(id).map(|record| node_facts(state, record)))?;
+        .with_state(|state| state.node(id).map(|record| node_facts(state, scope, record)))?;
     Some(bytes(&node_view(admin, admin.common.clock.now(), record)))
 }
 
@@ -313,10 +321,12 @@ pub(crate) fn locks(admin: &Admin) -> Vec<u8> {
 }
 
 /// A page of events.
-pub(crate) fn events(admin: &Admin, query: &EventsQuery) -> Vec<u8> {
-    let page = admin.common.state.with_state(|state| state.events(query));
+pub(crate) fn events(admin: &Admin, scope: &Scope, query: &EventsQuery) -> Vec<u8> {
+    let project = scope.project().map(str::to_owned).or_else(|| query.project.clone());
+    let query = EventsQuery { project, ..query.clone() };
+    let page = admin.common.state.with_state(|state| state.events(&query));
     bytes(&EventsPage {
-        items: page.events.into_iter().map(EventView::from).collect(),
+        items: page.events.into_iter().map(|event| EventView::of(event, scope)).collect(),
         revision: page.last_revision,
         first_kept: page.first_kept,
         consistency: consistency(admin),
@@ -324,7 +334,7 @@ pub(crate) fn events(admin: &Admin, query: &EventsQuery) -> Vec<u8> {
 }
 
 /// The state of this server, and of the cluster as it sees it.
-pub(crate) fn status(admin: &Admin, version: &str, listen: &str) -> Vec<u8> {
+pub(crate) fn status(admin: &Admin, scope: &Scope, version: &str, listen: &str) -> Vec<u8> {
     let counts = admin.sessions.leases.engine.counts();
     let health = cluster_health(admin);
     let other_leaders = admin.sessions.mode.probed(&admin.common).map(|all| all.other_leaders);
@@ -356,7 +366,7 @@ pub(crate) fn status(admin: &Admin, version: &str, listen: &str) -> Vec<u8> {
         peers: peers(&health),
         uptime_ms: admin.common.clock.now().0,
         workers,
-        gpus: admin.common.state.with_state(gpu_counts),
+        gpus: admin.common.state.with_state(|state| gpu_counts(state, scope)),
         ttl_ms: Some(counts.ttl_ms),
         beats_per_second: Some(admin.sessions.leases.beats_per_second.load(Ordering::Relaxed)),
         max_heartbeats_per_second: admin.sessions.leases.max_heartbeats_per_second,

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use zlayer_core::placement::{Avoid, Miss};
+use zlayer_core::qualified_name::local_name;
 use zlayer_core::reconcile::Change;
 use zlayer_core::record::NodeId;
 use zlayer_core::rollout::{HoldReason, OnFailure, Order, Phase, Stage, WaitFor};
@@ -108,7 +109,7 @@ fn lack_of_room(fleet: &FleetState, decision: &Decision, spec: &Spec) -> Option<
         return None;
     }
     let scope = if is_certain { "" } else { " where no other node is as good" };
-    let (name, node) = (&service.name, fleet.names.of(replica.grant.node));
+    let (name, node) = (local_name(&service.name), fleet.names.of(replica.grant.node));
     let obstacle = fleet.obstacles(&room, vec![full.remove(&replica.grant.node)?]).pop()?;
     Some(format!(
         "order: stop_first{scope}, because there is no room for a new replica beside {name}.{slot} on node {node}: {}",
@@ -250,7 +251,7 @@ pub(super) fn message(
             && spec.is_ok_and(|spec| stays_when_lost(spec) || spec.has_named_volumes())
     });
     let stays = stays.map(|(slot, replica)| {
-        let (name, node) = (&service.name, fleet.names.of(replica.grant.node));
+        let (name, node) = (local_name(&service.name), fleet.names.of(replica.grant.node));
         match service.spec(replica.version).ok().and_then(|spec| spec.named_volumes().next()) {
             Some(volume) => {
                 format!("volume {name}.{slot}.{volume} is on node {node}, which is lost")

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, timeout_at};
 use zlayer_core::command::{Outcome, Refusal};
+use zlayer_core::qualified_name::local_name;
 use zlayer_core::service::ServiceRecord;
 use zlayer_raft::ProposeError;
 
@@ -66,7 +67,7 @@ fn check(
     let not_found = || Refusal::JobNotFound { name: name.clone() };
     let service = service.ok_or_else(not_found)?;
     let job = service.job.as_ref().ok_or_else(not_found)?;
-    let number = run.unwrap_or(job.last_run);
+    let (name, number) = (local_name(name), run.unwrap_or(job.last_run));
     let invalid = |field: &str, why| Err(Refusal::Invalid { field: field.into(), why });
     match (job.runs.get(&number), task) {
         (None, _) if run.is_some() || task.is_some() => {

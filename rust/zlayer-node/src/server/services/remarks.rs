@@ -1,5 +1,6 @@
 //! What a person would not expect of a change, judged by the state before it.
 
+use zlayer_core::qualified_name::local_name;
 use zlayer_core::rollout::Phase;
 use zlayer_core::scheduling::Decision;
 use zlayer_core::service::{Intent, ServiceRecord, ServiceVerb};
@@ -54,7 +55,7 @@ fn repeated_rollback(before: &ServiceRecord) -> Option<String> {
         format!(
             "a rollback to version {version} was made already, and this goes no further; \
              choose another with `--to`: `zlayerd service inspect {}` lists them",
-            before.name
+            local_name(&before.name)
         )
     })
 }

@@ -3,8 +3,10 @@
 use std::cell::Cell;
 use std::sync::Arc;
 
+use zlayer_core::qualified_name::local_name;
 use zlayer_core::record::NodeId;
 use zlayer_core::scheduling::{Planner, ServiceMemory};
+use zlayer_core::scope::Scope;
 use zlayer_core::service::ServiceRecord;
 use zlayer_core::time::MonoMs;
 use zlayer_core::verdict::{
@@ -46,10 +48,11 @@ impl<'a> Judge<'a> {
     /// Add all services and jobs to a survey, and finish it. Only those that it lists get their details.
     pub(super) fn cluster(
         &self,
-        mut survey: Survey,
+        survey: Survey,
         facts: &ClusterFacts,
         project: Option<&str>,
     ) -> ClusterHealth {
+        let mut survey = survey.within(Scope::of(project));
         let all: Vec<Arc<ServiceRecord>> = self.state.with_state(|state| match project {
             Some(project) => state.services_in(project, "").cloned().collect(),
             None => state.services_after("").cloned().collect(),
@@ -74,7 +77,12 @@ impl<'a> Judge<'a> {
     fn detail(&self, service: &ServiceRecord, facts: &ServiceFacts) -> Option<String> {
         let (fleet, memory) = (self.planner.fleet(), self.planner.memory(&service.name));
         let named = |replica: ReplicaRef| {
-            format!("{}.{} on {}", service.name, replica.slot, self.name_of(replica.node))
+            format!(
+                "{}.{} on {}",
+                local_name(&service.name),
+                replica.slot,
+                self.name_of(replica.node)
+            )
         };
         if let Some(replica) = facts.failing {
             let status = fleet.statuses.get(&replica.fence);

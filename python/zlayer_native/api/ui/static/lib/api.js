@@ -26,8 +26,15 @@ export class Problem extends Error {
   }
 }
 
+/** Nodes and servers belong to all projects, whichever one is chosen. */
+const OF_CLUSTER = /^(cluster\/nodes|dashboard\/nodes|raft)\b/;
+
 /** Without an origin the URL is relative to the page, so that a proxy may put the whole server below a prefix. */
-export const apiUrl = (path, query, origin) => `${origin || ".."}/api/v1/${path}${queryString({ ...query, project })}`;
+export const apiUrl = (path, query, origin) =>
+  `${origin || ".."}/api/v1/${path}${queryString({ project: OF_CLUSTER.test(path) ? null : project, ...query })}`;
+
+/** The parameter by which a list of services or jobs covers all projects, unless one is chosen. */
+export const everyProject = project ? {} : { all_projects: true };
 
 /** Send a request to `/api/v1/PATH`, and return the response if it is a success; otherwise throw a `Problem`. */
 export async function send(path, { method = "GET", query, body, signal, accept = "application/json", origin = server.value, token = secret.value } = {}) {

@@ -1,6 +1,6 @@
 // Numbers, times and commands as text.
 
-import { project } from "./route.js";
+import { hasProjects, project } from "./route.js";
 import { usesUtc } from "./settings.js";
 
 const NUMBER = new Intl.NumberFormat("en", { maximumFractionDigits: 1 });
@@ -51,8 +51,12 @@ function quoted(word) {
   return /^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`;
 }
 
+/** Return the option by which a command lists what a page of all projects does. */
+export const allOption = () => !project && hasProjects.value && "-A";
+
 /** Return a `zlayerd` command that a shell reads as these words. Lists are flattened; `false`, null and "" are left out. */
 export function command(...parts) {
-  const kept = [parts, project && ["--project", project]].flat(Infinity).filter((part) => part || part === 0);
+  const isOfCluster = ["node", "raft"].includes(parts[0]);
+  const kept = [parts, project && !isOfCluster && ["--project", project]].flat(Infinity).filter((part) => part || part === 0);
   return ["zlayerd", ...kept.map((part) => quoted(String(part)))].join(" ");
 }

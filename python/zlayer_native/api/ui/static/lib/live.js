@@ -4,12 +4,14 @@
 // requests. The tab that holds a lock reads the stream, and passes each message on to the others.
 
 import { secret, server } from "./api.js";
+import { project } from "./route.js";
 import { Store } from "./store.js";
 import { follow } from "./stream.js";
 
 /** The reading tab sends a message at least every eight seconds, unless it hangs. */
 const READER_SILENCE_MS = 12000;
-const NAME = "zlayer.stream";
+/** The summary is that of a project, so only tabs with the same one share a stream. */
+const NAME = project ? `zlayer.stream.${project}` : "zlayer.stream";
 
 /** The newest summary; null before the first. */
 export const summary = new Store(null);

@@ -2,7 +2,7 @@
 
 import { Store } from "./store.js";
 
-/** The project that the page's own query names, as in `/ui/?project=vision`; null for none. */
+/** The project that the page's own query names, as in `/ui/?project=vision`; null for all that the reader may see. */
 export const project = new URLSearchParams(location.search).get("project") || null;
 
 function decoded(part) {
@@ -21,6 +21,9 @@ function current() {
   };
 }
 
+/** Whether the reader may see other projects than `default`. */
+export const hasProjects = new Store(false);
+
 /** `{path: ["nodes"], query: {state: "Suspect"}}` */
 export const route = new Store(current());
 addEventListener("hashchange", () => route.set(current()));
@@ -32,9 +35,21 @@ export function queryString(query = {}) {
   return text && `?${text}`;
 }
 
+/** `PROJECT..NAME` as the API has it, or `PROJECT/NAME` as people type it. */
+const QUALIFIED = /^([a-z0-9-]+)(?:\.\.|\/)(.+)$/;
+
+/** Return a name of the API as people read it: `vision/web`. */
+export const shownName = (name) => name.replace(QUALIFIED, "$1/$2");
+
+/** Return the link into another project that a path such as `#/services/vision/web` stands for; null if it is an ordinary one. */
+export function elsewhere({ path: [list, ...rest], query }) {
+  const name = rest.join("/");
+  return ["services", "jobs"].includes(list) && rest.length <= 2 && QUALIFIED.test(name) ? link([list, name], query) : null;
+}
+
 /** Return the link to a page, such as `link(["services", "web"], {tab: "logs"})`. `PROJECT..NAME` leads into that project. */
 export function link(path, query) {
-  const [, other, name] = String(path[1]).match(/^([a-z0-9-]+)\.\.(.+)$/) ?? [];
+  const [, other, name] = String(path[1]).match(QUALIFIED) ?? [];
   const parts = other ? [path[0], name] : path;
   return `${queryString({ project: other })}#/${parts.map(encodeURIComponent).join("/")}${queryString(query)}`;
 }

@@ -1,7 +1,7 @@
 // The event log, newest first.
 
 import { capital, command } from "../lib/format.js";
-import { linkWith, whole } from "../lib/route.js";
+import { linkWith, shownName, whole } from "../lib/route.js";
 import { html } from "../lib/view.js";
 import { Card, Heading, SameInCli } from "../parts/basics.js";
 import { EventTable, useEvents } from "../parts/events.js";
@@ -22,7 +22,7 @@ export function EventsPage({ query }) {
       <${Search} name="q" label="Filter by name, detail or actor" placeholder="Filter by text" />
       <${Filters} name="class" label="Class" choices=${[["", "All"], ...CLASSES.map((name) => [name, capital(name)])]} />
       <div class="filters row">${narrowed.map(([key, name]) => html`
-        <a href=${linkWith({ [key]: null, before: null })} aria-current="true" title="Remove this filter">${name} ${query[key]} ×</a>`)}
+        <a href=${linkWith({ [key]: null, before: null })} aria-current="true" title="Remove this filter">${name} ${key === "service" ? shownName(query[key]) : query[key]} ×</a>`)}
       </div>
     </div>
     <${Card}>

@@ -1,11 +1,11 @@
 // All jobs, each with its newest run.
 
-import { command, duration, number, sum } from "../lib/format.js";
+import { everyProject } from "../lib/api.js";
+import { allOption, command, duration, number, sum } from "../lib/format.js";
 import { now } from "../lib/live.js";
 import { jobsChanged, sorting, useResource } from "../lib/resource.js";
-import { link } from "../lib/route.js";
 import { html } from "../lib/view.js";
-import { Card, Heading, Health, Loaded, Meter, Reason, SameInCli, State, When, verdictOf } from "../parts/basics.js";
+import { Card, Heading, Health, Loaded, Meter, Reason, SameInCli, State, When, jobLink, verdictOf } from "../parts/basics.js";
 import { Filters, PAGE_ROWS, Pager, Search, Table, pageOffset } from "../parts/table.js";
 
 const STATES = ["running", "queued", "scheduled", "succeeded", "failed", "cancelling", "cancelled"];
@@ -24,7 +24,7 @@ export function runTime({ started_ms, ended_ms }) {
 }
 
 const COLUMNS = [
-  { name: "Name", sort: "name", isName: true, cell: ({ name }) => html`<a href=${link(["jobs", name])}>${name}</a>` },
+  { name: "Name", sort: "name", isName: true, cell: ({ name }) => jobLink(name) },
   { name: "Owner", kind: "muted wide", cell: ({ owner }) => owner || "–" },
   { name: "Health", cell: (job) => html`<${Health} health=${verdictOf(job).health} />` },
   { name: "Newest run", sort: "state", cell: ({ run }) => html`<${State} state=${run?.state ?? "scheduled"} />` },
@@ -37,7 +37,7 @@ const COLUMNS = [
 
 export function JobsPage({ query: { q, state, sort = "state" } }) {
   const jobs = useResource("jobs", {
-    query: { q, state, ...sorting(sort), offset: pageOffset(), limit: PAGE_ROWS },
+    query: { ...everyProject, q, state, ...sorting(sort), offset: pageOffset(), limit: PAGE_ROWS },
     changed: jobsChanged,
   });
   const counts = jobs.data?.counts;
@@ -56,5 +56,5 @@ export function JobsPage({ query: { q, state, sort = "state" } }) {
       <//>
       <${Pager} total=${total} next=${next_offset} />`}
     <//><//>
-    <${SameInCli} text=${command("job", "ls")} />`;
+    <${SameInCli} text=${command("job", "ls", allOption())} />`;
 }

@@ -3,9 +3,9 @@
 import { path } from "../lib/api.js";
 import { bytes, command, dateTime, duration, number } from "../lib/format.js";
 import { nodesChanged, servicesChanged, useResource } from "../lib/resource.js";
-import { link } from "../lib/route.js";
+import { link, shownName } from "../lib/route.js";
 import { html } from "../lib/view.js";
-import { ActionButton } from "../parts/action.js";
+import { ActionButton, ofNode } from "../parts/action.js";
 import { Card, Facts, Heading, Loaded, Notice, SameInCli, State, When, serviceLink, toneOf, verdictOf } from "../parts/basics.js";
 import { EventTable, useEvents } from "../parts/events.js";
 import { NodeState } from "../parts/fleet.js";
@@ -17,13 +17,15 @@ import { Labels, cpuUse, memoryUse, nodeNote, stateSince } from "./nodes.js";
 const EVENTS = 15;
 
 const REPLICA_COLUMNS = [
-  { name: "Replica", isName: true, cell: ({ service, slot }) => serviceLink(service, {}, `${service}.${slot}`) },
+  { name: "Replica", isName: true, cell: ({ service, slot }) => serviceLink(ofNode(service), {}, `${shownName(ofNode(service))}.${slot}`) },
   { name: "State", cell: ({ state }) => html`<${State} state=${state} />` },
   { name: "Version", kind: "number", cell: ({ version }) => version },
   { name: "Restarts", kind: "number wide", cell: ({ restarts }) => number(restarts) },
   { name: "Detail", kind: "text wide", cell: ({ detail }) => detail },
-  { name: "Output", kind: "tight", cell: ({ service, slot }) => serviceLink(service, { tab: "logs", slot }, "Logs") },
+  { name: "Output", kind: "tight", cell: ({ service, slot }) => serviceLink(ofNode(service), { tab: "logs", slot }, "Logs") },
 ];
+
+const listed = (names) => names.map((name) => shownName(ofNode(name))).join(", ");
 
 function Note({ node }) {
   const note = nodeNote(node);
@@ -33,8 +35,8 @@ function Note({ node }) {
     ${note}
     ${node.drain?.by && html` Started by ${node.drain.by}, <${When} ms=${node.drain.since_ms} />.`}
     ${node.state === "Suspect" && node.lease_remaining_ms != null && ` Its lease ends in ${duration(node.lease_remaining_ms)}.`}
-    ${pinned.length > 0 && ` Pinned replicas stop, and do not move: ${pinned.join(", ")}.`}
-    ${volumes.length > 0 && ` Volumes hold up the drain: ${volumes.join(", ")}.`}
+    ${pinned.length > 0 && ` Pinned replicas stop, and do not move: ${listed(pinned)}.`}
+    ${volumes.length > 0 && ` Volumes hold up the drain: ${listed(volumes)}.`}
   <//>`;
 }
 
@@ -73,7 +75,7 @@ function Replicas({ id }) {
 }
 
 function Events({ id }) {
-  const events = useEvents({ node_id: id, limit: EVENTS });
+  const events = useEvents({ project: null, node_id: id, limit: EVENTS });
   return html`<${Card} title="Events" aside=${html`<a href=${link(["events"], { node_id: id })}>All of this node</a>`}>
     <${EventTable} events=${events} hasSubject=${false} isFull />
   <//>`;

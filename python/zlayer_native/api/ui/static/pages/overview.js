@@ -1,11 +1,12 @@
 // The cluster at a glance: what is wrong and why, then the figures, the fleet and the newest events.
 
+import { everyProject } from "../lib/api.js";
 import { counted, number, sum } from "../lib/format.js";
 import { fleet, lost, summary } from "../lib/live.js";
 import { jobsChanged, useResource } from "../lib/resource.js";
 import { link } from "../lib/route.js";
 import { html } from "../lib/view.js";
-import { Bar, Card, Heading, Health, Reason, State, Tile, nodeLink, serviceLink, toneOf } from "../parts/basics.js";
+import { Bar, Card, Heading, Health, Reason, State, Tile, jobLink, nodeLink, serviceLink, toneOf } from "../parts/basics.js";
 import { Chart } from "../parts/chart.js";
 import { EventTable, useEvents } from "../parts/events.js";
 import { FleetMap } from "../parts/fleet.js";
@@ -64,7 +65,7 @@ const LINKS = {
   server: ({ id, name }) => html`<a href=${link(["servers"])}>${name || `server ${id}`}</a>`,
   node: ({ id, name }) => nodeLink(id, name),
   service: ({ name, verdict }) => serviceLink(name, { tab: verdict.alarm ? "why" : null }),
-  job: ({ name }) => html`<a href=${link(["jobs", name])}>${name}</a>`,
+  job: ({ name }) => jobLink(name),
 };
 
 const FINDING_COLUMNS = [
@@ -102,7 +103,7 @@ function Charts({ children }) {
 export function OverviewPage() {
   const events = useEvents({ limit: EVENTS });
   // Only a search has counts.
-  const { data: jobs } = useResource("jobs", { query: { sort: "name", limit: 1 }, changed: jobsChanged });
+  const { data: jobs } = useResource("jobs", { query: { ...everyProject, sort: "name", limit: 1 }, changed: jobsChanged });
   const isSmall = fleet.value.ids.length <= SMALL_FLEET;
   const map = html`<${Card} title="Fleet" aside=${html`<a href=${link(["nodes"])}>All nodes</a>`}><${FleetMap} height=${isSmall ? 100 : 180} /><//>`;
   return html`

@@ -1,6 +1,7 @@
 // All services, those in trouble first.
 
-import { command, number, sum } from "../lib/format.js";
+import { everyProject } from "../lib/api.js";
+import { allOption, command, number, sum } from "../lib/format.js";
 import { servicesChanged, sorting, useResource } from "../lib/resource.js";
 import { html } from "../lib/view.js";
 import { Card, Heading, Health, Loaded, Meter, Reason, SameInCli, serviceLink, verdictOf } from "../parts/basics.js";
@@ -21,7 +22,7 @@ const COLUMNS = [
 
 export function ServicesPage({ query: { q, health, sort = "health" } }) {
   const services = useResource("services", {
-    query: { q, health, ...sorting(sort), offset: pageOffset(), limit: PAGE_ROWS },
+    query: { ...everyProject, q, health, ...sorting(sort), offset: pageOffset(), limit: PAGE_ROWS },
     changed: servicesChanged,
   });
   const counts = services.data?.counts;
@@ -40,5 +41,5 @@ export function ServicesPage({ query: { q, health, sort = "health" } }) {
       <//>
       <${Pager} total=${total} next=${next_offset} />`}
     <//><//>
-    <${SameInCli} text=${command("service", "ls")} />`;
+    <${SameInCli} text=${command("service", "ls", allOption())} />`;
 }

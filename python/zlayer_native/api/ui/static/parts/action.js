@@ -1,6 +1,7 @@
 // Changes to the cluster: a button, a confirmation with the same command for the CLI, and the outcome.
 
 import { refreshAll } from "../lib/resource.js";
+import { project } from "../lib/route.js";
 import { Store, useStore } from "../lib/store.js";
 import { html, useEffect, useLayoutEffect, useRef, useState } from "../lib/view.js";
 import { Command, Notice, ProblemNotice } from "./basics.js";
@@ -13,6 +14,9 @@ const asked = new Store(null);
 const outcome = new Store(null);
 
 export const canOperate = () => Boolean(caller.value?.can_operate);
+/** Return a name in an answer about a node so that it leads to its own project: with another one chosen, a bare name would not. */
+export const ofNode = (name) => (project && caller.value && !caller.value.project && !name.includes("..") ? `default..${name}` : name);
+
 /** Nodes and servers are beyond a project's token. */
 export const canOperateCluster = () => canOperate() && !caller.value.project;
 

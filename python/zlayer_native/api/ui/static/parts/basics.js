@@ -2,7 +2,7 @@
 
 import { capital, dateTime, duration, number, words } from "../lib/format.js";
 import { lost, now } from "../lib/live.js";
-import { link, route } from "../lib/route.js";
+import { link, route, shownName } from "../lib/route.js";
 import { html, useEffect, useState } from "../lib/view.js";
 
 const STATES_BY_TONE = {
@@ -125,4 +125,5 @@ export function Command({ text }) {
 export const SameInCli = ({ text }) => html`<div class="row muted"><span>In a terminal</span><${Command} text=${text} /></div>`;
 
 export const nodeLink = (id, name) => html`<a href=${link(["nodes", id])}>${name || `node ${id}`}</a>`;
-export const serviceLink = (name, query, text = name) => html`<a href=${link(["services", name], query)}>${text}</a>`;
+export const serviceLink = (name, query, text = shownName(name)) => html`<a href=${link(["services", name], query)}>${text}</a>`;
+export const jobLink = (name) => html`<a href=${link(["jobs", name])}>${shownName(name)}</a>`;

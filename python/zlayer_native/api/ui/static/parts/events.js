@@ -2,9 +2,8 @@
 
 import { dateTime, words } from "../lib/format.js";
 import { useResource } from "../lib/resource.js";
-import { link } from "../lib/route.js";
 import { html } from "../lib/view.js";
-import { Loaded, State, When, nodeLink, serviceLink } from "./basics.js";
+import { Loaded, State, When, jobLink, nodeLink, serviceLink } from "./basics.js";
 import { Table } from "./table.js";
 
 /** Return the resource of the events that match `query`, newest first. */
@@ -16,15 +15,15 @@ export function useEvents(query) {
 }
 
 function subject(event) {
-  if (event.kind.startsWith("run_")) return html`<a href=${link(["jobs", event.service])}>${event.service}</a>`;
+  if (event.kind.startsWith("run_")) return jobLink(event.service);
   if (event.service) return serviceLink(event.service);
   const isGone = event.kind === "removed" || /^(client|server)_/.test(event.kind);
   return event.node_id && !isGone ? nodeLink(event.node_id, event.node_name) : event.node_name;
 }
 
-function detail({ kind, reason, detail, folded }) {
+function detail({ kind, reason, detail, text: shown = detail, folded }) {
   const isNews = reason && ["suspect", "unreachable"].includes(kind) && !detail.startsWith(reason);
-  const text = [isNews && words(reason), detail].filter(Boolean).join(": ");
+  const text = [isNews && words(reason), shown].filter(Boolean).join(": ");
   return folded ? `${text} (and ${folded} more changes)` : text;
 }
 

@@ -5,7 +5,7 @@ import { dateTime, timeOfDay } from "../lib/format.js";
 import { SECTIONS, listenToKeys } from "../lib/keys.js";
 import { isPaused, lost, summary } from "../lib/live.js";
 import { useResource } from "../lib/resource.js";
-import { link, project, queryString, route } from "../lib/route.js";
+import { hasProjects, link, project, queryString, route } from "../lib/route.js";
 import { theme, usesShortcuts, usesUtc } from "../lib/settings.js";
 import { useStore } from "../lib/store.js";
 import { html, useEffect, useState } from "../lib/view.js";
@@ -57,16 +57,19 @@ function Connection() {
   return summary.value ? html`<${State} tone="ok">Live<//>` : html`<${State} tone="idle">Connecting<//>`;
 }
 
-/** The project whose services and jobs are shown; nothing in a cluster that has only `default`. */
+/** The project whose services and jobs are shown, or all; nothing in a cluster that has only `default`. */
 function ProjectChoice() {
   const changed = ({ reset, events }) => reset || events.some(({ kind }) => kind === "project_changed");
   const names = useResource("projects", { changed }).data?.items.map(({ name }) => name) ?? [];
+  // A project's token is told of its own alone.
+  const seesAll = names.includes("default");
+  const hasOthers = seesAll && names.length > 1;
+  useEffect(() => hasProjects.set(hasOthers), [hasOthers]);
   if (!project && names.every((name) => name === "default")) return null;
-  const shown = project ?? names[0];
-  const choose = ({ target: { value } }) =>
-    location.assign(`./${queryString({ project: value === "default" ? null : value })}${link(route.value.path.slice(0, 1))}`);
+  const shown = project ?? (seesAll ? "" : names[0]);
+  const choose = ({ target: { value } }) => location.assign(`./${queryString({ project: value })}${link(route.value.path.slice(0, 1))}`);
   return html`<select aria-label="Project" title="Project" onChange=${choose}>
-    ${[...new Set([...names, shown])].map((name) => html`<option selected=${name === shown}>${name}</option>`)}
+    ${[...new Set([...(seesAll ? [""] : []), ...names, shown])].map((name) => html`<option value=${name} selected=${name === shown}>${name || "All projects"}</option>`)}
   </select>`;
 }
 

@@ -2,6 +2,7 @@
 
 import { sum } from "../lib/format.js";
 import { html } from "../lib/view.js";
+import { ofNode } from "./action.js";
 import { Bar, Meter, Tile, serviceLink } from "./basics.js";
 
 const HOLDERS_SHOWN = 5;
@@ -22,7 +23,7 @@ export const gpuCount = (node) => node.inventory?.devices?.filter(isGpu).length 
 
 /** A node's GPUs in use, and the `most` largest of their holders. */
 export function NodeGpus({ node, most }) {
-  const uses = Map.groupBy(node.devices_in_use?.filter(isGpu) ?? [], ({ holder }) => holder);
+  const uses = Map.groupBy(node.devices_in_use?.filter(isGpu) ?? [], ({ holder }) => ofNode(holder));
   const held = [...uses].map(([name, own]) => [name, sum(own.map(({ thousandths }) => thousandths))]);
   return html`<${Meter} parts=${[["busy", inUse(held)]]} total=${gpuCount(node)}>${inUse(held)} of ${gpuCount(node)}<//>
     <div class="holders"><${Holders} held=${held} most=${most} /></div>`;

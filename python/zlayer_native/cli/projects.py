@@ -1,0 +1,97 @@
+"""Projects on the command line: lists of all of them, and names such as `vision/web`."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from dataclasses import replace
+from typing import TYPE_CHECKING, Annotated, Any, TypeVar
+
+import typer
+
+from zlayer_native.cli import output
+from zlayer_native.config.projects import DEFAULT, typed
+
+if TYPE_CHECKING:  # Verbs that ask no server load this too, for their completions.
+    from zlayer_native.api_client.client import Api
+    from zlayer_native.api_client.connection import Remote
+    from zlayer_native.cli.output.listing import Listing
+
+AllProjects = Annotated[
+    bool,
+    typer.Option(
+        "--all-projects", "-A", help="Cover all projects that the token may see, not only one."
+    ),
+]
+
+_Suggests = TypeVar("_Suggests", bound=Callable[..., Any])
+#: The completions of arguments that name something in a project.
+_IN_PROJECT: set[Callable[..., Any]] = set()
+
+
+def in_project(suggests: _Suggests) -> _Suggests:
+    """Mark a completion: the arguments that have it may be typed as `PROJECT/NAME`."""
+    _IN_PROJECT.add(suggests)
+    return suggests
+
+
+def is_in_project(annotation: Any) -> bool:
+    """Whether the argument with this annotation names something in a project."""
+    declared = getattr(annotation, "__metadata__", ())
+    return any(getattr(one, "autocompletion", None) in _IN_PROJECT for one in declared)
+
+
+def split_names(remote: Remote, given: Mapping[str, Any]) -> tuple[Remote, dict[str, Any]]:
+    """Take the project out of arguments such as `vision/web`, and act in that project.
+
+    Raises:
+        typer.BadParameter: they are of several projects, or `--project` names another.
+    """
+    projects: set[str | None] = set()
+
+    def local(word: str) -> str:
+        project, name = typed(word)
+        projects.add(project)
+        return name
+
+    names = {
+        key: [*map(local, value)] if isinstance(value, list) else value and local(value)
+        for key, value in given.items()
+    }
+    if projects <= {None}:
+        return remote, names
+    if "project" in remote.typed:
+        projects = (projects - {None}) | {remote.project}
+    if len(projects) > 1:
+        found = " and ".join(sorted(one or "a name without a project" for one in projects))
+        raise typer.BadParameter(f"a command acts in one project, but this one names {found}")
+    return replace(remote, project=projects.pop()), names
+
+
+def query(all_projects: bool) -> dict[str, str]:
+    """Return the parameter for a list that otherwise covers `default` alone."""
+    return {"all_projects": "true"} if all_projects else {}
+
+
+def note_limit(api: Api, all_projects: bool, *, unless_named: bool = False) -> None:
+    """Say that the last answer covers one project, if the token may see others.
+
+    Args:
+        api: the API that gave the answer.
+        all_projects: whether `-A` was given.
+        unless_named: without a chosen project, the answer covers all of them.
+    """
+    if api.other_projects and not all_projects and (api.project or not unless_named):
+        others = "is 1 other" if api.other_projects == 1 else f"are {api.other_projects} others"
+        project = api.project or DEFAULT
+        output.note(f"this covers only the project {project}; there {others}: add -A for all")
+
+
+def across(listing: Listing, api: Api, all_projects: bool) -> Listing:
+    """Return a listing whose rows name their projects, or that says which one it is limited to."""
+    if not all_projects:
+        return replace(listing, afterwards=lambda: note_limit(api, all_projects))
+    return replace(
+        listing,
+        row=lambda item, wide: listing.row({**item, "name": api.shown(item["name"])}, wide),
+        empty=listing.empty.replace(" in this project", "").replace(" of this project", ""),
+    )

@@ -1,0 +1,22 @@
+"""Pages of the leader's lists of services and of jobs."""
+
+from __future__ import annotations
+
+from typing import Any, Literal
+
+from zlayer_native._bridge.server import Server
+
+
+async def page_of(
+    core: Server, kind: Literal["services", "jobs"], after: str, limit: int, *, all_projects: bool
+) -> Any:
+    """Return a page of the core's project, or with `all_projects` of its whole scope.
+
+    Raises:
+        NoLeader: no server leads.
+    """
+    request: Any = {kind: {"after": after, "limit": limit}}
+    # A leader from before projects refuses the field. It has `default` alone.
+    if all_projects and core.project_count() > 1:
+        request[kind]["project"] = "*"
+    return await core.admin_request(request)

@@ -1,0 +1,100 @@
+//! The scope of a request: one project, or all. It decides what the request may reach, and how its answer names things.
+//!
+//! Only the *names* in an answer depend on the scope. A sentence about one service or job is worded from inside its project,
+//! whoever reads it, so nothing ever has to search a text for names.
+
+use crate::qualified_name::{DEFAULT, QualifiedName, SEPARATOR};
+
+/// What a request is limited to.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub enum Scope {
+    /// The whole cluster. Names are qualified, in requests and in answers.
+    #[default]
+    All,
+    /// One project. Names are local, and the other projects' things do not exist.
+    Project(String),
+}
+
+impl Scope {
+    /// Return the scope of a project, or without one that of the whole cluster.
+    pub fn of(project: Option<&str>) -> Self {
+        project.map_or(Self::All, |project| Self::Project(project.to_owned()))
+    }
+
+    /// Return the project; none for all.
+    pub fn project(&self) -> Option<&str> {
+        match self {
+            Self::All => None,
+            Self::Project(project) => Some(project),
+        }
+    }
+
+    /// Whether the thing with this qualified name is within the scope.
+    pub fn contains(&self, qualified: &str) -> bool {
+        self.project().is_none_or(|project| QualifiedName::of(qualified).project == project)
+    }
+
+    /// Return the qualified form of a name in a request. Whatever the text, the result is within the scope.
+    pub fn qualify(&self, name: &str) -> String {
+        match self.project() {
+            // Left as it is, it would be a name of another project. Like this it names nothing.
+            Some(DEFAULT) if name.contains(SEPARATOR) => format!("{DEFAULT}{SEPARATOR}{name}"),
+            Some(project) => QualifiedName { project, name }.to_string(),
+            None => name.to_owned(),
+        }
+    }
+
+    /// Return a qualified name as programs get it: local within its project, and otherwise as it is.
+    pub fn name<'a>(&self, qualified: &'a str) -> &'a str {
+        let QualifiedName { project, name } = QualifiedName::of(qualified);
+        if self.project() == Some(project) { name } else { qualified }
+    }
+
+    /// Return a qualified name as people read it: `web` within its project, and otherwise `vision/web`.
+    pub fn show(&self, qualified: &str) -> String {
+        QualifiedName::of(qualified).seen_from(self.project().unwrap_or(DEFAULT))
+    }
+
+    /// Return the name of something that holds a part of a node. Of another project's, only the project is named.
+    pub fn holder(&self, qualified: &str) -> String {
+        if self.contains(qualified) {
+            self.name(qualified).to_owned()
+        } else {
+            format!("project {}", QualifiedName::of(qualified).project)
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_name_leads_out_of_a_project() {
+        let names = ["web", "", "blue..web", "default..web", "..web", ".web", "blue.", "a..b..c"];
+        for scope in ["default", "red"].map(|project| Scope::of(Some(project))) {
+            for name in names {
+                let qualified = scope.qualify(name);
+                assert!(scope.contains(&qualified), "{qualified}");
+                assert_eq!(scope.name(&qualified), name);
+            }
+            assert!(!scope.contains("blue..web"));
+        }
+    }
+
+    #[test]
+    fn a_name_is_worded_for_its_reader() {
+        let (red, all) = (Scope::of(Some("red")), Scope::All);
+        for (scope, qualified, name, shown, holder) in [
+            (&red, "red..web.0", "web.0", "web.0", "web.0"),
+            (&red, "blue..web", "blue..web", "blue/web", "project blue"),
+            (&red, "web", "web", "default/web", "project default"),
+            (&all, "red..web", "red..web", "red/web", "red..web"),
+            (&all, "web", "web", "web", "web"),
+        ] {
+            assert_eq!(scope.name(qualified), name);
+            assert_eq!(scope.show(qualified), shown);
+            assert_eq!(scope.holder(qualified), holder);
+        }
+    }
+}

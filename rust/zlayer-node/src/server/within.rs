@@ -1,0 +1,120 @@
+//! A server as one scope sees it: the requests and views whose answers depend on the caller's project.
+
+use std::sync::Arc;
+
+use zlayer_core::command::Outcome;
+use zlayer_core::qualified_name::DEFAULT;
+use zlayer_core::record::NodeId;
+use zlayer_core::scope::Scope;
+use zlayer_core::state::EventsQuery;
+
+use super::admin::{project_views, secret_views, views};
+use super::control_request::ControlRequest;
+use super::relay::forward::Forwarder;
+use super::start::ServerParts;
+use crate::artifacts::error::{ArtifactError, Reason};
+use crate::requests::artifacts::{ArtifactRequest, ArtifactVerb};
+use crate::requests::{AdminError, AdminRequest, AdminResponse, NodesQuery};
+
+/// A server within a scope. Within a project, names are local, and the other projects' things do not exist.
+pub struct Within<'a> {
+    pub(super) parts: &'a ServerParts,
+    pub(super) scope: Scope,
+}
+
+impl Within<'_> {
+    /// Carry out an admin request, on the leader if the request needs it. Its answer comes under the ticket. Never blocks.
+    pub fn admin_request(self, ticket: u64, request: AdminRequest) {
+        let Self { parts, scope } = self;
+        if let Some(pending) = parts.completions.begin(ticket) {
+            let forwarder = Arc::clone(&parts.forwarder);
+            parts.control.spawn(async move {
+                pending.complete(answer(&forwarder, &scope, request).await);
+            });
+        }
+    }
+
+    /// A page of nodes, by id: `{"items": […], "revision": n}`.
+    pub fn nodes_json(&self, query: &NodesQuery) -> Vec<u8> {
+        views::nodes(&self.parts.shared.admin, &self.scope, query)
+    }
+
+    /// One node, in the form of an item of [`Within::nodes_json`].
+    pub fn node_json(&self, id: NodeId) -> Option<Vec<u8>> {
+        views::node(&self.parts.shared.admin, &self.scope, id)
+    }
+
+    /// State of this server, and of the cluster as it sees it.
+    pub fn status_json(&self) -> Vec<u8> {
+        let listen = self.parts.local_addr.to_string();
+        views::status(&self.parts.shared.admin, &self.scope, env!("CARGO_PKG_VERSION"), &listen)
+    }
+
+    /// A page of events: `{"items": […], "revision": newest, "first_kept": …}`; from `first_kept` on every event of the
+    /// asked classes is kept. A project also gets the events of nodes.
+    pub fn events_json(&self, query: &EventsQuery) -> Vec<u8> {
+        views::events(&self.parts.shared.admin, &self.scope, query)
+    }
+
+    /// The declaration of a version of a service; `None` if that version is not kept.
+    pub fn service_spec_json(&self, name: &str, version: u64) -> Option<Vec<u8>> {
+        views::service_spec(&self.parts.shared.admin, &self.scope.qualify(name), version)
+    }
+
+    /// The named volumes: `{"items": […]}`.
+    pub fn volumes_json(&self) -> Vec<u8> {
+        views::volumes(&self.parts.shared.admin, &self.scope)
+    }
+
+    /// The routes: `{"items": […]}`.
+    pub fn routes_json(&self) -> Vec<u8> {
+        views::routes(&self.parts.shared.admin, &self.scope)
+    }
+
+    /// The secrets, without their values: `{"items": […], "revision": n}`.
+    pub fn secrets_json(&self) -> Vec<u8> {
+        secret_views::secrets(&self.parts.shared.admin, &self.scope)
+    }
+
+    /// The services and jobs that go on in the name of an owner: `{"items": […], "total": n}`.
+    pub fn owned_work_json(&self, owner: &str) -> Vec<u8> {
+        project_views::owned_work(&self.parts.shared.admin, &self.scope, owner)
+    }
+}
+
+async fn answer(
+    forwarder: &Forwarder,
+    scope: &Scope,
+    mut request: AdminRequest,
+) -> Result<AdminResponse, AdminError> {
+    let names = match request.limit(scope) {
+        Ok(names) => names,
+        Err(refusal) => return Ok(Outcome::Refused { refusal }.into()),
+    };
+    if let (Some(project), AdminRequest::Artifact(asked)) = (scope.project(), &request) {
+        Box::pin(check_artifact(forwarder, project, asked)).await?;
+    }
+    let mut answer = forwarder.submit(ControlRequest::Admin(request)).await?;
+    if let AdminResponse::Document(document) = &mut answer {
+        names.word(scope, document);
+    }
+    Ok(answer)
+}
+
+/// Let another project's artifact look like one that nobody has.
+async fn check_artifact(
+    forwarder: &Forwarder,
+    project: &str,
+    ArtifactRequest { sha256, verb, .. }: &ArtifactRequest,
+) -> Result<(), AdminError> {
+    // No token is limited to `default`, and its uploads are not recorded.
+    if project == DEFAULT || !matches!(verb, ArtifactVerb::Find | ArtifactVerb::Fetch) {
+        return Ok(());
+    }
+    forwarder.submit(ControlRequest::Admin(AdminRequest::Barrier {})).await?;
+    if forwarder.admin.common.state.with_state(|state| state.has_artifact(project, sha256)) {
+        return Ok(());
+    }
+    let why = format!("project {project} has no artifact {sha256}");
+    Err(ArtifactError::new(Reason::Missing, why).into())
+}
