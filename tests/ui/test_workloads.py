@@ -173,3 +173,22 @@ def test_each_project_has_its_own_pages(fleet, tab):
         tab.page.get_by_label("Project").select_option("default")
     expect(tab.page.get_by_role("heading", name="Jobs")).to_be_visible()
     expect(tab.main.get_by_role("link", name="look")).to_have_count(0)
+    with tab.page.expect_navigation():
+        tab.page.get_by_label("Project").select_option(label="All projects")
+    expect(tab.main.get_by_role("link", name="vision/look")).to_be_visible()
+    expect(tab.main).to_contain_text("zlayerd job ls -A")
+    tab.page.evaluate("location.hash = '#/jobs/vision/look'")
+    expect(tab.page).to_have_url(re.compile(r"\?project=vision#/jobs/look$"))
+
+
+def test_a_nodes_page_has_the_replicas_of_all_projects(fleet, tab):
+    fleet.change("POST", "projects", {"name": "speech"})
+    fleet.apply("beside")
+    fleet.wait_rolled_out("beside")
+    (replica,) = fleet.leader.get("/api/v1/services/beside")["replicas"]
+    tab.sign_in(sign_in_link(fleet.leader))
+    with tab.page.expect_navigation():
+        tab.page.get_by_label("Project").select_option("speech")
+    tab.show(f"nodes/{replica['node_id']}")
+    tab.main.get_by_role("link", name="default/beside.0").click()
+    expect(tab.page).to_have_url(re.compile(r"\?project=default#/services/beside$"))

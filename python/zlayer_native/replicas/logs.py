@@ -7,6 +7,7 @@ import functools
 from typing import Any
 
 from zlayer_native._bridge.generated.session import LogsAnswer, LogsAsked, NewReplica
+from zlayer_native.config.projects import local_name
 from zlayer_native.errors import ZLayerError
 from zlayer_native.replicas.driver import no_logs
 from zlayer_native.replicas.guard import GuardClient, GuardRefused, LogChunk
@@ -38,12 +39,14 @@ async def read_logs(
     answer = no_logs(asked, "")
     slot = f"{asked['service']}.{asked['slot']}"
     if guard is None:
-        return {**answer, "error": DELETED if had_log else f"no log of {slot} is here"}, b""
+        why = DELETED if had_log else f"no log of {local_name(slot)} is here"
+        return {**answer, "error": why}, b""
     try:
         chunk = await _read(guard, f"{slot}.{asked['fence']}", asked, options)
     except GuardRefused as error:
         is_deleted = had_log and error.code == "not_found"
-        return {**answer, "error": DELETED if is_deleted else str(error)}, b""
+        why = str(error).replace(slot, local_name(slot), 1)  # The guard knows no projects.
+        return {**answer, "error": DELETED if is_deleted else why}, b""
     except ZLayerError as error:  # The guard is away, and the next read may succeed.
         return {**answer, "error": str(error), "ended": False}, b""
     found: LogsAnswer = {

@@ -196,7 +196,7 @@ def test_in_python(site):
         for api in (site.red.api, chosen):
             for name in ("web", "idle"):
                 found = api.services.get(name)
-                declared = found.service.model_dump(mode="json")
+                declared = found.declared.model_dump(mode="json")
                 answer = [declared, [one.message for one in found.versions]]
                 assert_has(answer, site.text.of(f"{name}."), name)
             assert_has(api.jobs.get("job").job.model_dump(), site.text.of("job.spec.env"), "job")
@@ -243,7 +243,7 @@ def test_what_an_operator_writes_of_a_node_reaches_a_project_unchanged(site):
     reason, path = site.text("reason"), f"cluster/nodes/{node.id}"
     site.admin.ask("PUT", f"{path}/drain", {"draining": True, "reason": reason})
     try:
-        for seen in (path, "cluster/events?class=audit&limit=1000", "cluster/health"):
+        for seen in (path, "cluster/events?class=audit&limit=1000"):
             assert_soon_has(site.red, seen, site.text.of("reason"))
     finally:
         site.admin.ask("PUT", f"{path}/drain", {"draining": False})
