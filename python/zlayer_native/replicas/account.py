@@ -68,6 +68,11 @@ def account_of(name: str | None) -> Account:
     return Account(_variables(entry), None)
 
 
+def is_kept_apart(spec: Mapping[str, Any], ids: Ids | None) -> bool:
+    """Return whether a service's author is limited to an account other than the worker's."""
+    return bool(spec.get("project")) and ids is not None and ids.uid != os.geteuid()
+
+
 def _own_account() -> Account:
     try:
         variables = _variables(pwd.getpwuid(os.geteuid()))

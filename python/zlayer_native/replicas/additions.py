@@ -21,6 +21,7 @@ class Additions(NamedTuple):
         packages: its copy of the artifact's own installed packages, with `bin` and `lib`.
         warnings: about its installation.
         account: with its container, if it has one.
+        host_paths: where its `workdir` and its volumes' paths lead, without links.
     """
 
     folder: Path | None = None
@@ -29,6 +30,7 @@ class Additions(NamedTuple):
     packages: Path | None = None
     warnings: Sequence[str] = ()
     account: Account | None = None
+    host_paths: Mapping[str, str] = {}
 
 
 NOTHING = Additions()

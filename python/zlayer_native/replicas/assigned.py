@@ -64,8 +64,6 @@ def variables_of(
         gpus = {one: at for at, one in enumerate(sorted(whole, key=lambda one: gpus[one] or 0))}
     given = {**_given(replica, node_id, gpus), **(prepared or {})}
     variables = {**inherited, **given, **_cuda(visible, gpus)}
-    if is_contained(replica):  # `NAME: ${NAME}` must not give it the worker's logins.
-        variables = dict.fromkeys(replica["spec"]["env"], "") | variables
     # There the indices stand for the default, in a form that every program reads.
     special = {_VISIBLE: {GPU_INDICES: _indices(visible, gpus)}} if visible else {}
     declared: dict[str, str] = replica["spec"]["env"]

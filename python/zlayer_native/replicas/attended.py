@@ -23,6 +23,7 @@ from typing import TYPE_CHECKING, Any, cast
 
 from zlayer_native.errors import ArtifactError, ZLayerError
 from zlayer_native.replicas import workdir
+from zlayer_native.replicas.assigned import is_contained
 from zlayer_native.services.lines import LEFT_FILES, OUTPUTS_WAIT
 from zlayer_native.supervision import spawn
 
@@ -105,10 +106,11 @@ class AttendedLanes:
             self._folders.mkdir(exist_ok=True)
             self._folders.chmod(0o711)
             (self._folders / str(fence)).mkdir(0o700, exist_ok=True)
-            spec["workdir"] = str((self._folders / str(fence)).absolute())
+            spec["workdir"] = str((self._folders / str(fence)).resolve())
         facts = {"outputs": outputs, "folder": spec["workdir"], "is_own": own, "ids": spec["user"]}
         facts |= {"artifact": artifact and str(artifact), "since": time.time(), "clean_for": None}
         facts |= {"below": place[1]} if place else {}
+        facts["is_contained"] = is_contained(replica)
         self._lanes[fence] = _Lane(facts | {"interactive": job.get("interactive", False)})
         self._save(fence)
         if job.get("interactive"):
@@ -255,7 +257,7 @@ class AttendedLanes:
         fence, has_succeeded = outcome["fence"], outcome["end"] == "succeeded"
         file = self._files / f"{fence}.tar"
         what = {"folder": facts["folder"], "patterns": facts["outputs"], "ids": facts["ids"]}
-        what["below"] = facts.get("below", "")
+        what |= {"below": facts.get("below", ""), "is_contained": facts.get("is_contained", False)}
         what["artifact"] = facts["artifact"] if facts["is_own"] else None
         how = {"file": file, "max_bytes": self._max_bytes, "has_succeeded": has_succeeded}
         how["fence"] = fence

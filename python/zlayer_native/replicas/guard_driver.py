@@ -182,7 +182,7 @@ class GuardDriver:
         if additions.account is None or (root := additions.account.root) is None:
             raise Unsupported("this worker runs no containers")
         self.attended.add(
-            replica, spec, additions.folder, outputs_place(replica, self.folder, root)
+            replica, spec, additions.folder, outputs_place(replica, self.folder, root, additions)
         )
         await asyncio.to_thread(
             contain, spec, replica, root, additions, folder=self.folder, gpus=self._gpus or {}

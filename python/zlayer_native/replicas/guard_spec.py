@@ -13,14 +13,14 @@ from zlayer_native.errors import CoreError
 from zlayer_native.machine.gpus import Gpus
 from zlayer_native.machine.interpreter import find_interpreter
 from zlayer_native.replicas import inherited
-from zlayer_native.replicas.account import account_of
+from zlayer_native.replicas.account import account_of, is_kept_apart
 from zlayer_native.replicas.additions import NOTHING, Additions
-from zlayer_native.replicas.assigned import name_of, slot_of, variables_of
+from zlayer_native.replicas.assigned import is_contained, name_of, slot_of, variables_of
 from zlayer_native.replicas.cause import Unsupported
 from zlayer_native.replicas.lanes import INPUTS_FILE, filled_command
 from zlayer_native.replicas.status import NODE_FAULT
 from zlayer_native.replicas.volumes import prepare_volumes
-from zlayer_native.replicas.workdir import make_workdir
+from zlayer_native.replicas.workdir import make_workdir, without_own_links
 from zlayer_native.services.private_parts import program_name
 from zlayer_native.services.variables import fill
 
@@ -71,6 +71,9 @@ def guard_spec(
     prepared |= prepare_volumes(replica, folder, account.ids)
     if additions.folder is not None:
         prepared["REPLICA_ARTIFACT"] = str(additions.folder)
+    if is_contained(replica) or is_kept_apart(spec, account.ids):
+        # `NAME: ${NAME}` must not give it the worker's logins.
+        base = dict.fromkeys(spec["env"], "") | base
     env = variables_of(replica, node_id, gpus or {}, base, prepared) | dict(additions.variables)
     if (venv := additions.environment) is not None:
         env |= {"VIRTUAL_ENV": str(venv), "PATH": f"{venv}/bin:{env.get('PATH', os.defpath)}"}
@@ -93,17 +96,20 @@ def guard_spec(
         program = Path(__file__).with_name("https_probe.py").read_text()
         # Not the link in a virtual environment, which may be replaced while the replica runs.
         probe["client"] = [str(Path(find_interpreter()).resolve()), "-S", "-P", "-c", program]
-    if lane and version >= SPEC_VERSION and "TMPDIR" not in spec["env"]:
-        # Short, since programs put sockets there.
-        shared = Path(env.get("TMPDIR") or "/tmp")  # noqa: S108 - the guard makes it exclusively
-        fields["tasks"]["tmp_prefix"] = f"{shared}/zlayer-{os.urandom(5).hex()}-"
+    if lane and version >= 3 and "TMPDIR" not in {*spec["env"], *additions.variables}:
+        # Short, since programs put sockets there. The guard makes it exclusively.
+        fields["tasks"]["tmp_prefix"] = f"/tmp/zlayer-{os.urandom(5).hex()}-"  # noqa: S108
+    if workdir:
+        start = additions.host_paths.get(workdir, workdir)
+    else:
+        start = without_own_links(additions.folder or os.path.realpath(own_folder))
     return {
         **fields,
         "replica": name_of(replica),
         "fence": replica["fence"],
         "argv": filled_command(words, env),
         "env": env,
-        "workdir": workdir or str(additions.folder or own_folder),
+        "workdir": start,
         "user": None if account.ids is None else dataclasses.asdict(account.ids),
     }
 

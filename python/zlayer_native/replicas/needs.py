@@ -43,8 +43,10 @@ class NeedsProvider:
                 folder = await self._programs().stored(replica, ids, "lay_out", places, {})
                 variables["TASK_NEEDS"] = str(folder)
         if job and (inputs := job.get("each")):
-            count = {"count": job["count"]}
-            folder = await self._programs().stored(replica, ids, "index", {"inputs": inputs}, count)
+            count = {"count": job["count"]}  # Only the guard reads the file.
+            folder = await self._programs().stored(
+                replica, None, "index", {"inputs": inputs}, count
+            )
             variables[INPUTS_FILE] = str(folder / "inputs")
         return variables
 

@@ -22,6 +22,7 @@ from zlayer_native.replicas.assigned import is_contained
 from zlayer_native.replicas.cause import Unsupported
 from zlayer_native.replicas.driver import CannotStart
 from zlayer_native.replicas.guard_driver import GuardDriver
+from zlayer_native.replicas.host_paths import HostPaths, host_paths_of
 from zlayer_native.replicas.needs import reads_stored_files
 from zlayer_native.replicas.progress import Progress
 from zlayer_native.replicas.status import NODE_FAULT
@@ -91,6 +92,7 @@ class Preparer:
         providers: add variables and files.
         user: account of the replicas whose service names none; None for this process's own.
         roots: prepares images and sandboxes.
+        host_paths: resolves the links of an administrator.
     """
 
     def __init__(
@@ -102,12 +104,13 @@ class Preparer:
         *,
         user: str | None = None,
         roots: Roots | None = None,
+        host_paths: HostPaths | None = None,
     ) -> None:
         self._driver = driver
         self._programs = functools.cache(programs)
         self._has_cache = cache_folder(folder).is_dir()
         self._providers = providers
-        self._user, self._roots = user, roots
+        self._user, self._roots, self._host_paths = user, roots, host_paths
         self._jobs: dict[int, _Job] = {}
         #: About the installation of running replicas, by their fences.
         self._warnings: dict[int, str] = {}
@@ -122,7 +125,7 @@ class Preparer:
         """
         fence = replica["fence"]
         if fence not in self._jobs:
-            is_special = _has_program(replica) or is_contained(replica)
+            is_special = _has_program(replica) or is_contained(replica) or host_paths_of(replica)
             if not (is_special or any(one.wants(replica) for one in self._providers)):
                 return NOTHING
             work = functools.partial(self._prepare, replica)
@@ -223,6 +226,7 @@ class Preparer:
 
     async def _prepare(self, replica: NewReplica, progress: Progress) -> Additions:
         account, additions = await self._account(replica, progress), NOTHING
+        paths = await self._host_paths.resolve(replica, account.ids) if self._host_paths else {}
         if _has_program(replica):
             additions = await self._programs().for_replica(replica, account, progress)
         variables: dict[str, str] = {}
@@ -233,7 +237,9 @@ class Preparer:
         for warning in additions.warnings:
             await progress.output(f"warning: {warning}\n")
             self._warnings[replica["fence"]] = f"warning: {warning}"[:250]
-        return additions._replace(variables=variables, account=account if account.root else None)
+        return additions._replace(
+            variables=variables, account=account if account.root else None, host_paths=paths
+        )
 
 
 def _has_program(replica: NewReplica) -> bool:

@@ -12,7 +12,6 @@ from __future__ import annotations
 import contextlib
 import os
 import re
-import shutil
 import stat
 import tempfile
 import threading
@@ -21,7 +20,7 @@ from pathlib import Path
 
 from zlayer_native.log import get_logger
 from zlayer_native.replicas.account import Ids
-from zlayer_native.replicas.workdir import let_users_through, private_link
+from zlayer_native.replicas.workdir import delete_tree, let_users_through, private_link
 
 _PREFIX = "zlayer-"
 _MEMORY_TYPES = ("tmpfs", "ramfs")
@@ -55,7 +54,7 @@ class PrivateFolders:
             path = (self._root() or self._make_root()) / str(fence)
             if self._fences is not None:
                 self._fences.add(fence)
-            _remove(path)
+            delete_tree(path)
             # The folder is handed over last: its user can't put a link in the way.
             path.mkdir(mode=0o700)
             for name, content in files.items():
@@ -131,11 +130,11 @@ class PrivateFolders:
         found = {int(path.name) for path in root.iterdir() if path.name.isdecimal()}
         for fence in found - fences:
             try:
-                _remove(root / str(fence))
+                delete_tree(root / str(fence))
             except OSError as error:
                 _warn(error)
         if not (kept := found & fences):
-            shutil.rmtree(root)
+            delete_tree(root)
             self._link.unlink()
         return set(kept)
 
@@ -172,12 +171,6 @@ def _warn(error: OSError) -> None:
 
 def _read_only(path: str, flags: int) -> int:
     return os.open(path, flags, 0o400)
-
-
-def _remove(path: Path) -> None:
-    with contextlib.suppress(FileNotFoundError):
-        path.chmod(0o700)  # The replica may have closed it.
-        shutil.rmtree(path)
 
 
 def _is_in_memory(path: Path) -> bool:

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 from zlayer_native.machine.gpus import Gpus
 from zlayer_native.replicas.additions import Provider
 from zlayer_native.replicas.guard_driver import GuardDriver
+from zlayer_native.replicas.host_paths import HostPaths
 from zlayer_native.replicas.identities import IdentityProvider
 from zlayer_native.replicas.needs import NeedsProvider
 from zlayer_native.replicas.preparer import Preparer
@@ -71,5 +72,8 @@ def process_runner(
         settings.images_bytes,
         secrets.text,
     )
-    preparer = Preparer(driver, folder, programs, providers, user=user, roots=roots)
+    paths = HostPaths(folder, session)
+    preparer = Preparer(
+        driver, folder, programs, providers, user=user, roots=roots, host_paths=paths
+    )
     return ServiceRunner(session, driver, preparer, services.refuse if services else ())

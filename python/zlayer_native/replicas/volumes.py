@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from pathlib import Path
 from typing import NamedTuple
 
@@ -47,9 +46,6 @@ def prepare_volumes(replica: NewReplica, folder: Path, ids: Ids | None) -> dict[
         Unsupported: a path of the host can't be used, or a named volume's data is gone.
         OSError: a folder can't be made.
     """
-    spec, uid = replica["spec"], os.geteuid() if ids is None else ids.uid
-    if spec.get("project") and spec["workdir"] and not spec.get("image"):
-        check_links(Path(spec["workdir"]), uid)  # The guard enters it with its own rights.
     mounts = mounts_of(replica, folder)
     for mount in mounts:
         if mount.is_named:
@@ -57,8 +53,6 @@ def prepare_volumes(replica: NewReplica, folder: Path, ids: Ids | None) -> dict[
         elif not mount.source.exists():
             # It is never made: it may be on a disk that is not mounted.
             raise Unsupported(f"the volume's host path {mount.source} is not on this machine")
-        elif spec.get("project"):
-            check_links(mount.source, uid)
     return {mount.variable: mount.at or str(mount.source) for mount in mounts}
 
 
@@ -94,10 +88,3 @@ def _make(path: Path, ids: Ids | None) -> None:
     path.mkdir(0o700, exist_ok=True)
     if ids is not None and ids.uid != 0:  # A program that starts as root chooses the owners itself.
         give_tree(path, ids)
-
-
-def check_links(path: Path, uid: int) -> None:
-    """Refuse a link that the project could have made: it may lead out of its allowed paths."""
-    for part in (path, *path.parents):
-        if part.is_symlink() and part.lstat().st_uid == uid:
-            raise Unsupported(f"{part} is a link: name the path that it leads to")

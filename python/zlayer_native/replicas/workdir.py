@@ -9,9 +9,13 @@ import re
 import stat
 from collections.abc import Iterable, Iterator
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from zlayer_native.log import get_logger
 from zlayer_native.replicas.account import Ids
+
+if TYPE_CHECKING:
+    from zlayer_native.machine.folders import Entry, Folder
 
 _WORK = "work"
 #: Lets others pass through a folder, but not list it.
@@ -62,11 +66,22 @@ def make_workdir(folder: Path, slot: str, ids: Ids | None) -> Path:
 def give_tree(path: Path, ids: Ids | None) -> None:
     """Give a folder with all that is in it to a user, unless that owns it already."""
     if ids is not None and path.stat().st_uid != ids.uid:
-        # The folder itself comes last, so that an interrupted change is repeated.
-        for _, folders, files, descriptor in os.fwalk(path):
-            for name in (*folders, *files):
-                os.chown(name, ids.uid, ids.gid, dir_fd=descriptor, follow_symlinks=False)
-        os.chown(path, ids.uid, ids.gid)
+        with _open(path) as folder:
+            folder.give(ids.uid, ids.gid)
+
+
+def without_own_links(path: str | Path) -> str:
+    """Return a path without the links of its parents, which only this worker can change.
+
+    Its last part is left as it is, since a replica may have replaced that.
+    """
+    return str(Path(os.path.realpath(Path(path).parent), Path(path).name))
+
+
+def _open(path: Path) -> Folder:
+    from zlayer_native.machine.folders import Folder  # An idle worker does without it.
+
+    return Folder.own(path)
 
 
 def remove_empty_workdir(folder: Path, slot: str) -> None:
@@ -86,19 +101,20 @@ def is_empty(folder: Path, slot: str) -> bool:
 
 def new_files(folder: Path, since: float) -> str:
     """Name a few files below a folder that were written after a time; it looks at 10,000."""
-    names, walked = [], itertools.islice(_visible_files(folder), 10_000)
-    for path in walked:
-        with contextlib.suppress(OSError):
-            if path.lstat().st_mtime > since:
-                names.append(str(path.relative_to(folder)))
+    names: list[str] = []
+    with contextlib.suppress(OSError), _open(folder.parent) as parent:
+        walk = parent.walk(folder.name, enters=_is_visible, on_error=lambda *_: None)
+        names += (
+            one.name.partition("/")[2]
+            for one in itertools.islice(walk, 10_000)
+            if one.status.st_mtime > since and not stat.S_ISDIR(one.status.st_mode)
+        )
     names.sort()
     return ", ".join(names[:3]) + (f" and {len(names) - 3} more" if names[3:] else "")
 
 
-def _visible_files(folder: Path) -> Iterator[Path]:
-    for parent, folders, files in os.walk(folder):
-        folders[:] = [name for name in folders if not name.startswith((".", "__pycache__"))]
-        yield from (Path(parent, name) for name in files)
+def _is_visible(folder: Entry) -> bool:
+    return not folder.base.startswith((".", "__pycache__"))
 
 
 def slot_around(folder: Path, path: str) -> str | None:
@@ -114,26 +130,17 @@ def remove_workdir(folder: Path, slot: str) -> None:
         if has_mount(path):
             raise OSError("a file system is mounted in it")
         delete_tree(path)
-    except (OSError, RecursionError) as error:
+    except OSError as error:
         _log.warning("a job's folder can't be deleted", folder=str(path), why=str(error))
 
 
 def delete_tree(path: Path) -> None:
-    """Delete a folder, if there is one, also where a program has made parts of it read-only."""
-    import shutil  # An idle worker does without it.
+    """Delete a folder, if there is one, also where a program has made parts of it read-only.
 
-    if path.is_symlink():
-        path.unlink()
-    elif path.exists():
-        try:
-            shutil.rmtree(path)
-        except PermissionError:
-            path.chmod(0o700)
-            for parent, names, _ in os.walk(path):
-                for inner in (Path(parent, name) for name in names):
-                    if not inner.is_symlink():
-                        inner.chmod(0o700)
-            shutil.rmtree(path)
+    Only the links of its parents are followed, so no replica must be able to change those.
+    """
+    with contextlib.suppress(FileNotFoundError), _open(path.parent) as parent:
+        parent.delete(path.name)
 
 
 def has_mount(path: Path) -> bool:

@@ -131,6 +131,12 @@ class WantedMaterialNeeds(TypedDict):
     needs: int
 
 
+class WantedMaterialAllowedPaths(TypedDict):
+    """The folders that projects may use, after this one."""
+
+    allowed_paths: str
+
+
 PlainWantedMaterial: TypeAlias = Literal["identity"]
 
 
@@ -196,7 +202,11 @@ class WatchedServices(TypedDict):
 
 
 WantedMaterial: TypeAlias = (
-    WantedMaterialSecret | WantedMaterialSuccessorSecret | WantedMaterialNeeds | PlainWantedMaterial
+    WantedMaterialSecret
+    | WantedMaterialSuccessorSecret
+    | WantedMaterialNeeds
+    | WantedMaterialAllowedPaths
+    | PlainWantedMaterial
 )
 """Private material of a replica."""
 

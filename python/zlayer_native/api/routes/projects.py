@@ -179,10 +179,12 @@ def _shown(view: ProjectView) -> ProjectShown:
 
 def _notes(view: ProjectView) -> Iterator[str]:
     settings = view["settings"]
-    if view["revision"] and settings.get("user") in (None, "root") and not settings["sandbox"]:
+    if view["revision"] and settings.get("user") in (None, "root"):
         account = settings.get("user") or "the worker's account"
+        what = "its requirements are installed outside the sandbox"
+        what = what if settings["sandbox"] else "its programs run"
         yield (
-            f"its programs run as {account}, and so are not kept apart from other projects or"
+            f"{what} as {account}, and so are not kept apart from other projects or"
             " from the worker's keys; give it an account of its own with --user"
         )
     if view["outdated"]:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import os
+import shutil
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
@@ -57,7 +59,12 @@ def _apply(config: dict[str, Any], edits: Sequence[dict[str, Any]]) -> dict[str,
         if not Path(path).exists():
             raise OSError(f"a CDI file names {path}, which is gone: {_REMEDY}")
     config["mounts"] += mounts
+    # Without root, hooks run as the container's one user, and only root keeps its capabilities.
+    is_powerless = os.geteuid() != 0 and config.get("process", {}).get("user", {}).get("uid")
     for hook in listed("hooks"):
         fields = {key: value for key, value in hook.items() if key != "hookName"}
+        if is_powerless and hook["hookName"] == "createContainer":
+            words = ["unshare", "--map-root-user", hook["path"], *(hook.get("args") or ())[1:]]
+            fields |= {"path": shutil.which("unshare") or "/usr/bin/unshare", "args": words}
         config.setdefault("hooks", {}).setdefault(hook["hookName"], []).append(fields)
     return dict(one.split("=", 1) for one in listed("env"))

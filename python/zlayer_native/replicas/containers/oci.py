@@ -41,6 +41,11 @@ def bind(source: str | Path, at: str | None = None, *, read_only: bool = False) 
     return {**special("bind", at or str(source), *options), "source": str(source)}
 
 
+def pinned(source: str | Path, at: str | Path, *, read_only: bool = False) -> Mount:
+    """Return the mount of a path that a replica can change. The launcher follows no link to it."""
+    return {**bind(source, str(at), read_only=read_only), "pinned": True}
+
+
 def special(kind: str, at: str, *options: str) -> Mount:
     """Return the mount of a file system without a device."""
     return {"type": kind, "source": kind, "destination": at, "options": [*options]}

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import os
 import signal
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -20,8 +20,8 @@ from zlayer_native.replicas.additions import Additions
 from zlayer_native.replicas.assigned import name_of, slot_of
 from zlayer_native.replicas.containers import oci, view
 from zlayer_native.replicas.visible_gpus import visible_gpus
-from zlayer_native.replicas.volumes import check_links, mounts_of
-from zlayer_native.replicas.workdir import container_folder, work_folder
+from zlayer_native.replicas.volumes import mounts_of
+from zlayer_native.replicas.workdir import container_folder, without_own_links, work_folder
 
 #: The variables in which providers name a folder, each with the key that asks for it.
 _PROVIDED = {"REPLICA_FILES": "files", "REPLICA_IDENTITY": "allow", "TASK_NEEDS": "needs"}
@@ -30,7 +30,9 @@ _TASK_TMP = "/tmp/task"  # noqa: S108 - the container's own
 _CHANGES = "changes"
 
 
-def outputs_place(replica: NewReplica, folder: Path, root: Root) -> tuple[str | None, str] | None:
+def outputs_place(
+    replica: NewReplica, folder: Path, root: Root, additions: Additions
+) -> tuple[str | None, str] | None:
     """Return where the host has the folder that a task in an image starts in.
 
     That is a volume, or None for the task's own folder, and a path below it. Returns None if the
@@ -38,7 +40,7 @@ def outputs_place(replica: NewReplica, folder: Path, root: Root) -> tuple[str | 
     """
     if (cwd := _start_in_image(replica, root)) is None:
         return None
-    volumes = {one.at or str(one.source): str(one.source) for one in mounts_of(replica, folder)}
+    volumes = {one["destination"]: one["source"] for one in _volumes(replica, additions, folder)}
     for at in sorted(volumes, reverse=True):
         if Path(cwd).is_relative_to(at):
             return volumes[at], str(Path(cwd).relative_to(at))
@@ -70,19 +72,17 @@ def contain(
     declared, own = replica["spec"], container_folder(folder, name_of(replica))
     mounts, inside = _mounts(replica, additions, folder), _start_in_image(replica, root)
     places = (Path(one["destination"]) for one in mounts)
-    if inside is None and not any(map(Path(spec["workdir"]).is_relative_to, places)):
-        if declared.get("project") and declared["workdir"]:
-            check_links(Path(spec["workdir"]), root.user.uid)
+    cwd = inside or declared["workdir"] or _seen_at(spec["workdir"], mounts)
+    if inside is None and not any(map(Path(cwd).is_relative_to, places)):
         if not Path(spec["workdir"]).is_dir():
-            raise ZLayerError(f"working directory {spec['workdir']}: there is no such folder")
-        mounts += [oci.bind(spec["workdir"])] * (spec["workdir"] != "/")
+            raise ZLayerError(f"working directory {cwd}: there is no such folder")
+        mounts += [oci.pinned(spec["workdir"], cwd)] * (cwd != "/")
     if spec.get("tasks", {}).pop("tmp_prefix", None):
         mounts.append(oci.bind(own / view.TASK_TMP, _TASK_TMP))
         spec["env"]["TMPDIR"] = _TASK_TMP
     wanted = visible_gpus(replica, gpus)
     if wanted and not root.layers:
         mounts += map(oci.bind, Path("/dev").glob("nvidia*"))
-    cwd = inside or spec["workdir"]
     config = view.configuration(root, own, cwd, mounts, declared["place"]["memory_bytes"])
     if spec["umask"] is not None:
         config["process"]["user"]["umask"] = spec["umask"]
@@ -91,7 +91,7 @@ def contain(
 
         spec["env"] |= add_gpus(config, wanted, gpus)
     spec["container"] = view.container(root, own, config)
-    place = outputs_place(replica, folder, root)
+    place = outputs_place(replica, folder, root, additions)
     if place and place[0] is None and (declared.get("job") or {}).get("outputs"):
         spec["container"]["changes"] = f"{spec['workdir']}/{_CHANGES}"
     if image := declared.get("image"):
@@ -103,17 +103,30 @@ def _mounts(replica: NewReplica, additions: Additions, folder: Path) -> list[oci
     declared = replica["spec"]
     slot = work_folder(folder.absolute()) / slot_of(replica)
     has_slot = declared.get("image") or not declared["workdir"]
-    written = (slot if has_slot else None, additions.folder, additions.packages)
-    mounts = [oci.bind(one) for one in written if one]
+    mounts = [oci.pinned(os.path.realpath(slot), slot)] if has_slot else []
+    copies = filter(None, (additions.folder, additions.packages))
+    mounts += [oci.pinned(without_own_links(one), one) for one in copies]
     provided = (name for name, key in _PROVIDED.items() if declared.get(key))
     trusted = {*provided} & additions.variables.keys() - declared.get("env_from_secret", {}).keys()
-    mounts += [oci.bind(additions.variables[name], read_only=True) for name in sorted(trusted)]
+    given = (additions.variables[name] for name in sorted(trusted))
+    mounts += [oci.pinned(without_own_links(one), one, read_only=True) for one in given]
     if additions.environment is not None:
         mounts += view.of_environment(additions.environment)
     elif "python" in declared["run"]:
         mounts += oci.read_only(inherited.module_folders())
-    volumes = mounts_of(replica, folder)
-    return mounts + [oci.bind(one.source, one.at, read_only=one.read_only) for one in volumes]
+    return [*mounts, *_volumes(replica, additions, folder)]
+
+
+def _volumes(replica: NewReplica, additions: Additions, folder: Path) -> Iterator[oci.Mount]:
+    resolved = {Path(path): real for path, real in additions.host_paths.items()}
+    for one in mounts_of(replica, folder):
+        source = os.path.realpath(one.source) if one.is_named else resolved.get(one.source)
+        yield oci.pinned(source or one.source, one.at or one.source, read_only=one.read_only)
+
+
+def _seen_at(own_folder: str, mounts: list[oci.Mount]) -> str:
+    """Return the path of one of the replica's own folders in its container."""
+    return next((one["destination"] for one in mounts if one["source"] == own_folder), own_folder)
 
 
 def _follow_image(

@@ -12,6 +12,7 @@ from typing import Any
 
 from zlayer_native.replicas.account import Root
 from zlayer_native.replicas.containers import oci
+from zlayer_native.replicas.workdir import without_own_links
 
 #: Empty folders that each run gets on disk: a sandbox's /tmp, and the `TMPDIR` of a task.
 TMP, TASK_TMP = "tmp", "task"
@@ -62,12 +63,14 @@ def of_environment(venv: str | Path) -> list[oci.Mount]:
     python = Path(venv, "bin/python")
     bases = {python.resolve(), python.readlink() if python.is_symlink() else python}
     prefixes = (one.parent.parent for one in bases if one.is_absolute())
-    folders = {str(venv), os.path.realpath(venv), *map(str, filter(_is_python, prefixes))}
-    return oci.read_only(sorted(folders - {"/"}))
+    sources = {str(one): real for one in prefixes if _is_python(real := os.path.realpath(one))}
+    real = without_own_links(venv)  # A package's build may have replaced the environment.
+    sources |= {str(venv): real, real: real}
+    return [oci.pinned(sources[at], at, read_only=True) for at in sorted(sources.keys() - {"/"})]
 
 
-def _is_python(prefix: Path) -> bool:
-    return any(prefix.glob("lib*/py*/os.py"))
+def _is_python(prefix: str) -> bool:
+    return any(Path(prefix).glob("lib*/py*/os.py"))
 
 
 def _of_sandbox() -> list[oci.Mount]:
@@ -75,7 +78,8 @@ def _of_sandbox() -> list[oci.Mount]:
     package, resolver = Path(__file__).parents[2], os.path.realpath("/etc/resolv.conf")
     system = oci.system_folders()
     seen = tuple(f"{one['destination']}/" for one in system)
-    more = [*of_environment(sys.prefix), *oci.read_only([sys.base_prefix, str(package), resolver])]
+    more = of_environment(os.path.realpath(sys.prefix))
+    more += oci.read_only([sys.prefix, sys.base_prefix, str(package), resolver])
     return system + [one for one in more if not f"{one['destination']}/".startswith(seen)]
 
 
@@ -104,6 +108,7 @@ def _places(private: Iterable[str], mounts: Sequence[oci.Mount]) -> Iterator[str
     """Yield each path at which the container would see one of these."""
     found = [f"{os.path.realpath(one)}/" for one in private if os.access(one, os.F_OK)]
     for mount in mounts:
-        source = os.path.realpath(mount["source"]).rstrip("/")
+        source = mount["source"] if "pinned" in mount else os.path.realpath(mount["source"])
+        source = source.rstrip("/")
         below = (one[len(source) :] for one in found if one.startswith(f"{source}/"))
         yield from (os.path.normpath(mount["destination"] + rest) for rest in below)

@@ -49,15 +49,17 @@ def build(order: BuildOrder, output: Callable[[str], None]) -> int:
     """Build in `target/source`, and return the size of `target`."""
     target, ids = Path(order["target"]), order["ids"]
     source = target / "source"
-    if ids is not None:
-        for folder in (target, order["scratch"]):
-            os.lchown(folder, ids["uid"], ids["gid"])
-    if order["code"] is not None:
+    owner = None if ids is None else [ids["uid"], ids["gid"]]
+    if order["code"] is None:
+        source.mkdir()
+        trees.copy(order["tree"], str(source), owner, shares=False)
+    else:
         trees.clone(order["code"], str(target), ids)
+    if owner is not None:
+        os.lchown(target, *owner)
+        if "root" not in order:  # Otherwise the launcher works in it, and not the build.
+            os.lchown(order["scratch"], *owner)
     with trees.as_user(ids):
-        if order["code"] is None:
-            source.mkdir()
-            trees.copy(order["tree"], str(source), None)
         env = _variables(order)
     start = _start_contained if "root" in order else _start
     child = start(order, [fill(word, env) for word in order["command"]], env, source)
@@ -67,6 +69,8 @@ def build(order: BuildOrder, output: Callable[[str], None]) -> int:
     if code:
         how = f"exited with code {code}" if code > 0 else f"was killed by signal {-code}"
         raise Failure(f"the build {how}; its output is in the logs", "version")
+    if source.is_symlink():
+        raise Failure("the build has replaced its folder with a link", "version")
     return trees.size_of(target)
 
 
@@ -86,7 +90,6 @@ def _start_contained(
     order: BuildOrder, argv: list[str], env: dict[str, str], cwd: Path
 ) -> subprocess.Popen[str]:
     root = Root(**order["root"])._replace(user=Ids(**order["root"]["user"]))
-    os.lchown(order["scratch"], os.geteuid(), os.getegid())  # The launcher works in it.
     folder, mounts = Path(order["scratch"], "container"), [oci.bind(order["target"])]
     mounts += view.of_environment(order["environment"]) if order["environment"] else []
     made = view.container(root, folder, view.configuration(root, folder, str(cwd), mounts))
@@ -100,20 +103,21 @@ def _start(
 ) -> subprocess.Popen[str]:
     ids = order["ids"] or {}
     try:
-        return subprocess.Popen(  # noqa: S603 - the service's own command, without a shell
-            argv,
-            cwd=cwd,
-            env=env,
-            pass_fds=descriptors,
-            stdin=subprocess.DEVNULL,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.STDOUT,
-            encoding="utf-8",
-            errors="replace",
-            user=ids.get("uid"),
-            group=ids.get("gid"),
-            extra_groups=ids.get("groups"),
-        )
+        with trees.entered(cwd, order["ids"]) as entered:
+            return subprocess.Popen(  # noqa: S603 - the service's own command, without a shell
+                argv,
+                cwd=entered,
+                env=env,
+                pass_fds=descriptors,
+                stdin=subprocess.DEVNULL,
+                stdout=subprocess.PIPE,
+                stderr=subprocess.STDOUT,
+                encoding="utf-8",
+                errors="replace",
+                user=ids.get("uid"),
+                group=ids.get("gid"),
+                extra_groups=ids.get("groups"),
+            )
     except OSError as error:
         if error.errno not in (errno.ENOENT, errno.EACCES, errno.ENOEXEC, errno.ENOTDIR):
             raise

@@ -70,7 +70,7 @@ class Cache:
     def claim(self, fence: int, key: str) -> None:
         """Keep an entry, whether it exists yet or not, for as long as a replica is there."""
         uses = self._replicas / f"{fence}.uses"
-        uses.touch(0o600)  # It leads to folders that only their names protect.
+        uses.touch(0o600)
         if key not in uses.read_text().split():
             with uses.open("a") as file:
                 file.write(f"\n{key}")

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from zlayer_native.machine.interpreter import find_interpreter
-from zlayer_native.replicas.account import Ids
+from zlayer_native.replicas.account import Ids, is_kept_apart
 from zlayer_native.replicas.preparing.cache import Cache
 from zlayer_native.replicas.preparing.failure import Failure
 from zlayer_native.replicas.preparing.helper import run_step
@@ -77,7 +77,8 @@ class Wanted:
             self.family = self.key = compat.key_of(spec, recipe, context)
             return
         named = recipe.variables()
-        of_worker = {name: os.environ[name] for name in named & os.environ.keys()}
+        shown = {} if is_kept_apart(spec, ids) else os.environ
+        of_worker = {name: shown[name] for name in named & shown.keys()}
         self.variables = {name: one for name, one in of_worker.items() if name[:7] != "ZLAYER_"}
         for name, value in spec["env"].items():
             if name in named or _OF_INDEXES.fullmatch(name) or _OF_BUILDS.fullmatch(name):

@@ -2,6 +2,7 @@
 
     images/store/            Podman's
            records/KEY       an image pulled with one login; its time is that of the last use
+           puller            `root` or `user`: without root, layers lose their owners
            users/FENCE.KEY   a replica uses it, or will be replaced by one that does
 
 Podman knows nothing of our containers, and would remove an image from under them.
@@ -75,6 +76,7 @@ class Images:
         key = hashlib.sha256(repr((pinned, login)).encode()).hexdigest()[:32]
         for folder in (self._folder.parent, self._folder, self._records, self._uses):
             folder.mkdir(0o700, parents=True, exist_ok=True)
+        self._drop_foreign_store()
         (self._uses / f"{fence}.{key}").touch()
         self._users.add((fence, key))
         async with self._locks.setdefault(key, asyncio.Lock()):
@@ -96,6 +98,23 @@ class Images:
         """End the work in the background."""
         self._collector.cancel()
         await asyncio.wait([self._collector])
+
+    def _drop_foreign_store(self) -> None:
+        """Forget the images that were pulled without root if this is root, and the reverse."""
+        marker, store = self._folder / "puller", self._folder / "store"
+        own = "root" if os.geteuid() == 0 else "user"
+        if marker.exists():
+            if (puller := marker.read_text()) == own:
+                return
+        else:  # 0.2.0 did not say.
+            puller = "user" if store.exists() and store.stat().st_uid != 0 else "root"
+        if puller != own and store.exists():
+            for record in self._records.iterdir():
+                record.unlink()
+            (self._folder / "former").mkdir(0o700, exist_ok=True)
+            store.rename(self._folder / "former" / os.urandom(8).hex())
+        (new := marker.with_suffix(".new")).write_text(own)
+        new.replace(marker)
 
     def _located(self, record: dict[str, Any]) -> dict[str, Any]:
         return record | {"layers": [f"{self._folder}/store/{one}" for one in record["layers"]]}

@@ -115,7 +115,7 @@ def _install_layers(
     found, python, itself = (
         (plain, at.order["python"], None) if project is None else open_project(at, project)
     )
-    walked = os.walk(at.order["tree"] or at.source)
+    walked = os.walk(tree) if (tree := at.order["tree"]) else ()
     files = [Path(folder, one) for folder, _, names in walked for one in names]
     archives = sorted(one for one in files if one.name.endswith(PACKAGES) and one.is_file())
 

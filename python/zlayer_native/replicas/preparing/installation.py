@@ -80,8 +80,8 @@ class Installation:
             trees.copy(order["tree"], str(self.source), owner)
         if owner is not None:
             for folder in (
+                self.source,  # First: once the user has `around`, it can replace this.
                 around,
-                self.source,
                 self.scratch,
                 Path(order["target"]),
                 order["cache"],

@@ -11,6 +11,7 @@ from typing import Any
 
 from zlayer_native.errors import Refused
 from zlayer_native.inside import archives
+from zlayer_native.machine.folders import Folder, LinkRefused
 from zlayer_native.replicas.preparing.failure import Failure
 from zlayer_native.replicas.preparing.trees import as_user
 
@@ -26,6 +27,7 @@ def collect(
     has_succeeded: bool,
     below: str = "",
     artifact: str | None = None,
+    is_contained: bool = False,
 ) -> dict[str, Any] | None:
     """Write the archive of the outputs with the task's rights; return its hash and size.
 
@@ -40,6 +42,8 @@ def collect(
     problems: list[str] = []
     with Path(file).open("wb") as archive, as_user(ids):
         try:
+            if is_contained:  # A plain process follows links with its own rights.
+                Folder(folder).close()
             if not root.resolve().is_relative_to(Path(folder).resolve()):
                 raise Refused("the task has replaced its working directory with a link")
             missing = problems if has_succeeded else []
@@ -61,7 +65,7 @@ def collect(
             for chunk in archives.pack(root, found, unchanged=unchanged):
                 digest.update(chunk)
                 archive.write(chunk)
-        except Refused as error:
+        except (Refused, LinkRefused) as error:
             raise Failure(str(error), "version") from None
         except (PermissionError, FileNotFoundError, NotADirectoryError, RuntimeError) as error:
             raise Failure(f"they can't be read: {error}", "version") from None

@@ -40,7 +40,12 @@ _UNUSABLE = re.compile(r"no image found in|unsupported|invalid (reference|tar)|t
 def prepare_store(folder: Path) -> None:
     """Write the settings, and delete what Podman keeps beside images; none may be running."""
     folder.mkdir(0o700, parents=True, exist_ok=True)
-    for name in ("run", "tmp", "store/libpod"):  # They would not survive a boot, or a move.
+    for name in (
+        "run",
+        "tmp",
+        "store/libpod",
+        "former",
+    ):  # They would not survive a boot or a move.
         delete_tree(folder / name)
     (folder / "store/db.sql").unlink(missing_ok=True)
     for name in ("run", "tmp"):

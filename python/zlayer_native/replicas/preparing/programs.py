@@ -36,6 +36,8 @@ from zlayer_native.supervision import all_of
 
 #: Helper processes that work on the disk at once. Chosen.
 _LOCAL_STEPS_MAX = 4
+#: The folder within an entry that has what tasks read.
+_FILES = "files"
 
 
 class Programs:
@@ -115,9 +117,8 @@ class Programs:
             self._collector.add(fence)
             artifact, project = spec.get("artifact"), spec.get("project", "")
             tree = await self._tree(artifact, project, fence, progress) if artifact else None
-            if tree and project and spec.get("user") and account.ids:
-                os.chown(tree, -1, account.ids.gid)  # Other projects may come to know its path.
-                tree.chmod(0o750)
+            if tree is not None:
+                tree.chmod(0o700)  # 0.2.0 left it open. Replicas and builds get copies.
             if not environments.is_wanted(spec):
                 return tree, None
             wanted = await asyncio.to_thread(Wanted, spec, tree, account.ids)
@@ -159,9 +160,11 @@ class Programs:
     ) -> Path:
         """Return the folder that a step of `task_files` makes, once for all lanes of a run.
 
+        Only `ids` can reach it. Within it, all can read: an image may have several users.
+
         Args:
             lane: the assignment.
-            ids: its user, if that is not this process's.
+            ids: the user who reads it, if that is not this process's.
             step: name of the step.
             places: the hash and the size of a stored file, for each place in the folder.
             more: further arguments of the step.
@@ -170,7 +173,7 @@ class Programs:
             CannotStart: with what is to blame.
         """
         cache, tasks = self._cache, lane.get("lane")
-        key = hash_of(lane["service"], tasks and tasks["run"], step, places, more)
+        key = hash_of(lane["service"], tasks and tasks["run"], step, places, more, ids and ids.uid)
         async with self._sorting_failures(), self._lock(key):
             cache.make_folders()
             if ids is not None:
@@ -178,8 +181,10 @@ class Programs:
             self._collector.add(lane["fence"])
             cache.claim(lane["fence"], key)
             if (found := cache.find(key)) is not None:
-                return found
-            with cache.new_folder(key, 0o700) as downloads, cache.new_folder(key, 0o755) as target:
+                return found / _FILES
+            with cache.new_folder(key, 0o700) as downloads, cache.new_folder(key, 0o700) as entry:
+                (target := entry / _FILES).mkdir()
+                target.chmod(0o755)
                 wanted = iter({one["sha256"]: one["size"] for one in places.values()}.items())
 
                 async def download() -> None:
@@ -189,7 +194,11 @@ class Programs:
                 await all_of(download(), download())  # Half of what a server allows a worker.
                 files = {place: downloads / one["sha256"] for place, one in places.items()}
                 arguments = {"target": target, "files": files, **more}
-                cache.publish(key, target, await run_step(step, arguments) if files else 0)
+                size = await run_step(step, arguments) if files else 0
+                if ids is not None:
+                    entry.chmod(0o500)
+                    os.chown(entry, ids.uid, ids.gid)
+                cache.publish(key, entry, size)
             return target
 
     def keep_only(self, fences: AbstractSet[int]) -> None:
@@ -259,7 +268,7 @@ class Programs:
         settings = self._settings
         limits = {"max_bytes": settings.unpacked_bytes, "max_files": settings.unpacked_files}
         async with self._local_steps:
-            with self._cache.new_folder(key, 0o755) as tree:
+            with self._cache.new_folder(key, 0o700) as tree:
                 arguments = {"file": file, "name": name, "target": tree, **limits}
                 size, notes = await run_step("unpack", arguments)
                 self._cache.publish(key, tree, size)

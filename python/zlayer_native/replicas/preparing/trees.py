@@ -9,7 +9,11 @@ import shutil
 import stat
 from collections.abc import Iterator, Mapping
 from pathlib import Path
-from typing import Any
+from typing import Any, BinaryIO
+
+from zlayer_native.machine.folders import Folder, LinkRefused
+from zlayer_native.replicas.preparing.failure import Failure
+from zlayer_native.replicas.workdir import delete_tree, without_own_links
 
 #: From linux/fs.h: share the blocks of another file until one of the two is written.
 _FICLONE = 0x40049409
@@ -17,25 +21,29 @@ _FICLONE = 0x40049409
 _SHARED_FROM_BYTES = 16 << 20
 
 
-def copy(source: str, target: str, owner: list[int] | None) -> None:
-    """Copy what is in a folder into an empty one, and give it all to `owner`: a uid and a gid."""
-    is_other = owner is not None and owner[0] != os.geteuid()
-    with os.scandir(source) as entries:
-        for entry in entries:
-            path = Path(target, entry.name)
-            if entry.is_symlink():
-                path.symlink_to(Path(entry).readlink())
-            elif entry.is_dir():
+def copy(source: str, target: str, owner: list[int] | None, *, shares: bool = True) -> None:
+    """Copy what is in a folder into an empty one, and give it all to `owner`: a uid and a gid.
+
+    Unless this process has only its user's rights, no replica must be able to reach `target`.
+    With `shares`, another user's large files are read-only links to those of `source`.
+    """
+    shares &= owner is not None and owner[0] != os.geteuid()
+    with Folder(without_own_links(source)) as folder:
+        for name, found, parent, base in folder.walk():
+            path = Path(target, name)
+            if stat.S_ISLNK(found.st_mode):
+                path.symlink_to(os.readlink(base, dir_fd=parent))
+            elif stat.S_ISDIR(found.st_mode):
                 path.mkdir()
-                copy(entry.path, str(path), owner)
-            elif not entry.is_file():  # A socket or a pipe that a build has left.
+            elif not stat.S_ISREG(found.st_mode):  # A socket or a pipe that a build has left.
                 continue
-            elif is_other and entry.stat().st_size >= _SHARED_FROM_BYTES:
-                path.hardlink_to(entry)
+            elif shares and found.st_size >= _SHARED_FROM_BYTES:
+                os.link(base, path, src_dir_fd=parent, follow_symlinks=False)
                 continue
             else:
-                _copy_file(Path(entry), path)
-                path.chmod(stat.S_IMODE(entry.stat().st_mode))
+                with folder.read(name) as old, path.open("xb") as new:
+                    _copy_file(old, new)
+                    os.fchmod(new.fileno(), stat.S_IMODE(found.st_mode))
             if owner is not None:
                 os.lchown(path, *owner)
     # Last, so that its user can't reach into it while it is filled.
@@ -47,12 +55,42 @@ def clone(code: str, target: str, ids: Mapping[str, Any] | None) -> None:
     """Copy an artifact with its installed packages, and point the editable ones at the copy."""
     if ids is not None:
         os.lchown(target, ids["uid"], ids["gid"])
-    built_in = os.fsencode(Path(code).resolve())
+    built_in = os.fsencode(without_own_links(code))
+    with as_user(ids), Folder.own(target) as folder:
+        try:
+            copy(code, target, None)
+        except LinkRefused as error:
+            raise Failure(f"the artifact can't be copied: {error}", "version") from None
+        for name in _path_files(folder):
+            with folder.read(name) as file:
+                text = file.read()
+            with os.fdopen(folder.open(name, os.O_WRONLY | os.O_TRUNC), "wb") as file:
+                file.write(text.replace(built_in, os.fsencode(target)))
+
+
+def _path_files(folder: Folder) -> list[str]:
+    """Return the files that may name the folder in which the packages were installed."""
+    with contextlib.suppress(FileNotFoundError, NotADirectoryError, LinkRefused):
+        return [
+            one.name
+            for one in folder.walk("packages/lib", enters=lambda one: one.name.count("/") < 4)
+            if Path(one.name).match("packages/lib/*/site-packages/*")
+            and stat.S_ISREG(one.status.st_mode)
+            and (one.base.endswith(".pth") or "editable" in one.base)
+        ]
+    return []
+
+
+@contextlib.contextmanager
+def entered(folder: Path | None, ids: Mapping[str, Any] | None) -> Iterator[str | None]:
+    """Yield the `cwd` of a user's process: `subprocess` would follow the user's links as root."""
+    if folder is None or ids is None:
+        yield None if folder is None else str(folder)
+        return
     with as_user(ids):
-        copy(code, target, None)
-        for file in Path(target).glob("packages/lib/*/site-packages/*"):
-            if file.is_file() and (file.suffix == ".pth" or "editable" in file.name):
-                file.write_bytes(file.read_bytes().replace(built_in, os.fsencode(target)))
+        opened = Folder.own(folder)
+    with opened:
+        yield f"/proc/self/fd/{opened.fd}"
 
 
 @contextlib.contextmanager
@@ -73,22 +111,21 @@ def as_user(ids: Mapping[str, Any] | None) -> Iterator[None]:
         os.setgroups(groups)
 
 
-def _copy_file(source: Path, target: Path) -> None:
-    with source.open("rb") as old, target.open("xb") as new, contextlib.suppress(OSError):
+def _copy_file(old: BinaryIO, new: BinaryIO) -> None:
+    try:
         fcntl.ioctl(new, _FICLONE, old.fileno())
-        return
-    shutil.copyfile(source, target)
+    except OSError:
+        shutil.copyfileobj(old, new, 1 << 20)
+        new.flush()
 
 
 def size_of(folder: Path, *, unshared: bool = False) -> int:
     """Return the disk space below a folder; with `unshared`, only of files with one link."""
     total = 0
-    for parent, folders, files in os.walk(folder):
-        for name in (*folders, *files):
-            with contextlib.suppress(OSError):  # uv may be at work in it.
-                found = os.lstat(f"{parent}/{name}")
-                if not (unshared and found.st_nlink > 1 and stat.S_ISREG(found.st_mode)):
-                    total += found.st_blocks * 512
+    with contextlib.suppress(OSError), Folder.own(folder) as opened:
+        for _, found, _, _ in opened.walk(on_error=lambda *_: None):  # uv may be at work in it.
+            if not (unshared and found.st_nlink > 1 and stat.S_ISREG(found.st_mode)):
+                total += found.st_blocks * 512
     return total
 
 
@@ -100,12 +137,8 @@ def measure(folders: list[str], *, unshared: bool = True) -> list[int]:
 def sweep(trash: str, *, must_sync: bool) -> None:
     """Delete all that is in a folder; with `must_sync`, write its file system to the disk."""
     for path in Path(trash).iterdir():
-        if path.is_symlink() or not path.is_dir():
-            path.unlink()
-            continue
-        if os.geteuid() != 0:
-            _make_writable(path)
-        shutil.rmtree(path, ignore_errors=True)  # What is left gets another try next time.
+        with contextlib.suppress(OSError):  # What is left gets another try next time.
+            delete_tree(path)
     if must_sync:
         import ctypes
 
@@ -115,14 +148,3 @@ def sweep(trash: str, *, must_sync: bool) -> None:
                 raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
         finally:
             os.close(descriptor)
-
-
-def _make_writable(folder: Path) -> None:
-    """Open the folders that a program has closed, so that they can be emptied."""
-    with contextlib.suppress(OSError):
-        folder.chmod(0o700)
-    for parent, names, _ in os.walk(folder):
-        for path in (Path(parent, name) for name in names):
-            if not path.is_symlink():
-                with contextlib.suppress(OSError):
-                    path.chmod(0o700)

@@ -58,7 +58,7 @@ def unpack(
             raise
         # A program that unpacks the file itself goes on working.
         shutil.rmtree(target)
-        Path(target).mkdir(0o755)
+        Path(target).mkdir(0o700)
         tree = _Tree(Path(target), name, max_bytes, max_files)
         tree.notes.append(f"{refusal}; the folder has only the file itself")
     if is_kept and not os.path.lexists(kept := Path(target, name)):

@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any, TextIO
 from urllib.parse import quote
 
+from zlayer_native.replicas.preparing import trees
 from zlayer_native.replicas.preparing.failure import Blame, Failure
 from zlayer_native.replicas.preparing.uv_errors import failure_of
 
@@ -45,7 +46,7 @@ class Uv:
         output: Callable[[str], None],
         secrets: Iterable[str],
     ) -> None:
-        self._program, self._output = program, output
+        self._program, self._ids, self._output = program, ids, output
         self._as_user: dict[str, Any] = {}
         if ids is not None:
             self._as_user = {"user": ids["uid"], "group": ids["gid"], "extra_groups": ids["groups"]}
@@ -83,17 +84,18 @@ class Uv:
             stdin.writelines(f"{line}\n" for line in given)
             stdin.seek(0)
             try:
-                child = subprocess.Popen(  # noqa: S603 - uv, without a shell
-                    [self._program, *arguments],
-                    cwd=workdir or self.workdir,
-                    env=variables or self.variables,
-                    stdin=stdin,
-                    stdout=stdout,
-                    stderr=subprocess.PIPE,
-                    encoding="utf-8",
-                    errors="replace",
-                    **self._as_user,
-                )
+                with trees.entered(workdir or self.workdir, self._ids) as entered:
+                    child = subprocess.Popen(  # noqa: S603 - uv, without a shell
+                        [self._program, *arguments],
+                        cwd=entered,
+                        env=variables or self.variables,
+                        stdin=stdin,
+                        stdout=stdout,
+                        stderr=subprocess.PIPE,
+                        encoding="utf-8",
+                        errors="replace",
+                        **self._as_user,
+                    )
             except PermissionError:
                 told = f"the replica's user can't run {self._program}"
                 raise Failure(told, "unsupported") from None

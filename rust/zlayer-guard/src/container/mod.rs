@@ -26,7 +26,7 @@ use self::init::Init;
 use self::runtime::{Failure, Program};
 use crate::policy::container::{CANCEL_SIGNAL, Container, LAUNCHER_NAME, Launch, Role};
 use crate::policy::exit::{Reason, WaitStatus};
-use crate::sys::process::{reap, signal};
+use crate::sys::process::{OpenFiles, reap, signal};
 use crate::sys::signals::Signals;
 
 /// How long a command waits for a container that is being made.
@@ -47,7 +47,7 @@ pub(crate) fn launch(descriptor: &str) -> Result<u8, String> {
     let reason = match ended {
         Ok(WaitStatus::Code(code)) => return Ok(code as u8),
         Ok(WaitStatus::Signal(number)) => kernel::die_of(number),
-        // crun has said why.
+        // Its standard error says why.
         Err(Failure::Program(_)) if launch.role != Role::Main => return Ok(NOT_STARTED),
         Err(Failure::Machine(text)) if launch.role != Role::Main => return Err(text),
         Err(Failure::Program(detail)) => Reason::Spawn { detail },
@@ -58,8 +58,10 @@ pub(crate) fn launch(descriptor: &str) -> Result<u8, String> {
     fs::write(container.failure_file(), &text).map(|()| NOT_STARTED).map_err(|_| text)
 }
 
-/// Delete the folders of containers that have ended.
+/// Delete the folders of containers and tasks that have ended. No link is followed, also none that appears meanwhile.
 pub(crate) fn discard(folders: &[String]) -> u8 {
+    // Each level of a tree takes a descriptor.
+    OpenFiles::raise();
     if !geteuid().is_root() {
         // For folders without permissions. Without it, most can be deleted all the same.
         let _ = kernel::become_root();
@@ -71,7 +73,8 @@ pub(crate) fn discard(folders: &[String]) -> u8 {
 }
 
 fn delete(folder: &Path) {
-    if let Err(error) = fs::remove_dir_all(folder)
+    if fs::remove_file(folder).is_err()
+        && let Err(error) = fs::remove_dir_all(folder)
         && error.kind() != io::ErrorKind::NotFound
     {
         let _ = writeln!(io::stderr(), "{} stays: {error}", folder.display());

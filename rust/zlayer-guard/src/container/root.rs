@@ -2,11 +2,13 @@
 
 use std::fs::{self, DirBuilder, Permissions};
 use std::io;
+use std::os::fd::OwnedFd;
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 
 use super::kernel;
 use crate::policy::container::Container;
+use crate::sys::paths::{self, by_descriptor};
 
 /// Where a machine with both versions of cgroups has the second.
 const HYBRID: &str = "/sys/fs/cgroup/unified";
@@ -32,9 +34,21 @@ pub(super) fn mount(container: &Container, is_rootless: bool) -> io::Result<()> 
     std::env::set_current_dir(&bundle)?;
     make_folder(Path::new("root"), 0o755)?;
     for name in &container.scratch {
-        make_folder(&container.folder.join(name), 0o1777)?;
+        make_folder(&Path::new("..").join(name), 0o1777)?;
     }
     if container.layers.is_empty() { Ok(()) } else { mount_layers(container, is_rootless) }
+}
+
+/// Mount an open file or folder in the bundle, where no replica can replace it; return its path there.
+pub(super) fn pin(source: &OwnedFd, index: usize) -> io::Result<PathBuf> {
+    let (source, place) = (by_descriptor(source), PathBuf::from(format!("mount-{index}")));
+    if fs::metadata(&source)?.is_dir() {
+        fs::create_dir(&place)?;
+    } else {
+        fs::write(&place, "")?;
+    }
+    kernel::mount(&source, &place, libc::MS_BIND | libc::MS_REC, "")?;
+    std::path::absolute(place)
 }
 
 /// Undo [`mount`], so that the folder can be deleted.
@@ -49,8 +63,12 @@ fn mount_layers(container: &Container, is_rootless: bool) -> io::Result<()> {
         symlink(layer, name)?;
     }
     let changes = container.changes.clone().unwrap_or_else(|| container.folder.join("changes"));
+    // Its parent belongs to the task's user, who can't replace that parent itself.
+    let parent = changes.parent().unwrap_or(&changes).canonicalize()?;
+    let changes = parent.join(changes.file_name().unwrap_or_default());
     make_folder(&changes, 0o755)?;
-    symlink(changes, "changes")?;
+    let changes = paths::open(&changes)?;
+    symlink(by_descriptor(&changes), "changes")?;
     fs::create_dir("../work")?;
     // Without `volatile`, the end of each container would sync the whole disk.
     let options = format!(
@@ -63,10 +81,14 @@ fn mount_layers(container: &Container, is_rootless: bool) -> io::Result<()> {
     make_folder(Path::new("root/tmp"), 0o1777)
 }
 
-/// Make a folder with exactly this mode, unless something has the name.
+/// Make a folder with exactly this mode, unless something has the name. No link is followed to change a mode.
 fn make_folder(path: &Path, mode: u32) -> io::Result<()> {
     match fs::create_dir(path) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
-        other => other.and_then(|()| fs::set_permissions(path, Permissions::from_mode(mode))),
+        Err(error) => Err(error),
+        Ok(()) => {
+            let folder = paths::open(path)?;
+            fs::set_permissions(by_descriptor(&folder), Permissions::from_mode(mode))
+        }
     }
 }

@@ -1,14 +1,18 @@
 //! The calls of crun, from within the bundle.
 
-use std::io::{self, IsTerminal};
+use std::io::{self, IsTerminal, Write};
+use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::net::UnixListener;
+use std::path::Path;
 use std::{fs, process};
 
+use rustix::fs::{FileType, fstat};
 use serde_json::{Value, json};
 
-use super::kernel;
 use super::terminal::{self, Terminal};
-use crate::policy::container::Launch;
+use super::{kernel, root};
+use crate::policy::container::{Launch, Role};
+use crate::sys::paths::{self, NotOpened};
 
 /// Words of crun's errors that would be the same on any machine.
 const OF_THE_PROGRAM: [&str; 5] =
@@ -35,6 +39,7 @@ pub(super) struct Program {
 /// Make the container in the namespaces of the process `init`, and start its main process.
 pub(super) fn run(launch: &Launch, init: i32, is_rootless: bool) -> Result<Program, Failure> {
     let mut config = config(launch)?;
+    pin_mounts(&mut config)?;
     let of_init = |kind| json!({"type": kind, "path": format!("/proc/{init}/ns/{kind}")});
     let mut namespaces = vec![json!({"type": "mount"}), json!({"type": "ipc"}), of_init("pid")];
     if is_rootless {
@@ -51,6 +56,28 @@ pub(super) fn run(launch: &Launch, init: i32, is_rootless: bool) -> Result<Progr
     fs::write("config.json", config.to_string())?;
     // Keyrings have a quota for each user; the filter of system calls keeps the program from them.
     call(launch, ".", &["run", "--no-new-keyring"])
+}
+
+/// Put a mount of its own in place of each source that a replica can change, since crun would follow links to it.
+fn pin_mounts(config: &mut Value) -> Result<(), Failure> {
+    let mounts = config["mounts"].as_array_mut().into_iter().flatten();
+    for (index, mount) in mounts.filter_map(Value::as_object_mut).enumerate() {
+        if mount.remove("pinned").is_none() {
+            continue;
+        }
+        let source = mount.get("source").and_then(Value::as_str).unwrap_or_default();
+        let opened = match paths::open(Path::new(source)) {
+            Ok(opened) => opened,
+            Err(link @ NotOpened::Link(_)) => {
+                let _ = writeln!(io::stderr(), "{link}");
+                return Err(Failure::Program(link.to_string()));
+            }
+            Err(error) => return Err(Failure::Machine(error.to_string())),
+        };
+        let place = root::pin(&opened, index)?;
+        mount.insert("source".into(), place.to_string_lossy().into());
+    }
+    Ok(())
 }
 
 /// Start a further process in the container.
@@ -89,6 +116,9 @@ fn call(launch: &Launch, folder: &str, verb: &[&str]) -> Result<Program, Failure
     if console.is_some() {
         command.args(["--console-socket", &socket]);
     }
+    if launch.role == Role::Beside {
+        keep_null_device(&mut command)?;
+    }
     let status = command.arg("replica").status();
     let status =
         status.map_err(|error| Failure::Machine(format!("{}: {error}", runtime.display())))?;
@@ -100,6 +130,29 @@ fn call(launch: &Launch, folder: &str, verb: &[&str]) -> Result<Program, Failure
         pid: fs::read_to_string(pid)?.trim().parse().map_err(io::Error::other)?,
         terminal: console.as_ref().map(Terminal::receive).transpose()?,
     })
+}
+
+/// Put pipes in place of the host's `/dev/null`: `crun exec` before 1.24 gives its standard streams to the program's user.
+fn keep_null_device(command: &mut process::Command) -> io::Result<()> {
+    let is_null = |stream: BorrowedFd<'_>| {
+        let kind = fstat(stream).map(|found| FileType::from_raw_mode(found.st_mode));
+        kind == Ok(FileType::CharacterDevice) && !stream.is_terminal()
+    };
+    let sink = || -> io::Result<io::PipeWriter> {
+        let (mut reader, writer) = io::pipe()?;
+        std::thread::Builder::new().spawn(move || io::copy(&mut reader, &mut io::sink()))?;
+        Ok(writer)
+    };
+    if is_null(io::stdin().as_fd()) {
+        command.stdin(io::pipe()?.0);
+    }
+    if is_null(io::stdout().as_fd()) {
+        command.stdout(sink()?);
+    }
+    if is_null(io::stderr().as_fd()) {
+        command.stderr(sink()?);
+    }
+    Ok(())
 }
 
 fn last_message(log: &str) -> Option<String> {

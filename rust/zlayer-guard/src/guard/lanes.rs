@@ -13,7 +13,7 @@ use crate::policy::exit::Reason;
 use crate::policy::lane::Handed;
 use crate::policy::phase::Phase;
 use crate::policy::task::{Outcome, TaskEnd};
-use crate::sys::process::{NotStarted, OpenFiles, Start, reap_one};
+use crate::sys::process::{NotStarted, OpenFiles, SELF, Start, reap_one};
 use crate::sys::tree::Tree;
 use crate::wire::message::Refusal;
 
@@ -83,12 +83,14 @@ impl Entry {
         if let Some(path) = self.tmp.take() {
             let failed =
                 |error| NotStarted { detail: format!("TMPDIR {path}: {error}"), is_passing: true };
-            // Fails if anything has the name, so nobody else's folder is ever used or removed.
-            if !self.spare_tmp.take().is_some_and(|spare| spare.move_to(&path)) {
+            // The user has the spare one already, and may have put something else in its place.
+            let is_new = !self.spare_tmp.take().is_some_and(|spare| spare.move_to(&path));
+            if is_new {
+                // Fails if anything has the name, so nobody else's folder is ever used or removed.
                 DirBuilder::new().mode(0o700).create(&path).map_err(failed)?;
             }
             self.tmp = Some(path.clone());
-            let owner = spec.user.as_ref().map(|user| (user.uid, user.gid));
+            let owner = spec.user.as_ref().filter(|_| is_new).map(|user| (user.uid, user.gid));
             owner
                 .map_or(Ok(()), |(uid, gid)| lchown(&path, Some(uid), Some(gid)))
                 .map_err(failed)?;
@@ -105,7 +107,7 @@ impl Entry {
         stdio.map(Some).ok_or(NotStarted { detail, is_passing: false })
     }
 
-    /// Remove the temporary folder of the task that has ended. One with files is left to `rm`, since the guard must not wait.
+    /// Remove the temporary folder of the task that has ended. One with files is left to a process, since the guard must not wait.
     pub(super) fn remove_tmp(&mut self, files: OpenFiles) {
         let Some(path) = self.tmp.take() else { return };
         if self.replica.has_waiting() && self.replica.phase == Phase::Idle {
@@ -114,7 +116,7 @@ impl Entry {
             self.spare_tmp = SpareFolder::keep(&path, uid);
         }
         if self.spare_tmp.is_none() && std::fs::remove_dir(&path).is_err() {
-            let argv = ["rm", "-rf", "--", &path].map(String::from);
+            let argv = [SELF, "discard", &path].map(String::from);
             if let Err(error) = Start::helper(&argv, files).spawn() {
                 super::eprintln_line(&format!("{path} stays: {error}"));
             }

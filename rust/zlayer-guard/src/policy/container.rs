@@ -14,6 +14,7 @@ pub(crate) struct Container {
     /// The folder of one run. The launcher makes it, and the guard deletes it.
     pub(crate) folder: PathBuf,
     /// The text of an OCI configuration, without namespaces, and without the process's arguments and variables.
+    /// A mount with the key `pinned` has a source without links, and none is followed to it.
     pub(crate) config: String,
     /// The folders of the image's layers, the top one first. Without any, the root is empty.
     pub(crate) layers: Vec<PathBuf>,

@@ -2,6 +2,7 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Seek, Write};
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use crate::policy::exit::OutOfMemory;
@@ -51,6 +52,10 @@ impl Subtree {
         let path = self.path.join(name);
         // With the subtree: systemd removes an empty one when the daemon that shares the guard's unit restarts.
         fs::create_dir_all(&path)?;
+        // Against the guard's umask: runtimes such as Java's read their limits here, whatever their user.
+        for folder in [&self.path, &path] {
+            let _ = fs::set_permissions(folder, fs::Permissions::from_mode(0o755));
+        }
         Cgroup::open(path)
     }
 

@@ -5,6 +5,7 @@ pub(crate) mod clock;
 pub(crate) mod fds;
 mod group_start;
 pub(crate) mod listeners;
+pub(crate) mod paths;
 pub(crate) mod poller;
 pub(crate) mod process;
 pub(crate) mod process_table;

@@ -9,7 +9,7 @@ use std::io::{self, IsTerminal};
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::os::unix::fs::FileExt;
 use std::os::unix::process::CommandExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -19,6 +19,7 @@ use crate::policy::exit::WaitStatus;
 use crate::policy::spec::{Spec, User};
 use crate::policy::task::Usage;
 use crate::sys::group_start;
+use crate::sys::paths::{self, NotOpened};
 
 /// This program, also when its file was replaced meanwhile.
 pub(crate) const SELF: &str = "/proc/self/exe";
@@ -144,9 +145,7 @@ impl<'a> Start<'a> {
         command.stdin(self.stdin.map_or_else(Stdio::null, Stdio::from));
         command.stdout(self.stdout.map_or_else(Stdio::null, Stdio::from));
         command.stderr(self.stderr.map_or_else(Stdio::null, Stdio::from));
-        if let Some(dir) = self.workdir {
-            command.current_dir(dir);
-        }
+        let workdir = self.workdir.map(PathBuf::from);
         let guard = std::process::id() as i32;
         let (umask, files, user) = (self.umask, self.files, self.user.cloned());
         let prepare = move || {
@@ -158,8 +157,14 @@ impl<'a> Start<'a> {
             // The guard's own is narrower than what programs expect.
             rustix::process::umask(rustix::fs::Mode::from_raw_mode(umask.unwrap_or(0o022)));
             setrlimit(Resource::Nofile, files.0)?;
+            // Links on the way to the working directory are followed with the program's rights alone.
+            let opened = workdir.as_deref().and_then(|dir| paths::open(dir).ok());
+            let has_entered = opened.is_some_and(|dir| rustix::process::fchdir(dir).is_ok());
             if let Some(user) = &user {
                 become_user(user)?;
+            }
+            if let (Some(dir), false) = (&workdir, has_entered) {
+                std::env::set_current_dir(dir)?;
             }
             // After the change of user, which clears it.
             // SAFETY: plain system calls.
@@ -179,11 +184,12 @@ impl<'a> Start<'a> {
             Some(group) => group_start::spawn(group, &mut command),
             None => command.spawn().map(|child| child.id() as i32),
         };
+        let name = self.written.unwrap_or(program);
         spawned.map_err(|error| NotStarted {
             detail: self
                 .workdir
-                .and_then(unusable)
-                .unwrap_or_else(|| format!("{}: {error}", self.written.unwrap_or(program))),
+                .and_then(|dir| unusable(dir, &error, name))
+                .unwrap_or_else(|| format!("{name}: {error}")),
             is_passing: error.raw_os_error().is_some_and(|number| PASSING.contains(&number)),
         })
     }
@@ -212,7 +218,13 @@ const PASSING: [i32; 9] = [
 ];
 
 /// Say why a working directory can't be used; nothing if it can. The child's error does not tell it from the program's.
-fn unusable(workdir: &str) -> Option<String> {
+fn unusable(workdir: &str, error: &io::Error, program: &str) -> Option<String> {
+    if error.kind() == io::ErrorKind::PermissionDenied
+        && let Err(NotOpened::Link(link)) = paths::open(Path::new(workdir))
+    {
+        let link = link.display();
+        return Some(format!("{program}, or the link {link} to its working directory: {error}"));
+    }
     // The `.` asks for a directory that can be entered.
     let error = Path::new(workdir).join(".").metadata().err()?;
     Some(format!("working directory {workdir}: {error}"))

@@ -70,6 +70,8 @@ pub enum WantedMaterial {
     Identity,
     /// What it gets from its needs, without this many outputs at the start.
     Needs(u32),
+    /// The folders that projects may use, after this one.
+    AllowedPaths(String),
 }
 
 impl Calls {
@@ -103,6 +105,7 @@ impl Calls {
                     WantedMaterial::Secret(name) => Wanted::Secret(name),
                     WantedMaterial::SuccessorSecret(name) => Wanted::SuccessorSecret(name),
                     WantedMaterial::Needs(skipped) => Wanted::Needs(skipped),
+                    WantedMaterial::AllowedPaths(after) => Wanted::AllowedPaths(after),
                     WantedMaterial::Identity => Wanted::Identity(true),
                 });
                 let read = self.call(Repeat::Idempotent, |mut client| {

@@ -1766,7 +1766,7 @@ pub struct GetReplicaMaterialRequest {
     #[prost(uint64, tag = "1")]
     pub fence: u64,
     /// The requested item.
-    #[prost(oneof = "get_replica_material_request::Wanted", tags = "2, 3, 4, 5")]
+    #[prost(oneof = "get_replica_material_request::Wanted", tags = "2, 3, 4, 5, 6")]
     pub wanted: ::core::option::Option<get_replica_material_request::Wanted>,
 }
 /// Nested message and enum types in `GetReplicaMaterialRequest`.
@@ -1789,6 +1789,10 @@ pub mod get_replica_material_request {
         /// `variables`, `outputs` (each a list of job, index and stored file) and `more`.
         #[prost(uint32, tag = "5")]
         Needs(u32),
+        /// The folders that projects may use, in order, after this one; empty for the first page. The content is a JSON object
+        /// with `paths` and `more`. `paths` maps each folder to whether a project without an account of its own may use it.
+        #[prost(string, tag = "6")]
+        AllowedPaths(::prost::alloc::string::String),
     }
 }
 /// A replica's secret or identity. The worker must not log it or write it to disk.

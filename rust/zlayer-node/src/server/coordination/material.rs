@@ -1,5 +1,7 @@
 //! Decides which private material a worker gets: that of its own replicas, and only what their versions name.
 
+use std::collections::BTreeMap;
+
 use serde_json::json;
 use tonic::Status;
 use zlayer_core::command::Refusal;
@@ -16,6 +18,9 @@ use crate::call_refusal::{of_error, of_refusal};
 
 /// Outputs in one answer. Derived: with the longest names, it stays below 100 KiB.
 const OUTPUTS_PER_PAGE: usize = 500;
+
+/// Allowed paths in one answer. Derived: with the longest ones, it stays below 100 KiB.
+const PATHS_PER_PAGE: usize = 64;
 
 /// Answer a worker's request.
 ///
@@ -35,6 +40,11 @@ pub(super) async fn answer(
         let refused = || Refusal::NotAssigned { node_id, fence };
         return read(caller, |state| needs(state, node_id, fence, skipped).ok_or_else(refused))
             .await;
+    }
+    if let Wanted::AllowedPaths(after) = &wanted {
+        let refused = || Refusal::NotAssigned { node_id, fence };
+        let page = |state: &State| allowed_paths(state, node_id, fence, after).ok_or_else(refused);
+        return read(caller, page).await;
     }
     let order = read(caller, |state| order(state, node_id, fence, &wanted)).await?;
     let produced = caller.until_end(sessions.material_requests.ask(node_id, fence, order)).await?;
@@ -66,6 +76,21 @@ fn needs(state: &State, node_id: NodeId, fence: u64, skipped: u32) -> Option<Vec
     serde_json::to_vec(&json!({"variables": variables, "outputs": outputs, "more": more})).ok()
 }
 
+/// Return a page of the folders in which the replicas of any project may have made links.
+fn allowed_paths(state: &State, node_id: NodeId, fence: u64, after: &str) -> Option<Vec<u8>> {
+    state.assigned_version(node_id, fence)?;
+    let mut all = BTreeMap::<&str, bool>::new();
+    for project in state.projects() {
+        let has_all_rights = project.user.as_deref().is_none_or(|user| user == "root");
+        for path in project.allow_paths.iter().filter(|path| path.as_str() > after) {
+            *all.entry(path).or_default() |= has_all_rights;
+        }
+    }
+    let more = all.len() > PATHS_PER_PAGE;
+    let paths: BTreeMap<_, _> = all.into_iter().take(PATHS_PER_PAGE).collect();
+    serde_json::to_vec(&json!({"paths": paths, "more": more})).ok()
+}
+
 /// Return what the embedding program has to produce, if the node is entitled to it.
 fn order(
     state: &State,
@@ -82,7 +107,7 @@ fn order(
     let version = version.ok_or_else(refused)?;
     match wanted {
         Wanted::Identity(_) if !version.spec.allow.is_empty() => Ok(MaterialOrder::Identity),
-        Wanted::Identity(_) | Wanted::Needs(_) => Err(refused()),
+        Wanted::Identity(_) | Wanted::Needs(_) | Wanted::AllowedPaths(_) => Err(refused()),
         Wanted::Secret(name) | Wanted::SuccessorSecret(name) => {
             let name = &sibling(&service.name, name);
             let id = version.secrets.get(name).ok_or_else(refused)?;

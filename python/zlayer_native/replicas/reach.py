@@ -1,0 +1,89 @@
+"""Tells the links of an administrator from those that a replica could have made.
+
+A link's owner says nothing: replicas may run as root, and can move links of others. What counts is
+whether replicas can write in the folder that holds it, or in one above that.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import os
+import stat
+from collections.abc import Iterable
+from pathlib import Path
+
+from zlayer_native.machine.folders import LINKS_MAX, LinkRefused
+from zlayer_native.replicas.account import Ids
+
+
+class Reach:
+    """The folders in which replicas can write. Its methods block.
+
+    Args:
+        folders: that replicas are given, each with whether those have the worker's own rights
+            there. Others can write only where the permissions let them.
+        ids: of the replica that is about to start; None for the worker's own.
+        is_complete: whether `folders` has those of all projects. If not, a link is also refused
+            if it belongs to the replica's account.
+    """
+
+    def __init__(
+        self, folders: Iterable[tuple[str, bool]], ids: Ids | None, *, is_complete: bool = True
+    ) -> None:
+        self._ids = None if ids is None or ids.uid == os.geteuid() else ids
+        self._suspect = None if is_complete else os.geteuid() if ids is None else ids.uid
+        #: By device and inode, since a folder may have several paths.
+        self._folders: dict[tuple[int, int], bool] = {}
+        for folder, has_all_rights in folders:
+            with contextlib.suppress(OSError):
+                # Who has all of the machine needs no link. Counting that would refuse every link.
+                if not os.path.samestat(found := Path(folder).stat(), Path("/").stat()):
+                    key = found.st_dev, found.st_ino
+                    is_open = has_all_rights or os.geteuid() != 0
+                    self._folders[key] = self._folders.get(key, False) or is_open
+
+    def resolve(self, path: str) -> str:
+        """Return a path with each link replaced by its target. It need not exist.
+
+        Use the result only in ways that follow no link: one may appear in it at any time.
+
+        Raises:
+            LinkRefused: a replica could have made one of the links.
+            OSError: the links lead in a circle, or a folder has gone meanwhile.
+        """
+        here, left, links = Path("/"), [*reversed(Path(path).parts)], 0
+        while left:
+            part = left.pop()
+            link = here.parent if part == ".." else Path("/") if part[0] == "/" else here / part
+            try:
+                target = link.readlink()
+            except OSError:
+                here = link
+                continue
+            if (folder := self._writable_around(here)) is not None:
+                raise LinkRefused(link, f"is a link, and replicas can write in {folder}")
+            if link.lstat().st_uid == self._suspect:
+                raise LinkRefused(link, "is a link that belongs to the replica's account")
+            if (links := links + 1) > LINKS_MAX:
+                raise OSError(errno.ELOOP, os.strerror(errno.ELOOP), path)
+            left += reversed(target.parts)
+        return str(here)
+
+    def _writable_around(self, folder: Path) -> Path | None:
+        """Return the outermost folder through which a replica can change what is in this one."""
+        is_given = False
+        for one in (*reversed(folder.parents), folder):
+            found = one.lstat()
+            has_all_rights = self._folders.get((found.st_dev, found.st_ino))
+            is_given |= has_all_rights is not None
+            # In a sticky folder such as /tmp, only its owner can replace the folders of others.
+            mode = 0 if found.st_mode & stat.S_ISVTX and one != folder else found.st_mode
+            is_owned, is_shared = is_given and found.st_uid != 0, is_given
+            if (ids := self._ids) is not None:
+                is_owned |= found.st_uid == ids.uid
+                is_shared |= found.st_gid in (ids.gid, *ids.groups)
+            writers = stat.S_IWOTH | stat.S_IWGRP * is_shared
+            if has_all_rights or is_owned or mode & writers or not stat.S_ISDIR(found.st_mode):
+                return one
+        return None

@@ -1,0 +1,104 @@
+//! Opening a path that a replica can change, without following any link.
+//!
+//! The daemon has replaced the links of an administrator by their targets. Any link that is found here was made later.
+
+use std::io;
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
+use std::path::{Component, Path, PathBuf};
+
+use rustix::fs::{CWD, FileType, Mode, OFlags, ResolveFlags, fstat, openat, openat2};
+use rustix::io::Errno;
+
+/// Why a path was not opened.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum NotOpened {
+    #[error("{} is a link, which a replica could have made", .0.display())]
+    Link(PathBuf),
+    #[error("{}: {}", .0.display(), .1)]
+    Failed(PathBuf, io::Error),
+}
+
+impl From<NotOpened> for io::Error {
+    fn from(error: NotOpened) -> Self {
+        Self::other(error.to_string())
+    }
+}
+
+const PLACE: OFlags = OFlags::PATH.union(OFlags::CLOEXEC);
+
+/// Open a file or folder without reading it. The descriptor stays that file, whatever happens to the path.
+pub(crate) fn open(path: &Path) -> Result<OwnedFd, NotOpened> {
+    let at_once = |flags| openat2(CWD, path, flags, Mode::empty(), ResolveFlags::NO_SYMLINKS);
+    // Linux before 5.6 has no openat2. After any other error, the walk finds the part to blame.
+    folder_or_file(at_once).or_else(|_| open_part_by_part(path))
+}
+
+/// Return a path of exactly this file, for calls that take no descriptor.
+pub(crate) fn by_descriptor(file: &OwnedFd) -> String {
+    format!("/proc/self/fd/{}", file.as_raw_fd())
+}
+
+/// Ask for a folder first: only then is an automatic mount made.
+fn folder_or_file(open: impl Fn(OFlags) -> Result<OwnedFd, Errno>) -> Result<OwnedFd, Errno> {
+    match open(PLACE | OFlags::DIRECTORY) {
+        Err(Errno::NOTDIR) => open(PLACE),
+        other => other,
+    }
+}
+
+fn open_part_by_part(path: &Path) -> Result<OwnedFd, NotOpened> {
+    let (mut reached, mut opened) = (PathBuf::new(), None::<OwnedFd>);
+    for part in path.components() {
+        reached.push(part);
+        let parent = opened.as_ref().map_or(CWD, AsFd::as_fd);
+        opened = match open_part(parent, part) {
+            Ok(Some(next)) => Some(next),
+            Ok(None) => return Err(NotOpened::Link(reached)),
+            Err(error) => return Err(NotOpened::Failed(path.to_owned(), error.into())),
+        };
+    }
+    opened.ok_or_else(|| NotOpened::Failed(reached, Errno::NOENT.into()))
+}
+
+/// Open one name in a folder; nothing if it is a link.
+fn open_part(parent: BorrowedFd<'_>, part: Component<'_>) -> Result<Option<OwnedFd>, Errno> {
+    let name = part.as_os_str();
+    let found =
+        folder_or_file(|flags| openat(parent, name, flags | OFlags::NOFOLLOW, Mode::empty()))?;
+    let is_link = FileType::from_raw_mode(fstat(&found)?.st_mode) == FileType::Symlink;
+    Ok((!is_link).then_some(found))
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)] // A test fails by panicking.
+
+    use std::fs;
+    use std::os::unix::fs::symlink;
+
+    use super::*;
+
+    #[test]
+    fn no_link_is_followed_with_openat2_or_without() {
+        let temporary = tempfile::tempdir().unwrap();
+        let root = temporary.path().canonicalize().unwrap();
+        fs::create_dir(root.join("folder")).unwrap();
+        fs::write(root.join("folder/file"), "").unwrap();
+        symlink("folder", root.join("link")).unwrap();
+        symlink("file", root.join("folder/last")).unwrap();
+        for way in [open, open_part_by_part] {
+            for path in ["folder", "folder/file"].map(|name| root.join(name)) {
+                assert_eq!(fs::read_link(by_descriptor(&way(&path).unwrap())).unwrap(), path);
+            }
+            for (name, link) in
+                [("link", "link"), ("link/file", "link"), ("folder/last", "folder/last")]
+            {
+                let error = way(&root.join(name)).unwrap_err();
+                assert!(matches!(&error, NotOpened::Link(at) if *at == root.join(link)), "{error}");
+            }
+            for name in ["missing", "folder/file/below"] {
+                assert!(matches!(way(&root.join(name)), Err(NotOpened::Failed(..))), "{name}");
+            }
+        }
+    }
+}

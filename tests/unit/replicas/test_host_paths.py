@@ -1,0 +1,115 @@
+"""Which links in a replica's paths are followed."""
+
+from __future__ import annotations
+
+import json
+import os
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from tests.cluster.inside.caller import AS_ROOT, open_folder, write_tree
+from zlayer_native.errors import InvalidRequest, NoLeader
+from zlayer_native.machine.folders import LinkRefused
+from zlayer_native.replicas.account import Ids
+from zlayer_native.replicas.cause import Unsupported
+from zlayer_native.replicas.driver import CannotStart
+from zlayer_native.replicas.host_paths import HostPaths
+from zlayer_native.replicas.reach import Reach
+
+USER = Ids(1234, 1234, [44])
+
+
+@pytest.fixture
+def top() -> Iterator[Path]:
+    with open_folder() as folder:
+        yield write_tree(folder.resolve(), {"disk/file": "", "team/sub/link": "-> ../../disk"})
+
+
+@AS_ROOT
+@pytest.mark.parametrize(
+    ("has_all_rights", "owner", "mode", "is_followed"),
+    [
+        (None, (0, 0), 0o755, True),
+        (None, (999, 999), 0o775, True),
+        (None, (1234, 0), 0o555, False),
+        (None, (0, 44), 0o775, False),
+        (None, (0, 0), 0o777, False),
+        (None, (0, 0), 0o1777, True),
+        (False, (0, 0), 0o755, True),
+        (False, (999, 0), 0o755, False),
+        (False, (0, 999), 0o775, False),
+        (True, (0, 0), 0o755, False),
+    ],
+)
+def test_a_link_of_root_counts_by_the_folders_above_it(
+    top: Path, has_all_rights: bool | None, owner: tuple[int, int], mode: int, is_followed: bool
+) -> None:
+    os.chown(top / "team", *owner)
+    (top / "team").chmod(mode)
+    given = [] if has_all_rights is None else [(f"{top}/team", has_all_rights)]
+    reach, path = Reach([("/", True), *given], USER), f"{top}/team/sub/link/new"
+    if is_followed:
+        assert reach.resolve(path) == f"{top}/disk/new"
+    else:
+        with pytest.raises(LinkRefused, match=f"replicas can write in {top}/team$"):
+            reach.resolve(path)
+
+
+def test_a_link_directly_in_a_sticky_folder_and_a_circle_are_refused(top: Path) -> None:
+    (top / "team/sub").chmod(0o1777)
+    (top / "circle").symlink_to("circle")
+    for name, why in (("team/sub/link", "is a link"), ("circle", "Too many levels")):
+        with pytest.raises(OSError, match=why):
+            Reach([], None).resolve(f"{top}/{name}")
+
+
+class Servers:
+    """A session whose servers give these answers in turn."""
+
+    def __init__(self, *answers: Any) -> None:
+        self.answers, self.asked = [*answers], []
+
+    def client(self) -> Servers:
+        return self
+
+    def close(self) -> None:
+        pass
+
+    async def replica_material(self, _fence: int, wanted: Any) -> str:
+        self.asked.append(wanted["allowed_paths"])
+        if isinstance(answer := self.answers.pop(0), Exception):
+            raise answer
+        return json.dumps({"paths": answer, "more": bool(self.answers)})
+
+
+async def resolved(top: Path, servers: Servers, name: str, **keys: Any) -> str:
+    spec = {"workdir": f"{top}/{name}", "sandbox": True, **keys}
+    found = await HostPaths(top / "guard", servers).resolve({"fence": 1, "spec": spec}, None)
+    return found[spec["workdir"]]
+
+
+async def test_the_paths_of_all_projects_count(top: Path) -> None:
+    servers = Servers({"/nowhere": True}, {f"{top}/team": True})
+    with pytest.raises(Unsupported, match="name the path that it leads to"):
+        await resolved(top, servers, "team/sub/link")
+    assert servers.asked == ["", "/nowhere"]
+
+
+async def test_a_folder_that_a_container_has_had_counts_after_a_restart(top: Path) -> None:
+    assert await resolved(top, Servers({}), "team/sub/link") == f"{top}/disk"
+    assert await resolved(top, Servers(), "team") == f"{top}/team"
+    with pytest.raises(Unsupported, match=f"replicas can write in {top}/team"):
+        await resolved(top, Servers({}), "team/sub/link")
+
+
+async def test_no_link_is_trusted_because_the_servers_cannot_say(top: Path) -> None:
+    with pytest.raises(CannotStart) as raised:
+        await resolved(top, Servers(NoLeader("no leader")), "team/sub/link")
+    assert raised.value.is_early
+    too_old = InvalidRequest("names nothing that this server has", code="invalid")
+    with pytest.raises(Unsupported, match="belongs to the replica's account"):
+        await resolved(top, Servers(too_old), "team/sub/link", project="red")
+    assert await resolved(top, Servers(too_old), "team/sub/link") == f"{top}/disk"
