@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import contextlib
-import difflib
 import os
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from zlayer_native.applications.recognition import is_declaration, may_declare
 from zlayer_native.config.reporting.origins import Layer, Origin
 from zlayer_native.config.reporting.problems import ConfigProblem, report, shown
 from zlayer_native.errors import ConfigError
@@ -19,32 +18,12 @@ from zlayer_native.services.file_vars import (
     REFERENCE,
     VALUE_EXPECTED,
     FileVars,
-    suggestion,
+    suggestions,
     text_of,
 )
 
 if TYPE_CHECKING:
     from zlayer_native.services.packing import Contents, Packed
-
-#: Beside `name`, one of these tells a declaration from `package.json` or a file of variables.
-_TELLING_KEYS = {
-    "exec",
-    "python",
-    "attached",
-    "image",
-    "kind",
-    "artifact",
-    "needs",
-    "ports",
-    "vars",
-    "command",
-    "entrypoint",
-    "health",
-}
-#: One wrong letter of four.
-_TYPO_LIKENESS = 0.75
-#: The telling keys of a file that can't be parsed.
-_TELLING_TEXT = re.compile(rb'^\W{0,3}(name|exec|kind):|"(exec|python|image)"\s*:', re.MULTILINE)
 
 
 class Sources:
@@ -86,8 +65,9 @@ class Sources:
                 self._add(one, variables)
         own = (str(file) for one in self.documents for file in (one.path, *one.env_files))
         self._files = taken | {*map(os.path.realpath, own)}
-        for name in () if self.problems else values.keys() - variables.used:
-            told = f"no document declares this variable{suggestion(name, variables.declared)}"
+        unused = [] if self.problems else [name for name in values if name not in variables.used]
+        for name, suggested in suggestions(unused, variables.declared).items():
+            told = f"no document declares this variable{suggested}"
             if name in variables.declared:
                 told = f"no document uses ${{var.{name}}}"
             self.problems.append(ConfigProblem((name,), told, origin=origins[name]))
@@ -145,33 +125,18 @@ def _declarations(file: str) -> list[Document | ConfigProblem]:
     """Read a file of a folder; return nothing if it is about something else."""
     if re.search(r"[-.]lock\.\w+$", file):  # Of a package manager, and large.
         return []
+    if documents.is_special(file):
+        return []
     try:
         found = [*documents.read(file)]
     except ConfigError:
-        if _may_declare(file):
+        if may_declare(file):
             raise
         return []
     for one in found:
         if isinstance(one, ConfigProblem):
-            if _may_declare(file):
+            if may_declare(file):
                 return found
-        elif _is_declaration({*map(str, one.data)}):
+        elif is_declaration({*map(str, one.data)}):
             return found
     return []
-
-
-def _is_declaration(keys: set[str]) -> bool:
-    """Judge by the keys, also by mistyped ones: a typo must not get a file skipped."""
-
-    def has(key: str) -> bool:
-        return key in keys or bool(difflib.get_close_matches(key, keys, 1, _TYPO_LIKENESS))
-
-    if "exec" in keys:
-        return True
-    return has("name") and (not keys.isdisjoint(_TELLING_KEYS) or has("exec") or has("image"))
-
-
-def _may_declare(file: str) -> bool:
-    with contextlib.suppress(OSError), Path(file).open("rb") as opened:
-        return bool(_TELLING_TEXT.search(opened.read(1 << 16).replace(b"\0", b"")))
-    return True

@@ -25,7 +25,7 @@ from zlayer_native.following.backend import Document, Kind, code_of
 from zlayer_native.jobs.declaration import Job
 from zlayer_native.jobs.spec import job_declaration_of, job_to_spec
 from zlayer_native.services import Service, normalized
-from zlayer_native.services.file_vars import suggestion
+from zlayer_native.services.file_vars import suggestions
 from zlayer_native.services.local_files import resolve, resolve_inputs
 from zlayer_native.services.reading import Declared, checked, declared_twice
 from zlayer_native.services.repository import commit_of
@@ -155,17 +155,20 @@ def _routed_twice(parts: dict[str, _Part]) -> list[ConfigProblem]:
 async def _order(backend: ClusterBackend, sources: Sources, parts: dict[str, _Part]) -> list[str]:
     """Sort the parts, together with all that they need in the cluster."""
     needs = {name: part.declared.service.needs for name, part in parts.items()}
-    wanted, missing = {name for names in needs.values() for name in names} - needs.keys(), set()
-    while wanted:
+    named = {name for names in needs.values() for name in names} - needs.keys()
+    wanted, missing = named.copy(), set[str]()
+    while wanted and len(missing) <= PROBLEMS_MAX:  # A report lists no more.
         name = wanted.pop()
         found = await _find(backend, "services", name) or await _find(backend, "jobs", name)
         if found is None or found.get("removing") or found.get("intent") == "remove":
-            missing.add(name)
+            missing |= {name} & named
         needs[name] = found["spec"].get("needs", ()) if found else ()
-        wanted |= {*needs[name]} - needs.keys()
+        wanted.update(other for other in needs[name] if other not in needs)
     told = "there is no service or job {} in these files or in the cluster{}"
+    in_files = (name for one in parts.values() for name in one.declared.service.needs)
+    suggested = suggestions((name for name in in_files if name in missing), parts)
     if problems := [
-        part.problem("needs", told.format(name, suggestion(name, parts)))
+        part.problem("needs", told.format(name, suggested[name]))
         for part in parts.values()
         for name in missing.intersection(part.declared.service.needs)
     ]:

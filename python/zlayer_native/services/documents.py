@@ -8,6 +8,7 @@ import functools
 import itertools
 import os
 import re
+import stat
 import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -84,6 +85,14 @@ def files_of(path: str) -> list[str]:
             f" (expected 1 to {DOCUMENTS_MAX}; subfolders are not read)"
         )
     return files
+
+
+def is_special(file: str) -> bool:
+    """Whether an entry of a folder is no file. Reading a pipe could wait for ever."""
+    try:
+        return not stat.S_ISREG(Path(file).stat().st_mode)
+    except OSError:
+        return False  # Reading it says why.
 
 
 def read(path: str) -> Iterator[Document | ConfigProblem]:

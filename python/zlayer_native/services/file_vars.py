@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from typing import Any
 
 from zlayer_native.config.readers.builder import SOURCE_BYTES_MAX
@@ -22,6 +22,9 @@ _NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_-]{0,63}")
 REFERENCE = re.compile(r"(?P<escape>\$?)\$\{var\.(?P<name>[^{}]{0,100})\}")
 VALUE_EXPECTED = "text, a number, true or false"
 
+#: Unknown names that get a suggestion: each is compared with all known ones.
+_SUGGESTIONS_MAX = 10
+
 
 def text_of(value: object) -> str | None:
     """Return the text of a variable's value; None if it is not a single value."""
@@ -33,6 +36,12 @@ def text_of(value: object) -> str | None:
 def suggestion(name: str, known: Iterable[str]) -> str:
     """Return the end of a sentence about an unknown name."""
     return f", did you mean {near}?" if (near := nearest(name, known)) else ""
+
+
+def suggestions(names: Iterable[str], known: Collection[str]) -> dict[str, str]:
+    """Return `suggestion` for the first few names, and an empty text for the others."""
+    ends = dict.fromkeys(names, "")
+    return ends | {name: suggestion(name, known) for name in [*ends][:_SUGGESTIONS_MAX]}
 
 
 class FileVars:
@@ -69,7 +78,7 @@ class FileVars:
             elif value is not None:
                 continue
             elif is_null(default):
-                told = "has no value", f"a default, or `zlayerd apply --var {name}=VALUE`"
+                told = "has no value", f"a default, or `zlayerd apply -f FILE --var {name}=VALUE`"
             else:
                 told = f"got {shown(default)}", VALUE_EXPECTED
             problems.append(ConfigProblem(("vars", name), *told))

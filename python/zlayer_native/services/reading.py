@@ -20,7 +20,7 @@ from zlayer_native.config.reporting.problems import (
 )
 from zlayer_native.errors import ConfigError
 from zlayer_native.services.declaration import Service
-from zlayer_native.services.documents import Document, files_of, name_of, read
+from zlayer_native.services.documents import Document, files_of, is_special, name_of, read
 from zlayer_native.services.file_vars import FileVars
 from zlayer_native.services.files import secret_uses
 from zlayer_native.services.local_files import anchored
@@ -73,7 +73,10 @@ def read_declared(paths: Sequence[str], model: type[W]) -> list[Declared[W]]:
     problems: list[ConfigProblem] = []
     for path in map(os.fspath, paths):
         is_empty = True
-        for item in itertools.chain.from_iterable(_read(file, model) for file in files_of(path)):
+        files = files_of(path)
+        if special := next((file for file in files if file != path and is_special(file)), None):
+            raise ConfigError(f"{name_of(special)}: is no regular file; move it out of the folder")
+        for item in itertools.chain.from_iterable(_read(file, model) for file in files):
             is_empty = False
             if isinstance(item, ConfigProblem):
                 problems.append(item)

@@ -1,9 +1,14 @@
-"""Small text files as people save them: with a byte order mark, and with any line ending."""
+"""Text files as people save them: with a byte order mark, and with any line ending."""
 
 from __future__ import annotations
 
 import codecs
+import io
+import os
+from collections.abc import Generator, Iterable, Iterator
 from pathlib import Path
+
+_PIECE_BYTES = 1 << 18
 
 
 def read_text(path: Path, bytes_max: int) -> str:
@@ -12,21 +17,43 @@ def read_text(path: Path, bytes_max: int) -> str:
     Raises:
         ValueError: it can't be read, is too large, or is not text; the message names it.
     """
+    return "".join(_decoded(path, [*_contents(path, bytes_max)]))
+
+
+def read_pieces(path: Path, bytes_max: int) -> Generator[str, None, None]:
+    """Yield the same text in pieces, so that the caller can refuse it early; raises likewise."""
+    return _decoded(path, _contents(path, bytes_max))
+
+
+def _decoded(path: Path, contents: Iterable[bytes]) -> Generator[str, None, None]:
+    decoder, line = None, 1
+    for content in contents:
+        if decoder is None:
+            is_wide = content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
+            of_bytes = codecs.getincrementaldecoder("utf-16" if is_wide else "utf-8-sig")()
+            decoder = io.IncrementalNewlineDecoder(of_bytes, translate=True)
+        try:
+            text = decoder.decode(content, final=not content)
+        except UnicodeDecodeError as error:
+            line += error.object.count(b"\n", 0, error.start)
+            raise ValueError(f"{path}:{line} is not UTF-8: save the file as UTF-8") from None
+        if "\0" in text:
+            line += text.count("\n", 0, text.index("\0"))
+            raise ValueError(f"{path}:{line} has a NUL byte: save the file as UTF-8 text")
+        line += text.count("\n")
+        yield text
+
+
+def _contents(path: Path, bytes_max: int) -> Iterator[bytes]:
+    """Yield a file's bytes in pieces; the last one is empty."""
     try:
         with path.open("rb") as file:
-            content = file.read(bytes_max + 1)
+            size, read = os.fstat(file.fileno()).st_size, 0  # A pipe has no size.
+            while max(size, read) <= bytes_max:
+                read += len(content := file.read(_PIECE_BYTES))
+                yield content
+                if not content:
+                    return
     except OSError as error:
         raise ValueError(f"{path}: {error.strerror}") from None
-    if len(content) > bytes_max:
-        raise ValueError(f"{path} is larger than {bytes_max >> 20} MiB: split it")
-    is_wide = content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
-    try:
-        text = content.decode("utf-16" if is_wide else "utf-8-sig")
-    except UnicodeDecodeError as error:
-        line = error.object.count(b"\n", 0, error.start) + 1
-        raise ValueError(f"{path}:{line} is not UTF-8: save the file as UTF-8") from None
-    text = text.replace("\r\n", "\n").replace("\r", "\n")
-    if "\0" in text:
-        line = text.count("\n", 0, text.index("\0")) + 1
-        raise ValueError(f"{path}:{line} has a NUL byte: save the file as UTF-8 text")
-    return text
+    raise ValueError(f"{path} is larger than {bytes_max >> 20} MiB: split it")

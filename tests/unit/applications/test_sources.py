@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import contextlib
+import os
 import shlex
+import threading
 from pathlib import Path
 
 import pytest
@@ -12,7 +15,7 @@ from zlayer_native.applications.diff import difference
 from zlayer_native.applications.order import Cycle, in_order
 from zlayer_native.applications.sources import Sources
 from zlayer_native.replicas.lanes import filled_command
-from zlayer_native.services import Service, inputs
+from zlayer_native.services import Service, file_vars, inputs
 
 WEB = "name: web\nexec: [serve]\n"
 SAVED = [("utf-8", "\n"), ("utf-8-sig", "\r\n"), ("utf-16", "\r\n"), ("utf-8", "\r")]
@@ -188,6 +191,71 @@ def test_a_mistyped_declaration_is_not_skipped(text):
     Path("b.yaml").write_text(text)
     sources = Sources(["."], {}, [])
     assert (sources.skipped, len(sources.documents)) == ([], 2)
+
+
+@pytest.mark.parametrize(
+    ("file", "text"),
+    [
+        ("b.json", "{'name': 'b', 'exec': ['a']}"),
+        ("b.json", "{\n    'name': 'b [',\n    'image': 'a'\n}"),
+        ("b.json", '{"name": "b", "image": "a",}'),
+        ("b.json", '[{"name": "b", "exec": ["a"]}]'),
+        ("b.yaml", "# A comment.\n\t\t\t\tname: b\n\t\t\t\timage: a"),
+        ("b.yaml", "    name: b\n    image: a\n    env:\n\tA: b"),
+        ("b.yaml", "'name': b\n\t'image': a"),
+    ],
+)
+def test_a_declaration_that_cannot_be_parsed_is_not_skipped(file: str, text: str):
+    Path("app.yaml").write_text(WEB)
+    Path(file).write_text(text)
+    sources = Sources(["."], {}, [])
+    assert (sources.skipped, bool(sources.problems)) == ([], True)
+
+
+@pytest.mark.parametrize("times", [1, 10_000, 40_000], ids=["small", "many values", "large"])
+@pytest.mark.parametrize(
+    ("file", "start", "record", "end"),
+    [
+        ("data.json", "[", '{"name": "Mug", "image": "a.png"},', "{}]"),
+        ("data.json", '{"items": [', '{"name": "Mug", "image": "a.png"},', "{}]}"),
+        ("data.yaml", "", "- name: Mug\n  image: mug.png\n", ""),
+        ("data.yaml", "items:\n", "- name: Mug\n  image: mug.png\n", ""),
+    ],
+)
+def test_a_file_of_data_is_skipped(file: str, start: str, record: str, end: str, times: int):
+    Path("app.yaml").write_text(WEB)
+    Path(file).write_text(start + record * times + end)
+    sources = Sources(["."], {}, [])
+    assert (sources.skipped, sources.problems) == ([file], [])
+
+
+def test_a_pipe_in_a_folder_is_not_read():
+    Path("app.yaml").write_text(WEB)
+    os.mkfifo("x.yaml")
+    assert Sources(["."], {}, []).skipped == ["x.yaml"]
+    with pytest.raises(ConfigError, match=r"x\.yaml: is no regular file"):
+        read_services(".")
+
+
+def test_too_many_inputs_are_refused_before_their_end():
+    os.mkfifo("in.txt")
+    written = []
+
+    def write() -> None:
+        with contextlib.suppress(BrokenPipeError), Path("in.txt").open("wb", buffering=0) as pipe:
+            written.extend(pipe.write(b"a\n" * (1 << 19)) for _ in range(60))
+
+    (writer := threading.Thread(target=write)).start()
+    with pytest.raises(ConfigError, match="exceeds 1000000 lines"):
+        each()
+    writer.join()
+    assert sum(written) < 4 << 20
+
+
+def test_only_the_first_unknown_names_are_compared_with_all_known_ones():
+    ends = file_vars.suggestions([f"sevrice{n}" for n in range(1000)], ["service1"])
+    assert (len(ends), ends["sevrice1"]) == (1000, ", did you mean service1?")
+    assert sum(map(bool, ends.values())) == 10
 
 
 def test_a_compose_file_alone_gets_a_hint():
