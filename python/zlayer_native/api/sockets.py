@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections import Counter
 from collections.abc import AsyncGenerator, Callable
 from typing import Any, cast, get_type_hints
 
@@ -22,6 +21,7 @@ from zlayer_native.api.auth import Scope
 from zlayer_native.api.needed_grants import NeededGrant
 from zlayer_native.api.parsing import read_query
 from zlayer_native.api.problem import Problem, problem_of
+from zlayer_native.api.stream_limits import OpenStreams, watch_token
 from zlayer_native.errors import Unreachable, ZLayerError
 from zlayer_native.streams.stream import Stream
 from zlayer_native.supervision import first_of
@@ -29,8 +29,8 @@ from zlayer_native.time_limits import time_limit
 
 #: WebSockets of one token at one server. Each is a connection, and up to 4 MiB of buffers.
 SOCKETS_MAX = 256
-#: Seconds between two checks of the token, and checks between two empty messages.
-_CHECK_SECS, _CHECKS_PER_SIGN = 1.0, 5
+#: Seconds between two empty messages.
+_ALIVE_SECS = 5.0
 #: Seconds that a caller has to take the last message.
 _END_SECS = 2.0
 #: A browser's handshake fails unless one of the subprotocols that it offers is chosen.
@@ -101,7 +101,7 @@ class Socket:
     async def show_alive(self) -> None:
         """Send empty messages, by which the caller tells silence from a server that hangs."""
         while True:
-            await asyncio.sleep(_CHECK_SECS * _CHECKS_PER_SIGN)
+            await asyncio.sleep(_ALIVE_SECS)
             if self._is_open:
                 await self._socket.send_text("{}")
 
@@ -122,7 +122,7 @@ class Sockets:
 
     def __init__(self, stopping: asyncio.Event) -> None:
         self._stopping = stopping
-        self._open: Counter[str] = Counter()
+        self._open = OpenStreams(429)
 
     def route(
         self,
@@ -136,32 +136,23 @@ class Sockets:
 
         async def answer(connection: WebSocket) -> None:
             socket, state = Socket(connection), connection.scope["state"]
-            state["is_audited"], name = grant is None, state["token"].name
-            self._open[name] += 1
+            state["is_audited"] = grant is None
             # RuntimeError: Starlette's word for a message after the caller has gone.
             with contextlib.suppress(WebSocketDisconnect, OSError, RuntimeError):
                 try:
                     await access.admit(socket.request, needed, grant, reach)
-                    if self._open[name] > SOCKETS_MAX:
-                        why = f"token {name} has {SOCKETS_MAX} open streams at this server"
-                        raise Problem(429, "too_many_streams", why, "close another stream")
                     query = read_query(socket.request, get_type_hints(handler)["query"])
-                    watching = self._watch(state["check_token"])
-                    await first_of(handler(socket, query), watching, socket.show_alive())
+                    with self._open.counted(state["token"], SOCKETS_MAX):
+                        ends = watch_token(state["check_token"]), self._until_stop()
+                        await first_of(handler(socket, query), *ends, socket.show_alive())
                 except Problem as problem:
                     await socket.end(problem)
                 except ZLayerError as error:
                     await socket.end(problem_of(error))
-                finally:
-                    self._open -= Counter([name])
 
         return WebSocketRoute(path, answer)
 
-    async def _watch(self, check_token: Callable[[], object]) -> None:
-        """Raise once the token is no longer valid, or the server stops."""
-        while not self._stopping.is_set():
-            check_token()
-            with contextlib.suppress(TimeoutError):
-                async with time_limit(_CHECK_SECS):
-                    await self._stopping.wait()
+    async def _until_stop(self) -> None:
+        """Raise once the server stops."""
+        await self._stopping.wait()
         raise Problem(503, "core_stopped", "the server is stopping", "ask another server")

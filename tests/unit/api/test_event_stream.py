@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import functools
 import socket
 from collections.abc import AsyncIterator, Callable
 from typing import Any
 
 import pytest
 from starlette.applications import Starlette
+from starlette.requests import Request
 from starlette.routing import Route
 
 from tests.patience import PATIENCE
@@ -18,6 +18,8 @@ from tests.unit.api.api import EVENTS, settled
 from tests.unit.api.fake_core import FakeCore
 from tests.unit.api.live import Live, frames, live, served
 from zlayer_native.api import Scope
+from zlayer_native.api.auth import ApiToken
+from zlayer_native.api.problem import Problem
 from zlayer_native.api.resuming import Resumption
 from zlayer_native.api.routes import events
 from zlayer_native.api.routes.events import Events, EventsParameters
@@ -40,8 +42,14 @@ async def until(check: Callable[[], bool]) -> None:
 
 
 def stream_of(events: Events) -> Route:
-    """A route of the handler alone, without a token."""
-    return Route("/", functools.partial(events.index, query=EventsParameters(follow="1")))
+    """A route of the handler alone, for a caller who is not checked."""
+
+    async def index(request: Request) -> Any:
+        token = ApiToken(name="reader", scope=Scope.READ, sha256="")
+        request.scope["state"] |= {"token": token, "check_token": lambda: token}
+        return await events.index(request, EventsParameters(follow="1"))
+
+    return Route("/", index)
 
 
 async def test_what_was_and_what_comes_is_one_stream(running: Live) -> None:
@@ -273,6 +281,37 @@ async def test_streams_are_counted_and_given_back(
                 await asyncio.sleep(0.005)
 
 
+async def test_one_tokens_streams_leave_room_for_others(
+    running: Live, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(events, "STREAMS_MAX", 1)
+    async with (
+        running.stream() as first,
+        running.stream() as second,
+        running.stream(**running.api.bearer(Scope.ADMIN)) as of_admin,
+    ):
+        assert [one.response.status_code for one in (first, second, of_admin)] == [200, 503, 200]
+
+
+async def test_a_silent_stream_ends_with_its_token() -> None:
+    events, is_revoked = Events(FakeCore(), asyncio.Event(), keep_alive=3600), False
+
+    def check_token() -> None:
+        if is_revoked:
+            raise Problem(401, "not_authenticated", "revoked")
+
+    async def index(request: Request) -> Any:
+        token = ApiToken(name="reader", scope=Scope.READ, sha256="")
+        request.scope["state"] |= {"token": token, "check_token": check_token}
+        return await events.index(request, EventsParameters(follow="1"))
+
+    async with served(Starlette(routes=[Route("/", index)])) as url, frames(url, {}) as stream:
+        is_revoked = True
+        with pytest.raises(StopAsyncIteration):
+            await stream.next()
+    assert len(events._streams) == 0
+
+
 async def test_many_at_once_do_not_slip_past_the_limit(
     running: Live, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -315,14 +354,14 @@ async def test_a_reader_that_stops_reading_holds_no_memory_and_is_cut_off(
             reader.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
             reader.connect((host, int(port)))
             reader.sendall(b"GET /?follow=1 HTTP/1.1\r\nHost: a\r\n\r\n")
-            await until(lambda: stream._streams == 1)
+            await until(lambda: len(stream._streams) == 1)
             pulled = -1
             while pulled != len(core.pages):  # Until it pulls no more.
                 pulled = len(core.pages)
                 await asyncio.sleep(0.1)
             # What it pulled is in the kernel's buffers and one batch, not in a queue of ours.
             assert pulled * 100 * 1000 < 16 * 1024 * 1024
-            await until(lambda: stream._streams == 0)
+            await until(lambda: len(stream._streams) == 0)
             assert len(core.pages) == pulled
         stopping.set()
 

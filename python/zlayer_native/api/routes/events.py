@@ -9,8 +9,8 @@ from __future__ import annotations
 
 import asyncio
 import json
-from collections.abc import Callable, Coroutine, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from collections.abc import Callable, Coroutine, Mapping, Sequence
+from contextlib import ExitStack, suppress
 from typing import Annotated, Any, Literal, TypedDict, TypeVar, get_args
 
 from pydantic import Field
@@ -27,14 +27,15 @@ from zlayer_native.api.consistency import Consistency, wait_until_fresh
 from zlayer_native.api.links import next_page
 from zlayer_native.api.problem import Problem
 from zlayer_native.api.resuming import Marks, Resumption
+from zlayer_native.api.stream_limits import OpenStreams, watch_token
 from zlayer_native.errors import PASSING
-from zlayer_native.supervision import start
+from zlayer_native.supervision import first_of, start
 from zlayer_native.time_limits import time_limit
 
 #: Events that a stream takes from the core at once: what one slow client can hold in memory.
 _BATCH = 100
 
-#: Streams at once. Chosen: one a dashboard or `events -f`; each costs a task and a socket.
+#: Streams of one token at one server. Each costs a task and a socket.
 STREAMS_MAX = 64
 
 #: Seconds between comments that keep proxies from closing a silent stream. Chosen.
@@ -94,7 +95,7 @@ class Events:
         self._core = core
         self._stopping = stopping
         self._keep_alive = keep_alive
-        self._streams = 0
+        self._streams = OpenStreams(503)
 
     async def index(
         self, request: Request, query: EventsParameters
@@ -131,16 +132,8 @@ class Events:
         return await wait_until_fresh(query, self._core)
 
     def new_stream(self, run: Callable[[Send], Coroutine[Any, Any, None]]) -> EventStream:
-        """Return a response that streams what `run` sends, unless too many are open.
-
-        Raises:
-            Problem: too many streams are open.
-        """
-        if self._streams >= STREAMS_MAX:
-            why = f"the limit of {STREAMS_MAX} open streams has been reached"
-            hint = "close another stream, or page with ?after="
-            raise Problem(503, "too_many_streams", why, hint)
-        return EventStream(self, run)
+        """Return a response that streams what `run` sends, or says that too many are open."""
+        return EventStream(self._streams, run)
 
     async def until_stop(
         self, work: Coroutine[Any, Any, _T], timeout: float | None = None
@@ -192,15 +185,6 @@ class Events:
     def is_stopping(self) -> bool:
         """Whether the server stops: streams end."""
         return self._stopping.is_set()
-
-    @contextmanager
-    def counted(self) -> Iterator[None]:
-        """Count an open stream while the block runs."""
-        self._streams += 1
-        try:
-            yield
-        finally:
-            self._streams -= 1
 
     def _mark_of(self, revision: int, reader: Resumption) -> int:
         """Return the time of a revision's event, which differs in another history; 0 for none."""
@@ -266,26 +250,38 @@ class EventStream(Response):
 
     media_type = "text/event-stream"
 
-    def __init__(self, events: Events, run: Callable[[Send], Coroutine[Any, Any, None]]) -> None:
+    def __init__(
+        self, streams: OpenStreams, run: Callable[[Send], Coroutine[Any, Any, None]]
+    ) -> None:
         super().__init__()
         del self.headers["content-length"]
         self.headers["x-accel-buffering"] = "no"  # A proxy that buffers would hold events back.
-        self._events = events
+        self._streams = streams
         self._send_all = run
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Send events until one of the sides has gone."""
-        # Counted before anything is awaited: the limit was checked just now.
-        with self._events.counted():
+        state = scope["state"]
+        with ExitStack() as stack:
+            try:
+                stack.enter_context(self._streams.counted(state["token"], STREAMS_MAX))
+            except Problem as problem:
+                state["code"] = problem.code  # For the audit line.
+                await problem.response({"retry-after": "1"})(scope, receive, send)
+                return
             await send({"type": "http.response.start", "status": 200, "headers": self.raw_headers})
-            if scope["method"] != "HEAD" and not await self._run(receive, send):
+            if scope["method"] != "HEAD" and not await self._run(scope, receive, send):
                 return  # The client stopped reading or has gone: the connection is dropped.
-            await send({"type": "http.response.body", "body": b"", "more_body": False})
+        with suppress(TimeoutError):
+            async with time_limit(SEND_TIMEOUT):
+                await send({"type": "http.response.body", "body": b"", "more_body": False})
 
-    async def _run(self, receive: Receive, send: Send) -> bool:
-        """Stream until client or server ends it; return False where nothing more can be sent."""
+    async def _run(self, scope: Scope, receive: Receive, send: Send) -> bool:
+        """Stream until a side or the token ends; return False where nothing more can be sent."""
         sending = start(self._send_all(send))
-        leaving = start(_disconnected(receive))
+        leaving = start(
+            first_of(_disconnected(receive), watch_token(scope["state"]["check_token"]))
+        )
         try:
             await asyncio.wait({sending, leaving}, return_when=asyncio.FIRST_COMPLETED)
         finally:
