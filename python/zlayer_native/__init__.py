@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from zlayer_native._bridge.lease import LeaseTable as LeaseTable
     from zlayer_native._bridge.logs import enable_core_logging as enable_core_logging
     from zlayer_native._bridge.version import VERSION as __version__  # noqa: F401, N811
+    from zlayer_native.advice import Advice as Advice
     from zlayer_native.cluster import KV as KV
     from zlayer_native.cluster import Applied as Applied
     from zlayer_native.cluster import Cluster as Cluster

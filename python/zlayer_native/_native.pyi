@@ -79,6 +79,9 @@ def fencing_deadlines(
 ) -> tuple[int, int] | None:
     """Return when a replica gets its stop signal and is killed, in ms after its lease has ended."""
 
+def advice_in(message: str) -> str:
+    """Return the advice that an error message has, as a JSON list."""
+
 def schedule_instants(cron: str, zone: str, after_ms: int, count: int) -> list[int]:
     """Return the next instants of a cron line in a zone, in Unix milliseconds; at most 10,000.
 

@@ -73,12 +73,18 @@ Messages are for people: they name the thing, the place and the way out. Errors 
 from __future__ import annotations
 
 from collections.abc import Sequence
+from typing import TYPE_CHECKING
 
 from zlayer_native._public import public
 
+if TYPE_CHECKING:
+    from zlayer_native.advice import Advice
+
 
 class ZLayerError(Exception):
-    """Base class of all zlayer-native errors."""
+    """Base class of all zlayer-native errors. `advice` has the commands that the core suggests."""
+
+    advice: tuple[Advice, ...] = ()
 
 
 class ConfigError(ZLayerError, ValueError):

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import NotRequired, TypedDict
 
+from zlayer_native._bridge.advice import advice_in
+from zlayer_native.advice import advice_of
 from zlayer_native.errors import (
     MEMBERSHIP_CODES,
     REFUSALS,
@@ -38,7 +40,10 @@ def error_of(document: ErrorDocument) -> Exception:
     """Make the exception that a document stands for."""
     code, message = str(document.get("code", "")), str(document.get("message", "unknown error"))
     if code in REFUSALS:
-        return REFUSALS[code](message, code=code, **_refusal_fields(code, document))
+        refusal = REFUSALS[code](message, code=code, **_refusal_fields(code, document))
+        if "`" in message:
+            refusal.advice = advice_of(advice_in(message))
+        return refusal
     match code:
         case "not_leader":
             return NotLeader(message, leader_id=document.get("leader_id"))

@@ -8,7 +8,10 @@ from typing import Literal, NotRequired
 from starlette.responses import JSONResponse
 
 from zlayer_native import errors
+from zlayer_native._bridge.advice import advice_in
+from zlayer_native._bridge.generated.services import Advice
 from zlayer_native.api.compat import OldProblemFields
+from zlayer_native.suggestion import with_project
 
 #: Characters of a problem's `detail`. Chosen: it may quote the caller, who may send much.
 _DETAIL_CHARACTERS_MAX = 500
@@ -31,6 +34,8 @@ class ProblemDocument(OldProblemFields):
     hint: str
     #: With the code `revision_mismatch`, the current revision, if it is known.
     revision: NotRequired[int]
+    #: The commands that the core suggests in `detail`; left out if there are none.
+    advice: NotRequired[list[Advice]]
 
 
 class ProblemResponse(JSONResponse):
@@ -50,6 +55,11 @@ class Problem(Exception):
         self.hint = hint
         self.revision: int | None = None
 
+    def advise_in(self, project: str) -> None:
+        """Let the commands that it suggests act in the project of its request."""
+        self.detail = with_project(self.detail, project)
+        self.hint = with_project(self.hint, project)
+
     def response(self, headers: dict[str, str] | None = None) -> ProblemResponse:
         """Make the HTTP response."""
         document: ProblemDocument = {
@@ -63,6 +73,8 @@ class Problem(Exception):
         }
         if self.revision is not None:
             document["revision"] = self.revision
+        if advice := advice_in(self.detail):
+            document["advice"] = advice
         return ProblemResponse(document, status_code=self.status, headers=headers)
 
 
@@ -89,7 +101,7 @@ _MAP: tuple[tuple[type[errors.ZLayerError], int, str, str], ...] = (
         errors.VersionNotFound,
         404,
         "version_not_found",
-        "`zlayerd service inspect` lists the versions that are kept",
+        "`zlayerd service inspect NAME` lists the versions that are kept",
     ),
     (errors.ProjectNotFound, 404, "project_not_found", "list them with `zlayerd project ls`"),
     (errors.NotOwner, 409, "not_owner", "nothing was changed; --force does it all the same"),
@@ -115,7 +127,7 @@ _MAP: tuple[tuple[type[errors.ZLayerError], int, str, str], ...] = (
         503,
         "no_quorum",
         "bring those servers back; if they are lost for good, stop this server and run"
-        " `zlayerd raft recover` there",
+        " `zlayerd raft recover --data-dir FOLDER` there",
     ),
     (errors.NoLeader, 503, "no_leader", "the cluster has no leader; try again"),
     (errors.CoreStopped, 503, "core_stopped", "the server is stopping; see its log"),

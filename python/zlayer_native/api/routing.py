@@ -116,4 +116,5 @@ async def _body(request: Request, kind: Any) -> object:
 
 def _problem_response(request: Request, problem: Problem) -> Response:
     request.scope["state"]["code"] = problem.code  # For the audit line.
+    problem.advise_in(access.project(request))
     return problem.response({"retry-after": "1"} if problem.status in (429, 503) else None)

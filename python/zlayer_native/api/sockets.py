@@ -108,6 +108,7 @@ class Socket:
     async def end(self, problem: Problem) -> None:
         """Tell the caller why it ends."""
         self._socket.scope["state"]["code"] = problem.code  # For the audit line.
+        problem.advise_in(access.project(self.request))
         response = problem.response()
         async with time_limit(_END_SECS):
             if self._socket.application_state is WebSocketState.CONNECTING:

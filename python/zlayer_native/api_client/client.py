@@ -381,9 +381,14 @@ class Api:
         detail, code = text.plain(problem["detail"]), text.plain(problem["code"])
         if code in _ABOUT_THE_SERVER:
             detail = f"{self._address.url}: {detail}"
-        return ApiError(
+        error = ApiError(
             detail, status=status, code=code, hint=hint, revision=problem.get("revision")
         )
+        if "advice" in problem:
+            from zlayer_native.advice import advice_of
+
+            error.advice = advice_of(problem["advice"])
+        return error
 
     def _unexpected_response(self, how: str, status: int = 0) -> ApiError:
         # Without the status: that another server has no such page says nothing about a node.

@@ -9,7 +9,7 @@ that no cluster is sent the secret of another.
 from __future__ import annotations
 
 import os
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TypeVar
 
@@ -23,7 +23,12 @@ from zlayer_native.api_client.target import (
     find_secret,
     parse_addresses,
 )
-from zlayer_native.config.projects import PROJECT_EXPECTED, PROJECT_VARIABLE, is_project_name
+from zlayer_native.config.projects import (
+    DEFAULT,
+    PROJECT_EXPECTED,
+    PROJECT_VARIABLE,
+    is_project_name,
+)
 from zlayer_native.errors import ConfigError
 
 CONTEXT_VARIABLE = "ZLAYER_CONTEXT"
@@ -84,6 +89,23 @@ class Remote:
             addresses, secret, ca=ca, timeout=timeout or self.timeout, project=self._project()
         )
         return api.everywhere() if all_projects or self.ignores_project else api
+
+    def typed_options(self) -> dict[str, str]:
+        """Return the options that another command needs to reach this cluster as this caller."""
+        given = {
+            "--context": self.context,
+            "--addr": self._if_typed("addr", self.addr),
+            "--token-file": self._if_typed("token_file", self.token_file),
+            "--ca": self._if_typed("ca", self.ca),
+        }
+        return {flag: str(value) for flag, value in given.items() if value}
+
+    def is_default_implied(self) -> bool:
+        """Whether neither a variable nor the context chooses another project than `default`."""
+        try:
+            return replace(self, project=None)._project() in ("", DEFAULT)
+        except ConfigError:
+            return False
 
     def _context_name(self) -> str | None:
         if self.context is None and self.addr is None:

@@ -20,7 +20,7 @@ from zlayer_native.api_client.connection import SERVICE_CHANGE_SECS, TIMEOUT_SEC
 from zlayer_native.api_client.context_file import LOCAL_ADDR
 from zlayer_native.cli import projects
 from zlayer_native.cli.options import seconds
-from zlayer_native.process import text
+from zlayer_native.process import suggested
 
 #: Seconds; the shortest --timeout. No answer comes faster over a network.
 _TIMEOUT_MIN = 0.1
@@ -167,8 +167,7 @@ def with_connection_options(function: Callable[..., Any]) -> Callable[..., Any]:
         remote = remote_of(given["context"], timeout)
         remote, local = projects.split_names(remote, {name: given[name] for name in names})
         remote, given = replace(remote, ignores_project=is_of_cluster), given | local
-        chosen = {"--context": remote.context, "--project": remote.project}
-        text.hint_options = {flag: value for flag, value in chosen.items() if value}
+        suggested.begin(remote.typed_options(), remote.project, remote.is_default_implied)
         return function(remote=remote, **{name: given[name] for name in own})
 
     command.__signature__ = inspect.Signature(parameters)  # type: ignore[attr-defined]

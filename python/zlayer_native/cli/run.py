@@ -11,7 +11,7 @@ import sys
 from typing import Any, NoReturn
 
 from zlayer_native.errors import NotSupported, ZLayerError
-from zlayer_native.process import exits, text
+from zlayer_native.process import exits, suggested, text
 
 #: Modules that other verbs need, and that an installation for workers alone lacks.
 _NOT_OF_WORKERS = frozenset(
@@ -58,7 +58,7 @@ def run() -> NoReturn:
         )
         sys.exit(exits.ERROR)
     finally:
-        text.hint_options = {}
+        suggested.end()
     sys.exit(code)
 
 
@@ -143,5 +143,5 @@ def fail(error: ZLayerError) -> NoReturn:
 
 
 def _print_error(*paragraphs: str) -> None:
-    lines = text.with_hint_options("\n".join(paragraphs)).split("\n")
+    lines = suggested.completed("\n".join(paragraphs)).split("\n")
     print("\n".join(text.plain(line) for line in lines), file=sys.stderr)

@@ -101,7 +101,7 @@ async def read_service(parts: AsyncGenerator[ServicesNews], name: str) -> Servic
     if found[0].healthy and not any(replica.address for replica in found[0].replicas):
         raise FeatureLevelTooLow(
             "endpoints need feature level 4: upgrade all servers, and see"
-            " `zlayerd raft feature-level`"
+            " `zlayerd raft feature-level show`"
         )
     return found[0]
 

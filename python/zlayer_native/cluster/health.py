@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from zlayer_native._public import public
+from zlayer_native.advice import Advice, advice_of
 from zlayer_native.verdicts import verdict_of, verdict_text
 
 
@@ -19,17 +20,20 @@ class Verdict:
         health: `ok`, `updating`, `stopped`, `degraded`, `failed`, `down` or `unknown`.
         reason: why, for people; may be empty if the health is `ok`.
         alarm: whether it counts against the cluster's health.
+        advice: the commands that the reason suggests.
     """
 
     health: str
     reason: str
     alarm: bool
+    advice: tuple[Advice, ...] = ()
 
     @classmethod
     def of(cls, view: Mapping[str, Any]) -> Verdict:
         """Return the verdict in the core's view of something."""
         found = verdict_of(view)
-        return cls(found["health"], found["reason"], found["alarm"])
+        advice = advice_of(found.get("advice", ()))
+        return cls(found["health"], found["reason"], found["alarm"], advice)
 
     def __str__(self) -> str:
         return verdict_text(vars(self))

@@ -33,18 +33,28 @@ def _of_raft(members: MembersView, listed: Sequence[RaftPeer]) -> list[str]:
     if not listed or not ids:
         return []
     known = ids | {each["id"] for each in members.get("joining") or ()}
-    notes = [
-        f"cluster.peers lists server {peer.id}, which is not a member: start it and run `zlayerd"
-        f" raft add {peer.id} --raft {peer.raft_addr} --api {peer.api_addr}`, or take it out of"
-        " the list if it was removed"
-        for peer in listed
-        if peer.id not in known
-    ]
+    retired = members.get("retired", [])
+    notes = [_of_stranger(peer, retired) for peer in listed if peer.id not in known]
     return notes + [
         f"server {each} is a member, but not in cluster.peers: list it there before the next start,"
         f" or run `zlayerd raft remove {each}`"
         for each in sorted(ids - {peer.id for peer in listed})
     ]
+
+
+def _of_stranger(peer: RaftPeer, retired: Sequence[int]) -> str:
+    start = f"cluster.peers lists server {peer.id}, which is not a member"
+    if peer.id in retired:
+        return (
+            f"{start} and never can be again: take it out of the list, and do not start it."
+            f" A new server needs an unused id above {max(retired)}"
+        )
+    # After a restore as a new cluster, the old servers would bring the old cluster back.
+    return (
+        f"{start}: take it out of the list. If it is a new server, which has no log of an earlier"
+        f" cluster, run `zlayerd raft add {peer.id} --raft {peer.raft_addr} --api {peer.api_addr}`"
+        " once it is up"
+    )
 
 
 def _of_static(members: MembersView) -> list[str]:

@@ -43,12 +43,15 @@ class SecretChange:
         changed: False if it had this value already.
         restarted: names of the services and jobs that got a new version; services now replace
             their replicas.
+        outdated: names of those that keep the old value until they are applied again, because their
+            project's settings have changed.
     """
 
     name: str
     version: int
     changed: bool
     restarted: tuple[str, ...]
+    outdated: tuple[str, ...] = ()
 
 
 @public
@@ -80,7 +83,8 @@ class ClusterSecrets(ProcessBound):
             raise TypeError(f"value: expected bytes or str, got {type(value).__name__}")
         content = value.encode(errors="surrogateescape") if isinstance(value, str) else bytes(value)
         done = await self._backend.put_secret(name, content)
-        return SecretChange(name, done["version"], done["changed"], tuple(done["restarted"]))
+        restarted, outdated = tuple(done["restarted"]), tuple(done.get("outdated", ()))
+        return SecretChange(name, done["version"], done["changed"], restarted, outdated)
 
     async def remove(self, name: str) -> None:
         """Remove a secret.

@@ -104,7 +104,7 @@ _FIXED: dict[type[ZLayerError], RpcStatus] = {
         _CODE.FAILED_PRECONDITION,
         Reason.TOKEN_USED_UP,
         "the token has no uses left: each machine takes one, and one more when it has lost its"
-        " identity; `zlayerd token inspect` lists who took them; make a new one",
+        " identity; `zlayerd token inspect ID` lists who took them; make a new one",
     ),
     KeyInUse: RpcStatus(
         _CODE.INVALID_ARGUMENT, Reason.KEY_IN_USE, "this key was used before; make a new one"

@@ -73,7 +73,7 @@ class SecretKey:
         except (InvalidTag, ValueError):
             raise IdentityError(
                 f"it is damaged: remove the secret {name}, and set it again with `zlayerd secret"
-                " put`"
+                f" put {name}`"
             ) from None
 
 

@@ -41,7 +41,7 @@ async def copy(
         why = "expected one local path and one TARGET:PATH, such as web.0:report.csv"
         raise InvalidRequest(f"{why}; write a local name with a colon as ./NAME", code="invalid")
     if "-" in (source, destination):
-        why = "`-` is no file here: pipe through `zlayerd exec -i`, or write ./-"
+        why = "`-` is no file here: pipe through `zlayerd exec -i NAME -- COMMAND`, or write ./-"
         raise InvalidRequest(why, code="invalid")
     target = await targets.find(backend, far[0])
     try:

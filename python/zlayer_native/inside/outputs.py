@@ -73,7 +73,7 @@ async def fetch(
     if not wanted:
         why = f"`zlayerd job ps {name}{f' --run {run}' if run else ''}` shows its tasks"
         if not job["spec"].get("outputs"):
-            why = "name them with the key `outputs`, or with `zlayerd run --fetch`"
+            why = "name them with the key `outputs`, or with `zlayerd run --fetch PATH -- COMMAND`"
         which = name if task is None else f"task {task} of {name}"
         raise Refused(f"{which} has no stored outputs: {why}", code="no_outputs")
     waiting, remarks = iter(wanted), _Remarks(job)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import TypedDict, cast
+from typing import NotRequired, TypedDict, cast
 
 from zlayer_native._bridge.documents import parse
 from zlayer_native._bridge.generated.commands import Command, SecretWritten
@@ -39,6 +39,9 @@ class SecretStored(TypedDict):
     changed: bool
     #: Names of the services and jobs that got a new version; services now replace their replicas.
     restarted: list[str]
+    #: Names of those that keep the old value until they are applied again, because their project's
+    #: settings have changed; left out if there are none.
+    outdated: NotRequired[list[str]]
 
 
 @dataclass(frozen=True)
@@ -58,12 +61,15 @@ class SecretOperations:
         full = qualify(self.core.project, name)
         command: Command = {"type": "put_secret", "name": full, "value": self.key.seal(full, value)}
         done = cast("SecretWritten", await self._propose(command))
-        return {
+        stored: SecretStored = {
             "name": name,
             "version": done["version"],
             "changed": done["changed"],
             "restarted": [*map(local_name, done["restarted"])],
         }
+        if outdated := done.get("outdated"):
+            stored["outdated"] = [*map(local_name, outdated)]
+        return stored
 
     async def remove(self, name: str) -> None:
         """Remove a secret that no service uses."""

@@ -2,41 +2,24 @@
 
 from __future__ import annotations
 
-import re
 import sys
 import time
 import unicodedata
 from collections.abc import Mapping
 
 from zlayer_native.config.projects import shown
+from zlayer_native.process import suggested
 
 #: Control, format (direction marks, zero width), surrogate, private, and line ends: a terminal may
 #: act on them, or hide what is there.
 _HIDDEN = frozenset({"Cc", "Cf", "Cs", "Co", "Cn", "Zl", "Zp"})
 _SHOWN_ASCII = b"\n" + bytes(range(0x20, 0x7F))
 _NONE = "-"
-#: A quoted command that acts in a project, up to the place for further options.
-_HINT = r"`zlayerd (?:apply|job|run|secret|service|volume)\b[^`]*?(?= -- |`)"
-
-#: Options of this command line that a suggested command needs to reach the same objects.
-hint_options: dict[str, str] = {}
 
 
 def note(content: object) -> None:
     """Print a remark to standard error."""
-    print(plain(with_hint_options(str(content))), file=sys.stderr, flush=True)
-
-
-def with_hint_options(message: str) -> str:
-    """Add `hint_options` to the commands that a message suggests."""
-
-    def completed(hint: re.Match[str]) -> str:
-        lacking = (
-            f" {flag} {value}" for flag, value in hint_options.items() if flag not in hint[0]
-        )
-        return hint[0] + "".join(lacking)
-
-    return re.sub(_HINT, completed, message) if hint_options else message
+    print(plain(suggested.completed(str(content))), file=sys.stderr, flush=True)
 
 
 def plain(value: object) -> str:

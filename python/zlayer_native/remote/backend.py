@@ -47,7 +47,9 @@ def _translated(error: errors.ApiError) -> errors.ZLayerError:
     if code.startswith("artifact_"):
         return errors.ArtifactError(str(error), reason=code.removeprefix("artifact_"))
     if code in errors.REFUSALS or error.status == 409:
-        return errors.REFUSALS.get(code, errors.Refused)(str(error), code=code)
+        refusal = errors.REFUSALS.get(code, errors.Refused)(str(error), code=code)
+        refusal.advice = error.advice
+        return refusal
     return _ERRORS[code](str(error)) if code in _ERRORS else error
 
 

@@ -48,7 +48,7 @@ def _clear_secrets(service: Workload) -> Iterator[str]:
         if (is_literal and _SECRET_NAME.search(name)) or _SECRET_URL.search(value):
             yield (
                 f"env.{name} looks like a secret, and anyone who may read the service can see it:"
-                " use `zlayerd secret put` and env_from_secret"
+                " use `zlayerd secret put NAME` and env_from_secret"
             )
     for path, words in service._commands():
         for name in service.env_from_secret:

@@ -125,7 +125,7 @@ def pack(
         warnings.setdefault(
             f"the artifact has what looks like credentials: {', '.join(shown[:_NAMED_MAX])}{more};"
             " artifacts are stored unencrypted, so list these files in .zlayerignore and use"
-            " `zlayerd secret put`"
+            " `zlayerd secret put NAME`"
         )
     return Packed(source, entries, size, name, digest.hexdigest(), chunks, [*warnings])
 

@@ -49,7 +49,9 @@ async def open_stream(
                 raise broken("its worker is not connected, or only to a server before 0.2.0")
             if not can:
                 raise Refused("its worker is older than 0.2.0: upgrade it", code="older_worker")
-            await stream.receive()
+            acceptance, _ = await stream.receive()
+        if acceptance.get("is_missing"):  # The worker's next frame says so to the caller.
+            return stream
         if kind == "port-forward":
             await _record_forward(core, node_id, caller, replica)
         elif kind in _RECORDED:

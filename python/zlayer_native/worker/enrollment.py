@@ -182,7 +182,7 @@ class Enroller:
         except ZLayerError as error:
             _log.error(
                 "this machine keeps its labels, which differ from the configured ones: an "
-                "operator can set them with `zlayerd node label`",
+                "operator can set them with `zlayerd node label NODE KEY=VALUE`",
                 configured=asked,
                 why=str(error),
             )

@@ -597,6 +597,9 @@ pub enum Outcome {
         changed: bool,
         /// Names of the services that got a new version.
         restarted: Vec<String>,
+        /// Names of those that keep the old value, because their project no longer allows them as they are.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        outdated: Vec<String>,
     },
     /// Outcome of `AcquireLock`.
     Locked {

@@ -134,6 +134,8 @@ pub enum EventKind {
     ReplicaEntered,
     /// A project was created, changed or removed. `node_id` is 0.
     ProjectChanged,
+    /// Tasks of a run were told to stop, for a run with a higher priority.
+    RunPreempted,
 }
 
 impl EventKind {
@@ -201,6 +203,7 @@ impl EventKind {
             | Self::RunSucceeded
             | Self::RunFailed
             | Self::RunCancelled
+            | Self::RunPreempted
             | Self::ReplicaEntered
             | Self::RunMissed => EventClass::Services,
         }

@@ -3,6 +3,7 @@
 //! Everything here is a function of its arguments: time is the argument `now`, randomness is a seed, and actions are
 //! returned as effects. No clock, no I/O, no async runtime, no Python, no `unsafe`.
 
+pub mod advice;
 pub mod api_token;
 pub mod assignment;
 pub mod batch;

@@ -8,6 +8,7 @@
 // `zlayer_node::memory`.
 #![allow(unsafe_code)]
 
+mod advice;
 mod backup;
 mod client;
 mod completion;
@@ -31,6 +32,8 @@ static ALLOCATOR: zlayer_node::memory::ConnectionAlloc = zlayer_node::memory::Co
 /// Module `zlayer_native._native`; its stub is `_native.pyi`.
 #[pyo3::pymodule(gil_used = false)]
 mod _native {
+    #[pymodule_export]
+    use crate::advice::advice_in;
     #[pymodule_export]
     use crate::backup::{
         backup_secrets, backup_trust, backup_work, inspect_backup, recover_alone, restore_backup,

@@ -12,6 +12,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from websockets.sync.client import connect
 
 import zlayer_native as zl
 from tests.cluster.inside.caller import AS_ROOT, Caller, open_folder, wait_gone
@@ -162,6 +163,17 @@ def test_it_needs_operate_and_is_an_event_with_the_callers_name(caller: Caller) 
     (event,) = (one for one in server.events(before) if one["kind"] == "replica_entered")
     assert (event["detail"], event["node_name"]) == ("exec web.1", "open")
     assert "ada" in event["actor"]
+
+
+def test_a_replica_that_does_not_exist_is_not_recorded_as_entered(caller: Caller) -> None:
+    server, before = caller.server, caller.server.revision()
+    query = f"node={server.nodes()['open']['id']}&replica=web.7.1"
+    url = f"ws://{server.client.base_url.netloc.decode()}/api/v1/streams/exec?{query}"
+    headers = {"authorization": server.client.headers["authorization"]}
+    with connect(url, additional_headers=headers, proxy=None, open_timeout=PATIENCE) as socket:
+        answer = next(one for one in socket if isinstance(one, bytes) and b"refused" in one)
+    assert b"web.7 is not running" in answer
+    assert not [one for one in server.events(before) if one["kind"] == "replica_entered"]
 
 
 def test_a_worker_refuses_what_its_configuration_turns_off(caller: Caller, tmp_path: Path) -> None:

@@ -557,6 +557,11 @@ class MembersView(TypedDict):
     term: int
     peer_lists: NotRequired[PeerListsView]
     """Present in mode `static` while the nodes' peer lists differ."""
+    retired: NotRequired[list[int]]
+    """
+    Ids that no server can have again: those of removed servers, and those that a restore has
+    skipped.
+    """
 
 
 class ClusterHealth(TypedDict):

@@ -455,6 +455,11 @@ class SecretWritten(TypedDict):
     """False if it had this value already."""
     restarted: list[str]
     """Names of the services that got a new version."""
+    outdated: NotRequired[list[str]]
+    """
+    Names of those that keep the old value, because their project no longer allows them as
+    they are.
+    """
 
 
 class Locked(TypedDict):

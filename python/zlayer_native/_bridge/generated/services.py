@@ -195,6 +195,37 @@ ReplicaState: TypeAlias = Literal[
 PlainJobVerb: TypeAlias = Literal["trigger", "remove"]
 
 
+AdviceVerb: TypeAlias = Literal[
+    "service_ls",
+    "service_ls_all",
+    "service_ps",
+    "service_why",
+    "service_inspect",
+    "service_stop",
+    "apply",
+    "job_ls",
+    "job_ls_all",
+    "job_ps",
+    "job_retry",
+    "job_rm",
+    "volume_ls",
+    "volume_discard",
+    "secret_put",
+    "project_allow_path",
+    "project_quota",
+    "node_grant",
+    "node_remove",
+    "status",
+    "raft_peers",
+    "raft_add",
+    "raft_remove",
+    "feature_level_show",
+    "feature_level_release",
+    "ca_status",
+]
+"""What a piece of advice suggests. Later releases may add to these."""
+
+
 class JobVerbCancelFields(TypedDict):
     run: NotRequired[int | None]
     """Number of the run; none for all that have not ended."""
@@ -321,20 +352,6 @@ class VerbRebalance(TypedDict):
     rebalance: VerbRebalanceFields
 
 
-class Verdict(TypedDict):
-    """A health with its reason."""
-
-    health: HealthState
-    """The health, in one word."""
-    reason: str
-    """Why, for people; may be empty if the health is `ok`."""
-    alarm: bool
-    """
-    Whether it counts against the cluster's health, and so makes `zlayerd status --check`
-    fail.
-    """
-
-
 class ReplicaView(TypedDict):
     """A replica."""
 
@@ -356,6 +373,26 @@ class ReplicaView(TypedDict):
     """Whether it is one of the service's endpoints."""
 
 
+class Advice(TypedDict):
+    """
+    A command that may help. It is a suggestion for a person: some, such as `volume_discard`,
+    lose data.
+    """
+
+    verb: AdviceVerb
+    """What to do."""
+    subject: str
+    """What to do it to, by its name within the project; empty if the verb takes none."""
+    argument: str
+    """A further value that the verb takes, such as the number of a run; may be empty."""
+    project: str | None
+    """The project that it acts in; null if it concerns the cluster."""
+    needs_admin: bool
+    """Whether it takes a token without a project."""
+    command: str
+    """The command line. Words in upper case are for the reader to fill in."""
+
+
 class JobVerbCancel(TypedDict):
     """Stop the tasks of a run, and start no more."""
 
@@ -374,6 +411,30 @@ class ItemOfServiceService(TypedDict):
 
 class ItemOfServiceReplica(TypedDict):
     replica: ReplicaItem
+
+
+class Verdict(TypedDict):
+    """A health with its reason."""
+
+    health: HealthState
+    """The health, in one word."""
+    reason: str
+    """Why, for people; may be empty if the health is `ok`."""
+    alarm: bool
+    """
+    Whether it counts against the cluster's health, and so makes `zlayerd status --check`
+    fail.
+    """
+    advice: NotRequired[list[Advice]]
+    """The commands that the reason suggests; left out if there are none."""
+
+
+JobVerb: TypeAlias = JobVerbCancel | JobVerbRetry | PlainJobVerb
+"""What a person asks of a job. JSON form: `{"cancel": {"run": 3}}`, or `"trigger"`."""
+
+
+ItemOfService: TypeAlias = ItemOfServiceService | ItemOfServiceReplica
+"""A service, or one of its replicas."""
 
 
 class ServiceDetails(TypedDict):
@@ -481,6 +542,12 @@ class ServiceView(TypedDict):
     """The version that waits for its needs, if one does."""
 
 
+class VerbJob(TypedDict):
+    """Change the runs of a job, or remove it. A job takes no other verb but `apply`."""
+
+    job: JobVerb
+
+
 class ServiceSummary(TypedDict):
     """A summary of a service."""
 
@@ -521,27 +588,6 @@ class ServiceSummary(TypedDict):
     """The version that waits for its needs, if one does."""
 
 
-JobVerb: TypeAlias = JobVerbCancel | JobVerbRetry | PlainJobVerb
-"""What a person asks of a job. JSON form: `{"cancel": {"run": 3}}`, or `"trigger"`."""
-
-
-ItemOfService: TypeAlias = ItemOfServiceService | ItemOfServiceReplica
-"""A service, or one of its replicas."""
-
-
-class ServicesPage(TypedDict):
-    """A page of services, sorted by name."""
-
-    items: list[ServiceSummary]
-    revision: int
-
-
-class VerbJob(TypedDict):
-    """Change the runs of a job, or remove it. A job takes no other verb but `apply`."""
-
-    job: JobVerb
-
-
 class ItemChange(TypedDict):
     """The latest change of an item."""
 
@@ -573,6 +619,13 @@ class Change(TypedDict):
     """Change it only if it has this revision; 0: only if there is no such service."""
     force: NotRequired[bool]
     """Also cancel the runs of other owners."""
+
+
+class ServicesPage(TypedDict):
+    """A page of services, sorted by name."""
+
+    items: list[ServiceSummary]
+    revision: int
 
 
 class ServicesNews(TypedDict):

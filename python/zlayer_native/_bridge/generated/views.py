@@ -329,6 +329,7 @@ EventKind: TypeAlias = Literal[
     "run_missed",
     "replica_entered",
     "project_changed",
+    "run_preempted",
 ]
 """Kind of an event. The names are what `zlayerd events` prints."""
 

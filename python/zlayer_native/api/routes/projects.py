@@ -109,7 +109,8 @@ class Projects(Handlers):
         try:
             shown = await self._put(request, body.model_dump(), 0)
         except RevisionMismatch:
-            why, hint = f"project {body.name} already exists", "use `zlayerd project update`"
+            why = f"project {body.name} already exists"
+            hint = f"`zlayerd project update {body.name} --help` lists what can be changed"
             raise Problem(409, "project_exists", why, hint) from None
         if parse(self._core.values(f"{body.name}/", "", 1))["items"]:
             shown["notes"].append(f"its tokens reach the values that are below {body.name}/")

@@ -40,7 +40,8 @@ _NO_LABELS = {
 
 _WITHOUT_TOKENS = (
     "to add a machine, list it in cluster.peers (mode raft or static), give it the keys with"
-    " `zlayerd init --keys FILE`, and start it; in mode raft, then run `zlayerd raft add`"
+    " `zlayerd init --keys FILE`, and start it; in mode raft, then run"
+    " `zlayerd raft add ID --raft HOST:PORT --api HOST:PORT`"
 )
 
 

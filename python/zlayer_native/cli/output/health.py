@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from zlayer_native.cli.output import Cell
+from zlayer_native.process import suggested
 from zlayer_native.verdicts import verdict_of, verdict_text
 
 _STYLES = {"ok": "green", "updating": "cyan", "stopped": "dim", "down": "red", "failed": "red"}
@@ -19,9 +20,14 @@ def health_cell(judged: Mapping[str, Any]) -> Cell:
 
 def verdict_cell(judged: Mapping[str, Any]) -> Cell:
     """Make the cell of its health and the reason."""
-    return Cell(verdict_text(verdict_of(judged)), health_cell(judged).style)
+    return Cell(suggested.completed(verdict_text(verdict_of(judged))), health_cell(judged).style)
 
 
 def reason_cell(judged: Mapping[str, Any], older: object = None) -> Cell:
     """Make the cell of the reason; a release before 0.2.0 gives none, and `older` is shown."""
-    return Cell(judged["verdict"]["reason"] or None if "verdict" in judged else older)
+    return advice_cell(judged["verdict"]["reason"] if "verdict" in judged else older)
+
+
+def advice_cell(message: object, style: str = "") -> Cell:
+    """Make the cell of a server's message, which may suggest commands."""
+    return Cell(suggested.completed(str(message)) if message else None, style)

@@ -79,6 +79,7 @@ class Kind(enum.StrEnum):
     RUN_MISSED = "run_missed"
     REPLICA_ENTERED = "replica_entered"
     PROJECT_CHANGED = "project_changed"
+    RUN_PREEMPTED = "run_preempted"
 
 
 class Class(enum.StrEnum):
@@ -133,6 +134,7 @@ _STYLES = {
     "identity_copied": "red",
     "run_failed": "red",
     "run_missed": "yellow",
+    "run_preempted": "yellow",
     "left": "dim",
 }
 

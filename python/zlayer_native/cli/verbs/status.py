@@ -12,7 +12,7 @@ from zlayer_native.api_client.compat import OlderServer
 from zlayer_native.api_client.connection import Remote
 from zlayer_native.cli import options, output, projects
 from zlayer_native.cli.output import Cell, Format, watching
-from zlayer_native.cli.output.health import verdict_cell
+from zlayer_native.cli.output.health import advice_cell, verdict_cell
 from zlayer_native.cli.verbs.clock import lacks_measurements, signed_span, wrong_clocks
 from zlayer_native.config.projects import shown
 from zlayer_native.errors import ApiError, Unreachable
@@ -208,7 +208,7 @@ def _print(found: dict[str, Any]) -> None:
             ("cluster", Cell(found["cluster_id"])),
             ("server", Cell(server)),
             *([("servers", _quorum(servers, down))] if servers["items"] else []),
-            *(("peers", Cell(told, "yellow")) for told in servers.get("notes", ())),
+            *(("peers", advice_cell(note, "yellow")) for note in servers.get("notes", ())),
             *([("clocks", _clocks(found))] if "clock" in found else []),
             ("workers", Cell(f"{workers['total']}{connected}")),
             ("states", Cell(by_state)),

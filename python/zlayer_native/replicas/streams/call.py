@@ -33,6 +33,11 @@ class Call(NamedTuple):
         return fence
 
     @property
+    def is_replica_here(self) -> bool:
+        """Whether it names a replica that this worker runs."""
+        return self.replica in self.driver.live_names().values()
+
+    @property
     def label(self) -> str:
         """The replica, for a message."""
         return local_name(self.replica).rpartition(".")[0]

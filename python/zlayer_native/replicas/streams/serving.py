@@ -32,6 +32,8 @@ _KINDS = {
     "port-forward": "ports",
     "image": "images",
 }
+#: The kinds that enter a replica. The server records an event unless the replica is missing.
+_ENTERING = ("exec", "attach", "cp", "port-forward")
 #: Streams of one worker at a time. Each has two descriptors, and up to 2 MiB of buffers.
 STREAMS_MAX = 256
 #: Seconds in which a caller has to name the kind.
@@ -97,6 +99,9 @@ class StreamServer:
                 "a caller opened a stream", kind=kind, replica=call.replica, by=opening["caller"]
             )
         await self.has_adopted.wait()
+        if kind in _ENTERING and not call.is_replica_here:
+            await stream.send({"accepted": True, "is_missing": True})
+            raise Refused(f"{call.label} is not running", code="not_running")
         await stream.send({"accepted": True})
         idle_secs = math.inf if kind == "attach" else _IDLE_SECS
         await first_of(module.serve(stream, call), _show_alive(stream, idle_secs))

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::advice::{Advice, AdviceVerb};
 use crate::grant::Grant;
 use crate::level_range::{FeatureLevel, LevelRange};
 use crate::qualified_name::local_name;
@@ -95,8 +96,8 @@ pub enum Refusal {
     },
     /// The identity lacks a grant.
     #[error(
-        "node {node_id} lacks the grant {grant}: give it with `zlayerd node grant {node_id} {grant}`, or one for a \
-         shorter prefix"
+        "node {node_id} lacks the grant {grant}: give it with {}, or one for a shorter prefix",
+        Advice::new(AdviceVerb::NodeGrant, .node_id).with(.grant)
     )]
     NotGranted {
         /// Id of the worker or client.
@@ -125,7 +126,8 @@ pub enum Refusal {
     /// The command is of a higher feature level than the active one.
     #[error(
         "{command} needs feature level {needed}, and the cluster is at {level}: the level rises \
-         once every server supports it, unless it is held (zlayerd raft feature-level show)"
+         once every server supports it, unless it is held ({})",
+        Advice::new(AdviceVerb::FeatureLevelShow, "")
     )]
     FeatureLevelTooLow {
         /// Type of the command.
@@ -150,8 +152,8 @@ pub enum Refusal {
     },
     /// The active feature level is held by an operator.
     #[error(
-        "the feature level is held at {level}; run `zlayerd raft feature-level release` to let it \
-         rise"
+        "the feature level is held at {level}; run {} to let it rise",
+        Advice::new(AdviceVerb::FeatureLevelRelease, "")
     )]
     FeatureLevelHeld {
         /// The active level.

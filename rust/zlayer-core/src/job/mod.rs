@@ -38,5 +38,5 @@ pub use record::{JobRecord, RunTotals, UNFINISHED_RUNS_MAX};
 pub use retry::RetryPolicy;
 pub use run::{GangAttempt, Halt, LanePlace, LaneTrace, RunRecord, RunState};
 pub use spec::{COUNT_MAX, JobSpec, MASTER_PORT, OUTPUT_TASKS_MAX, PARALLEL_MAX};
-pub use step::{Firing, JobStep, NewLane};
+pub use step::{Firing, JobStep, NewLane, OWNERS_LEVEL};
 pub use verb::JobVerb;

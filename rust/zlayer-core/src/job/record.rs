@@ -150,8 +150,14 @@ impl JobRecord {
         }
     }
 
-    /// Move the schedule on, and add the run of this version that is due.
-    pub fn fire(&mut self, firing: Firing, version: u64, spec: &JobSpec, at_ms: UnixMs) {
+    /// Move the schedule on, and add the run of this version that is due. It replaces none of the runs `spared`.
+    pub fn fire(
+        &mut self,
+        firing: Firing,
+        (version, spec): (u64, &JobSpec),
+        spared: &[u64],
+        at_ms: UnixMs,
+    ) {
         (self.next_run_ms, self.planned_ms) = (firing.next, Some(at_ms));
         if firing.missed > 0 {
             self.totals.missed += u64::from(firing.missed);
@@ -164,7 +170,7 @@ impl JobRecord {
             self.last_missed_ms = Some(at_ms);
             return;
         }
-        self.cancel(|_, _| schedule.overlap == Overlap::Replace);
+        self.cancel(|number, _| schedule.overlap == Overlap::Replace && !spared.contains(&number));
         let run = RunRecord::new(version, spec.count, at_ms, "");
         self.add(RunRecord { scheduled_ms: Some(instant), ..run });
     }

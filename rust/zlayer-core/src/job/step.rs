@@ -9,6 +9,9 @@ use crate::level_range::FeatureLevel;
 use crate::record::NodeId;
 use crate::time::UnixMs;
 
+/// Level that brought the events of preemptions, and the rules of owners that an entry's effect depends on.
+pub const OWNERS_LEVEL: FeatureLevel = 6;
+
 /// The part of a step that concerns runs and tasks. Lanes are named by their slots, since new ones have no fence yet.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -45,11 +48,20 @@ pub struct JobStep {
     /// Slots that get particular tasks: the slot, the first index, and the number of tasks.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub assign: Vec<(u32, u32, u32)>,
+    /// The firing replaces only the runs of the schedule's owner. This field and the next need [`OWNERS_LEVEL`].
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub spares_others: bool,
+    /// Slots that the step stops for a run with a higher priority.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub preempted: Vec<u32>,
 }
 
 impl JobStep {
     /// Return the lowest active level at which the step may enter the log.
     pub fn min_level(&self) -> FeatureLevel {
+        if self.spares_others || !self.preempted.is_empty() {
+            return OWNERS_LEVEL;
+        }
         let is_old = !self.keeps_history && self.excuse.is_empty() && self.assign.is_empty();
         let is_old = is_old && self.outcomes.iter().all(|(_, one)| one.usage.is_none());
         if is_old { 4 } else { HISTORY_LEVEL }

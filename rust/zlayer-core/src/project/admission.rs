@@ -1,6 +1,7 @@
 //! What a project allows its declarations, tokens and replicas.
 
 use super::record::ProjectRecord;
+use crate::advice::{Advice, AdviceVerb};
 use crate::grant::Grant;
 use crate::qualified_name::DEFAULT;
 use crate::service::{Run, ServiceError, Spec};
@@ -64,7 +65,8 @@ impl ProjectRecord {
         let (name, allowed) = (&self.name, self.allow_paths.join(", "));
         let allowed = if allowed.is_empty() { "none" } else { &allowed };
         let why = format!(
-            "{path} is outside the paths of project {name} ({allowed}); an admin sets them with `zlayerd project update {name} --allow-path`"
+            "{path} is outside the paths of project {name} ({allowed}); an admin sets them with {}",
+            Advice::new(AdviceVerb::ProjectAllowPath, name)
         );
         refuse(field, why)
     }

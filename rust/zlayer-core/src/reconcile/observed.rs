@@ -82,6 +82,8 @@ pub struct View {
     pub outcomes: BTreeMap<u64, Vec<TaskOutcome>>,
     /// Every server reads the histories of runs.
     pub keeps_history: bool,
+    /// Every server reads the fields of [`crate::job::OWNERS_LEVEL`].
+    pub has_owners_level: bool,
     /// Room that is kept for those that wait.
     pub reservations: Reservations,
     /// What projects hold and may hold.

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use crate::advice::{Advice, AdviceVerb, Explanation};
 use crate::node_names::NodeNames;
 use crate::qualified_name::local_name;
 use crate::record::NodeId;
@@ -93,14 +94,28 @@ pub enum WaitFor {
 impl Wait {
     /// Describe the wait for people: `health of web.7 on node w3, 41 s of 300 s`.
     pub fn describe(&self, service: &str, names: &NodeNames, now: MonoMs) -> String {
+        self.explain(service, names, now).text
+    }
+
+    /// The same, with the advice in it as data. `service` is a qualified name.
+    pub fn explain(&self, service: &str, names: &NodeNames, now: MonoMs) -> Explanation {
         let what = Named { service, names, what: &self.what };
         let waited = now.since(self.since) / 1_000;
-        match self.deadline {
+        let text = match self.deadline {
             Some(deadline) => {
                 format!("{what}, {waited} s of {} s", deadline.since(self.since).div_ceil(1_000))
             }
             None => format!("{what}, {waited} s"),
-        }
+        };
+        let (advice, start) = match self.what {
+            WaitFor::Volumes { .. } => (Advice::new(AdviceVerb::ServiceWhy, service), "see"),
+            WaitFor::Restore { node, .. } => (
+                Advice::new(AdviceVerb::NodeRemove, node),
+                "if that machine is off, an admin can run",
+            ),
+            _ => return text.into(),
+        };
+        Explanation::new(format!("{text} ({start} {advice})")).advising(advice)
     }
 }
 
@@ -120,8 +135,7 @@ impl fmt::Display for Named<'_> {
             }
             WaitFor::Volumes { slot, node } => write!(
                 f,
-                "node {}, which has the volumes of {service}.{slot} but can't take the new version \
-                 (see `zlayerd service ps {service} --why`)",
+                "node {}, which has the volumes of {service}.{slot} but can't take the new version",
                 name(node)
             ),
             WaitFor::Health { slot, node } => {
@@ -144,11 +158,7 @@ impl fmt::Display for Named<'_> {
             WaitFor::Restore { node, others } => {
                 let node = name(node);
                 let more = if *others > 0 { format!(" and {others} more") } else { String::new() };
-                write!(
-                    f,
-                    "node {node}{more} to stop what ran before the restore (`zlayerd node remove` \
-                     a node that is off)"
-                )
+                write!(f, "node {node}{more} to stop what ran before the restore")
             }
             WaitFor::Resume => write!(f, "an operator to resume {service}"),
             WaitFor::Decision(why) => write!(f, "an operator to decide about {service}: {why}"),

@@ -131,6 +131,7 @@ impl FleetState {
         // In mode `static` each node has a level of its own, and all of them read the records of jobs.
         self.view.keeps_history = state.feature_level() >= HISTORY_LEVEL
             && (state.lineages().is_empty() || !state.nodes().any(is_below_history_level));
+        self.view.has_owners_level = state.feature_level() >= crate::job::OWNERS_LEVEL;
         self.view.volumes = state.volumes().clone();
         let is_room_new = std::mem::take(&mut self.is_room_new);
         let mut touched = Touched { is_room_new, ..Touched::default() };

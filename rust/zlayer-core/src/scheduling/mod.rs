@@ -23,6 +23,7 @@ mod needs;
 mod next_look;
 mod obstacles;
 mod optional_keys;
+mod owners;
 mod planner;
 mod project_rules;
 mod queue;

@@ -8,7 +8,7 @@ use crate::command::Refusal;
 use crate::job::{JobRecord, RunRecord, RunState};
 use crate::needs::NeedsState::{Failed, Met, Waiting};
 use crate::needs::{Address, Bound, Needs, NeedsState, NeedsStep};
-use crate::qualified_name::sibling;
+use crate::qualified_name::{DEFAULT, project_of, sibling};
 use crate::reconcile::PlanBug;
 use crate::rollout::Phase;
 use crate::service::{Intent, Kind, ReplicaRecord, ServiceError, ServiceRecord, ServiceVerb};
@@ -132,6 +132,7 @@ impl NeedsLook<'_> {
         let mut new = Needs { bound: old.bound.clone(), state: Met };
         for name in service.needs_of(version) {
             let (needed, known) = (self.state.needed(service, name), old.bound.get(name).copied());
+            let known = known.filter(|bound| !is_replaced_by_other(service, run, needed, *bound));
             let state = match (needed, known.or_else(|| bind(service, run, needed?))) {
                 (_, Some(Bound { is_met: true, .. })) => Met,
                 (None, None) => Failed(format!("there is no service or job {name}")),
@@ -248,6 +249,25 @@ fn bind(service: &ServiceRecord, run: Option<&RunRecord>, needed: &ServiceRecord
         None => needed.declared(),
     };
     Some(Bound { id: needed.id, number, is_met: false })
+}
+
+/// Whether the run that another run waits for was cancelled, has a successor, and belongs to somebody else. Then the successor
+/// is needed instead: a colleague's schedule that replaces its own run must not cancel the one that waits.
+fn is_replaced_by_other(
+    service: &ServiceRecord,
+    run: Option<&RunRecord>,
+    needed: Option<&ServiceRecord>,
+    bound: Bound,
+) -> bool {
+    let (Some(run), Some(needed)) = (run, needed.filter(|one| one.id == bound.id)) else {
+        return false;
+    };
+    let job = needed.job.as_ref().filter(|job| job.last_run > bound.number);
+    job.and_then(|job| job.runs.get(&bound.number)).is_some_and(|awaited| {
+        matches!(awaited.state(), RunState::Cancelled | RunState::Cancelling)
+            && needed.owner_of(awaited) != service.owner_of(run)
+            && project_of(&service.name) != DEFAULT
+    })
 }
 
 fn of_run(name: &str, job: &JobRecord, number: u64) -> NeedsState {

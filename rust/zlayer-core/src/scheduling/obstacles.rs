@@ -4,8 +4,10 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use crate::advice::{Advice, AdviceVerb, Explanation};
 use crate::placement::{Avoid, Demand, Miss, PlacementReason, ServiceId};
 use crate::project::{DEFAULT, QualifiedName, local_name, project_of};
+use crate::qualified_name::sibling;
 use crate::reconcile::{PlanBug, QueuePosition, node_of};
 use crate::record::NodeId;
 use crate::service::{Kind, ServiceRecord, Spec};
@@ -46,12 +48,13 @@ pub struct Obstacle {
 pub struct Shortage {
     /// The obstacle of the node that comes closest; none if no single node is in the way.
     pub nearest: Option<Obstacle>,
-    text: String,
+    /// The reason, and the way out if there is one.
+    pub explanation: Explanation,
 }
 
 impl fmt::Display for Shortage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.text)
+        self.explanation.fmt(f)
     }
 }
 
@@ -142,16 +145,17 @@ impl FleetState {
 
     /// Say why a service or a run has no room. None if there is room, so that it waits for something else.
     pub fn shortage(&self, wanted: &Wanted<'_>) -> Option<Shortage> {
-        if let Some(text) = self.awaited_volume(wanted) {
-            return Some(Shortage { nearest: None, text });
+        if let Some(explanation) = self.awaited_volume(wanted) {
+            return Some(Shortage { nearest: None, explanation });
         }
         let (name, demand) = (&wanted.service.name, &wanted.spec.place);
         let needed = wanted.spec.job.as_ref().map_or(1, |job| job.lanes_needed());
         if let Some(text) = self.view.quotas.left.lack(name, demand, needed) {
-            return Some(Shortage { nearest: None, text });
+            return Some(Shortage { nearest: None, explanation: text.into() });
         }
         if self.fleet.is_empty() {
-            return Some(Shortage { nearest: None, text: "there are no nodes".to_owned() });
+            let explanation = Explanation::new("there are no nodes");
+            return Some(Shortage { nearest: None, explanation });
         }
         let mut misses = self.misses(wanted);
         let ahead =
@@ -165,7 +169,7 @@ impl FleetState {
             Some(gang) if misses.iter().any(Miss::could_fit) => {
                 (start, misses) = match self.gang_misses(wanted, gang.count) {
                     Ok(found) => found,
-                    Err(text) => return Some(Shortage { nearest: None, text }),
+                    Err(text) => return Some(Shortage { nearest: None, explanation: text.into() }),
                 };
             }
             _ if wanted.spec.kind == Kind::PerNode => {
@@ -187,11 +191,11 @@ impl FleetState {
             format!("{start}node {}: {text}", self.names.of(miss.node))
         });
         let parts: Vec<String> = of_node.into_iter().chain(ahead).collect();
-        (!parts.is_empty()).then(|| Shortage { nearest, text: parts.join("; ") })
+        (!parts.is_empty()).then(|| Shortage { nearest, explanation: parts.join("; ").into() })
     }
 
     /// Say why the node with the volumes of a waiting slot does not take it.
-    fn awaited_volume(&self, wanted: &Wanted<'_>) -> Option<String> {
+    fn awaited_volume(&self, wanted: &Wanted<'_>) -> Option<Explanation> {
         let Wanted { service, spec, slots, avoid, .. } = *wanted;
         let mut slots = slots.iter().take_while(|_| spec.has_named_volumes());
         let (slot, own) = slots
@@ -201,12 +205,14 @@ impl FleetState {
         misses.retain(|miss| miss.node == own.node);
         let why = match self.obstacles(wanted, misses).pop() {
             Some(one) if one.miss.reason == PlacementReason::NotChosen => return None,
-            Some(one) => one.text,
-            None => format!(
-                "removed; to start without the data, run `zlayerd volume rm --force {name}`"
-            ),
+            Some(one) => Explanation::new(one.text),
+            None => {
+                let discard = Advice::new(AdviceVerb::VolumeDiscard, sibling(&service.name, &name));
+                let text = format!("removed; to start without the data, run {discard}");
+                Explanation::new(text).advising(discard)
+            }
         };
-        Some(format!("volume {name} is on node {}: {why}", self.names.of(own.node)))
+        Some(why.after(&format!("volume {name} is on node {}: ", self.names.of(own.node))))
     }
 
     /// Return the name of one for whom a node or quota is reserved that a run could use.

@@ -18,6 +18,7 @@ use super::queue::Queue;
 use super::report::NodeReport;
 use super::resting::RestingJobs;
 use super::{optional_keys, project_rules};
+use crate::advice::{Advice, AdviceVerb};
 use crate::command::{Command, Refusal};
 use crate::job::JobVerb;
 use crate::placement::Failures;
@@ -298,7 +299,8 @@ impl Planner {
                 if known.job.is_some()
                     && !matches!(verb, ServiceVerb::Apply { .. } | ServiceVerb::Job(_)) =>
             {
-                let why = format!("{} is a job: use `zlayerd job`", local_name(name));
+                let show = Advice::new(AdviceVerb::JobPs, name);
+                let why = format!("{} is a job: see {show}", local_name(name));
                 Err(Refusal::Invalid { field: "name".into(), why })
             }
             Some(known) => {

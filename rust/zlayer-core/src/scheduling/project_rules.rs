@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 
 use super::decision::ServiceRequest;
+use super::owners;
 use crate::command::Refusal;
 use crate::job::JobVerb;
 use crate::project::{DEFAULT, ProjectRecord, local_name, project_of};
-use crate::service::{Intent, ServiceRecord, ServiceVerb};
+use crate::service::{ServiceRecord, ServiceVerb};
 use crate::state::{State, service_refusal};
 
 /// Return the request with its project's settings in the spec that it applies, if any.
@@ -38,7 +39,7 @@ pub(super) fn check(
     }
     let Some(before) = before else { return Ok(()) };
     check_version(project, &request.verb, before, after)?;
-    if request.force { Ok(()) } else { check_owners(&request.actor, before, after) }
+    if request.force { Ok(()) } else { owners::check(state, &request.actor, before, after) }
 }
 
 /// Knowing a hash is not enough to get the artifact.
@@ -87,18 +88,4 @@ fn check_version(
         local_name(&after.name)
     );
     Err(Refusal::Invalid { field: "project".into(), why })
-}
-
-/// Refuse a change that ends another owner's run or deletes its outputs, whatever its verb.
-fn check_owners(actor: &str, before: &ServiceRecord, after: &ServiceRecord) -> Result<(), Refusal> {
-    let (Some(old), Some(new)) = (&before.job, &after.job) else { return Ok(()) };
-    let is_halted = |number| new.runs.get(&number).is_none_or(|run| run.halt.is_some());
-    let ended = old.unfinished().filter(|(number, run)| run.halt.is_none() && is_halted(*number));
-    let is_removed = after.intent == Intent::Remove && before.intent != Intent::Remove;
-    let deleted = old.runs.iter().filter(|(_, run)| is_removed && run.is_wanted());
-    let mut lost = ended.chain(deleted.map(|(number, run)| (*number, run.as_ref())));
-    lost.find(|(_, run)| before.owner_of(run) != actor).map_or(Ok(()), |(number, run)| {
-        let (name, owner) = (before.name.clone(), before.owner_of(run).to_owned());
-        Err(Refusal::NotOwner { name, run: number, owner })
-    })
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use crate::advice::{Advice, AdviceVerb};
 use crate::job::{
     Firing, GangAttempt, Halt, JobRecord, JobSpec, JobStep, JobVerb, LANE_TASKS_MAX, Lane,
     LanePlace, LaneTrace, NewLane, Output, RunRecord, TaskEnd, TaskOutcome, UNFINISHED_RUNS_MAX,
@@ -23,6 +24,13 @@ impl ServiceRecord {
     pub fn owner_of<'a>(&'a self, run: &'a RunRecord) -> &'a str {
         let version = self.versions.get(&run.version).filter(|_| run.by.is_empty());
         version.map_or(&run.by, |version| &version.by)
+    }
+
+    /// Return the unfinished runs that belong to others than the owner of the newest version.
+    pub fn runs_of_others(&self) -> impl Iterator<Item = u64> {
+        let owner = self.target_owner();
+        let runs = self.job.iter().flat_map(JobRecord::unfinished);
+        runs.filter(move |(_, run)| self.owner_of(run) != owner).map(|(number, _)| number)
     }
 
     /// Return all lanes, by slot.
@@ -104,7 +112,8 @@ impl ServiceRecord {
         let (name, version) = (local_name(&self.name), self.rollout.target());
         let count = self.job_spec().map(|spec| spec.count);
         let (Some(job), Some(count)) = (&mut self.job, count) else {
-            return invalid("name", format!("{name} is a service: use `zlayerd service`"));
+            let show = Advice::new(AdviceVerb::ServicePs, &self.name);
+            return invalid("name", format!("{name} is a service: see {show}"));
         };
         if matches!(verb, JobVerb::Trigger | JobVerb::Retry { .. }) && !job.has_room() {
             let why =
@@ -213,12 +222,13 @@ impl ServiceRecord {
         !due.is_empty()
     }
 
-    /// Move the schedule on.
-    pub fn fire(&mut self, firing: Firing, at_ms: UnixMs) {
+    /// Move the schedule on. With `spares_others`, the new run replaces only those of its own owner.
+    pub fn fire(&mut self, firing: Firing, spares_others: bool, at_ms: UnixMs) {
+        let spared: Vec<u64> = self.runs_of_others().filter(|_| spares_others).collect();
         let version = self.rollout.target();
         let spec = self.versions.get(&version).and_then(|version| version.spec.job.as_ref());
         if let (Some(job), Some(spec)) = (&mut self.job, spec) {
-            job.fire(firing, version, spec, at_ms);
+            job.fire(firing, (version, spec), &spared, at_ms);
         }
         self.hold_new_run();
         // A run that was replaced before it began.

@@ -45,7 +45,9 @@ impl ServiceRecord {
         if let Some(job) = &step.job {
             self.excuse(job);
             self.conclude_runs(job.at_ms);
-            job.firing.into_iter().for_each(|firing| self.fire(firing, job.at_ms));
+            job.firing
+                .into_iter()
+                .for_each(|firing| self.fire(firing, job.spares_others, job.at_ms));
         }
         for &fence in &step.stop {
             self.replica_mut(slot_of(fence)?, fence)?.stopping = true;

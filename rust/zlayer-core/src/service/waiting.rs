@@ -117,7 +117,8 @@ impl ServiceRecord {
         Ok(())
     }
 
-    fn target_owner(&self) -> String {
+    /// Return the owner of the version that is rolled out.
+    pub fn target_owner(&self) -> String {
         self.versions.get(&self.rollout.target()).map(|one| one.by.clone()).unwrap_or_default()
     }
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::ledger::holdings;
+use crate::advice::{Advice, AdviceVerb};
 use crate::job::JobVerb;
 use crate::placement::{Amounts, Bytes, Demand};
 use crate::project::{DEFAULT, ProjectRecord, Quota, project_of};
@@ -187,7 +188,8 @@ impl Quotas {
             None => 1,
         };
         let excess = self.left.excess(&service.name, &spec.place, count)?;
-        Some(format!("{excess}; ask for less, or have it raised with `zlayerd project update`"))
+        let raise = Advice::new(AdviceVerb::ProjectQuota, project_of(&service.name));
+        Some(format!("{excess}; ask for less, or have an admin raise it with {raise}"))
     }
 }
 

@@ -86,7 +86,7 @@ impl State {
             service.revision = self.applied_index;
             // The lost cluster may have started these runs, and a scheduled time gets one at most.
             if let Some(missed) = missed_until(service, now) {
-                service.fire(missed, now);
+                service.fire(missed, false, now);
             }
             if let Some(job) = service.job.as_mut().filter(|_| may_skip_runs) {
                 job.lost_up_to = job.last_run.max(job.lost_up_to) + RESUME_MARGIN_RUNS;

@@ -10,6 +10,8 @@ use super::job::JobFacts;
 use super::node::NodeFacts;
 use super::server::ServerFacts;
 use super::service::ServiceFacts;
+use crate::advice::{Advice, AdviceVerb};
+use crate::qualified_name::project_of;
 use crate::record::{Liveness, NodeId, NodeRecord};
 use crate::scope::Scope;
 
@@ -133,7 +135,10 @@ impl ClusterFacts {
 impl ClusterHealth {
     fn of(health: HealthState, alarms: Vec<String>) -> Self {
         Self {
-            verdict: Verdict { health, reason: alarms.join(", "), alarm: !alarms.is_empty() },
+            verdict: Verdict {
+                alarm: !alarms.is_empty(),
+                ..Verdict::notice(health, alarms.join(", "))
+            },
             alarms,
             findings: Vec::new(),
             omitted: BTreeMap::new(),
@@ -155,6 +160,8 @@ pub struct Survey {
     worst: BTreeMap<Subject, Vec<(Finding, String)>>,
     /// Nodes that are alarms, by the words for their trouble.
     node_alarms: BTreeMap<&'static str, u64>,
+    /// Kinds that have alarms in more than one project.
+    widespread: BTreeSet<Subject>,
     /// Some alarm is about more than a lack of knowledge.
     is_certain: bool,
     /// What is counted so far.
@@ -169,6 +176,7 @@ impl Survey {
         let mut survey = Self {
             worst: BTreeMap::new(),
             node_alarms: BTreeMap::new(),
+            widespread: BTreeSet::new(),
             is_certain: false,
             sums: ClusterHealth::of(HealthState::Ok, Vec::new()),
             scope: Scope::All,
@@ -249,6 +257,12 @@ impl Survey {
         }
         let rank = |verdict: &Verdict| (!verdict.alarm, verdict.health);
         let listed = self.worst.entry(kind).or_default();
+        if let Some((first, _)) = listed.first().filter(|(first, _)| first.verdict.alarm)
+            && verdict.alarm
+            && project_of(&first.name) != project_of(name)
+        {
+            self.widespread.insert(kind);
+        }
         let at = listed.partition_point(|(known, _)| rank(&known.verdict) <= rank(&verdict));
         if listed.len() == LISTED_MAX {
             *self.sums.omitted.entry(kind).or_default() += 1;
@@ -261,7 +275,7 @@ impl Survey {
 
     /// Judge the cluster.
     pub fn finish(self, facts: &ClusterFacts) -> ClusterHealth {
-        let Self { worst, node_alarms, is_certain, sums, .. } = self;
+        let Self { worst, node_alarms, widespread, is_certain, sums, .. } = self;
         let of_nodes = node_alarms.into_iter().map(|(words, count)| match words {
             "Suspect" | "Unreachable" => format!("{count} {words}"),
             _ => format!("{} {words}", counted(count, "node")),
@@ -269,24 +283,29 @@ impl Survey {
         let of_cluster = facts.alarms();
         let is_certain = is_certain || !of_cluster.is_empty();
         let mut alarms: Vec<String> = of_nodes.chain(of_cluster).collect();
-        let mut findings = Vec::new();
+        let (mut findings, mut advice) = (Vec::new(), Vec::new());
         for (kind, listed) in worst {
-            let command = match kind {
-                Subject::Server => Some("raft peers"),
+            let verb = match kind {
+                Subject::Server => Some(AdviceVerb::RaftPeers),
                 Subject::Node => None,
-                Subject::Service => Some("service ls"),
-                Subject::Job => Some("job ls"),
+                Subject::Service if widespread.contains(&kind) => Some(AdviceVerb::ServiceLsAll),
+                Subject::Job if widespread.contains(&kind) => Some(AdviceVerb::JobLsAll),
+                Subject::Service => Some(AdviceVerb::ServiceLs),
+                Subject::Job => Some(AdviceVerb::JobLs),
             };
+            let list = verb.zip(listed.first()).map(|(verb, one)| Advice::new(verb, &one.0.name));
             let mut unnamed = sums.alarm_counts.get(&kind).copied().unwrap_or(0);
             for (finding, headline) in listed {
-                if finding.verdict.alarm && command.is_some() {
+                if finding.verdict.alarm && list.is_some() {
                     alarms.push(headline);
                     unnamed -= 1;
                 }
                 findings.push(finding);
             }
-            let command = command.filter(|_| unnamed > 0);
-            alarms.extend(command.map(|command| format!("{unnamed} more in `zlayerd {command}`")));
+            if let Some(list) = list.filter(|_| unnamed > 0) {
+                alarms.push(format!("{unnamed} more in {list}"));
+                advice.push(list);
+            }
         }
         findings.sort_by_key(|finding| (!finding.verdict.alarm, finding.verdict.health));
         let health = match (alarms.is_empty(), is_certain) {
@@ -295,6 +314,7 @@ impl Survey {
             (false, false) => Unknown,
         };
         let ClusterHealth { verdict, alarms, .. } = ClusterHealth::of(health, alarms);
+        let verdict = Verdict { advice, ..verdict };
         ClusterHealth { verdict, alarms, findings, by_leader: true, ..sums }
     }
 }

@@ -2,6 +2,8 @@
 
 use serde::Serialize;
 
+use crate::advice::{Advice, Explanation};
+
 /// The health of a service, job, run, node, server or cluster. Worst first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
@@ -48,31 +50,42 @@ pub struct Verdict {
     pub reason: String,
     /// Whether it counts against the cluster's health, and so makes `zlayerd status --check` fail.
     pub alarm: bool,
+    /// The commands that the reason suggests; left out if there are none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub advice: Vec<Advice>,
 }
 
 impl Verdict {
     /// Make the verdict `ok`, without a reason.
     pub const fn ok() -> Self {
-        Self { health: HealthState::Ok, reason: String::new(), alarm: false }
+        Self { health: HealthState::Ok, reason: String::new(), alarm: false, advice: Vec::new() }
     }
 
     /// Make a verdict that counts against the cluster's health.
     pub fn alarm(health: HealthState, reason: impl Into<String>) -> Self {
-        Self { health, reason: reason.into(), alarm: true }
+        Self { health, reason: reason.into(), alarm: true, advice: Vec::new() }
     }
 
     /// Make a verdict that does not count against the cluster's health.
     pub fn notice(health: HealthState, reason: impl Into<String>) -> Self {
-        Self { health, reason: reason.into(), alarm: false }
+        Self { health, reason: reason.into(), alarm: false, advice: Vec::new() }
     }
 
     /// Append a detail to the reason.
     #[must_use]
-    pub fn with_detail(mut self, detail: Option<String>) -> Self {
-        if let Some(detail) = detail {
+    pub fn with_detail(mut self, detail: Option<impl Into<Explanation>>) -> Self {
+        if let Some(Explanation { text, advice }) = detail.map(Into::into) {
             self.reason += if self.reason.is_empty() { "" } else { "; " };
-            self.reason += &detail;
+            self.reason += &text;
+            self.advice.extend(advice);
         }
+        self
+    }
+
+    /// Add advice that the reason gives.
+    #[must_use]
+    pub fn advising(mut self, advice: Advice) -> Self {
+        self.advice.push(advice);
         self
     }
 }

@@ -129,10 +129,10 @@ impl JobFacts {
     /// Judge the job; return also the number of the run that the reason is about.
     pub fn verdict(&self) -> (Verdict, Option<u64>) {
         let of_run = |run: RunFacts, alarm| {
-            let Verdict { health, reason, .. } = run.verdict();
+            let Verdict { health, reason, advice, .. } = run.verdict();
             let number = run.number;
             let reason = if reason.is_empty() { reason } else { format!("run {number}: {reason}") };
-            (Verdict { health, reason, alarm }, Some(number))
+            (Verdict { health, reason, alarm, advice }, Some(number))
         };
         let failed = self.last.filter(|run| self.is_scheduled && run.state == RunState::Failed);
         match (self.current, failed, self.lapse) {

@@ -239,7 +239,7 @@ impl ServiceFacts {
         };
         let fit = self.never_fits.then(|| "it can never fit on the present nodes".to_owned());
         let waiting = self.waiting.as_ref().map(|(one, _)| one.to_string());
-        let verdict = Verdict { health, reason: self.figures(), alarm };
+        let verdict = Verdict { alarm, ..Verdict::notice(health, self.figures()) };
         verdict.with_detail(rollout).with_detail(waiting).with_detail(fit)
     }
 

@@ -212,7 +212,11 @@ fn a_large_cluster_lists_the_worst_and_counts_the_rest() {
     assert_eq!([&health.findings[0].name, &health.findings[1].name], ["w2", "worst"]);
     assert_eq!(health.omitted.values().collect::<Vec<_>>(), [&9_996, &2_996]);
     assert_eq!(health.alarms[..2], ["10000 Suspect", "1 Unreachable"]);
-    assert_eq!(health.alarms.last().unwrap(), "2996 more in `zlayerd service ls`");
+    assert_eq!(
+        health.alarms.last().unwrap(),
+        "2996 more in `zlayerd service ls --project default`"
+    );
+    assert_eq!(health.verdict.advice[0].verb, crate::advice::AdviceVerb::ServiceLs);
 }
 
 #[test]

@@ -84,6 +84,9 @@ pub(crate) struct MembersView {
     /// Enrolled servers that are not yet members; only in the leader's response.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) joining: Option<Vec<JoiningServer>>,
+    /// Ids that no server can have again: those of removed servers, and those that a restore has skipped.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) retired: Vec<NodeId>,
     /// Whether a membership change is in progress.
     pub(crate) is_changing: bool,
     /// Present in mode `static` while the nodes' peer lists differ.

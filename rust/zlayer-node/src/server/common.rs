@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use tokio_util::sync::CancellationToken;
+use zlayer_core::advice::{Advice, AdviceVerb};
 use zlayer_core::record::NodeId;
 use zlayer_raft::{ControlLog, StateView};
 
@@ -86,8 +87,8 @@ impl Common {
         self.failure.removed.store(true, Ordering::Release);
         self.fail(format!(
             "server {} was removed from cluster {}, for good: ids are not used again; to join once more, empty its data \
-             folder and add it as a new server: with a token for servers, or in mode raft with `zlayerd raft add`",
-            self.node_id, self.cluster_id
+             folder and add it as a new server: with a token for servers, or in mode raft with {}",
+            self.node_id, self.cluster_id, Advice::new(AdviceVerb::RaftAdd, "")
         ));
     }
 

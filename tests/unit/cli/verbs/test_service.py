@@ -409,7 +409,7 @@ def test_a_service_that_is_not_there_exits_4(
 
 def test_a_version_that_is_not_kept_exits_4(zlayerd: Zlayerd, services: FakeServices) -> None:
     done = zlayerd("service", "rollback", "web", "--to", 9, code=4)
-    assert "hint: `zlayerd service inspect` lists the versions" in done.err
+    assert "hint: `zlayerd service inspect NAME` lists the versions" in done.err
 
 
 def test_logs_are_whole_lines_with_their_replica(zlayerd: Zlayerd, services: FakeServices) -> None:

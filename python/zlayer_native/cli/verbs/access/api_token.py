@@ -150,7 +150,7 @@ _LISTING = Listing(
     headers=("NAME", "SCOPE", "GRANTS", "SERVER", "EXPIRES", "MADE", "PROJECT"),
     row=_row,
     name="name",
-    empty="no API tokens; make one with `zlayerd api-token create`",
+    empty="no API tokens; make one with `zlayerd api-token create NAME --scope SCOPE`",
     gives_way=("MADE", "SERVER"),
 )
 

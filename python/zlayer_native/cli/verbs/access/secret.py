@@ -59,6 +59,11 @@ def put(
     if done["restarted"]:
         told += f"; new version of {', '.join(done['restarted'])}"
     output.outcome(form, done, name, told)
+    for user in done.get("outdated", ()):
+        output.note(
+            f"warning: {user} keeps the old value: its project's settings have changed since it was"
+            " applied, so apply its file again"
+        )
 
 
 def _read_value(name: str, file: str) -> bytes:

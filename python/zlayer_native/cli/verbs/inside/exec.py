@@ -12,6 +12,7 @@ from zlayer_native.cli import options, output
 from zlayer_native.cli.verbs.inside.options import Interactive, Target, Terminal, passes_input
 from zlayer_native.cli.verbs.inside.signals import Signals
 from zlayer_native.cli.verbs.inside.unused_input import has_unused_input
+from zlayer_native.process import suggested
 
 app = options.new_app()
 
@@ -39,9 +40,8 @@ def command(
     from zlayer_native.cli.verbs.inside.terminal import converse
 
     if sys.argv[-len(words) :] != words:  # The parser has taken some, as the -i of `sed -i`.
-        raise typer.BadParameter(
-            f"put -- before the command: zlayerd exec {target} -- {words[0]} …"
-        )
+        why = f"put -- before the command: `zlayerd exec {target} -- {words[0]} …`"
+        raise typer.BadParameter(suggested.completed(why))
     has_input, signals = passes_input(interactive, terminal), Signals()
     if not has_input and has_unused_input():
         output.note("standard input is not passed to the command: add -i")

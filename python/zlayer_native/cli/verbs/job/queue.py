@@ -11,6 +11,7 @@ import typer
 from zlayer_native.api_client.connection import Remote
 from zlayer_native.cli import options, output, projects
 from zlayer_native.cli.output import Cell, Format, resources, watching
+from zlayer_native.cli.output.health import advice_cell
 from zlayer_native.jobs.queue import joined, page_windows
 from zlayer_native.process import text
 
@@ -28,7 +29,7 @@ def _row(one: Mapping[str, Any], now_ms: int, wide: bool) -> list[Cell]:
         Cell(one["waiting"], "yellow" * bool(one["waiting"])),
         Cell(text.span(max(0, now_ms - one["created_ms"]))),
         *(Cell(one[key]) for key in ("run", "preemptible") * wide),
-        Cell(one["reason"] and one["reason"].removeprefix("waiting for room: ")),
+        advice_cell(one["reason"] and one["reason"].removeprefix("waiting for room: ")),
     ]
 
 

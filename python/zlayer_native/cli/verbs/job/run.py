@@ -29,9 +29,9 @@ from zlayer_native.cli.verbs.job.lookup import path_of
 from zlayer_native.cli.verbs.service.display import draw_notes
 from zlayer_native.config.labels import NAME_EXPECTED, is_name
 from zlayer_native.errors import ApiError, ZLayerError
+from zlayer_native.process import suggested
 from zlayer_native.process.exits import UNKNOWN_CODE
 from zlayer_native.process.limited_input import read_limited
-from zlayer_native.process.text import with_hint_options
 from zlayer_native.services import requirements_file
 
 app = options.new_app()
@@ -342,7 +342,8 @@ def _look_up(api: Api, job: dict[str, Any], node: str | None, like: str | None) 
         job["ports"] = dict.fromkeys(service["ports"], "auto") | job.get("ports", {})
         if volumes := ", ".join(service.get("volumes", ())):
             output.note(
-                f"the task lacks the volumes of {like} ({volumes}): `zlayerd exec` has them"
+                f"the task lacks the volumes of {like} ({volumes}):"
+                f" `zlayerd exec {like} -- COMMAND` has them"
             )
 
 
@@ -489,7 +490,7 @@ def _submit(
             error.add_note(f"`zlayerd job ps {name}` shows whether it runs")
         if error.code == "revision_mismatch":
             told = f"{name} exists already; choose another name, or `zlayerd job rm {name}`"
-            raise typer.BadParameter(with_hint_options(told), param_hint="--name") from None
+            raise typer.BadParameter(suggested.completed(told), param_hint="--name") from None
         key, _, problem = str(error).partition(": ")
         top = key.partition(".")[0]
         if error.code != "invalid_request" or top not in job:

@@ -86,7 +86,7 @@ def _wait_until_empty(api: Api, nodes: list[dict[str, Any]], limit: int | None) 
             if counts != told:
                 told = counts
                 output.note(
-                    f"replicas left: {counts}; see `zlayerd service ls` and `zlayerd job ls`"
+                    f"replicas left: {counts}; see `zlayerd service ls -A` and `zlayerd job ls -A`"
                 )
         if told:
             output.note("drained")
@@ -219,7 +219,7 @@ def _switch(api: Api, choice: NodeChoice, path: str, body: dict[str, Any], form:
             if volumes := ", ".join(map(api.shown, node.get("volumes_in_use", ()))):
                 output.note(
                     f"warning: the replicas with the volumes {volumes} stop and do not move; they"
-                    " start again after `zlayerd node undrain`"
+                    f" start again after `zlayerd node undrain {node['id']}`"
                     if body.get("force")
                     else f"volumes hold up the drain of {named([node])}: {volumes}; their replicas"
                     " keep running until you stop their services, or use --force"
@@ -227,7 +227,7 @@ def _switch(api: Api, choice: NodeChoice, path: str, body: dict[str, Any], form:
             for service in map(api.shown, node.get("pinned_services", ())):
                 output.note(
                     f"warning: {service} is pinned to {named([node])}: its replicas there stop"
-                    " and do not move; they start again after `zlayerd node undrain`"
+                    f" and do not move; they start again after `zlayerd node undrain {node['id']}`"
                 )
         return answer, f"{field if answer[field] else f'no longer {field}'} {named([node])}"
 

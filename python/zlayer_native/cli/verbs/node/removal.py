@@ -1,4 +1,4 @@
-"""`zlayerd node remove` and `prune`: nodes that don't come back."""
+"""`zlayerd node remove NODE` and `prune`: nodes that don't come back."""
 
 from __future__ import annotations
 
@@ -75,7 +75,7 @@ def remove(
         for node, volumes in _with_volumes(api, found.nodes):
             output.note(
                 f"warning: {named([node])} has the volumes {volumes}; without it, their slots"
-                " do not start until you run `zlayerd volume rm`"
+                " do not start until you run `zlayerd volume rm --force NAME --project PROJECT`"
             )
         _remove(api, choice, found, yes, dry_run, form, force=force)
 

@@ -240,7 +240,7 @@ def recover(
         )
     output.note(
         "start it as before; add servers with `zlayerd token create --role server`, or in mode raft"
-        " with `zlayerd raft add`"
+        " with `zlayerd raft add ID --raft HOST:PORT --api HOST:PORT`"
     )
 
 

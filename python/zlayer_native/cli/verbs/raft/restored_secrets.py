@@ -40,7 +40,7 @@ class RestoredSecrets:
             raise ConfigError(
                 f"{why} for {len(self.lost)} of the backup's secrets: pass the old cluster's keys"
                 " with --keys, or add --without-secrets and set the secrets again with `zlayerd"
-                " secret put`"
+                " secret put NAME`"
             )
 
     def under(self, key: SecretKey) -> list[SecretRecord]:

@@ -342,7 +342,7 @@ def _restore(
     if secrets.lost:
         output.note(
             "services wait for their secrets: `zlayerd secret ls` shows which are missing; set"
-            " them with `zlayerd secret put`"
+            " each with `zlayerd secret put NAME`"
         )
     output.note(f"start it: {server.start_command}")
 

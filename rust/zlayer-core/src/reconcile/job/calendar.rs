@@ -1,7 +1,8 @@
-//! What the passing of time does to a job: its schedule fires, and old runs are forgotten.
+//! What the passing of time does to a job: its schedule fires.
 
-use crate::job::{Firing, JobRecord, JobSpec, JobStep, RunState};
-use crate::schedule::Schedule;
+use crate::job::{Firing, JobRecord, JobStep};
+use crate::qualified_name::{DEFAULT, project_of};
+use crate::schedule::{Overlap, Schedule};
 use crate::service::ServiceRecord;
 use crate::time::UnixMs;
 
@@ -42,38 +43,20 @@ pub fn missed_until(service: &ServiceRecord, now: UnixMs) -> Option<Firing> {
     (missed > 0).then_some(Firing { instant: None, missed, ..due })
 }
 
-/// Note in the step what is too old to keep; return when the next thing will be.
-pub(super) fn expire(
-    service: &ServiceRecord,
-    job: &JobRecord,
-    spec: &JobSpec,
-    step: &mut JobStep,
-) -> Option<UnixMs> {
-    let is_idle = job.unfinished().next().is_none() && service.slots.is_empty();
-    let ended = job
-        .runs
-        .iter()
-        .rev()
-        .filter_map(|(number, run)| Some((*number, run.state(), run.ended_ms?)));
-    let last_end = ended.clone().map(|(_, _, at)| at).max();
-    let deadline = |ended: UnixMs| UnixMs(ended.0.saturating_add(spec.keep_for_ms));
-    let removal = last_end.filter(|_| spec.temporary && is_idle).map(deadline);
-    step.remove = removal.is_some_and(|at| at <= step.at_ms);
-    let (mut next, mut failed) = (removal, 0);
-    for (newer, (number, state, ended_ms)) in (0..).zip(ended) {
-        // Only newer failures push a failed run out.
-        let ahead = if state == RunState::Failed { failed } else { newer };
-        failed += u32::from(state == RunState::Failed);
-        if newer == 0 {
-            continue;
-        }
-        if ahead < spec.keep_runs && step.at_ms < deadline(ended_ms) {
-            next = next.into_iter().chain([deadline(ended_ms)]).min();
-        } else if service.lanes_of(number).next().is_none() {
-            step.expire.push(number);
+/// Outside `default`, keep the firing of a step from replacing the runs of other owners. Where the log can't say so yet, the
+/// instant gets no run.
+pub(super) fn spare_others(service: &ServiceRecord, has_owners_level: bool, step: &mut JobStep) {
+    let schedule = service.job_spec().and_then(|spec| spec.schedule.as_ref());
+    if let Some(firing) = step.firing.as_mut().filter(|firing| firing.instant.is_some())
+        && schedule.is_some_and(|schedule| schedule.overlap == Overlap::Replace)
+        && project_of(&service.name) != DEFAULT
+        && service.runs_of_others().next().is_some()
+    {
+        step.spares_others = has_owners_level;
+        if !has_owners_level {
+            (firing.instant, firing.missed) = (None, firing.missed + 1);
         }
     }
-    next
 }
 
 #[cfg(test)]

@@ -12,6 +12,7 @@
 mod array;
 mod avoided;
 mod calendar;
+mod expiry;
 mod gang;
 mod lanes;
 mod plan;

@@ -12,9 +12,9 @@ use crate::record::NodeId;
 use crate::service::{Intent, ReplicaRecord, ServiceRecord};
 
 use super::avoided::avoided_nodes;
-use super::calendar;
 use super::lanes::{RunPlan, Surroundings};
 use super::ready::end_of_wait;
+use super::{calendar, expiry};
 
 /// Outcomes from which on further lanes wait for the next change. Chosen: an entry of the log stays below a megabyte.
 const OUTCOMES_MAX: usize = 2_000;
@@ -44,8 +44,9 @@ pub fn reconcile_job(
     if let (Some(job), Some(schedule), true) = (&after.job, &job_spec.schedule, has_calendar) {
         step.firing = calendar::firing(job, schedule, time);
     }
+    calendar::spare_others(&after, view.has_owners_level, &mut step);
     if let Some(firing) = step.firing {
-        after.fire(firing, time);
+        after.fire(firing, step.spares_others, time);
     }
     let Some(job) = &after.job else { return change };
     let (current, mut missing) = (job.current(job_spec), Vec::new());
@@ -72,7 +73,11 @@ pub fn reconcile_job(
     change.stop.extend(idle.map(|(_, replica, _)| replica.fence));
     // A run that this change ends is kept until the next one: its end has to be seen.
     if let (Some(before), true, None) = (&service.job, has_calendar, step.firing) {
-        times.push(calendar::expire(service, before, job_spec, &mut step));
+        times.push(expiry::expire(service, before, job_spec, &mut step));
+    }
+    if view.has_owners_level {
+        let preempted = change.stop.iter().filter(|one| view.reservations.preempted.contains(one));
+        step.preempted = service.replicas_among(preempted).map(|(slot, _)| slot).collect();
     }
     let has_effect = concludes || step != empty;
     let look_in_ms = times.into_iter().flatten().min().map(|at| at.0.saturating_sub(time.0));

@@ -7,6 +7,7 @@ mod gangs;
 mod histories;
 mod interruptions;
 mod needs;
+mod owners;
 mod projects;
 mod queue;
 mod reasons;

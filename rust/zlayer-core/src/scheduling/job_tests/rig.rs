@@ -28,6 +28,8 @@ pub(super) struct Rig {
     pub(super) program: Program,
     pub(super) starts: Vec<Start>,
     pub(super) proposed: Vec<Decision>,
+    /// Who makes the requests, and whether they are forced.
+    pub(super) caller: (&'static str, bool),
 }
 
 /// Declare a job whose tasks take this many cores each.
@@ -65,6 +67,7 @@ impl Rig {
             program: Box::new(move |_| (task_ms, TaskEnd::Succeeded)),
             starts: Vec::new(),
             proposed: Vec::new(),
+            caller: ("ada", false),
         };
         rig.commit(Command::RaiseFeatureLevel { to: level });
         rig.commit(Command::CreateToken {
@@ -174,9 +177,9 @@ impl Rig {
 
     /// Decide on a request, and leave its entry on the way into the log.
     pub(super) fn propose(&mut self, name: &str, verb: ServiceVerb) -> Result<(), String> {
-        let (name, actor) = (name.to_owned(), "ada".to_owned());
+        let (name, actor, force) = (name.to_owned(), self.caller.0.to_owned(), self.caller.1);
         let request =
-            ServiceRequest { name, verb, actor, force: false, dry_run: false, if_revision: None };
+            ServiceRequest { name, verb, actor, force, dry_run: false, if_revision: None };
         let now = self.follow();
         let draft = self.planner.draft(&self.state, &request, now).map_err(|why| match why {
             Undecided::Refused(refusal) => refusal.to_string(),

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use crate::advice::{Advice, AdviceVerb};
 use crate::ca_rotation::{CaRotation, CaStage, CaWaiting};
 use crate::command::{Outcome, Refusal};
 use crate::event_record::EventKind;
@@ -119,7 +120,8 @@ impl State {
         if let Some(rotation) = self.ca_rotation() {
             // A repeat after a lost answer.
             let is_same = rotation.next == new.next;
-            let why = "a rotation is under way: `zlayerd ca status` shows what it is waiting for";
+            let status = Advice::new(AdviceVerb::CaStatus, "");
+            let why = format!("a rotation is under way: {status} shows what it is waiting for");
             return if is_same { Ok(Outcome::Done) } else { Err(rules::invalid("ca", why)) };
         }
         if ![new.previous, ""].contains(&self.ca_certificate.as_str()) {

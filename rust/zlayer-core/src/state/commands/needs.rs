@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use crate::advice::{Advice, AdviceVerb};
 use crate::command::Refusal;
 use crate::event_record::EventKind;
 use crate::needs::{Needs, NeedsStep};
@@ -39,7 +40,8 @@ impl State {
         let mut names = service.needs_of(service.declared()).iter();
         names.find(|name| !is_dry && self.needed(service, name).is_none()).map_or(Ok(()), |name| {
             let why = format!(
-                "there is no service or job {name}: apply it first, or both with `zlayerd apply`"
+                "there is no service or job {name}: apply it first, or both with {}",
+                Advice::new(AdviceVerb::Apply, &service.name)
             );
             Err(rules::invalid("needs", why))
         })

@@ -1,9 +1,11 @@
 //! Events of a job's runs and of its schedule.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::event_record::EventKind;
 use crate::job::{FailureGroup, JobRecord, RunRecord, RunState};
+use crate::service::ServiceRecord;
 use crate::state::control_state::State;
 
 impl State {
@@ -30,6 +32,21 @@ impl State {
             if was.is_none_or(|was| was.ended_ms != run.ended_ms) {
                 self.record_end(name, *number, run);
             }
+        }
+    }
+
+    /// Record an event for each run that has lanes in these slots, which are stopped for another run.
+    pub(super) fn record_preemptions(&mut self, job: &ServiceRecord, slots: &[u32]) {
+        let mut runs: BTreeMap<u64, u32> = BTreeMap::new();
+        let lanes = slots.iter().filter_map(|slot| job.slots.get(slot)?.replicas.last());
+        for lane in lanes.filter_map(|replica| replica.lane.as_ref()) {
+            *runs.entry(lane.run).or_default() += 1;
+        }
+        for (number, count) in runs {
+            let noun = if count == 1 { "task" } else { "tasks" };
+            let detail =
+                format!("run {number}: {count} {noun} stopped for a run with a higher priority");
+            self.record_service_event(EventKind::RunPreempted, &job.name, &detail);
         }
     }
 

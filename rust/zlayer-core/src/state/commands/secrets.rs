@@ -6,11 +6,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use crate::advice::{Advice, AdviceVerb};
 use crate::command::{Outcome, Refusal};
 use crate::event_record::EventKind;
-use crate::job::JobRecord;
+use crate::job::{JobRecord, OWNERS_LEVEL};
 use crate::labels::NAME_RULE;
-use crate::project::{QualifiedName, is_qualified, local_name, project_of, sibling};
+use crate::project::{DEFAULT, QualifiedName, is_qualified, local_name, project_of, sibling};
 use crate::record::NodeId;
 use crate::rollout::Phase;
 use crate::secret::{SealedSecret, SecretRecord};
@@ -143,7 +144,13 @@ impl State {
         for used in declared.into_iter().flat_map(|version| version.spec.secret_uses()) {
             let name = used.secret;
             let why = match self.secret(&sibling(&service.name, name)) {
-                None => format!("there is no secret {name}: run `zlayerd secret put {name}` first"),
+                None => {
+                    let put = Advice::new(AdviceVerb::SecretPut, sibling(&service.name, name));
+                    // The digest has the words of a refusal, so all members must use the same.
+                    let is_mixed = self.feature_level() < 6;
+                    let put = if is_mixed { put.without_project() } else { put.to_string() };
+                    format!("there is no secret {name}: run {put} first")
+                }
                 Some(secret) if used.is_variable && !secret.value.is_text => {
                     format!("secret {name} is not UTF-8 text, or has a NUL byte: pass it as a file")
                 }
@@ -233,8 +240,8 @@ impl State {
             self.record_secret_event(&secret);
             self.record_secret(secret);
         }
-        let restarted = self.restart_users(name, &value.id, actor);
-        Ok(Outcome::SecretWritten { version, changed, restarted })
+        let (restarted, outdated) = self.restart_users(name, &value.id, actor);
+        Ok(Outcome::SecretWritten { version, changed, restarted, outdated })
     }
 
     fn check_room_for(&self, secret: &SecretRecord) -> Result<(), Refusal> {
@@ -270,21 +277,31 @@ impl State {
         Ok(())
     }
 
-    /// Make a new version of each service whose target has another value of the secret; return their names.
-    fn restart_users(&mut self, secret: &str, id: &str, actor: &str) -> Vec<String> {
+    /// Make a new version of each service whose target has another value of the secret; return their names, and the names
+    /// of those that get none: they have an account, a path or another setting that their project has withdrawn.
+    fn restart_users(&mut self, secret: &str, id: &str, actor: &str) -> (Vec<String>, Vec<String>) {
         let QualifiedName { project, name } = QualifiedName::of(secret);
         let is_behind = |version: &VersionRecord| {
             version.spec.secret_uses().any(|used| used.secret == name)
                 && version.secrets.get(secret).is_none_or(|pinned| pinned != id)
         };
         let behind = self.services.values().filter(|one| target(one).is_some_and(is_behind));
-        let behind: Vec<_> =
-            behind.filter(|one| project_of(&one.name) == project).cloned().collect();
+        let has_rules = project != DEFAULT && self.feature_level() >= OWNERS_LEVEL;
+        let rules = self.existing_project(project).ok().filter(|_| has_rules);
+        let is_admitted = |one: &Arc<ServiceRecord>| {
+            let pair = rules.zip(target(one)).filter(|_| one.intent != Intent::Remove);
+            pair.is_none_or(|(rules, version)| rules.has_admitted(&version.spec))
+        };
+        let (behind, outdated): (Vec<_>, Vec<_>) =
+            behind.filter(|one| project_of(&one.name) == project).cloned().partition(is_admitted);
         let (mut restarted, mut released) = (Vec::new(), BTreeSet::new());
         for before in behind {
             let mut service = ServiceRecord::clone(&before);
+            // The runs of a schedule belong to the owner of its version, and stay theirs.
+            let keeps_owner = has_rules && service.job.is_some();
+            let owner = if keeps_owner { service.target_owner() } else { actor.to_owned() };
             // Only one that is being removed refuses.
-            if service.carry_out(&ServiceVerb::Restart, self.now, actor).is_err() {
+            if service.carry_out(&ServiceVerb::Restart, self.now, &owner).is_err() {
                 continue;
             }
             // The version that an operator has stopped must not spread.
@@ -300,7 +317,7 @@ impl State {
             self.services.insert(service.id, Arc::new(service));
         }
         self.drop_unused_values(&released);
-        restarted
+        (restarted, outdated.iter().map(|one| one.name.clone()).collect())
     }
 
     pub(in crate::state) fn remove_secret(&mut self, name: &str) -> Applied {

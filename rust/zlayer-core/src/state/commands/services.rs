@@ -179,6 +179,7 @@ impl State {
         if let Some(job) = &service.job {
             let before = known.as_ref().and_then(|known| known.job.as_ref());
             self.record_run_events(name, before.unwrap_or(&JobRecord::default()), job);
+            step.job.iter().for_each(|step| self.record_preemptions(&service, &step.preempted));
         }
         if service.intent == Intent::Remove && service.slots.is_empty() {
             self.service_ids.remove(name);

@@ -2,6 +2,7 @@
 
 use serde::Serialize;
 
+use crate::advice::{Advice, AdviceVerb};
 use crate::command::{Outcome, Refusal};
 use crate::event_record::EventKind;
 use crate::record::NodeId;
@@ -76,7 +77,8 @@ impl State {
         let own = self.volumes.of_service(&service.name);
         let is_counted = |(slot, own): (&u32, &SlotVolumes)| NodeId::from(*slot) != own.node;
         if spec.kind == Kind::PerNode && own.iter().any(is_counted) {
-            let why = "its volumes are those of a service of another kind: see `zlayerd volume ls`";
+            let list = Advice::new(AdviceVerb::VolumeLs, &service.name);
+            let why = format!("its volumes are those of a service of another kind: see {list}");
             return Err(rules::invalid("kind", why));
         }
         let missing = |slot: u32| {

@@ -19,7 +19,7 @@ fn put(number: u8, is_text: bool) -> Command {
 
 fn written(version: u64, changed: bool, restarted: &[&str]) -> Outcome {
     let restarted = restarted.iter().map(ToString::to_string).collect();
-    Outcome::SecretWritten { version, changed, restarted }
+    Outcome::SecretWritten { version, changed, restarted, outdated: Vec::new() }
 }
 
 fn change(log: &Log, verb: Option<ServiceVerb>, step: ServiceStep) -> Command {

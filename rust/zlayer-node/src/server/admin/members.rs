@@ -109,6 +109,7 @@ pub(crate) fn local_document(admin: &Admin) -> MembersView {
             leader: None,
             term: 0,
             joining: None,
+            retired: Vec::new(),
         };
     };
     let mut others = peers.into_iter();
@@ -149,6 +150,7 @@ pub(crate) fn local_document(admin: &Admin) -> MembersView {
         leader: Some(leader),
         term: 0,
         joining: None,
+        retired: Vec::new(),
     }
 }
 
@@ -253,6 +255,9 @@ pub(crate) fn document(admin: &Admin, replicated: &Replicated) -> MembersView {
         leader: health.leader,
         term: health.term,
         joining: None,
+        retired: admin.common.state.with_state(|state| {
+            state.servers().filter(|server| server.removed).map(|server| server.id).collect()
+        }),
     }
 }
 

@@ -182,6 +182,7 @@ impl EventFollower {
             | EventKind::RunFailed
             | EventKind::RunCancelled
             | EventKind::RunMissed
+            | EventKind::RunPreempted
             | EventKind::ReplicaEntered
             | EventKind::Conflict => {}
         }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use zlayer_core::advice::{Advice, AdviceVerb};
 use zlayer_core::command::{Command, Outcome};
 use zlayer_core::record::NodeId;
 use zlayer_core::retention::{Moment, Overdue, Retention};
@@ -67,8 +68,8 @@ impl NodeRetention {
             let why = match overdue {
                 _ if engine.view(node_id).is_some_and(|node| node.connected) => continue,
                 Overdue::MayRunReplicas => {
-                    "its replicas may still run: once the machine is off, use `zlayerd node remove`"
-                        .to_owned()
+                    let remove = Advice::new(AdviceVerb::NodeRemove, node_id);
+                    format!("its replicas may still run: once the machine is off, use {remove}")
                 }
                 Overdue::Remove => {
                     let actor = format!("node_retention of server {}", common.node_id);

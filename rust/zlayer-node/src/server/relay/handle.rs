@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use zlayer_core::advice::{Advice, AdviceVerb};
 use zlayer_core::command::{Command, Outcome, Refusal};
 use zlayer_raft::{Replicated, SERVERS_MAX};
 
@@ -53,7 +54,8 @@ fn refuse_node_of_server(
     admin.common.state.with_state(|state| state.node(*id).map(drop))?;
     let why = match replicated {
         Some(replicated) if replicated.members().peers.contains_key(id) => {
-            format!("{id} is a server: `zlayerd raft remove {id}` removes it, with its node")
+            let remove = Advice::new(AdviceVerb::RaftRemove, id);
+            format!("{id} is a server: {remove} removes it, with its node")
         }
         None if *id == admin.common.node_id => {
             format!("{id} is this server, the only one: stop it instead")

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use zlayer_core::advice::Explanation;
 use zlayer_core::placement::{Avoid, Miss};
 use zlayer_core::qualified_name::local_name;
 use zlayer_core::reconcile::Change;
@@ -135,8 +136,9 @@ pub(super) fn summary(
         failed: one.needs.failure().is_some(),
         text: one.to_string(),
     });
-    let message =
-        message(fleet, service, memory, now).or_else(|| Some(waiting.as_ref()?.text.clone()));
+    let message = message(fleet, service, memory, now)
+        .map(|one| one.text)
+        .or_else(|| Some(waiting.as_ref()?.text.clone()));
     let (mut running, mut moving) = (0, 0);
     for (_, replica) in service.replicas() {
         running += usize::from(!fleet.view.ended.contains(&replica.fence));
@@ -221,7 +223,7 @@ pub(super) fn message(
     service: &ServiceRecord,
     memory: &ServiceMemory,
     now: MonoMs,
-) -> Option<String> {
+) -> Option<Explanation> {
     let avoid = memory.failures.avoided(now);
     let room = wanted_room(service, &memory.pending_slots, &avoid).filter(|_| memory.pending > 0);
     let shortage = room.and_then(|room| fleet.shortage(&room));
@@ -232,10 +234,10 @@ pub(super) fn message(
         _ => true,
     });
     let awaited = awaited.map(|wait| match wait.what {
-        WaitFor::Decision(why) => why.to_string(),
-        _ => wait.describe(&service.name, &fleet.names, now),
+        WaitFor::Decision(why) => why.to_string().into(),
+        _ => wait.explain(&service.name, &fleet.names, now),
     });
-    let shortage = shortage.map(|shortage| format!("waiting for room: {shortage}"));
+    let shortage = shortage.map(|shortage| shortage.explanation.after("waiting for room: "));
     let failure = match service.rollout.phase {
         // Slots may wait because their nodes have failed them.
         Phase::Rolling | Phase::Done => memory.last_failure.clone().filter(|_| {
@@ -259,9 +261,8 @@ pub(super) fn message(
             None => format!("{name}.{slot} may still run on node {node}, which is lost: {STAYS}"),
         }
     });
-    let parts: Vec<String> =
-        [awaited, shortage, failure, hold_note(service), stays].into_iter().flatten().collect();
-    (!parts.is_empty()).then(|| parts.join("; "))
+    let others = [failure, hold_note(service), stays].map(|text| text.map(Explanation::from));
+    Explanation::joined([awaited, shortage].into_iter().chain(others))
 }
 
 /// Explain a hold that the service's `update` settings do not.

@@ -169,6 +169,11 @@ impl<'a> JobDocument<'a> {
         (answer.cancelled, answer.notes) = run_ends::cancelled_runs(state, self.service, request);
         answer.notes.extend(run_ends::hidden_run(state, self.service, request));
         answer.notes.extend(self.gang_warning(decision.change.starts().map(|new| new.grant.node)));
+        let starts_run =
+            !matches!(verb, ServiceVerb::Job(JobVerb::Cancel { .. } | JobVerb::Remove));
+        if let Some(run) = run.filter(|_| starts_run) {
+            answer.notes.extend(self.planner.fleet().needs_of_others(self.service, run));
+        }
         let unmet = run.filter(|run| run.waits_for_needs() || run.failed_need().is_some());
         answer.notes.extend(unmet.and_then(|run| self.message(number, run, 0)));
         let missing = decision.change.job.iter().flat_map(|job| &job.missing);
@@ -220,6 +225,7 @@ impl<'a> JobDocument<'a> {
             verdict: verdict.with_detail(detail(run, message.clone())),
             notes: notes
                 .map(|(_, node, text)| format!("on node {}: {text}", names.of(*node)))
+                .chain(self.planner.fleet().needs_of_others(self.service, run))
                 .collect(),
             message,
         }

@@ -1,6 +1,6 @@
 //! What a person would not expect of a change, judged by the state before it.
 
-use zlayer_core::qualified_name::local_name;
+use zlayer_core::advice::{Advice, AdviceVerb};
 use zlayer_core::rollout::Phase;
 use zlayer_core::scheduling::Decision;
 use zlayer_core::service::{Intent, ServiceRecord, ServiceVerb};
@@ -35,7 +35,8 @@ fn dependents(state: &State, service: &ServiceRecord) -> Option<String> {
 
 fn kept_volumes(service: &ServiceRecord) -> Option<String> {
     let has_any = service.spec(service.rollout.target()).ok()?.has_named_volumes();
-    has_any.then(|| "its volumes stay: `zlayerd volume ls` lists them".to_owned())
+    let list = Advice::new(AdviceVerb::VolumeLs, &service.name);
+    has_any.then(|| format!("its volumes stay: {list} lists them"))
 }
 
 /// Explain a new version that the file does not show.
@@ -54,8 +55,8 @@ fn repeated_rollback(before: &ServiceRecord) -> Option<String> {
     (before.declared() == version && before.rollout.former().is_none()).then(|| {
         format!(
             "a rollback to version {version} was made already, and this goes no further; \
-             choose another with `--to`: `zlayerd service inspect {}` lists them",
-            local_name(&before.name)
+             choose another with `--to`: {} lists them",
+            Advice::new(AdviceVerb::ServiceInspect, &before.name)
         )
     })
 }

@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use zlayer_core::advice::{Advice, AdviceVerb};
 use zlayer_core::job::{FailureGroup, Halt, IndexSet, RunRecord, RunState};
 use zlayer_core::qualified_name::local_name;
 use zlayer_core::scheduling::ServiceRequest;
@@ -90,7 +91,8 @@ pub(super) fn cancelled_runs(
         let version = run.version;
         let text = format!(
             "{did} run {number} (version {version}), which was queued{by} and had not started; \
-             `zlayerd job retry {name} --run {number}` queues it again"
+             {} queues it again",
+            Advice::new(AdviceVerb::JobRetry, &service.name).with(number)
         );
         (number, text)
     };

@@ -3,6 +3,7 @@
 use std::cell::Cell;
 use std::sync::Arc;
 
+use zlayer_core::advice::Explanation;
 use zlayer_core::qualified_name::local_name;
 use zlayer_core::record::NodeId;
 use zlayer_core::scheduling::{Planner, ServiceMemory};
@@ -74,7 +75,7 @@ impl<'a> Judge<'a> {
     }
 
     /// Say the first thing to know about a service that is not as declared.
-    fn detail(&self, service: &ServiceRecord, facts: &ServiceFacts) -> Option<String> {
+    fn detail(&self, service: &ServiceRecord, facts: &ServiceFacts) -> Option<Explanation> {
         let (fleet, memory) = (self.planner.fleet(), self.planner.memory(&service.name));
         let named = |replica: ReplicaRef| {
             format!(
@@ -87,26 +88,28 @@ impl<'a> Judge<'a> {
         if let Some(replica) = facts.failing {
             let status = fleet.statuses.get(&replica.fence);
             let said = status.filter(|status| !status.detail.is_empty());
-            return Some(match (said, status.map_or(0, |status| status.restarts)) {
+            let text = match (said, status.map_or(0, |status| status.restarts)) {
                 (Some(status), _) => format!("{}: {}", named(replica), status.detail),
                 (None, 0) => format!("{} is not healthy", named(replica)),
                 (None, restarts) => format!("{} keeps restarting ({restarts})", named(replica)),
-            });
+            };
+            return Some(text.into());
         }
         let memory = memory?;
         if facts.pending > 0 {
             let noun = if facts.pending == 1 { "replica" } else { "replicas" };
-            let why = [self.lack_of_room(service, memory), memory.last_failure.clone()];
-            let why = why.into_iter().flatten().collect::<Vec<_>>().join("; ");
-            let colon = if why.is_empty() { "" } else { ": " };
-            return Some(format!("no node for {} {noun}{colon}{why}", facts.pending));
+            let failure = memory.last_failure.clone().map(Explanation::from);
+            let why = Explanation::joined([self.lack_of_room(service, memory), failure]);
+            let colon = if why.is_some() { ": " } else { "" };
+            let start = format!("no node for {} {noun}{colon}", facts.pending);
+            return Some(why.unwrap_or_default().after(&start));
         }
         if let Some(replica) = facts.unheard {
-            return Some(format!("no contact with the worker of {}", named(replica)));
+            return Some(format!("no contact with the worker of {}", named(replica)).into());
         }
         let has_wait = !memory.waits.is_empty() && !service.rollout.keeps_trying();
         let waiting = if has_wait { "waiting for " } else { "" };
-        message(fleet, service, memory, self.now).map(|message| format!("{waiting}{message}"))
+        message(fleet, service, memory, self.now).map(|message| message.after(waiting))
     }
 
     /// Say why replicas have no node; nothing once this answer has explained many.
@@ -114,14 +117,14 @@ impl<'a> Judge<'a> {
         &self,
         service: &ServiceRecord,
         memory: &ServiceMemory,
-    ) -> Option<String> {
+    ) -> Option<Explanation> {
         let fleet = self.planner.fleet();
         if self.explained.replace(self.explained.get() + fleet.fleet.len()) > EXPLAINED_MAX {
             return None;
         }
         let avoid = memory.failures.avoided(self.now);
         let shortage = fleet.shortage(&wanted_room(service, &memory.pending_slots, &avoid)?)?;
-        Some(shortage.to_string())
+        Some(shortage.explanation)
     }
 
     fn name_of(&self, id: NodeId) -> String {

@@ -10,6 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use zlayer_core::advice::{Advice, AdviceVerb};
 use zlayer_core::record::{LAST_SERVER_ID, NodeId};
 
 use crate::answers::members::PeerListsView;
@@ -103,7 +104,8 @@ impl PeerLists {
                 node = id,
                 lacks_this_node = now.lacks_own,
                 stops_changes = now.is_far,
-                "a node has a different cluster.peers: `zlayerd status` shows what is left to do"
+                "a node has a different cluster.peers: {} shows what is left to do",
+                Advice::new(AdviceVerb::Status, "")
             );
         }
         before != Some(now)

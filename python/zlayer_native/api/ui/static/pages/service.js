@@ -6,7 +6,7 @@ import { serviceChanged, useResource } from "../lib/resource.js";
 import { link, linkWith, replace, whole } from "../lib/route.js";
 import { html, useEffect } from "../lib/view.js";
 import { ActionButton } from "../parts/action.js";
-import { Bar, Card, Count, Heading, Health, Loaded, Notice, Reason, SameInCli, State, Tabs, Tile, nodeLink, serviceLink, toneOf } from "../parts/basics.js";
+import { Advice, Bar, Card, Count, Heading, Health, Loaded, Notice, Reason, SameInCli, State, Tabs, Tile, nodeLink, serviceLink, toneOf } from "../parts/basics.js";
 import { EventTable, useEvents } from "../parts/events.js";
 import { Log } from "../parts/log.js";
 import { Choice, Filters, PAGE_ROWS, Pager, Table, pageOffset } from "../parts/table.js";
@@ -123,6 +123,7 @@ function Cause({ service, tab }) {
   const detail = isStuck || service.phase === "done" ? "why" : "rollout";
   return !["ok", "stopped"].includes(service.health) && html`<${Notice} tone=${toneOf(service.health)}>
     <${Reason} of=${service} />. ${tab !== detail && serviceLink(service.name, { tab: detail }, "Details")}
+    <${Advice} of=${service} />
   <//>`;
 }
 

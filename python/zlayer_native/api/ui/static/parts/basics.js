@@ -7,7 +7,7 @@ import { html, useEffect, useState } from "../lib/view.js";
 
 const STATES_BY_TONE = {
   ok: "run_succeeded ready healthy ok done succeeded leader voter recovered joined enrolled",
-  warn: "run_missed suspect degraded unhealthy unknown paused rolling_back rolled_back expiry_held conflict",
+  warn: "run_missed run_preempted suspect degraded unhealthy unknown paused rolling_back rolled_back expiry_held conflict",
   bad: "unreachable down failed held split_brain identity_copied run_failed",
   busy: "run_started draining cordoned updating rolling starting fetching installing running learner drain_started rollout_changed service_changed",
 };
@@ -120,6 +120,9 @@ export function Command({ text }) {
   }
   return html`<div class="command"><code>${text}</code><button type="button" class="quiet" onClick=${copy}>${label}</button></div>`;
 }
+
+/** The commands that a verdict suggests, ready to be copied. */
+export const Advice = ({ of }) => verdictOf(of).advice?.map(({ command }) => html`<${Command} key=${command} text=${command} />`);
 
 /** The command that shows the same as the page. */
 export const SameInCli = ({ text }) => html`<div class="row muted"><span>In a terminal</span><${Command} text=${text} /></div>`;

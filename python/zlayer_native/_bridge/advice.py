@@ -1,0 +1,17 @@
+"""The advice in error messages. Twin of `rust/zlayer-py/src/advice.rs`."""
+
+from __future__ import annotations
+
+import json
+from typing import TYPE_CHECKING
+
+from zlayer_native import _native
+
+if TYPE_CHECKING:
+    from zlayer_native._bridge.generated.services import Advice
+
+
+def advice_in(message: str) -> list[Advice]:
+    """Return the advice that an error message has, as data."""
+    found: list[Advice] = json.loads(_native.advice_in(message))
+    return found

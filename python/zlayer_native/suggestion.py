@@ -1,0 +1,54 @@
+"""Completes the commands that a message suggests, so that they reach what the message is about."""
+
+from __future__ import annotations
+
+import re
+import shlex
+from collections.abc import Mapping
+
+#: A command in backticks, up to the place for further options.
+_COMMAND = r"(?<=`)zlayerd [^`\n]*?(?= -- [^`\n]*`|`)"
+#: The commands that ask no server, and so take no connection options.
+_LOCAL = (
+    r"zlayerd (?:bench|completion|config|context|dev|init|man|server|systemd|worker"
+    r"|version|raft recover|raft snapshot (?:inspect|restore))(?: |$)"
+)
+#: The commands whose names mean something else in each project.
+_IN_PROJECT = (
+    r"zlayerd (?:apply|cp|events|exec|job|port-forward|queue|run|secret|service|top|usage|volume)"
+    r"(?: |$)"
+)
+_NAMES_PROJECT = r" (?:--project|--all-projects|-A)(?: |$)"
+
+
+def with_project(message: str, project: str) -> str:
+    """Add `--project` to the suggested commands that act in a project and name none."""
+
+    def complete(found: re.Match[str]) -> str:
+        is_open = re.match(_IN_PROJECT, found[0]) and not re.search(_NAMES_PROJECT, found[0])
+        return f"{found[0]} --project {shlex.quote(project)}" if is_open else found[0]
+
+    return re.sub(_COMMAND, complete, message)
+
+
+def without_project(message: str, project: str) -> str:
+    """Take `--project` with this value out of the suggested commands that act in a project."""
+
+    def shorten(found: re.Match[str]) -> str:
+        is_in_project = re.match(_IN_PROJECT, found[0])
+        return found[0].removesuffix(f" --project {project}") if is_in_project else found[0]
+
+    return re.sub(_COMMAND, shorten, message)
+
+
+def with_connection(message: str, options: Mapping[str, str]) -> str:
+    """Add options such as `--context` to the suggested commands that ask a server and lack them."""
+
+    def complete(found: re.Match[str]) -> str:
+        if re.match(_LOCAL, found[0]):
+            return found[0]
+        words = found[0].split()
+        lacking = ((flag, value) for flag, value in options.items() if flag not in words)
+        return found[0] + "".join(f" {flag} {shlex.quote(value)}" for flag, value in lacking)
+
+    return re.sub(_COMMAND, complete, message)

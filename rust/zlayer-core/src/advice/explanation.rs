@@ -1,0 +1,56 @@
+//! A text for people, together with the advice that it gives.
+
+use std::fmt;
+
+use super::Advice;
+
+/// A text for people, together with the advice that it gives.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Explanation {
+    /// The text, which has the words of the advice in it.
+    pub text: String,
+    /// The same advice as data.
+    pub advice: Vec<Advice>,
+}
+
+impl Explanation {
+    /// Make one without advice.
+    pub fn new(text: impl Into<String>) -> Self {
+        Self { text: text.into(), advice: Vec::new() }
+    }
+
+    /// Add advice that the text gives.
+    #[must_use]
+    pub fn advising(mut self, advice: Advice) -> Self {
+        self.advice.push(advice);
+        self
+    }
+
+    /// Put words before the text.
+    #[must_use]
+    pub fn after(mut self, start: &str) -> Self {
+        self.text.insert_str(0, start);
+        self
+    }
+
+    /// Join those that there are with semicolons.
+    pub fn joined(parts: impl IntoIterator<Item = Option<Self>>) -> Option<Self> {
+        parts.into_iter().flatten().reduce(|mut all, next| {
+            all.text = format!("{}; {}", all.text, next.text);
+            all.advice.extend(next.advice);
+            all
+        })
+    }
+}
+
+impl From<String> for Explanation {
+    fn from(text: String) -> Self {
+        Self::new(text)
+    }
+}
+
+impl fmt::Display for Explanation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.text)
+    }
+}

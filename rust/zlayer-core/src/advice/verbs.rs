@@ -1,0 +1,103 @@
+//! Every command that the core suggests. `tests/cluster/projects/test_advice.py` reads this table, and runs each row.
+
+use serde::Serialize;
+
+/// What the subject of a piece of advice is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum About {
+    Service,
+    Job,
+    Volume,
+    Secret,
+    /// A project itself, which the command names as its argument.
+    Project,
+    /// A node, a server, or nothing in particular.
+    Cluster,
+}
+
+/// Who may follow a piece of advice.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Who {
+    /// Also the tokens of a project.
+    Member,
+    /// Only a token without a project.
+    Admin,
+}
+
+macro_rules! verbs {
+    ($($(#[$doc:meta])* $verb:ident => $about:ident, $who:ident, $words:literal;)*) => {
+        /// What a piece of advice suggests. Later releases may add to these.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+        #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+        #[serde(rename_all = "snake_case")]
+        pub enum AdviceVerb {
+            $($(#[$doc])* $verb,)*
+        }
+
+        impl AdviceVerb {
+            pub(super) const ALL: &[Self] = &[$(Self::$verb,)*];
+
+            /// Return its subject's kind, who may run it, and its words on the command line.
+            pub(super) const fn row(self) -> (About, Who, &'static str) {
+                match self {
+                    $(Self::$verb => (About::$about, Who::$who, $words),)*
+                }
+            }
+        }
+    };
+}
+
+verbs! {
+    /// List the services of the project.
+    ServiceLs => Service, Member, "service ls";
+    /// List the services of all projects.
+    ServiceLsAll => Cluster, Admin, "service ls --all-projects";
+    /// Show the replicas of a service.
+    ServicePs => Service, Member, "service ps {subject}";
+    /// Show why each node does not take a replica of a service.
+    ServiceWhy => Service, Member, "service ps {subject} --why";
+    /// Show a service with its versions.
+    ServiceInspect => Service, Member, "service inspect {subject}";
+    /// Stop a service, and wait until its replicas have ended.
+    ServiceStop => Service, Member, "service stop {subject} --wait";
+    /// Apply all files of a folder together.
+    Apply => Service, Member, "apply -f FOLDER";
+    /// List the jobs of the project.
+    JobLs => Job, Member, "job ls";
+    /// List the jobs of all projects.
+    JobLsAll => Cluster, Admin, "job ls --all-projects";
+    /// Show a job with its newest run.
+    JobPs => Job, Member, "job ps {subject}";
+    /// Queue a run again; the argument is its number.
+    JobRetry => Job, Member, "job retry {subject} --run {argument}";
+    /// Remove a job with its runs.
+    JobRm => Job, Member, "job rm {subject}";
+    /// List the volumes of the project.
+    VolumeLs => Volume, Member, "volume ls";
+    /// Give up the data of a volume whose node is gone.
+    VolumeDiscard => Volume, Member, "volume rm --force {subject}";
+    /// Set a secret.
+    SecretPut => Secret, Member, "secret put {subject}";
+    /// Set the paths that a project may use.
+    ProjectAllowPath => Project, Admin, "project update {subject} --allow-path PATH";
+    /// Change the quota of a project.
+    ProjectQuota => Project, Admin, "project update {subject} --quota RESOURCE=AMOUNT";
+    /// Give a worker or a client a grant, which is the argument.
+    NodeGrant => Cluster, Admin, "node grant {subject} {argument}";
+    /// Remove a node whose machine is off.
+    NodeRemove => Cluster, Admin, "node remove {subject}";
+    /// Show the cluster's health.
+    Status => Cluster, Member, "status";
+    /// List the servers.
+    RaftPeers => Cluster, Admin, "raft peers";
+    /// Add a server in mode `raft`.
+    RaftAdd => Cluster, Admin, "raft add ID --raft HOST:PORT --api HOST:PORT";
+    /// Remove a server.
+    RaftRemove => Cluster, Admin, "raft remove {subject}";
+    /// Show the feature levels of the servers.
+    FeatureLevelShow => Cluster, Admin, "raft feature-level show";
+    /// Let the feature level rise again.
+    FeatureLevelRelease => Cluster, Admin, "raft feature-level release";
+    /// Show how far a rotation of the CA has come.
+    CaStatus => Cluster, Admin, "ca status";
+}

@@ -1,0 +1,66 @@
+//! Decides which finished runs of a job are forgotten.
+//!
+//! In `default`, the newest version says how long all runs are kept. In other projects, colleagues share the names of jobs: each
+//! run is kept as its own version says, and only the runs of its own owner count against it.
+
+use std::collections::BTreeMap;
+
+use crate::job::{JobRecord, JobSpec, JobStep, RunRecord, RunState};
+use crate::qualified_name::{DEFAULT, project_of};
+use crate::service::ServiceRecord;
+use crate::time::UnixMs;
+
+/// Owners whose last run is kept whatever its age, the most recent first. It bounds a job that ever new tokens run.
+const OWNERS_MAX: usize = 100;
+
+/// The newer runs of one owner.
+#[derive(Default)]
+struct Newer {
+    all: u32,
+    failed: u32,
+}
+
+/// Note in the step what is too old to keep; return when the next thing will be. `newest` is what the newest version declares.
+pub(super) fn expire<'a>(
+    service: &'a ServiceRecord,
+    job: &'a JobRecord,
+    newest: &'a JobSpec,
+    step: &mut JobStep,
+) -> Option<UnixMs> {
+    let has_owners = project_of(&service.name) != DEFAULT;
+    let spec_of = |run: &RunRecord| {
+        let own = service.spec(run.version).ok().filter(|_| has_owners);
+        own.and_then(|spec| spec.job.as_deref()).unwrap_or(newest)
+    };
+    let deadline =
+        |run: &RunRecord| Some(UnixMs(run.ended_ms?.0.saturating_add(spec_of(run).keep_for_ms)));
+    // A one-off command goes with its last run, unless it has taken the name of a colleague's lasting job.
+    let is_lasting = |number: &u64| {
+        let run = &job.runs[number];
+        !spec_of(run).temporary && service.owner_of(run) != service.target_owner()
+    };
+    let is_idle = job.unfinished().next().is_none() && service.slots.is_empty();
+    let is_removable = newest.temporary && is_idle && !job.runs.keys().any(is_lasting);
+    let removal = job.runs.values().filter_map(|run| deadline(run)).max().filter(|_| is_removable);
+    step.remove = removal.is_some_and(|at| at <= step.at_ms);
+    let (mut next, mut owners) = (removal, BTreeMap::<&str, Newer>::new());
+    for (&number, run) in job.runs.iter().rev() {
+        let Some(deadline) = deadline(run) else { continue };
+        let is_recent_owner = owners.len() < OWNERS_MAX;
+        let newer = owners.entry(if has_owners { service.owner_of(run) } else { "" }).or_default();
+        let (is_last, has_failed) = (newer.all == 0, run.state() == RunState::Failed);
+        // Only newer failures push a failed run out.
+        let ahead = if has_failed { newer.failed } else { newer.all };
+        newer.all += 1;
+        newer.failed += u32::from(has_failed);
+        if is_last && is_recent_owner {
+            continue;
+        }
+        if ahead < spec_of(run).keep_runs && step.at_ms < deadline {
+            next = next.into_iter().chain([deadline]).min();
+        } else if service.lanes_of(number).next().is_none() {
+            step.expire.push(number);
+        }
+    }
+    next
+}

@@ -1,0 +1,165 @@
+//! Colleagues in one project, whose jobs have the same names.
+
+use super::rig::{Rig, array, job};
+use crate::command::{Command, Outcome};
+use crate::event_record::EventKind;
+use crate::job::{JobSpec, JobVerb, RunState};
+use crate::project::ProjectRecord;
+use crate::record::Value;
+use crate::schedule::{Overlap, Schedule};
+use crate::scheduling::MIN_RUN_MS;
+use crate::secret::SealedSecret;
+use crate::service::{ServiceVerb, Spec};
+
+const BOB: (&str, bool) = ("bob", false);
+
+fn put_project(rig: &mut Rig, user: &str) {
+    let project = Box::new(ProjectRecord { user: Some(user.into()), ..ProjectRecord::new("lab") });
+    assert_eq!(rig.commit(Command::PutProject { project, if_revision: None }), Outcome::Done);
+}
+
+fn lab(level: u32, task_ms: u64) -> Rig {
+    let mut rig = Rig::at_level(level, &[2], task_ms);
+    put_project(&mut rig, "lab");
+    rig.tick();
+    rig
+}
+
+fn kept(rig: &mut Rig, name: &str) -> Vec<u64> {
+    rig.pass(300);
+    rig.job(name).runs.keys().copied().collect()
+}
+
+fn states(rig: &Rig, name: &str) -> Vec<RunState> {
+    rig.job(name).runs.values().map(|run| run.state()).collect()
+}
+
+fn needing(name: &str) -> Spec {
+    Spec { needs: vec![name.into()], ..job(0, array(1)) }
+}
+
+fn replacing() -> Spec {
+    let schedule = Schedule { overlap: Overlap::Replace, ..Schedule::new("* * * * * *") };
+    job(1, JobSpec { schedule: Some(schedule), ..array(1) })
+}
+
+#[test]
+fn only_the_runs_of_its_owner_push_a_run_out_except_in_default() {
+    for (name, expected) in [("lab..train", &[2, 3, 6][..]), ("train", &[6])] {
+        let mut rig = lab(5, 20);
+        for (caller, keep_runs) in [(("ada", false), 2), (BOB, 1)] {
+            rig.caller = caller;
+            rig.apply(name, job(1, JobSpec { keep_runs, ..array(1) }));
+            for _ in 0..2 {
+                rig.finish(name, 1_000);
+                rig.tell(name, JobVerb::Trigger).unwrap();
+            }
+            rig.finish(name, 1_000);
+        }
+        assert_eq!(kept(&mut rig, name), expected);
+    }
+}
+
+#[test]
+fn a_run_is_kept_for_the_time_that_it_was_made_with_and_a_one_off_command_leaves_it() {
+    let mut rig = lab(5, 20);
+    rig.apply("lab..train", job(1, JobSpec { keep_for_ms: 3_000, ..array(1) }));
+    rig.finish("lab..train", 1_000);
+    rig.tell("lab..train", JobVerb::Trigger).unwrap();
+    rig.finish("lab..train", 1_000);
+    rig.caller = BOB;
+    rig.apply("lab..train", job(1, JobSpec { keep_for_ms: 1, temporary: true, ..array(1) }));
+    rig.finish("lab..train", 1_000);
+    assert_eq!(kept(&mut rig, "lab..train"), [1, 2, 3]);
+    rig.pass(3_000);
+    assert_eq!(kept(&mut rig, "lab..train"), [2, 3]);
+}
+
+#[test]
+fn a_schedule_replaces_only_the_runs_of_its_owner() {
+    use RunState::{Cancelled, Queued, Running};
+    for (level, expected) in [(6, &[Running, Cancelled, Queued][..]), (5, &[Running])] {
+        let mut rig = lab(level, 60_000);
+        rig.apply("lab..train", job(1, array(1)));
+        rig.pass(200);
+        rig.caller = BOB;
+        rig.apply("lab..train", replacing());
+        rig.pass(2_200);
+        assert_eq!(states(&rig, "lab..train"), expected, "level {level}");
+    }
+}
+
+#[test]
+fn a_run_that_a_colleague_waits_for_is_cancelled_only_by_force() {
+    let mut rig = lab(5, 60_000);
+    rig.apply("lab..prep", job(1, array(1)));
+    rig.apply("lab..train", needing("prep"));
+    rig.caller = BOB;
+    rig.apply("lab..report", needing("train"));
+    let report = rig.state.service("lab..report").unwrap();
+    let notes = rig.planner.fleet().needs_of_others(report, rig.run("lab..report"));
+    assert_eq!(notes, ["it takes run 1 of train, which belongs to ada"]);
+    rig.caller = ("ada", false);
+    for verb in [JobVerb::Cancel { run: None }, JobVerb::Remove] {
+        let why = rig.tell("lab..prep", verb).unwrap_err();
+        assert!(why.ends_with("report, which belongs to bob"), "{why}");
+    }
+    rig.caller = ("ada", true);
+    rig.tell("lab..prep", JobVerb::Cancel { run: None }).unwrap();
+    rig.pass(500);
+    assert_eq!(states(&rig, "lab..report"), [RunState::Cancelled]);
+}
+
+#[test]
+fn a_run_waits_for_the_successor_of_a_run_that_a_colleagues_schedule_replaces() {
+    let mut rig = lab(6, 60_000);
+    rig.apply("lab..prep", replacing());
+    rig.pass(1_200);
+    rig.caller = BOB;
+    rig.apply("lab..report", needing("prep"));
+    rig.pass(2_300);
+    assert_eq!(states(&rig, "lab..report"), [RunState::Queued]);
+    assert_eq!(rig.run("lab..report").needs.as_ref().unwrap().bound["prep"].number, 3);
+}
+
+#[test]
+fn a_new_secret_takes_over_no_job_and_renews_nothing_that_the_project_has_withdrawn() {
+    let put = |rig: &mut Rig, number: u8| {
+        let id = format!("{number:032x}");
+        let value = SealedSecret { key_id: id.clone(), id, is_text: true, sealed: Value(vec![1]) };
+        let command = Box::new(Command::PutSecret { name: "lab..key".into(), value });
+        match rig.commit(Command::By { actor: "bob".into(), command }) {
+            Outcome::SecretWritten { restarted, outdated, .. } => (restarted, outdated),
+            other => panic!("{other:?}"),
+        }
+    };
+    let mut rig = lab(6, 20);
+    put(&mut rig, 1);
+    let env_from_secret = [("KEY".to_owned(), "key".to_owned())].into();
+    let task = Spec { env_from_secret, ..job(0, array(1)) };
+    let web = Box::new(Spec { job: None, ..task.clone() });
+    rig.apply("lab..task", task);
+    rig.ask("lab..web", ServiceVerb::Apply { replicas: Some(0), spec: web }).unwrap();
+    let both = vec!["lab..task".to_owned(), "lab..web".to_owned()];
+    assert_eq!(put(&mut rig, 2), (both.clone(), vec![]));
+    assert_eq!(rig.state.service("lab..task").unwrap().target_owner(), "ada");
+    put_project(&mut rig, "other");
+    assert_eq!(put(&mut rig, 3), (vec![], both));
+    assert_eq!(rig.state.service("lab..web").unwrap().newest(), 2);
+}
+
+#[test]
+fn a_preemption_is_an_event_once_all_servers_know_it() {
+    for (level, expected) in [(6, 1), (5, 0)] {
+        let mut rig = lab(level, 60_000);
+        rig.apply("low", job(1, JobSpec { preemptible: true, ..array(2) }));
+        rig.apply("urgent", job(2, JobSpec { priority: 1, ..array(1) }));
+        rig.pass(MIN_RUN_MS + 2_000);
+        assert_eq!(states(&rig, "urgent"), [RunState::Running]);
+        let events = rig.state.events_after(0, usize::MAX).events;
+        let events = events.iter().filter(|event| event.kind == EventKind::RunPreempted);
+        let details: Vec<_> = events.map(|event| (&*event.service, &*event.detail)).collect();
+        let one = ("low", "run 1: 2 tasks stopped for a run with a higher priority");
+        assert_eq!(details, vec![one; expected]);
+    }
+}

@@ -1,0 +1,73 @@
+//! What one member of a project may do to the runs of another.
+
+use std::collections::BTreeSet;
+
+use super::fleet_state::FleetState;
+use crate::command::Refusal;
+use crate::job::{JobRecord, RunRecord};
+use crate::placement::ServiceId;
+use crate::qualified_name::project_of;
+use crate::service::{Intent, ServiceRecord};
+use crate::state::State;
+
+/// Refuse a change that ends another owner's run or deletes its outputs, whatever its verb, and also by way of needs.
+pub(super) fn check(
+    state: &State,
+    actor: &str,
+    before: &ServiceRecord,
+    after: &ServiceRecord,
+) -> Result<(), Refusal> {
+    let (Some(old), Some(new)) = (&before.job, &after.job) else { return Ok(()) };
+    let is_halted = |number| new.runs.get(&number).is_none_or(|run| run.halt.is_some());
+    let ended = old.unfinished().filter(|(number, run)| run.halt.is_none() && is_halted(*number));
+    let ended: Vec<_> = ended.collect();
+    let is_removed = after.intent == Intent::Remove && before.intent != Intent::Remove;
+    let deleted = old.runs.iter().filter(|(_, run)| is_removed && run.is_wanted());
+    let deleted = deleted.map(|(number, run)| (*number, run.as_ref()));
+    let dependent = dependent_runs(state, before, ended.iter().map(|(number, _)| *number));
+    let own = ended.into_iter().chain(deleted).map(|(number, run)| (before, number, run));
+    let mut lost = own.chain(dependent);
+    lost.find(|(job, _, run)| job.owner_of(run) != actor).map_or(Ok(()), |(job, number, run)| {
+        let (name, owner) = (job.name.clone(), job.owner_of(run).to_owned());
+        Err(Refusal::NotOwner { name, run: number, owner })
+    })
+}
+
+/// Return the runs that wait for these runs of a job, directly or through others, and would be cancelled with them.
+fn dependent_runs<'a>(
+    state: &'a State,
+    job: &ServiceRecord,
+    numbers: impl Iterator<Item = u64>,
+) -> Vec<(&'a ServiceRecord, u64, &'a RunRecord)> {
+    let mut ended: BTreeSet<(ServiceId, u64)> = numbers.map(|number| (job.id, number)).collect();
+    let (mut waiting, mut found) = (Vec::new(), Vec::new());
+    for other in state.services_in(project_of(&job.name), "").take_while(|_| !ended.is_empty()) {
+        let runs = other.job.iter().flat_map(JobRecord::unfinished);
+        let runs = runs.filter(|(_, run)| run.halt.is_none() && run.waits_for_needs());
+        waiting.extend(runs.map(|(number, run)| (other.as_ref(), number, run)));
+    }
+    while !ended.is_empty() {
+        let (next, rest): (Vec<_>, Vec<_>) = waiting.into_iter().partition(|(_, _, run)| {
+            let mut bound = run.needs.iter().flat_map(|needs| needs.bound.values());
+            bound.any(|one| ended.contains(&(one.id, one.number)))
+        });
+        ended = next.iter().map(|(job, number, _)| (job.id, *number)).collect();
+        waiting = rest;
+        found.extend(next);
+    }
+    found
+}
+
+impl FleetState {
+    /// Say which needs of a run stand for the runs of other owners, as far as those are still kept.
+    pub fn needs_of_others(&self, job: &ServiceRecord, run: &RunRecord) -> Vec<String> {
+        let bound = run.needs.iter().flat_map(|needs| &needs.bound);
+        let notes = bound.filter_map(|(name, bound)| {
+            let (needed, number) = (self.records.get(&bound.id)?, bound.number);
+            let owner = needed.owner_of(needed.job.as_ref()?.runs.get(&number)?);
+            let is_other = !owner.is_empty() && owner != job.owner_of(run);
+            is_other.then(|| format!("it takes run {number} of {name}, which belongs to {owner}"))
+        });
+        notes.collect()
+    }
+}
