@@ -136,6 +136,8 @@ pub enum EventKind {
     ProjectChanged,
     /// Tasks of a run were told to stop, for a run with a higher priority.
     RunPreempted,
+    /// A node has deleted files that tasks had left, to make room. `service` names the job.
+    FilesDeleted,
 }
 
 impl EventKind {
@@ -205,6 +207,7 @@ impl EventKind {
             | Self::RunCancelled
             | Self::RunPreempted
             | Self::ReplicaEntered
+            | Self::FilesDeleted
             | Self::RunMissed => EventClass::Services,
         }
     }

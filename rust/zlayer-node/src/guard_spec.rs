@@ -16,6 +16,7 @@ const NOT_FOR_THE_GUARD: &[&str] = &[
     "keep_runs",
     "keep_for_ms",
     "temporary",
+    "keep_results_for_ms",
     "outputs",
 ];
 

@@ -13,7 +13,7 @@ use zlayer_core::scheduling::{
     DETAIL_MAX, NodeReport, ReplicaCause, ReplicaState, ReplicaStatus, Successor,
 };
 
-use crate::wire_tasks::{add_outcomes, lane_of, lane_to_wire, outcome_of};
+use crate::wire_tasks::{add_outcomes, lane_of, lane_to_wire, left_of, left_to_wire, outcome_of};
 
 /// Read an assignment. The node that the grant names is not on the wire: it is the reader's.
 pub(crate) fn assignment_of(wire: v1::Assignment) -> Assignment {
@@ -129,6 +129,8 @@ pub(crate) fn report_of(wire: &v1::ReplicaReport) -> NodeReport {
             v1::ReplicaCause::Version => Some(ReplicaCause::Version),
             v1::ReplicaCause::Node => Some(ReplicaCause::Node),
             v1::ReplicaCause::Unsupported => Some(ReplicaCause::Unsupported),
+            v1::ReplicaCause::OutputsWait => Some(ReplicaCause::OutputsWait),
+            v1::ReplicaCause::NeedsGone => Some(ReplicaCause::NeedsGone),
             v1::ReplicaCause::PortTaken => Some(ReplicaCause::PortTaken(port(replica.taken_port))),
         },
     });
@@ -138,6 +140,7 @@ pub(crate) fn report_of(wire: &v1::ReplicaReport) -> NodeReport {
         draining: wire.draining,
         restarting: wire.restarting,
         outcomes: wire.outcomes.iter().filter_map(outcome_of).collect(),
+        left: wire.left.iter().map(left_of).collect(),
     }
 }
 
@@ -201,6 +204,8 @@ pub(crate) fn report_to_wire(report: &NodeReport) -> v1::ReplicaReport {
             Some(ReplicaCause::Version) => v1::ReplicaCause::Version,
             Some(ReplicaCause::Node) => v1::ReplicaCause::Node,
             Some(ReplicaCause::Unsupported) => v1::ReplicaCause::Unsupported,
+            Some(ReplicaCause::OutputsWait) => v1::ReplicaCause::OutputsWait,
+            Some(ReplicaCause::NeedsGone) => v1::ReplicaCause::NeedsGone,
             Some(ReplicaCause::PortTaken(_)) => v1::ReplicaCause::PortTaken,
         }
         .into(),
@@ -223,6 +228,7 @@ pub(crate) fn report_to_wire(report: &NodeReport) -> v1::ReplicaReport {
         draining: report.draining,
         restarting: report.restarting,
         outcomes: Vec::new(),
+        left: left_to_wire(&report.left),
     };
     add_outcomes(&mut wire, &report.outcomes);
     wire
@@ -306,6 +312,7 @@ mod tests {
             draining: true,
             restarting: true,
             outcomes: Vec::new(),
+            left: Vec::new(),
         };
         assert_eq!(report_of(&report_to_wire(&report)), report);
     }

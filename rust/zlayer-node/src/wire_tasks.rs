@@ -2,13 +2,18 @@
 
 use std::collections::BTreeSet;
 
-use zlayer_core::job::{GangMember, Lane, Output, TaskEnd, TaskOutcome, TaskRange, Usage};
+use zlayer_core::job::{
+    GangMember, LEFT_NAMES_MAX, Lane, LeftFiles, Output, TaskEnd, TaskOutcome, TaskRange, Usage,
+};
 use zlayer_core::scheduling::DETAIL_MAX;
 use zlayer_core::service::is_sha256;
 use zlayer_wire::{Message, v1};
 
 /// Bytes of the outcomes in a report at most. Chosen: some 1,500 ranges; the others follow once these are recorded.
 pub(crate) const OUTCOMES_BYTES: usize = 32 << 10;
+
+/// Bytes of the left files in a report at most. Chosen: with the replicas and outcomes, it fits into a message.
+const LEFT_BYTES: usize = 16 << 10;
 
 /// Bytes that a message in a list has beside its fields.
 const ITEM_BYTES: usize = 4;
@@ -139,6 +144,29 @@ pub(crate) fn add_outcomes(report: &mut v1::ReplicaReport, outcomes: &[TaskOutco
     }
 }
 
+/// Read a report of left files, without names that are not fit to be shown.
+pub(crate) fn left_of(wire: &v1::LeftFiles) -> LeftFiles {
+    let &v1::LeftFiles { ref job, fence, files, bytes, task, ref names, deleted } = wire;
+    let (most, bytes_max) = LEFT_NAMES_MAX;
+    let names =
+        names.iter().filter(|name| name.len() <= bytes_max && !name.contains(char::is_control));
+    let names = names.take(most).cloned().collect();
+    LeftFiles { job: job.clone(), fence, files, bytes, task, names, deleted }
+}
+
+/// Write as many reports of left files as fit. Once half of the room is taken, they lose their names.
+pub(crate) fn left_to_wire(left: &[LeftFiles]) -> Vec<v1::LeftFiles> {
+    let mut used = 0;
+    let written = left.iter().map_while(|one| {
+        let &LeftFiles { ref job, fence, files, bytes, task, ref names, deleted } = one;
+        let names = if used < LEFT_BYTES / 2 { names.clone() } else { Vec::new() };
+        let wire = v1::LeftFiles { job: job.clone(), fence, files, bytes, task, names, deleted };
+        used += wire.encoded_len() + ITEM_BYTES;
+        (used <= LEFT_BYTES).then_some(wire)
+    });
+    written.collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -177,6 +205,16 @@ mod tests {
             let outcome = outcome(1, 2, end);
             assert_eq!(outcome_of(&outcome_to_wire(&outcome)), Some(outcome));
         }
+    }
+
+    #[test]
+    fn left_files_lose_their_names_before_they_are_left_out() {
+        let names = vec!["n".repeat(200); 3];
+        let one = LeftFiles { job: "train".into(), files: 3, names, ..LeftFiles::default() };
+        let wire = left_to_wire(&vec![one.clone(); 300]);
+        assert_eq!((wire.len(), left_of(&wire[0]), wire[299].names.len()), (300, one, 0));
+        let names = ["a\nb".into(), "n".repeat(201), "ok".into()].into();
+        assert_eq!(left_of(&v1::LeftFiles { names, ..Default::default() }).names, ["ok"]);
     }
 
     #[test]

@@ -70,6 +70,63 @@ RunState: TypeAlias = Literal["queued", "running", "cancelling", "succeeded", "f
 """Where a run is."""
 
 
+class AvoidedNode(TypedDict):
+    """A node that gets no more tasks of a run. Its failures have cost no retries."""
+
+    node_id: int
+    node_name: str
+    """Empty for a node that was removed."""
+    text: str
+    """Why the node is avoided."""
+
+
+class LaneView(TypedDict):
+    """A replica of a job, which runs tasks one after another and keeps their output."""
+
+    slot: int
+    fence: int
+    node_id: int
+    node_name: str
+    """Empty for a node that was removed."""
+    state: ReplicaState | None
+    """Null once the lane has ended."""
+    detail: str
+    task: int | None
+    """Index of the task that the lane is running."""
+    attempt: int | None
+
+
+class LeftView(TypedDict):
+    """The files that the tasks of a run have left on their nodes."""
+
+    files: int
+    """Number of the files that are there."""
+    bytes: int
+    """Their size, in bytes."""
+    nodes: list[str]
+    """Names of the nodes that have them; only the first 100."""
+    task: int
+    """Index of a task whose folder has the files of `names`."""
+    names: list[str]
+    """Up to three of the files, the largest first."""
+    deleted: bool
+    """Whether a node has deleted some of the files to make room."""
+
+
+class FailureExample(TypedDict):
+    """The first attempt that failed in this way and was not retried."""
+
+    task: int
+    attempt: int
+    node_id: int
+    node_name: str
+    """Empty for a node that was removed."""
+
+
+TaskState: TypeAlias = Literal["pending", "running", "succeeded", "failed"]
+"""Where a task is."""
+
+
 class RunSummary(TypedDict):
     """A summary of a run. `succeeded`, `failed`, `running` and `pending` add up to `count`."""
 
@@ -108,83 +165,15 @@ class RunSummary(TypedDict):
     """What those attempts used; null if no worker has reported it."""
     outputs: NotRequired[int]
     """Number of tasks whose outputs are stored."""
+    kept_until_ms: NotRequired[int]
+    """When an ended run of a temporary job is deleted, with its logs, outputs and files."""
+    left: NotRequired[LeftView]
+    """
+    The files that its tasks have left on their nodes, other than those outputs; absent if
+    there are none.
+    """
     note: NotRequired[VersionNote]
     """The note of that version."""
-
-
-class AvoidedNode(TypedDict):
-    """A node that gets no more tasks of a run. Its failures have cost no retries."""
-
-    node_id: int
-    node_name: str
-    """Empty for a node that was removed."""
-    text: str
-    """Why the node is avoided."""
-
-
-class LaneView(TypedDict):
-    """A replica of a job, which runs tasks one after another and keeps their output."""
-
-    slot: int
-    fence: int
-    node_id: int
-    node_name: str
-    """Empty for a node that was removed."""
-    state: ReplicaState | None
-    """Null once the lane has ended."""
-    detail: str
-    task: int | None
-    """Index of the task that the lane is running."""
-    attempt: int | None
-
-
-class FailureExample(TypedDict):
-    """The first attempt that failed in this way and was not retried."""
-
-    task: int
-    attempt: int
-    node_id: int
-    node_name: str
-    """Empty for a node that was removed."""
-
-
-TaskState: TypeAlias = Literal["pending", "running", "succeeded", "failed"]
-"""Where a task is."""
-
-
-class JobSummary(TypedDict):
-    """A summary of a job."""
-
-    name: str
-    revision: int
-    """Increases with each change to the job, its runs or its tasks."""
-    version: int
-    count: int
-    """Number of tasks in each new run."""
-    gang: bool
-    priority: int
-    owner: NotRequired[str]
-    """Name of the token that started `run`, or else that applied the job."""
-    resources: NotRequired[Amounts]
-    """What each task of a new run reserves."""
-    temporary: bool
-    """Whether the job is removed automatically some time after its last run."""
-    removing: bool
-    """Whether the job is being removed; removal completes once its tasks have stopped."""
-    schedule: Schedule | None
-    next_run_ms: int | None
-    active_runs: int
-    """Runs that have not ended."""
-    totals: RunTotals
-    last_missed_ms: int | None
-    """When a scheduled run was last missed or skipped."""
-    last_success_ms: int | None
-    last_result: RunState | None
-    """State of the newest run that has ended."""
-    run: RunSummary | None
-    """The requested run, or else the newest; null before the first run."""
-    verdict: NotRequired[Verdict]
-    """Health of the job. Absent while the leader runs a release before 0.2.0."""
 
 
 class FailureView(TypedDict):
@@ -208,13 +197,6 @@ class TaskView(TypedDict):
     """Null for a task that succeeded."""
     text: str | None
     """How the task failed."""
-
-
-class JobsPage(TypedDict):
-    """A page of jobs, sorted by name."""
-
-    items: list[JobSummary]
-    revision: int
 
 
 class JobDetails(TypedDict):
@@ -334,3 +316,45 @@ class JobView(TypedDict):
     spec: Spec
     stored: NotRequired[dict[str, StoredOutput]]
     """The stored outputs of the run, by the index of their task; only if they were asked for."""
+
+
+class JobSummary(TypedDict):
+    """A summary of a job."""
+
+    name: str
+    revision: int
+    """Increases with each change to the job, its runs or its tasks."""
+    version: int
+    count: int
+    """Number of tasks in each new run."""
+    gang: bool
+    priority: int
+    owner: NotRequired[str]
+    """Name of the token that started `run`, or else that applied the job."""
+    resources: NotRequired[Amounts]
+    """What each task of a new run reserves."""
+    temporary: bool
+    """Whether the job is removed automatically some time after its last run."""
+    removing: bool
+    """Whether the job is being removed; removal completes once its tasks have stopped."""
+    schedule: Schedule | None
+    next_run_ms: int | None
+    active_runs: int
+    """Runs that have not ended."""
+    totals: RunTotals
+    last_missed_ms: int | None
+    """When a scheduled run was last missed or skipped."""
+    last_success_ms: int | None
+    last_result: RunState | None
+    """State of the newest run that has ended."""
+    run: RunSummary | None
+    """The requested run, or else the newest; null before the first run."""
+    verdict: NotRequired[Verdict]
+    """Health of the job. Absent while the leader runs a release before 0.2.0."""
+
+
+class JobsPage(TypedDict):
+    """A page of jobs, sorted by name."""
+
+    items: list[JobSummary]
+    revision: int

@@ -207,6 +207,8 @@ AdviceVerb: TypeAlias = Literal[
     "job_ls_all",
     "job_ps",
     "job_retry",
+    "job_cancel",
+    "job_trigger",
     "job_rm",
     "volume_ls",
     "volume_discard",
@@ -232,6 +234,11 @@ class JobVerbCancelFields(TypedDict):
 
 
 class JobVerbRetryFields(TypedDict):
+    run: NotRequired[int | None]
+    """Number of the run; none for the newest."""
+
+
+class JobVerbFetchedFields(TypedDict):
     run: NotRequired[int | None]
     """Number of the run; none for the newest."""
 
@@ -405,6 +412,12 @@ class JobVerbRetry(TypedDict):
     retry: JobVerbRetryFields
 
 
+class JobVerbFetched(TypedDict):
+    """Note that all outputs of an ended run were downloaded."""
+
+    fetched: JobVerbFetchedFields
+
+
 class ItemOfServiceService(TypedDict):
     service: ServiceItem
 
@@ -429,7 +442,7 @@ class Verdict(TypedDict):
     """The commands that the reason suggests; left out if there are none."""
 
 
-JobVerb: TypeAlias = JobVerbCancel | JobVerbRetry | PlainJobVerb
+JobVerb: TypeAlias = JobVerbCancel | JobVerbRetry | JobVerbFetched | PlainJobVerb
 """What a person asks of a job. JSON form: `{"cancel": {"run": 3}}`, or `"trigger"`."""
 
 

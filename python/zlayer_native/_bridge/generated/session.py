@@ -53,6 +53,28 @@ class SessionTiming(TypedDict):
     """Time after which the kernel gives up the connection of a silent server. Default 12 s."""
 
 
+class LeftFiles(TypedDict):
+    """
+    What a worker says of the files that the tasks of one lane have left, other than their
+    stored outputs.
+    """
+
+    job: str
+    """Name of the job."""
+    fence: int
+    """Fence of the lane."""
+    files: int
+    """Number of the files that are there."""
+    bytes: int
+    """Their size, in bytes."""
+    task: int
+    """Index of a task whose folder has the files of `names`."""
+    names: list[str]
+    """The largest files in that folder; may be empty."""
+    deleted: bool
+    """The worker has deleted files of the lane to make room."""
+
+
 class Connected(TypedDict):
     """The session is open: the server answers."""
 
@@ -187,7 +209,9 @@ class ReplicaCausePortTaken(TypedDict):
     port_taken: int
 
 
-PlainReplicaCause: TypeAlias = Literal["version", "node", "unsupported"]
+PlainReplicaCause: TypeAlias = Literal[
+    "version", "node", "unsupported", "outputs_wait", "needs_gone"
+]
 
 
 Preparation: TypeAlias = Literal["under_way", "ready", "failed"]
@@ -445,6 +469,8 @@ class NodeReport(TypedDict):
     """What it runs. What is assigned at `revision` or before and not listed has ended."""
     draining: NotRequired[bool]
     """The worker wants to stop: what it runs is moved to others."""
+    left: NotRequired[list[LeftFiles]]
+    """The files that the tasks of lanes have left on the node."""
     outcomes: NotRequired[list[TaskOutcome]]
     """What became of tasks that are still assigned to its lanes."""
     restarting: NotRequired[bool]

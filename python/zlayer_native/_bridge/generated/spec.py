@@ -394,6 +394,12 @@ class JobSpec(TypedDict):
     The one task is started once a caller has attached to it, and has that caller's input and
     output.
     """
+    keep_results_for_ms: NotRequired[int | None]
+    """
+    Time for which a run with files on nodes, or with outputs that nobody has fetched, is kept
+    at least, milliseconds. The leader unsets it below [`super::RESULTS_LEVEL`]. Workers do
+    not get it.
+    """
     outputs: NotRequired[list[str]]
     """Files that are kept of each task: paths or patterns, relative to where it starts."""
     preemptible: NotRequired[bool]

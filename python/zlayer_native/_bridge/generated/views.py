@@ -330,6 +330,7 @@ EventKind: TypeAlias = Literal[
     "replica_entered",
     "project_changed",
     "run_preempted",
+    "files_deleted",
 ]
 """Kind of an event. The names are what `zlayerd events` prints."""
 

@@ -70,6 +70,10 @@ verbs! {
     JobPs => Job, Member, "job ps {subject}";
     /// Queue a run again; the argument is its number.
     JobRetry => Job, Member, "job retry {subject} --run {argument}";
+    /// Cancel a run; the argument is its number.
+    JobCancel => Job, Member, "job cancel {subject} --run {argument}";
+    /// Start another run of a job.
+    JobTrigger => Job, Member, "job trigger {subject}";
     /// Remove a job with its runs.
     JobRm => Job, Member, "job rm {subject}";
     /// List the volumes of the project.

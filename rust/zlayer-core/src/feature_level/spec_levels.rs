@@ -21,7 +21,7 @@
 //! gets it after its upgrade.
 
 use crate::desired::{DesiredItem, DesiredState};
-use crate::job::{HISTORY_LEVEL, JobSpec, JobVerb};
+use crate::job::{HISTORY_LEVEL, JobSpec, JobVerb, RESULTS_LEVEL};
 use crate::level_range::FeatureLevel;
 use crate::needs::NEEDS_LEVEL;
 use crate::placement::{Affinity, Demand, DeviceDemand, PortDemand};
@@ -43,6 +43,11 @@ pub(super) fn highest(levels: impl IntoIterator<Item = FeatureLevel>) -> Feature
 impl Spec {
     /// Return the lowest active level at which the spec may enter the log.
     pub fn min_level(&self) -> FeatureLevel {
+        self.worker_level().max(if self.keeps_results() { RESULTS_LEVEL } else { FIRST })
+    }
+
+    /// Return the level of the spec as workers get it: see [`Spec::for_workers`].
+    pub(super) fn worker_level(&self) -> FeatureLevel {
         let Self {
             kind,
             singleton: _,
@@ -213,6 +218,7 @@ impl ServiceVerb {
                 | JobVerb::Retry { run: _ }
                 | JobVerb::Remove,
             ) => 4,
+            Self::Job(JobVerb::Fetched { run: _ }) => RESULTS_LEVEL,
         }
     }
 }
@@ -233,9 +239,11 @@ impl DesiredState {
         let is_new = has_addresses || versions.clone().any(|version| version.note.is_some());
         let superseded = superseded.iter().filter_map(|superseded| superseded.spec.as_ref());
         let specs = versions.map(|version| &version.spec).chain(superseded);
-        let mut runs =
-            record.iter().flat_map(|record| &record.job).flat_map(|job| job.runs.values());
-        let of_runs = runs.any(|run| run.history.is_some()).then_some(HISTORY_LEVEL);
+        let runs = record.iter().flat_map(|record| &record.job).flat_map(|job| job.runs.values());
+        let of_runs = runs.filter_map(|run| match run.results {
+            Some(_) => Some(RESULTS_LEVEL),
+            None => run.history.as_ref().map(|_| HISTORY_LEVEL),
+        });
         highest(specs.map(Spec::min_level).chain(of_runs).chain(is_new.then_some(NEEDS_LEVEL)))
     }
 }

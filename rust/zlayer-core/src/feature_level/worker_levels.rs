@@ -41,7 +41,7 @@ impl Spec {
     /// Whether a slot stays with its node is decided by `place` alone: a pinned slot waits for the upgrade of its worker.
     pub fn demand(&self) -> Cow<'_, Demand> {
         let of_variables = if self.uses_address() { ADDRESS_FROM } else { UNANNOUNCED_WORKER };
-        match self.min_level().max(of_variables) {
+        match self.worker_level().max(of_variables) {
             ..=UNANNOUNCED_WORKER => Cow::Borrowed(&self.place),
             feature_level => Cow::Owned(Demand {
                 feature_level,
@@ -49,6 +49,20 @@ impl Spec {
                 ..self.place.clone()
             }),
         }
+    }
+
+    /// Return the spec without the keys that only servers act on, so that those keep no older worker from running it.
+    pub fn for_workers(&self) -> Cow<'_, Self> {
+        let mut spec = Cow::Borrowed(self);
+        if self.keeps_results() {
+            spec.to_mut().job.iter_mut().for_each(|job| job.keep_results_for_ms = None);
+        }
+        spec
+    }
+
+    /// Whether it has `keep_results_for_ms`.
+    pub(crate) fn keeps_results(&self) -> bool {
+        self.job.as_ref().is_some_and(|job| job.keep_results_for_ms.is_some())
     }
 
     fn container_demand(&self) -> ContainerDemand {

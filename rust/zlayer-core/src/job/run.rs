@@ -10,6 +10,7 @@ use super::failures::{self, FailedAttempt, FailureGroup};
 use super::history::History;
 use super::outcome::{Output, TaskEnd};
 use super::pending::{Pending, Tasks};
+use super::results::Results;
 use super::retry::RetryPolicy;
 use crate::needs::{Needs, NeedsState};
 use crate::record::NodeId;
@@ -75,6 +76,9 @@ pub struct RunRecord {
     /// The outputs of the needed runs that have succeeded, by job and task, while tasks may still read them.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub needed_outputs: BTreeMap<String, Arc<BTreeMap<u32, Arc<Output>>>>,
+    /// What is known of its results; none if nothing is, and below [`super::RESULTS_LEVEL`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub results: Option<Box<Results>>,
 }
 
 /// The lane that an outcome comes from.
@@ -162,10 +166,10 @@ impl fmt::Display for Halt {
 }
 
 impl RunRecord {
-    /// Whether its owner would miss it: it is meant to go on, or has outputs.
+    /// Whether its owner would miss it: it is meant to go on, or has outputs or files on nodes.
     pub fn is_wanted(&self) -> bool {
         let has_outputs = self.history.as_ref().is_some_and(|history| !history.outputs.is_empty());
-        has_outputs || self.ended_ms.is_none() && self.halt.is_none()
+        has_outputs || self.has_left_files() || self.ended_ms.is_none() && self.halt.is_none()
     }
 
     /// Make a run that has not begun.
@@ -191,6 +195,7 @@ impl RunRecord {
             history: None,
             needs: None,
             needed_outputs: BTreeMap::new(),
+            results: None,
         }
     }
 
@@ -427,6 +432,7 @@ impl RunRecord {
         }
         (self.created_ms, self.started_ms, self.ended_ms) = (at_ms, None, None);
         (self.halt, self.unstarted) = (None, 0);
+        self.results.iter_mut().for_each(|results| results.fetched_ms = None);
         if let Some(needs) = &mut self.needs {
             needs.bound.retain(|name, _| self.needed_outputs.contains_key(name));
             needs.state = NeedsState::New;

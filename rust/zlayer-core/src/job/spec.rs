@@ -55,6 +55,10 @@ pub struct JobSpec {
     pub keep_for_ms: u64,
     /// The job is removed `keep_for_ms` after its last run has ended.
     pub temporary: bool,
+    /// Time for which a run with files on nodes, or with outputs that nobody has fetched, is kept at least, milliseconds.
+    /// The leader unsets it below [`super::RESULTS_LEVEL`]. Workers do not get it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub keep_results_for_ms: Option<u64>,
     /// A task waits for the caller that follows its output, as in a pipe. The leader unsets it while a node is too old for it.
     #[serde(skip_serializing_if = "Not::not")]
     pub wait_for_reader: bool,
@@ -83,6 +87,7 @@ impl Default for JobSpec {
             keep_runs: 10,
             keep_for_ms: 7 * 86_400_000,
             temporary: false,
+            keep_results_for_ms: None,
             wait_for_reader: false,
             each: None,
             interactive: false,
@@ -124,6 +129,7 @@ impl JobSpec {
             keep_runs: _,
             keep_for_ms: _,
             temporary: _,
+            keep_results_for_ms: _, // Not for workers: see `Spec::min_level`.
             wait_for_reader,
             each,
             interactive,
@@ -157,6 +163,9 @@ impl JobSpec {
         }
         if self.timeout_ms == Some(0) {
             return invalid("timeout_ms", "at least 1; leave it out for no limit");
+        }
+        if self.keep_results_for_ms.is_some() && !self.temporary {
+            return invalid("keep_results_for_ms", "only for a temporary job: use keep_for");
         }
         let (most, bytes_max) = OUTPUTS_MAX;
         if self.outputs.len() > most {

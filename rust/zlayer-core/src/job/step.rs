@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::history::HISTORY_LEVEL;
 use super::lane::GangMember;
 use super::outcome::TaskOutcome;
+use super::results::{LeftFiles, RESULTS_LEVEL};
 use crate::level_range::FeatureLevel;
 use crate::record::NodeId;
 use crate::time::UnixMs;
@@ -54,6 +55,9 @@ pub struct JobStep {
     /// Slots that the step stops for a run with a higher priority.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub preempted: Vec<u32>,
+    /// What lanes have left on their nodes. This field needs [`super::RESULTS_LEVEL`].
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub left: Vec<LeftFiles>,
 }
 
 impl JobStep {
@@ -61,6 +65,9 @@ impl JobStep {
     pub fn min_level(&self) -> FeatureLevel {
         if self.spares_others || !self.preempted.is_empty() {
             return OWNERS_LEVEL;
+        }
+        if !self.left.is_empty() {
+            return RESULTS_LEVEL;
         }
         let is_old = !self.keeps_history && self.excuse.is_empty() && self.assign.is_empty();
         let is_old = is_old && self.outcomes.iter().all(|(_, one)| one.usage.is_none());

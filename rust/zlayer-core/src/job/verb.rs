@@ -25,6 +25,12 @@ pub enum JobVerb {
     },
     /// Cancel all runs, then forget the job.
     Remove,
+    /// Note that all outputs of an ended run were downloaded.
+    Fetched {
+        /// Number of the run; none for the newest.
+        #[serde(default)]
+        run: Option<u64>,
+    },
 }
 
 impl fmt::Display for JobVerb {
@@ -36,6 +42,8 @@ impl fmt::Display for JobVerb {
             Self::Retry { run: Some(run) } => write!(f, "retry run {run}"),
             Self::Retry { run: None } => f.write_str("retry"),
             Self::Remove => f.write_str("remove"),
+            Self::Fetched { run: Some(run) } => write!(f, "fetched the outputs of run {run}"),
+            Self::Fetched { run: None } => f.write_str("fetched the outputs"),
         }
     }
 }

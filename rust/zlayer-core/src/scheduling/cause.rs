@@ -9,7 +9,11 @@ pub(super) fn cause_of(status: &ReplicaStatus, demand: &Demand) -> Cause {
     match reported(status) {
         ReplicaCause::Version => Cause::Version,
         ReplicaCause::PortTaken(port) if !names_port(demand, port) => Cause::Passing,
-        ReplicaCause::Node | ReplicaCause::Unsupported | ReplicaCause::PortTaken(_) => Cause::Node,
+        ReplicaCause::Node
+        | ReplicaCause::Unsupported
+        | ReplicaCause::PortTaken(_)
+        | ReplicaCause::OutputsWait
+        | ReplicaCause::NeedsGone => Cause::Node,
     }
 }
 
@@ -19,7 +23,10 @@ pub(super) fn may_be_versions(status: &ReplicaStatus, former: Option<&Demand>) -
     match reported(status) {
         ReplicaCause::Unsupported => true,
         ReplicaCause::PortTaken(port) => !former.is_some_and(|former| names_port(former, port)),
-        ReplicaCause::Version | ReplicaCause::Node => false,
+        ReplicaCause::Version
+        | ReplicaCause::Node
+        | ReplicaCause::OutputsWait
+        | ReplicaCause::NeedsGone => false,
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::job::LeftFiles;
 use crate::needs::NeedsStep;
 use crate::placement::{Avoid, Failures};
 use crate::record::NodeId;
@@ -34,6 +35,8 @@ pub struct ServiceMemory {
     pub runs: Vec<(u64, u32)>,
     /// What workers said of lanes that run otherwise than declared: the number of the run, the node, and the text.
     pub remarks: Vec<(u64, NodeId, String)>,
+    /// What workers said of the files of its lanes, by fence, until it is recorded.
+    pub(super) left: BTreeMap<u64, LeftFiles>,
     /// The nodes that get no more tasks, by run.
     pub avoided: BTreeMap<u64, Vec<NodeId>>,
     /// The job has lanes, or had at the last decision.

@@ -1,9 +1,11 @@
 //! Keys that a new version gets only if every node knows them, so that an older worker is not skipped for their sake:
-//! [`crate::service::Spec::exact_requirements`] and [`crate::job::JobSpec::wait_for_reader`].
+//! [`crate::service::Spec::exact_requirements`] and [`crate::job::JobSpec::wait_for_reader`]. It gets
+//! [`crate::job::JobSpec::keep_results_for_ms`] if every server knows that.
 //!
 //! A version keeps its keys for life, so one that started before an upgrade also starts after it.
 
 use super::decision::ServiceRequest;
+use crate::job::RESULTS_LEVEL;
 use crate::level_range::{FeatureLevel, UNANNOUNCED_WORKER};
 use crate::record::{Liveness, NodeRecord};
 use crate::service::ServiceVerb;
@@ -18,6 +20,7 @@ pub(super) fn decided(state: &State, mut request: ServiceRequest) -> ServiceRequ
     let are_all_new = || state.feature_level() >= LEVEL && !state.nodes().any(is_old);
     if let Some(job) = &mut spec.job {
         job.wait_for_reader = job.wait_for_reader && are_all_new();
+        job.keep_results_for_ms.take_if(|_| !keeps_results(state));
     }
     let note = spec.note.take();
     if spec.installs_packages() {
@@ -35,6 +38,27 @@ pub(super) fn decided(state: &State, mut request: ServiceRequest) -> ServiceRequ
         || state.feature_level() >= LEVEL && state.lineages().is_empty() || are_all_new();
     spec.note = note.filter(|note| !note.message.is_empty() || is_readable());
     request
+}
+
+impl ServiceRequest {
+    /// Leave out the optional keys of a job that a leader of this level does not know: it would refuse the whole request.
+    pub fn suit_leader(&mut self, level: FeatureLevel) {
+        if let ServiceVerb::Apply { spec, .. } = &mut self.verb
+            && let Some(job) = &mut spec.job
+        {
+            job.wait_for_reader &= level >= LEVEL;
+            job.keep_results_for_ms.take_if(|_| level < RESULTS_LEVEL);
+        }
+    }
+}
+
+/// Whether all that hold the records of jobs read their results. In mode `static`, each node has a level of its own.
+pub(super) fn keeps_results(state: &State) -> bool {
+    let is_behind = |node: &NodeRecord| {
+        node.inventory.as_ref().is_some_and(|known| known.feature_level < Some(RESULTS_LEVEL))
+    };
+    state.feature_level() >= RESULTS_LEVEL
+        && (state.lineages().is_empty() || !state.nodes().any(is_behind))
 }
 
 /// Whether a node runs processes, and would be skipped for a version with these keys.

@@ -191,6 +191,7 @@ impl Planner {
         let (names, failed) = self.fleet.take_report(state, node, report, now);
         self.touch(names);
         self.note_remarks(state, node, report);
+        self.note_left(state, node, report);
         for failure in failed {
             if let Some(service) = state.service_by_id(failure.service) {
                 self.note_failure(service, &failure, now);
@@ -289,7 +290,11 @@ impl Planner {
             return Err(Undecided::Busy);
         }
         let if_revision = known.map_or(0, |known| known.revision);
-        if request.if_revision.is_some_and(|wanted| wanted != if_revision) {
+        // Earlier command lines take their run for the first of its job. They do not set this key.
+        let reuses_name = matches!(verb, ServiceVerb::Apply { spec, .. } if spec.keeps_results())
+            && known.is_some_and(|known| known.is_only_kept(self.time(now)));
+        let is_met = |wanted| wanted == if_revision || wanted == 0 && reuses_name;
+        if !request.if_revision.is_none_or(is_met) {
             let key = local_name(name).to_owned();
             let refusal = Refusal::RevisionMismatch { key, revision: if_revision };
             return Err(Undecided::Refused(refusal));

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::job::TaskOutcome;
+use crate::job::{LeftFiles, TaskOutcome};
 use crate::rollout::Preparation;
 
 /// Most bytes of a replica's detail that are kept.
@@ -25,6 +25,21 @@ pub struct NodeReport {
     /// What became of tasks that are still assigned to its lanes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub outcomes: Vec<TaskOutcome>,
+    /// The files that the tasks of lanes have left on the node.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub left: Vec<LeftFiles>,
+}
+
+impl NodeReport {
+    /// Leave out what a leader below [`crate::job::RESULTS_LEVEL`] can't read.
+    pub fn drop_results(&mut self) {
+        self.left.clear();
+        for cause in self.replicas.iter_mut().filter_map(|replica| replica.cause.as_mut()) {
+            if matches!(cause, ReplicaCause::OutputsWait | ReplicaCause::NeedsGone) {
+                *cause = ReplicaCause::Node;
+            }
+        }
+    }
 }
 
 /// One replica, as its worker sees it.
@@ -74,6 +89,10 @@ pub enum ReplicaCause {
     Unsupported,
     /// Another process listens on this port.
     PortTaken(u16),
+    /// The outputs of a lane's task can't be stored yet.
+    OutputsWait,
+    /// No server has the outputs that a lane's tasks need.
+    NeedsGone,
 }
 
 /// Where a replica is in its life.

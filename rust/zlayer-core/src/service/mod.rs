@@ -12,6 +12,7 @@ mod note;
 mod process;
 mod record;
 mod requirements;
+mod results;
 mod route;
 mod runs;
 mod slots;

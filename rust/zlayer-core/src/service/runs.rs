@@ -148,6 +148,14 @@ impl ServiceRecord {
                 job.cancel(|_, _| true);
                 self.intent = Intent::Remove;
             }
+            JobVerb::Fetched { run } => {
+                let number = run.unwrap_or(job.last_run);
+                if find_run(job, name, number)?.ended_ms.is_some()
+                    && let Some(run) = job.run_mut(number)
+                {
+                    run.results.get_or_insert_default().fetched_ms.get_or_insert(at_ms);
+                }
+            }
         }
         self.hold_new_run();
         Ok(())
@@ -260,6 +268,7 @@ impl ServiceRecord {
                 return invalid("step", format!("slot {slot} can't get {count} more tasks"));
             }
         }
+        self.record_left(&step.left);
         for number in &step.expire {
             let is_used = self.lanes_of(*number).next().is_some();
             if let Some(job) = self.job.as_mut().filter(|_| !is_used) {

@@ -90,7 +90,15 @@ impl ServiceRecord {
                 let version = VersionRecord::new(Spec::clone(spec), at_ms, by);
                 self.intent = Intent::Run;
                 let (before, former) = (self.rollout.target(), self.job_spec().cloned());
-                if self.update(version)? != before {
+                let is_anew = self.is_only_kept(at_ms);
+                if is_anew && self.spec(before) == Ok(&version.clone().of(&self.name)?.spec) {
+                    // Its own version tells a worker that the run shares no folder with the kept one.
+                    let number = self.add_version(version.of(&self.name)?);
+                    self.roll_out(number);
+                } else {
+                    self.update(version)?;
+                }
+                if self.rollout.target() != before {
                     self.follow_declaration(former.as_ref(), at_ms, by)?;
                 }
                 return self.scale(replicas.unwrap_or(self.wanted));

@@ -234,9 +234,9 @@ impl Survey {
     pub fn job(&mut self, name: &str, facts: &JobFacts) {
         let (verdict, _) = facts.verdict();
         let health = verdict.health;
-        if !facts.is_temporary || health == Down {
+        if !facts.is_temporary || health == Down || verdict.alarm {
             let shown = self.scope.show(name);
-            let headline = || format!("job {shown} {}", JobFacts::headline(health));
+            let headline = || format!("job {shown} {}", facts.headline(health));
             self.note(Subject::Job, (None, name), verdict, headline);
         }
     }

@@ -4,12 +4,37 @@ use super::health::HealthState::{Degraded, Down, Failed, Stopped, Unknown};
 use super::health::{HealthState, Verdict, counted};
 use crate::job::{JobRecord, RunRecord, RunState};
 use crate::schedule::Overlap;
-use crate::scheduling::Planner;
+use crate::scheduling::{Planner, ReplicaCause};
 use crate::service::{Intent, ServiceRecord};
 use crate::time::MonoMs;
 
 /// Lateness from which on a scheduled run is overdue, milliseconds. Chosen: far longer than an election.
 const OVERDUE_MS: u64 = 60_000;
+
+/// What keeps tasks from going on although they have their place. The later one is the worse.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum HoldUp {
+    /// A task has ended, and its outputs can't be stored.
+    OutputsWait,
+    /// No server has the outputs that the tasks need.
+    NeedsGone,
+}
+
+impl HoldUp {
+    /// Return what holds up a run most, with the fence of a lane that it concerns.
+    pub fn of(planner: &Planner, service: &ServiceRecord, run: u64) -> Option<(Self, u64)> {
+        let lanes = service.lanes_of(run).filter(|(.., lane)| !lane.tasks.is_empty());
+        let held = lanes.filter_map(|(_, replica, _)| {
+            let found = match planner.fleet().statuses.get(&replica.fence)?.cause? {
+                ReplicaCause::OutputsWait => Self::OutputsWait,
+                ReplicaCause::NeedsGone => Self::NeedsGone,
+                _ => return None,
+            };
+            Some((found, replica.fence))
+        });
+        held.max()
+    }
+}
 
 /// What the leader knows of a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -26,16 +51,21 @@ pub struct RunFacts {
     pub unsure: u32,
     /// The nodes would have no room for a task, or for the whole gang, even if they were empty.
     pub never_fits: bool,
+    /// What its workers say holds it up.
+    pub hold_up: Option<HoldUp>,
 }
 
 impl RunFacts {
     /// Gather the facts of a run of a job.
     pub fn of(planner: &Planner, service: &ServiceRecord, number: u64, run: &RunRecord) -> Self {
         let (state, count, failed) = (run.state(), run.count, run.failed());
-        let mut facts = Self { number, state, count, failed, unsure: 0, never_fits: false };
+        let mut facts =
+            Self { number, state, count, failed, unsure: 0, never_fits: false, hold_up: None };
         if run.ended_ms.is_some() {
             return facts;
         }
+        let hold_up = HoldUp::of(planner, service, number).filter(|_| state == RunState::Running);
+        facts.hold_up = hold_up.map(|(found, _)| found);
         let (fleet, mut busy) = (planner.fleet(), 0);
         for (_, replica, _) in service.lanes_of(number).filter(|(.., lane)| !lane.tasks.is_empty())
         {
@@ -65,6 +95,10 @@ impl RunFacts {
             }
             RunState::Failed => Verdict::notice(Failed, failures()),
             _ if self.never_fits => Verdict::notice(Down, "it can never fit on the present nodes"),
+            _ if self.hold_up == Some(HoldUp::NeedsGone) => {
+                Verdict::notice(Degraded, "outputs that it needs are gone")
+            }
+            _ if self.hold_up.is_some() => Verdict::notice(Degraded, "its outputs can't be stored"),
             _ if self.failed > 0 => Verdict::notice(Degraded, failures()),
             _ if self.unsure > 0 => {
                 let lost = tasks(self.unsure);
@@ -101,7 +135,10 @@ impl JobFacts {
         let is_result = |(_, run): &(u64, &RunRecord)| {
             matches!(run.state(), RunState::Succeeded | RunState::Failed)
         };
-        let worst = job.unfinished().map(facts).min_by_key(|run| run.verdict().health);
+        let worst = job
+            .unfinished()
+            .map(facts)
+            .min_by_key(|run| (run.verdict().health, run.hold_up.is_none()));
         let last_ended = job.runs.values().rfind(|run| run.ended_ms.is_some());
         let lapse = spec.schedule.as_ref().and_then(|schedule| {
             let is_overdue = |due: u64| planner.time(now).0 > due.saturating_add(OVERDUE_MS);
@@ -138,6 +175,7 @@ impl JobFacts {
         match (self.current, failed, self.lapse) {
             _ if self.is_removing => (Verdict::notice(Stopped, "it is being removed"), None),
             (Some(run), ..) if run.verdict().health == Down => of_run(run, !self.is_temporary),
+            (Some(run), ..) if run.hold_up.is_some() => of_run(run, true),
             // Also while the next run is under way, or a job that always runs would never have failed.
             (_, Some(run), _) => of_run(run, true),
             (.., Some(lapse)) => (Verdict::alarm(Degraded, lapse), None),
@@ -149,9 +187,12 @@ impl JobFacts {
     }
 
     /// Say in a few words, which follow its name, why it is an alarm.
-    pub(super) fn headline(health: HealthState) -> &'static str {
+    pub(super) fn headline(&self, health: HealthState) -> &'static str {
+        let hold_up = self.current.and_then(|run| run.hold_up);
         match health {
             Down => "can never fit",
+            _ if hold_up == Some(HoldUp::NeedsGone) => "needs outputs that are gone",
+            _ if hold_up.is_some() => "can't store its outputs",
             Failed => "failed its last run",
             _ => "does not keep its schedule",
         }

@@ -15,7 +15,7 @@ mod service;
 pub use cluster::{ClusterFacts, ClusterHealth, Finding, Subject, Survey};
 pub use disk::Disk;
 pub use health::{HealthState, Verdict};
-pub use job::{JobFacts, RunFacts};
+pub use job::{HoldUp, JobFacts, RunFacts};
 pub use node::NodeFacts;
 pub use server::{Contact, ServerFacts};
 pub use service::{ReplicaRef, ServiceFacts};

@@ -59,7 +59,7 @@ fn server(id: u64, contact: Contact) -> ServerFacts {
 #[expect(clippy::unnecessary_wraps, reason = "the fields of a job are options")]
 fn run(number: u64, state: RunState) -> Option<RunFacts> {
     let failed = u32::from(state == RunState::Failed);
-    Some(RunFacts { number, state, count: 1, failed, unsure: 0, never_fits: false })
+    Some(RunFacts { number, state, count: 1, failed, unsure: 0, never_fits: false, hold_up: None })
 }
 
 const CONNECTED: NodeFacts = NodeFacts { connected: Some(true), disk: None, replicas: 0 };

@@ -101,6 +101,30 @@ pub(crate) struct RunSummary {
     /// Number of tasks whose outputs are stored.
     #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
     pub(crate) outputs: usize,
+    /// The files that its tasks have left on their nodes, other than those outputs; absent if there are none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) left: Option<LeftView>,
+    /// When an ended run of a temporary job is deleted, with its logs, outputs and files.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) kept_until_ms: Option<UnixMs>,
+}
+
+/// The files that the tasks of a run have left on their nodes.
+#[derive(Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub(crate) struct LeftView {
+    /// Number of the files that are there.
+    pub(crate) files: u64,
+    /// Their size, in bytes.
+    pub(crate) bytes: u64,
+    /// Names of the nodes that have them; only the first 100.
+    pub(crate) nodes: Vec<String>,
+    /// Index of a task whose folder has the files of `names`.
+    pub(crate) task: u32,
+    /// Up to three of the files, the largest first.
+    pub(crate) names: Vec<String>,
+    /// Whether a node has deleted some of the files to make room.
+    pub(crate) deleted: bool,
 }
 
 /// A page of jobs, sorted by name.

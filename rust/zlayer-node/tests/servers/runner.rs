@@ -81,6 +81,7 @@ impl Runner {
         });
         let report = NodeReport {
             outcomes: Vec::new(),
+            left: Vec::new(),
             revision: plan["revision"].as_u64().unwrap(),
             replicas: statuses.collect(),
             draining: self.draining,

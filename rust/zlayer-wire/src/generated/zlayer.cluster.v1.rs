@@ -43,6 +43,35 @@ pub struct ReplicaReport {
     /// the task.
     #[prost(message, repeated, tag = "40")]
     pub outcomes: ::prost::alloc::vec::Vec<TaskOutcome>,
+    /// The files that the tasks of lanes have left on the node. Optional. Send a lane's entry along with its last outcome,
+    /// and repeat it while the lane is assigned, and for a minute after files were deleted.
+    #[prost(message, repeated, tag = "65")]
+    pub left: ::prost::alloc::vec::Vec<LeftFiles>,
+}
+/// The files that the tasks of one lane have left, other than their stored outputs. Sent by the worker.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LeftFiles {
+    /// Name of the job, as in its ServiceVersion.
+    #[prost(string, tag = "1")]
+    pub job: ::prost::alloc::string::String,
+    /// Fence of the lane.
+    #[prost(uint64, tag = "2")]
+    pub fence: u64,
+    /// Number of the files that are there.
+    #[prost(uint32, tag = "3")]
+    pub files: u32,
+    /// Their size, in bytes.
+    #[prost(uint64, tag = "4")]
+    pub bytes: u64,
+    /// Index of a task whose folder has the files of `names`.
+    #[prost(uint32, tag = "5")]
+    pub task: u32,
+    /// Up to 3 names in that folder, of at most 200 bytes each and without control characters. Others are ignored.
+    #[prost(string, repeated, tag = "6")]
+    pub names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The worker has deleted files of the lane to make room.
+    #[prost(bool, tag = "7")]
+    pub deleted: bool,
 }
 /// The common outcome of consecutive tasks of a lane. Sent by the worker.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -602,6 +631,10 @@ pub enum ReplicaCause {
     Unsupported = 3,
     /// Another process listens on `taken_port`.
     PortTaken = 4,
+    /// Of a lane: the outputs of its task can't be stored yet.
+    OutputsWait = 5,
+    /// Of a lane: no server has the outputs that its tasks need.
+    NeedsGone = 6,
 }
 impl ReplicaCause {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -615,6 +648,8 @@ impl ReplicaCause {
             Self::Node => "REPLICA_CAUSE_NODE",
             Self::Unsupported => "REPLICA_CAUSE_UNSUPPORTED",
             Self::PortTaken => "REPLICA_CAUSE_PORT_TAKEN",
+            Self::OutputsWait => "REPLICA_CAUSE_OUTPUTS_WAIT",
+            Self::NeedsGone => "REPLICA_CAUSE_NEEDS_GONE",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -625,6 +660,8 @@ impl ReplicaCause {
             "REPLICA_CAUSE_NODE" => Some(Self::Node),
             "REPLICA_CAUSE_UNSUPPORTED" => Some(Self::Unsupported),
             "REPLICA_CAUSE_PORT_TAKEN" => Some(Self::PortTaken),
+            "REPLICA_CAUSE_OUTPUTS_WAIT" => Some(Self::OutputsWait),
+            "REPLICA_CAUSE_NEEDS_GONE" => Some(Self::NeedsGone),
             _ => None,
         }
     }

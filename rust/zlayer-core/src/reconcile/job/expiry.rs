@@ -32,8 +32,10 @@ pub(super) fn expire<'a>(
         let own = service.spec(run.version).ok().filter(|_| has_owners);
         own.and_then(|spec| spec.job.as_deref()).unwrap_or(newest)
     };
-    let deadline =
-        |run: &RunRecord| Some(UnixMs(run.ended_ms?.0.saturating_add(spec_of(run).keep_for_ms)));
+    let deadline = |run: &RunRecord| {
+        let plain = UnixMs(run.ended_ms?.0.saturating_add(spec_of(run).keep_for_ms));
+        Some(plain).max(service.results_kept_until(run))
+    };
     // A one-off command goes with its last run, unless it has taken the name of a colleague's lasting job.
     let is_lasting = |number: &u64| {
         let run = &job.runs[number];

@@ -12,6 +12,7 @@ mod projects;
 mod queue;
 mod reasons;
 mod requirements;
+mod results;
 mod retention;
 mod rig;
 mod runs;

@@ -8,7 +8,8 @@ use crate::scheduling::decision::{Decision, ServiceRequest};
 use crate::scheduling::fleet_state::FleetState;
 use crate::scheduling::memory::{ServiceMemory, Unsettled};
 use crate::scheduling::next_look::LOOK_MS;
-use crate::scheduling::report::{NodeReport, ReplicaState};
+use crate::scheduling::optional_keys::keeps_results;
+use crate::scheduling::report::{NodeReport, ReplicaCause, ReplicaState};
 use crate::service::ServiceRecord;
 use crate::state::State;
 use crate::time::{MonoMs, UnixMs};
@@ -18,6 +19,9 @@ const CALENDAR_LOOK_MS: u64 = 60_000;
 
 /// Remarks that are kept of a job. Chosen: one for each of the runs that are kept by default.
 const REMARKS_MAX: usize = 10;
+
+/// Reports of left files in one entry. Chosen: with the most outcomes, the entry stays below a megabyte.
+const LEFT_MAX: usize = 200;
 
 const PREEMPTED: &str = "a task was preempted by a run with a higher priority; that costs no retry";
 
@@ -54,7 +58,9 @@ impl Planner {
     /// Keep what a worker says of its healthy lanes, such as a limit that is not enforced: a lane may be gone before anybody looks.
     pub(super) fn note_remarks(&mut self, state: &State, node: NodeId, report: &NodeReport) {
         let healthy = report.replicas.iter().filter(|one| one.state == ReplicaState::Healthy);
-        for status in healthy.filter(|one| !one.detail.is_empty()) {
+        // That one passes, and is the run's message meanwhile.
+        let lasting = healthy.filter(|one| one.cause != Some(ReplicaCause::OutputsWait));
+        for status in lasting.filter(|one| !one.detail.is_empty()) {
             let mut items = state.assignments(node).into_iter().flat_map(|all| all.items());
             let Some(item) = items.find(|item| item.fence == status.fence) else { continue };
             let (Some(lane), Some(job)) = (&item.lane, state.service_by_id(item.service)) else {
@@ -66,6 +72,22 @@ impl Planner {
                 node,
                 &status.detail,
             );
+        }
+    }
+
+    /// Keep what a worker says of the files of its lanes for the next decisions about their jobs.
+    pub(super) fn note_left(&mut self, state: &State, node: NodeId, report: &NodeReport) {
+        if report.left.is_empty() || !keeps_results(state) {
+            return;
+        }
+        for left in &report.left {
+            let Some(service) = state.service(&left.job) else { continue };
+            let mut runs = service.job.iter().flat_map(|job| job.runs.values());
+            if runs.any(|run| run.node_of_lane(left.fence) == Some(node)) {
+                let memory = self.services.entry(left.job.clone()).or_default();
+                memory.left.insert(left.fence, left.clone());
+                self.touch(service.run_with_news(left).map(|_| left.job.clone()));
+            }
         }
     }
 
@@ -89,7 +111,14 @@ impl Planner {
         let detail_of =
             &|fence| statuses.get(&fence).map(|one| one.detail.clone()).unwrap_or_default();
         let around = Surroundings { view, now, time, is_time_open, address_of, detail_of };
-        let change = reconcile_job(&service, fleet, around);
+        let mut change = reconcile_job(&service, fleet, around);
+        memory.left.retain(|_, left| service.run_with_news(left).is_some());
+        if let Some(job) = change.job.as_mut().filter(|_| !memory.left.is_empty()) {
+            job.step.left = memory.left.values().take(LEFT_MAX).cloned().collect();
+            job.has_effect = true;
+            // These files may be a reason to keep a run: that is judged once they are recorded.
+            (job.step.expire, job.step.remove) = (Vec::new(), false);
+        }
         let job = change.job.as_ref()?;
         memory.has_lanes = !service.slots.is_empty() || !change.start.is_empty();
         // A new run is not in the control state either.

@@ -1,6 +1,6 @@
 //! Events of a job's runs and of its schedule.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::event_record::EventKind;
@@ -32,6 +32,31 @@ impl State {
             if was.is_none_or(|was| was.ended_ms != run.ended_ms) {
                 self.record_end(name, *number, run);
             }
+            self.record_deletions(name, *number, was.map(AsRef::as_ref), run);
+        }
+    }
+
+    /// Record an event for each node that has begun to delete the files of lanes.
+    fn record_deletions(
+        &mut self,
+        name: &str,
+        number: u64,
+        was: Option<&RunRecord>,
+        run: &RunRecord,
+    ) {
+        let known = was.and_then(|was| was.results.as_ref());
+        let is_known =
+            |fence| known.and_then(|one| one.lanes.get(&fence)).is_some_and(|one| one.deleted);
+        let new = run.left().filter(|(fence, lane)| lane.deleted && !is_known(*fence));
+        let nodes: BTreeSet<_> = new.filter_map(|(fence, _)| run.node_of_lane(fence)).collect();
+        for id in nodes {
+            let named = self.node(id).map(|node| node.name.clone()).filter(|name| !name.is_empty());
+            let node = named.unwrap_or_else(|| id.to_string());
+            let detail = format!(
+                "run {number}: node {node} deleted files that its tasks had left, because \
+                 services.kept_files_size was exceeded or the disk was full"
+            );
+            self.record_service_event(EventKind::FilesDeleted, name, &detail);
         }
     }
 

@@ -184,6 +184,7 @@ impl EventFollower {
             | EventKind::RunMissed
             | EventKind::RunPreempted
             | EventKind::ReplicaEntered
+            | EventKind::FilesDeleted
             | EventKind::Conflict => {}
         }
     }

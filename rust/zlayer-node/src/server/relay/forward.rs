@@ -86,8 +86,11 @@ impl Forwarder {
     /// Carry out a request on this server or on the leader, and wait for its answer.
     pub(crate) async fn submit(
         &self,
-        request: ControlRequest,
+        mut request: ControlRequest,
     ) -> Result<AdminResponse, AdminError> {
+        if let ControlRequest::Admin(AdminRequest::ChangeService(change)) = &mut request {
+            change.suit_leader(self.admin.sessions.mode.level_of_leader(&self.admin.common));
+        }
         if let ControlRequest::Admin(request) = &request
             && let Some(answer) = self.admin.artifacts.intercept(request).await?
         {

@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use tokio::time::{interval, sleep};
 use zlayer_core::command::{Command, Outcome};
 use zlayer_core::feature_level::ANNOUNCED_FROM;
-use zlayer_core::job::HISTORY_LEVEL;
+use zlayer_core::job::{HISTORY_LEVEL, RESULTS_LEVEL};
 use zlayer_core::record::{Inventory, NodeId};
 
 use super::forward::Forwarder;
@@ -67,6 +67,9 @@ impl ReportRelay {
             return false;
         }
         let level = self.services.sessions.mode.level_of_leader(&self.services.common);
+        if level < RESULTS_LEVEL {
+            reports.iter_mut().for_each(|(_, report)| report.drop_results());
+        }
         if level < HISTORY_LEVEL {
             for outcome in reports.iter_mut().flat_map(|(_, report)| &mut report.outcomes) {
                 outcome.usage = None;

@@ -16,7 +16,7 @@ use zlayer_core::verdict::{JobFacts, RunFacts, Verdict};
 
 use super::document::state_of;
 use super::reasons;
-use super::run_ends;
+use super::{run_ends, run_results};
 use crate::answers::jobs::{
     AvoidedNode, FailureExample, FailureView, JobDetails, JobSummary, JobView, LaneView,
     RunSummary, TaskState, TaskView,
@@ -95,7 +95,15 @@ impl<'a> JobDocument<'a> {
         });
         // A healthy job has nothing to say of a run that is under way, but the one after it waits.
         let waiting = shown.filter(|run| verdict.reason.is_empty() && run.ended_ms.is_none());
-        Some(verdict.with_detail(detail.or_else(|| waiting?.message.clone())))
+        let verdict = verdict.with_detail(detail.or_else(|| waiting?.message.clone()));
+        Some(self.advised(verdict, about))
+    }
+
+    /// Add the advice that the message of a run gives, if that is held up.
+    fn advised(&self, mut verdict: Verdict, run: Option<u64>) -> Verdict {
+        let hold_up = run.and_then(|run| run_results::hold_up(self.planner, self.service, run));
+        verdict.advice.extend(hold_up.into_iter().flat_map(|why| why.advice));
+        verdict
     }
 
     /// The job with one run in full.
@@ -159,7 +167,9 @@ impl<'a> JobDocument<'a> {
     ) {
         let (verb, Some(spec)) = (&request.verb, self.service.job_spec()) else { return };
         let number = match verb {
-            ServiceVerb::Job(JobVerb::Cancel { run } | JobVerb::Retry { run }) => *run,
+            ServiceVerb::Job(
+                JobVerb::Cancel { run } | JobVerb::Retry { run } | JobVerb::Fetched { run },
+            ) => *run,
             _ => None,
         };
         let number = number.unwrap_or(self.job.last_run);
@@ -169,8 +179,10 @@ impl<'a> JobDocument<'a> {
         (answer.cancelled, answer.notes) = run_ends::cancelled_runs(state, self.service, request);
         answer.notes.extend(run_ends::hidden_run(state, self.service, request));
         answer.notes.extend(self.gang_warning(decision.change.starts().map(|new| new.grant.node)));
-        let starts_run =
-            !matches!(verb, ServiceVerb::Job(JobVerb::Cancel { .. } | JobVerb::Remove));
+        let starts_run = !matches!(
+            verb,
+            ServiceVerb::Job(JobVerb::Cancel { .. } | JobVerb::Remove | JobVerb::Fetched { .. })
+        );
         if let Some(run) = run.filter(|_| starts_run) {
             answer.notes.extend(self.planner.fleet().needs_of_others(self.service, run));
         }
@@ -221,8 +233,10 @@ impl<'a> JobDocument<'a> {
             busy_ms: run.measured.1,
             usage: run.history.as_ref().and_then(|history| history.usage),
             outputs: run.history.as_ref().map_or(0, |history| history.outputs.len()),
+            left: run_results::left(run, names),
+            kept_until_ms: self.service.kept_until(run),
             left_ms: run.mean_micros().filter(|_| is_estimated).map(rounds),
-            verdict: verdict.with_detail(detail(run, message.clone())),
+            verdict: self.advised(verdict.with_detail(detail(run, message.clone())), Some(number)),
             notes: notes
                 .map(|(_, node, text)| format!("on node {}: {text}", names.of(*node)))
                 .chain(self.planner.fleet().needs_of_others(self.service, run))
@@ -265,6 +279,9 @@ impl<'a> JobDocument<'a> {
         }
         if run.ended_ms.is_some() {
             return run_ends::describe(self.service, run);
+        }
+        if let Some(why) = run_results::hold_up(self.planner, self.service, number) {
+            return Some(why.text);
         }
         let current = self.job.current(self.service.job_spec()?);
         if !current.contains(&number) {

@@ -18,6 +18,7 @@ mod quota;
 mod reasons;
 mod remarks;
 mod run_ends;
+mod run_results;
 pub(super) mod scheduler;
 pub(super) mod state;
 pub(super) mod table;

@@ -109,6 +109,6 @@ fn version(state: &State, item: &Assignment, number: u64) -> Option<ServiceVersi
         version: number,
         service: service.name.clone(),
         // Texts and numbers always serialise.
-        spec: serde_json::to_string(spec).unwrap_or_default(),
+        spec: serde_json::to_string(&spec.for_workers()).unwrap_or_default(),
     })
 }

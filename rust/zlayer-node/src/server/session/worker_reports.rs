@@ -125,7 +125,8 @@ impl WorkerReports {
             inner.next = node.saturating_add(1);
             if let Some((_, report)) = inner.newest.get(&node) {
                 let sizes = report.replicas.iter().map(|one| REPLICA_BYTES + one.detail.len());
-                bytes += sizes.sum::<usize>() + report.outcomes.len() * OUTCOME_BYTES;
+                bytes += sizes.sum::<usize>()
+                    + (report.outcomes.len() + report.left.len()) * OUTCOME_BYTES;
                 taken.push((node, report.clone()));
             }
         }

@@ -87,6 +87,10 @@ class _ReplicaCauseEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_ReplicaC
     """The node lacks something that the version asks for, such as a user. Other nodes may have it."""
     REPLICA_CAUSE_PORT_TAKEN: _ReplicaCause.ValueType  # 4
     """Another process listens on `taken_port`."""
+    REPLICA_CAUSE_OUTPUTS_WAIT: _ReplicaCause.ValueType  # 5
+    """Of a lane: the outputs of its task can't be stored yet."""
+    REPLICA_CAUSE_NEEDS_GONE: _ReplicaCause.ValueType  # 6
+    """Of a lane: no server has the outputs that its tasks need."""
 
 class ReplicaCause(_ReplicaCause, metaclass=_ReplicaCauseEnumTypeWrapper):
     """Why a replica is not running, according to its worker."""
@@ -101,6 +105,10 @@ REPLICA_CAUSE_UNSUPPORTED: ReplicaCause.ValueType  # 3
 """The node lacks something that the version asks for, such as a user. Other nodes may have it."""
 REPLICA_CAUSE_PORT_TAKEN: ReplicaCause.ValueType  # 4
 """Another process listens on `taken_port`."""
+REPLICA_CAUSE_OUTPUTS_WAIT: ReplicaCause.ValueType  # 5
+"""Of a lane: the outputs of its task can't be stored yet."""
+REPLICA_CAUSE_NEEDS_GONE: ReplicaCause.ValueType  # 6
+"""Of a lane: no server has the outputs that its tasks need."""
 Global___ReplicaCause: _TypeAlias = ReplicaCause  # noqa: Y015
 
 class _Preparation:
@@ -236,6 +244,7 @@ class ReplicaReport(_message.Message):
     DRAINING_FIELD_NUMBER: _builtins.int
     RESTARTING_FIELD_NUMBER: _builtins.int
     OUTCOMES_FIELD_NUMBER: _builtins.int
+    LEFT_FIELD_NUMBER: _builtins.int
     revision: _builtins.int
     """Revision of the assignments that the worker has applied: it has asked the replicas to stop that must stop, and has
     tried to start the new ones, successfully or not.
@@ -256,6 +265,12 @@ class ReplicaReport(_message.Message):
         the task.
         """
 
+    @_builtins.property
+    def left(self) -> _containers.RepeatedCompositeFieldContainer[Global___LeftFiles]:
+        """The files that the tasks of lanes have left on the node. Optional. Send a lane's entry along with its last outcome,
+        and repeat it while the lane is assigned, and for a minute after files were deleted.
+        """
+
     def __init__(
         self,
         *,
@@ -264,14 +279,63 @@ class ReplicaReport(_message.Message):
         draining: _builtins.bool = ...,
         restarting: _builtins.bool = ...,
         outcomes: _abc.Iterable[Global___TaskOutcome] | None = ...,
+        left: _abc.Iterable[Global___LeftFiles] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["draining", b"draining", "outcomes", b"outcomes", "replicas", b"replicas", "restarting", b"restarting", "revision", b"revision"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["draining", b"draining", "left", b"left", "outcomes", b"outcomes", "replicas", b"replicas", "restarting", b"restarting", "revision", b"revision"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ReplicaReport: _TypeAlias = ReplicaReport  # noqa: Y015
+
+@_typing.final
+class LeftFiles(_message.Message):
+    """The files that the tasks of one lane have left, other than their stored outputs. Sent by the worker."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    JOB_FIELD_NUMBER: _builtins.int
+    FENCE_FIELD_NUMBER: _builtins.int
+    FILES_FIELD_NUMBER: _builtins.int
+    BYTES_FIELD_NUMBER: _builtins.int
+    TASK_FIELD_NUMBER: _builtins.int
+    NAMES_FIELD_NUMBER: _builtins.int
+    DELETED_FIELD_NUMBER: _builtins.int
+    job: _builtins.str
+    """Name of the job, as in its ServiceVersion."""
+    fence: _builtins.int
+    """Fence of the lane."""
+    files: _builtins.int
+    """Number of the files that are there."""
+    bytes: _builtins.int
+    """Their size, in bytes."""
+    task: _builtins.int
+    """Index of a task whose folder has the files of `names`."""
+    deleted: _builtins.bool
+    """The worker has deleted files of the lane to make room."""
+    @_builtins.property
+    def names(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Up to 3 names in that folder, of at most 200 bytes each and without control characters. Others are ignored."""
+
+    def __init__(
+        self,
+        *,
+        job: _builtins.str = ...,
+        fence: _builtins.int = ...,
+        files: _builtins.int = ...,
+        bytes: _builtins.int = ...,
+        task: _builtins.int = ...,
+        names: _abc.Iterable[_builtins.str] | None = ...,
+        deleted: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bytes", b"bytes", "deleted", b"deleted", "fence", b"fence", "files", b"files", "job", b"job", "names", b"names", "task", b"task"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___LeftFiles: _TypeAlias = LeftFiles  # noqa: Y015
 
 @_typing.final
 class TaskOutcome(_message.Message):

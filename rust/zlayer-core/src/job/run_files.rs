@@ -1,0 +1,43 @@
+//! What a run records of the files that its lanes have left.
+
+use super::results::{FileSample, LaneFiles, LeftFiles};
+use super::run::RunRecord;
+use crate::record::NodeId;
+
+impl RunRecord {
+    /// Return the node of a lane that the run remembers.
+    pub fn node_of_lane(&self, fence: u64) -> Option<NodeId> {
+        let at = self.traces.binary_search_by_key(&fence, |known| known.fence).ok()?;
+        Some(self.traces[at].node)
+    }
+
+    /// Return the lanes that have left files, by fence.
+    pub fn left(&self) -> impl Iterator<Item = (u64, LaneFiles)> {
+        self.results.iter().flat_map(|results| &results.lanes).map(|(fence, one)| (*fence, *one))
+    }
+
+    /// Whether some of its files are still on a node.
+    pub fn has_left_files(&self) -> bool {
+        self.left().any(|(_, lane)| lane.files > 0)
+    }
+
+    /// Whether a report is about one of its lanes, and differs from what is recorded.
+    pub fn is_news(&self, left: &LeftFiles) -> bool {
+        let known = self.results.as_ref().and_then(|results| results.lanes.get(&left.fence));
+        self.node_of_lane(left.fence).is_some()
+            && known.copied().unwrap_or_default() != left.figures()
+    }
+
+    /// Record a report about one of its lanes.
+    pub fn record_left(&mut self, left: &LeftFiles) {
+        let (fence, task) = (left.fence, left.task);
+        let oldest = self.traces.first().map_or(0, |trace| trace.fence);
+        let results = self.results.get_or_insert_default();
+        results.lanes.insert(fence, left.figures());
+        results.lanes = results.lanes.split_off(&oldest);
+        results.sample.take_if(|sample| sample.fence == fence && (left.files == 0 || left.deleted));
+        if !left.names.is_empty() && results.sample.as_ref().is_none_or(|one| one.fence <= fence) {
+            results.sample = Some(FileSample { fence, task, names: left.names.clone() });
+        }
+    }
+}

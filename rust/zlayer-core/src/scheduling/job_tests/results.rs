@@ -1,0 +1,159 @@
+//! Files that tasks leave, outputs that wait or are gone, and how long they keep a run.
+
+use super::rig::{Rig, array, job};
+use crate::event_record::EventKind;
+use crate::job::{JobSpec, JobVerb, LeftFiles, Output, RESULTS_LEVEL, RunState};
+use crate::record::NodeId;
+use crate::scheduling::{NodeReport, ReplicaCause, ServiceRequest};
+use crate::service::{ServiceVerb, Spec};
+use crate::time::MonoMs;
+use crate::verdict::{HealthState, JobFacts};
+
+const PLAIN_MS: u64 = 2_000;
+const RESULTS_MS: u64 = 10_000;
+
+/// The job of `zlayerd run`.
+fn command() -> Spec {
+    let (keep_for_ms, keep_results_for_ms) = (PLAIN_MS, Some(RESULTS_MS));
+    job(1, JobSpec { temporary: true, keep_for_ms, keep_results_for_ms, ..array(1) })
+}
+
+fn rig() -> Rig {
+    Rig::at_level(RESULTS_LEVEL, &[1], 100)
+}
+
+fn model(rig: &Rig) -> LeftFiles {
+    let (job, fence, names) = ("train".into(), rig.run("train").traces[0].fence, vec!["m".into()]);
+    LeftFiles { job, fence, files: 1, bytes: 9, names, ..LeftFiles::default() }
+}
+
+fn report_from(rig: &mut Rig, node: NodeId, change: impl FnOnce(&mut NodeReport)) {
+    let mut report = rig.report_of(node);
+    change(&mut report);
+    rig.planner.take_reports(&rig.state, MonoMs(rig.now), &[(node, report)]);
+}
+
+fn report_left(rig: &mut Rig, left: &LeftFiles) {
+    report_from(rig, rig.run("train").traces[0].node, |report| report.left.push(left.clone()));
+    rig.pass(100);
+}
+
+/// Run `command`, which leaves a file.
+fn trained() -> Rig {
+    let mut rig = rig();
+    rig.apply("train", command());
+    rig.finish("train", 1_000);
+    let left = model(&rig);
+    report_left(&mut rig, &left);
+    rig
+}
+
+fn may_create(rig: &Rig, spec: Spec) -> bool {
+    let verb = ServiceVerb::Apply { replicas: None, spec: Box::new(spec) };
+    let (name, actor, if_revision) = ("train".into(), "ada".into(), Some(0));
+    let request = ServiceRequest { name, verb, actor, force: false, dry_run: true, if_revision };
+    rig.planner.draft(&rig.state, &request, MonoMs(rig.now)).is_ok()
+}
+
+#[test]
+fn a_command_is_kept_for_its_files_and_otherwise_goes_as_before() {
+    let mut rig = trained();
+    rig.apply("quiet", command());
+    rig.fail_over(true);
+    rig.pass(RESULTS_MS - 1_000);
+    assert!(rig.state.service("quiet").is_none());
+    let (train, run) = (rig.state.service("train").unwrap(), rig.run("train"));
+    assert_eq!(train.kept_until(run).unwrap().0, run.ended_ms.unwrap().0 + RESULTS_MS);
+    rig.pass(1_500);
+    assert!(rig.state.service("train").is_none());
+}
+
+#[test]
+fn outputs_keep_a_command_until_some_time_after_they_were_fetched() {
+    let mut rig = rig();
+    rig.apply("train", command());
+    rig.pass(40);
+    rig.now += 200;
+    let output = Output { sha256: "a".repeat(64), size: 1 };
+    let node = rig.run("train").traces[0].node;
+    report_from(&mut rig, node, |report| report.outcomes[0].output = Some(output));
+    rig.pass(2 * PLAIN_MS);
+    rig.tell("train", JobVerb::Fetched { run: None }).unwrap();
+    rig.pass(PLAIN_MS - 500);
+    assert_eq!(rig.run("train").state(), RunState::Succeeded);
+    rig.pass(1_000);
+    assert!(rig.state.service("train").is_none());
+}
+
+#[test]
+fn its_name_is_free_after_the_plain_time_and_the_kept_run_stays_beside_the_new_one() {
+    let mut rig = trained();
+    assert!(!may_create(&rig, command()));
+    rig.pass(PLAIN_MS);
+    assert!(may_create(&rig, command()));
+    let of_earlier_release = job(1, JobSpec { temporary: true, ..array(1) });
+    assert!(!may_create(&rig, of_earlier_release));
+    rig.apply("train", command());
+    assert_eq!(rig.finish("train", 1_000).version, 2);
+    rig.pass(2 * PLAIN_MS);
+    assert!(rig.job("train").runs[&1].has_left_files());
+    rig.pass(RESULTS_MS);
+    assert!(rig.state.service("train").is_none());
+}
+
+#[test]
+fn deleted_files_are_one_event_and_keep_nothing() {
+    let mut rig = trained();
+    let deleted = LeftFiles { files: 0, bytes: 0, names: Vec::new(), deleted: true, ..model(&rig) };
+    report_left(&mut rig, &deleted);
+    let entries = rig.entries;
+    report_left(&mut rig, &deleted);
+    let events = rig.events("train").into_iter().filter(|one| *one == EventKind::FilesDeleted);
+    assert_eq!((events.count(), rig.entries), (1, entries));
+    rig.pass(PLAIN_MS);
+    assert!(rig.state.service("train").is_none());
+}
+
+#[test]
+fn only_the_node_of_a_lane_is_believed() {
+    let mut rig = rig();
+    rig.apply("train", command());
+    rig.finish("train", 1_000);
+    let (other, left) = (rig.add_node(1, Some(RESULTS_LEVEL)), model(&rig));
+    report_from(&mut rig, other, |report| report.left.push(left));
+    rig.pass(100);
+    assert!(!rig.run("train").has_left_files());
+}
+
+#[test]
+fn below_the_level_a_command_runs_and_is_kept_as_before() {
+    let mut rig = Rig::new(&[1], 100);
+    rig.apply("train", command());
+    rig.finish("train", 1_000);
+    let left = model(&rig);
+    report_left(&mut rig, &left);
+    assert_eq!(rig.run("train").results, None);
+    rig.pass(PLAIN_MS);
+    assert!(rig.state.service("train").is_none());
+    assert_eq!(command().for_workers().min_level(), command().demand().feature_level);
+}
+
+#[test]
+fn outputs_that_wait_or_are_gone_are_an_alarm_for_as_long_as_that_lasts() {
+    let mut rig = Rig::at_level(RESULTS_LEVEL, &[1], 60_000);
+    rig.apply("train", command());
+    rig.pass(200);
+    let node = rig.run("train").traces[0].node;
+    for (cause, health, reason) in [
+        (Some(ReplicaCause::OutputsWait), HealthState::Degraded, "can't be stored"),
+        (Some(ReplicaCause::NeedsGone), HealthState::Degraded, "are gone"),
+        (None, HealthState::Ok, ""),
+    ] {
+        report_from(&mut rig, node, |report| report.replicas[0].cause = cause);
+        let facts =
+            JobFacts::of(&rig.planner, rig.state.service("train").unwrap(), MonoMs(rig.now));
+        let (verdict, _) = facts.unwrap().verdict();
+        assert_eq!((verdict.health, verdict.alarm), (health, cause.is_some()));
+        assert!(verdict.reason.ends_with(reason), "{verdict:?}");
+    }
+}

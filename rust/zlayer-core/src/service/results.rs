@@ -1,0 +1,60 @@
+//! How long the runs of a temporary job are kept for the sake of their results.
+
+use crate::job::{LeftFiles, RunRecord};
+use crate::qualified_name::{DEFAULT, project_of};
+use crate::time::UnixMs;
+
+use super::record::ServiceRecord;
+
+impl ServiceRecord {
+    /// Return until when the results of an ended run keep it; none if it has none, or its version does not ask for that.
+    ///
+    /// Files on nodes count as long as they are there. Outputs count until `keep_for` after they were fetched.
+    pub fn results_kept_until(&self, run: &RunRecord) -> Option<UnixMs> {
+        let spec = self.spec(run.version).ok()?.job.as_deref()?;
+        let latest = run.ended_ms?.0.saturating_add(spec.keep_results_for_ms?);
+        if run.has_left_files() {
+            return Some(UnixMs(latest));
+        }
+        run.history.as_ref().filter(|history| !history.outputs.is_empty())?;
+        let fetched = run.results.as_ref().and_then(|results| results.fetched_ms);
+        let after_fetch = fetched.map_or(latest, |at| at.0.saturating_add(spec.keep_for_ms));
+        Some(UnixMs(latest.min(after_fetch)))
+    }
+
+    /// Return when a run of a temporary job goes; none before its end, and for other jobs.
+    pub fn kept_until(&self, run: &RunRecord) -> Option<UnixMs> {
+        let spec = self.job_spec().filter(|spec| spec.temporary)?;
+        let own = self.spec(run.version).ok().filter(|_| project_of(&self.name) != DEFAULT);
+        let spec = own.and_then(|own| own.job.as_deref()).unwrap_or(spec);
+        let ended = run.ended_ms.filter(|_| spec.temporary)?;
+        let plain = UnixMs(ended.0.saturating_add(spec.keep_for_ms));
+        Some(plain).max(self.results_kept_until(run))
+    }
+
+    /// Whether it is a temporary job that would be gone by now, but for its results. Its name may then be declared anew.
+    pub fn is_only_kept(&self, at_ms: UnixMs) -> bool {
+        let (Some(job), Some(spec)) = (&self.job, self.job_spec()) else { return false };
+        let is_over = |ended: UnixMs| ended.0.saturating_add(spec.keep_for_ms) <= at_ms.0;
+        spec.temporary
+            && job.runs.values().all(|run| run.ended_ms.is_some_and(is_over))
+            && job.runs.values().any(|run| self.results_kept_until(run).is_some())
+    }
+
+    /// Return the number of the run for which a worker's report is news.
+    pub fn run_with_news(&self, left: &LeftFiles) -> Option<u64> {
+        let mut runs = self.job.as_ref()?.runs.iter().rev();
+        runs.find(|(_, run)| run.is_news(left)).map(|(number, _)| *number)
+    }
+
+    /// Record what workers have reported of the files of lanes.
+    pub(super) fn record_left(&mut self, reports: &[LeftFiles]) {
+        for left in reports {
+            if let Some(number) = self.run_with_news(left)
+                && let Some(run) = self.job.as_mut().and_then(|job| job.run_mut(number))
+            {
+                run.record_left(left);
+            }
+        }
+    }
+}

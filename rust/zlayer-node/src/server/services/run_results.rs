@@ -1,0 +1,58 @@
+//! What people are told about the results of a run: files on nodes, and outputs that can't be stored or are gone.
+
+use std::collections::BTreeSet;
+
+use zlayer_core::advice::{Advice, AdviceVerb, Explanation};
+use zlayer_core::job::RunRecord;
+use zlayer_core::node_names::NodeNames;
+use zlayer_core::qualified_name::sibling;
+use zlayer_core::scheduling::Planner;
+use zlayer_core::service::ServiceRecord;
+use zlayer_core::verdict::HoldUp;
+
+use crate::answers::jobs::LeftView;
+
+/// Nodes that are listed. Chosen: an answer stays small.
+const NODES_MAX: usize = 100;
+
+/// Sum up what the tasks of a run have left on their nodes; none if they have left nothing.
+pub(super) fn left(run: &RunRecord, names: &NodeNames) -> Option<LeftView> {
+    let sample = run.results.as_ref()?.sample.as_ref();
+    let present = || run.left().filter(|(_, lane)| lane.files > 0);
+    let nodes: BTreeSet<_> = present().filter_map(|(fence, _)| run.node_of_lane(fence)).collect();
+    let view = LeftView {
+        files: present().map(|(_, lane)| u64::from(lane.files)).sum(),
+        bytes: present().map(|(_, lane)| lane.bytes).fold(0, u64::saturating_add),
+        nodes: nodes.into_iter().take(NODES_MAX).map(|id| names.of(id)).collect(),
+        task: sample.map_or(0, |sample| sample.task),
+        names: sample.map(|sample| sample.names.clone()).unwrap_or_default(),
+        deleted: run.left().any(|(_, lane)| lane.deleted),
+    };
+    (view.files > 0 || view.deleted).then_some(view)
+}
+
+/// Say what holds up the tasks of a run, in their worker's words, and how to go on.
+pub(super) fn hold_up(
+    planner: &Planner,
+    service: &ServiceRecord,
+    number: u64,
+) -> Option<Explanation> {
+    let run = service.job.as_ref()?.runs.get(&number).filter(|run| run.halt.is_none())?;
+    let (hold_up, fence) = HoldUp::of(planner, service, number)?;
+    let detail = &planner.fleet().statuses.get(&fence)?.detail;
+    let cancel = Advice::new(AdviceVerb::JobCancel, &service.name).with(number);
+    if hold_up == HoldUp::OutputsWait {
+        let node = planner.fleet().names.of(run.node_of_lane(fence)?);
+        let text =
+            format!("on node {node}: {detail}; {cancel} gives up, and leaves the files there");
+        return Some(Explanation::new(text).advising(cancel));
+    }
+    let trigger = |name: &str| Advice::new(AdviceVerb::JobTrigger, name);
+    let needed = run.needed_outputs.iter().filter(|(_, outputs)| !outputs.is_empty());
+    let mut advice = vec![cancel];
+    advice.extend(needed.map(|(name, _)| trigger(&sibling(&service.name, name))));
+    advice.push(trigger(&service.name));
+    let commands: Vec<String> = advice.iter().map(ToString::to_string).collect();
+    let text = format!("{detail}; to make them again, run {}", commands.join(", then "));
+    Some(Explanation { text, advice })
+}
