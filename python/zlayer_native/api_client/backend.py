@@ -84,6 +84,9 @@ class HttpBackend:
     async def download(self, sha256: str, file: BinaryIO) -> None:  # noqa: D102 - see Backend
         await self.call(self.api.copy, f"{ARTIFACTS}/{sha256}", file.write)
 
+    async def note_fetched(self, name: str, run: int) -> None:  # noqa: D102 - see Backend
+        await self.call(self.api.post, f"{workload_path('jobs', name)}/fetched", {"run": run})
+
     async def open_stream(self, node_id: int, kind: str, replica: str) -> SocketBase:  # noqa: D102 - see Backend
         with self.errors():
             return await self._open(

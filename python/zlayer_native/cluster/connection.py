@@ -288,16 +288,28 @@ class Connection(ProcessBound):
             raise ExecTimeout(why, stdout=bytes(written[1]), stderr=bytes(written[2])) from None
         return ExecResult(run.code, bytes(written[1]), bytes(written[2]))
 
-    async def cp(self, source: str | os.PathLike[str], destination: str | os.PathLike[str]) -> None:
+    async def cp(
+        self,
+        source: str | os.PathLike[str],
+        destination: str | os.PathLike[str],
+        *,
+        exclude: Sequence[str] = (),
+        run: int | None = None,
+    ) -> None:
         """Copy a file or folder to or from a replica, as `cp -r` does. Raises as `exec`.
+
+        The source may be a task that has ended. If something has to be left out, such as a link
+        that leads outside, the rest is copied, and `Refused` with the code `incomplete` names it.
 
         Args:
             source: a local path, or text such as `web.0:report.csv`.
             destination: the other of the two. A path object is always local.
+            exclude: names or patterns within a folder that are not copied, such as `*.log`.
+            run: number of the run of a task that is the source; by default the newest.
         """
         from zlayer_native.inside.copying import copy
 
-        await copy(self._backend, _as_end(source), _as_end(destination))
+        await copy(self._backend, _as_end(source), _as_end(destination), exclude=exclude, run=run)
 
     async def port_forward(self, target: str, port: str | int, local: int = 0) -> PortForward:
         """Make a port of a replica reachable on 127.0.0.1. Raises as `exec`.

@@ -132,6 +132,9 @@ class LocalBackend:
         with (await ArtifactOperations(self._core, sha256).file()).open("rb") as stored:
             await asyncio.to_thread(shutil.copyfileobj, stored, file)
 
+    async def note_fetched(self, name: str, run: int) -> None:
+        await self.change("jobs", name, "fetched", run=run)
+
     async def secrets(self, *, all_projects: bool = False) -> Sequence[Any]:
         secrets = SecretOperations(self._core, self._key, owner())
         return await secrets.summaries(all_projects=all_projects)

@@ -149,6 +149,8 @@ class ServicesConfig(Model):
         cache_size: disk space for cached artifacts and packages. Those in use are never deleted.
         image_cache_size: disk space for container images, and so the size of the largest. Those in
             use are never deleted.
+        kept_files_size: disk space for the files that ended tasks have left. Beyond it the oldest
+            are deleted, but never the newest folder.
         refuse: what callers may not do in this node's replicas: any of `exec`, `cp` and
             `port-forward`.
     """
@@ -161,6 +163,7 @@ class ServicesConfig(Model):
     max_unpacked_files: Count = 200_000
     cache_size: Bytes = 5 << 30
     image_cache_size: Bytes = 50 << 30
+    kept_files_size: Bytes = 50 << 30
     refuse: Annotated[tuple[_Entry, ...], Items(0, 3)] = ()
 
 

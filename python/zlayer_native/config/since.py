@@ -27,7 +27,7 @@ _NEW_KEYS = {
         cluster.identity_dir
     """,
     "0.2.0": "services.refuse artifacts.max_outputs_per_job services.image_cache_size",
-    "0.3.0": "cluster.election_timeout",
+    "0.3.0": "cluster.election_timeout services.kept_files_size",
 }
 
 #: Dotted name of each key, and the version that it came with.

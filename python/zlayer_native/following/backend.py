@@ -49,6 +49,9 @@ class Backend(Protocol):
     async def download(self, sha256: str, file: BinaryIO) -> None:
         """Write an artifact to a file."""
 
+    async def note_fetched(self, name: str, run: int) -> None:
+        """Record that all outputs of a run were downloaded."""
+
     def note(self, text: str) -> None:
         """Tell a person who waits, for example that the servers are away."""
 

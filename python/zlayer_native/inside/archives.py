@@ -1,203 +1,178 @@
-"""Files as a tar archive, and back. Neither way lets a link or a `..` lead outside."""
+"""From a tar archive to files under their final names. No link or `..` leads outside."""
 
 from __future__ import annotations
 
 import contextlib
-import filecmp
-import glob
+import errno
+import json
 import os
 import stat
 import tarfile
 import tempfile
-from collections.abc import Callable, Container, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path, PurePosixPath
-from typing import IO
+from typing import IO, Any, NamedTuple
 
 from zlayer_native.errors import Refused
+from zlayer_native.inside.left_out import LeftOut, outward_links, why_not
+from zlayer_native.inside.listing import ENTRIES_MAX, NO_EXCLUDES, Excludes
+from zlayer_native.inside.packing import CHUNK_BYTES, LEFT_OUT_MARK, UNCHANGED
+from zlayer_native.machine.folders import Folder
 
-_CHUNK_BYTES = 512 << 10
-#: Most files, folders and links of an archive.
-ENTRIES_MAX = 1_000_000
-END = bytes(2 * tarfile.BLOCKSIZE)
-#: In place of the owner's name: a file that a task has left as its artifact had it.
-_UNCHANGED = "zlayer:unchanged"
+#: Errors of one name that this file system does not take.
+_BAD_NAME = (errno.ENAMETOOLONG, errno.EILSEQ, errno.EINVAL)
+#: Most bytes that are read after the end of an archive.
+_TRAILER_BYTES_MAX = 16 << 20
+
+
+class Unpacked(NamedTuple):
+    """What there is to know of an archive beside its files."""
+
+    #: Names of the files that were packed as unchanged.
+    unchanged: list[str]
+    #: What its writer or its reader has left out.
+    left_out: LeftOut
 
 
 def _refused(why: str) -> Refused:
     return Refused(why, code="invalid")
 
 
-def matches(root: Path, pattern: str) -> list[str]:
-    """Return the names in a folder that a name or a pattern stands for."""
-    if (root / pattern).exists():
-        return [os.path.normpath(pattern)]
-    if glob.escape(pattern) == pattern:
-        return []
-    found = glob.glob(pattern, root_dir=root, recursive=True, include_hidden=True)  # noqa: PTH207
-    return [os.path.normpath(name) for name in found if os.path.lexists(root / name)]
-
-
-@contextlib.contextmanager
-def _collecting(refusals: list[str] | None) -> Iterator[None]:
-    try:
-        yield
-    except Refused as error:
-        if refusals is None:
-            raise
-        refusals.append(str(error))
-
-
-def entries(
-    root: Path, names: Iterable[str], refusals: list[str] | None = None
-) -> dict[str, os.stat_result]:
-    """List what has these names in a folder, with all that is below; `""` is the folder itself.
-
-    Sockets, pipes and devices are left out. With `refusals`, so is a link that leads outside, and
-    its error is appended there instead of being raised.
-
-    Raises:
-        Refused: a link leads outside the folder, or there are too many.
-    """
-    found: dict[str, os.stat_result] = {}
-    links: set[Path] = set()
-    root, waiting = root.resolve(), []
-    for name in sorted(names, reverse=True):
-        with _collecting(refusals):
-            if not (root / name).resolve().is_relative_to(root):
-                raise _refused(
-                    f"{name} is a link that leads outside {root}: copy the file in its place"
-                )
-            waiting.append(name)
-    while waiting:
-        mode = (facts := (path := root / (name := waiting.pop())).lstat()).st_mode
-        if stat.S_ISDIR(mode):
-            waiting += sorted((str(Path(name, one.name)) for one in path.iterdir()), reverse=True)
-        elif stat.S_ISLNK(mode):
-            links.add(Path(name))
-            with _collecting(refusals):
-                _check_link(root, path, name)
-                found[name] = facts
-        if stat.S_ISDIR(mode) or stat.S_ISREG(mode):
-            found[name] = facts
-        if len(found) > ENTRIES_MAX:
-            raise _refused(f"{root} has more than {ENTRIES_MAX} files: pack them with tar first")
-    if not links:
-        return found
-    # A link that is listed stands for what is below it.
-    return {name: facts for name, facts in found.items() if links.isdisjoint(Path(name).parents)}
-
-
-def _check_link(root: Path, link: Path, name: str) -> None:
-    target = link.readlink()
-    if target.is_absolute() or not Path(os.path.realpath(link)).is_relative_to(root):
-        raise _refused(
-            f"{name} is a link to {target}, which is absolute or outside of what is copied: leave"
-            " it out, or pack the folder with tar first"
-        )
-
-
-def pack(
-    root: Path, found: dict[str, os.stat_result], prefix: str = "", unchanged: Container[str] = ()
-) -> Iterator[bytes]:
-    """Yield the archive of these entries, without its `END`. `unpack` returns the `unchanged`.
-
-    Raises:
-        Refused: a file became shorter while it was read.
-    """
-    root = root.resolve()
-    for name, facts in found.items():
-        member = tarfile.TarInfo(str(Path(prefix, name)))
-        member.mode, member.mtime = facts.st_mode & 0o777, int(facts.st_mtime)
-        if stat.S_ISDIR(facts.st_mode):
-            member.type = tarfile.DIRTYPE
-        elif stat.S_ISLNK(facts.st_mode):
-            member.type, member.linkname = tarfile.SYMTYPE, str((root / name).readlink())
-        else:
-            member.size, member.uname = facts.st_size, _UNCHANGED * (name in unchanged)
-        yield member.tobuf(tarfile.GNU_FORMAT)
-        if left := member.size:
-            with (root / name).open("rb") as file:
-                while left and (chunk := file.read(min(left, _CHUNK_BYTES))):
-                    left -= len(chunk)
-                    yield chunk
-            if left:
-                raise _refused(f"{root / name} became shorter while it was read: try again")
-            yield bytes(-member.size % tarfile.BLOCKSIZE)
-
-
 @contextlib.contextmanager
 def staging(folder: Path) -> Iterator[Path]:
     """Provide a new folder within another, from which whole files are moved to their names."""
     try:
-        with tempfile.TemporaryDirectory(prefix=".zlayer-", dir=folder) as made:
-            yield Path(made).resolve()
+        made = Path(tempfile.mkdtemp(prefix=".zlayer-", dir=folder)).resolve()
+        try:
+            yield made
+        finally:
+            with Folder(made.parent) as around:
+                around.delete(made.name)
     except OSError as error:
         raise Refused(f"can't write to {folder}: {error.strerror}", code="failed") from None
 
 
 def unpack(
-    file: IO[bytes], folder: Path, root: Callable[[Path], Path] = lambda own: own
-) -> list[str]:
-    """Unpack an archive into an empty folder. Links must stay below its `root`.
+    file: IO[bytes], folder: Path, *, depth: int = 0, excludes: Excludes = NO_EXCLUDES
+) -> Unpacked:
+    """Unpack an archive into an empty folder. Links that lead outside are left out.
 
-    Returns:
-        The names of the files that were packed as unchanged.
+    Args:
+        file: the archive.
+        folder: nobody else may write to it.
+        depth: 1 if all is in one folder of the archive, which links must not leave either.
+        excludes: what is skipped.
 
     Raises:
-        Refused: it is malformed, or leads outside.
+        Refused: it is incomplete or malformed, or a name leads outside.
     """
-    links: dict[Path, str] = {}
-    unchanged = []
+    writer = _Writer(folder)
     try:
-        with tarfile.open(fileobj=file, mode="r|", bufsize=_CHUNK_BYTES) as archive:
+        with tarfile.open(fileobj=file, mode="r|", bufsize=CHUNK_BYTES) as archive:
             for count, member in enumerate(archive):
-                if count >= ENTRIES_MAX:
+                if count > ENTRIES_MAX:
                     raise _refused(f"more than {ENTRIES_MAX} files: pack them with tar first")
-                path = _below(folder, member.name)
-                path.parent.mkdir(parents=True, exist_ok=True)
-                if member.issym():
-                    links[path] = member.linkname  # Last, so that nothing is written through one.
-                else:
-                    _extract(archive, member, folder, path)
-                if member.isfile() and member.uname == _UNCHANGED:
-                    unchanged.append(member.name)
+                if "/".join((name := _name(member.name)).split("/")[depth:]) not in excludes:
+                    writer.add(archive, member, name)
+            stream: Any = archive.fileobj
+            listed = _read_end(stream.read(_TRAILER_BYTES_MAX))
     except tarfile.TarError as error:
         raise _refused(f"the archive is incomplete or malformed: {error}") from None
-    for path, target in links.items():
-        if path.parent.resolve() != path.parent:
-            raise _refused(f"{path.relative_to(folder)} is below a link")
-        path.symlink_to(target)
-    for path in links:
-        _check_link(root(folder), path, str(path.relative_to(folder)))
-    return unchanged
+    discard(folder, listed)
+    writer.make_links(depth)
+    return Unpacked(writer.unchanged, listed | writer.left_out)
 
 
-def is_same_file(one: Path, other: Path) -> bool:
-    """Whether both are regular files that can be read, and have the same bytes."""
-    with contextlib.suppress(OSError):
-        return filecmp.cmp(one, other, shallow=False)
-    return False
+def _read_end(rest: bytes) -> LeftOut:
+    """Check what follows the first empty block, and return the list of what was left out."""
+    if not rest.startswith(bytes(tarfile.BLOCKSIZE)):
+        raise tarfile.ReadError("it has no end")
+    if not (rest := rest.lstrip(b"\0")).startswith(LEFT_OUT_MARK):
+        return {}
+    try:
+        listed = json.loads(rest[len(LEFT_OUT_MARK) :].partition(b"\0")[0])
+        return {os.fsdecode(os.fsencode(a)): os.fsdecode(os.fsencode(b)) for a, b in listed.items()}
+    except (ValueError, TypeError, AttributeError, RecursionError):
+        raise tarfile.ReadError("its list of missing files can't be read") from None
 
 
-def _below(folder: Path, name: str) -> Path:
+def _name(name: str) -> str:
     path = PurePosixPath(name)
-    if path.is_absolute() or ".." in path.parts:
+    if path.is_absolute() or ".." in path.parts or "\0" in name:
         raise _refused(f"the name {name!r} leads outside the destination")
-    return folder / path
+    return "/".join(path.parts)
 
 
-def _extract(archive: tarfile.TarFile, member: tarfile.TarInfo, folder: Path, path: Path) -> None:
-    if member.isdir():
-        path.mkdir(member.mode & 0o777 | 0o700, exist_ok=True)
-    elif member.islnk():
-        path.hardlink_to(_below(folder, member.linkname))
-    elif member.isfile() and (content := archive.extractfile(member)):
-        descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, member.mode & 0o777)
-        with os.fdopen(descriptor, "wb") as new:
-            while chunk := content.read(_CHUNK_BYTES):
-                new.write(chunk)
-        with contextlib.suppress(OverflowError, ValueError):
-            os.utime(path, (member.mtime, member.mtime))
+class _Writer:
+    """Makes the members of an archive. Links come last, so that nothing is written through one."""
+
+    def __init__(self, folder: Path) -> None:
+        self._folder = folder
+        self._links: dict[str, str] = {}
+        #: Names of pipes and devices.
+        self._special: set[str] = set()
+        self.unchanged: list[str] = []
+        self.left_out: LeftOut = {}
+
+    @contextlib.contextmanager
+    def _making(self, name: str) -> Iterator[None]:
+        try:
+            yield
+        except OSError as error:
+            if error.errno not in _BAD_NAME:
+                raise
+            self.left_out[name] = why_not(error)
+
+    def add(self, archive: tarfile.TarFile, member: tarfile.TarInfo, name: str) -> None:
+        path = self._folder / name
+        with self._making(name):
+            path.parent.mkdir(parents=True, exist_ok=True)
+            if member.issym():
+                self._links[name] = member.linkname
+            elif member.isdir():
+                path.mkdir(member.mode & 0o777 | 0o700, exist_ok=True)
+            elif member.islnk():
+                self._add_name(name, _name(member.linkname))
+            elif member.isfile() and (content := archive.extractfile(member)):
+                _write(path, member, content)
+                self.unchanged += [name] * (member.uname == UNCHANGED)
+            else:
+                self._special.add(name)
+
+    def _add_name(self, name: str, of: str) -> None:
+        if of in self._links:
+            self._links[name] = self._links[of]
+        elif (self._folder / of).is_file():
+            (self._folder / name).hardlink_to(self._folder / of)
+        elif of not in self._special:
+            self.left_out[name] = f"it is another name of {of}, which was left out"
+
+    def make_links(self, depth: int) -> None:
+        self.left_out |= (outward := outward_links(self._links, depth))
+        for name, target in self._links.items():
+            if not target or "\0" in target:
+                self.left_out[name] = "it is a link without a valid target"
+            elif name not in outward:
+                with self._making(name):
+                    (self._folder / name).symlink_to(target)
+
+
+def _write(path: Path, member: tarfile.TarInfo, content: IO[bytes]) -> None:
+    descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, member.mode & 0o777)
+    with os.fdopen(descriptor, "wb") as new:
+        while chunk := content.read(CHUNK_BYTES):
+            new.write(chunk)
+    with contextlib.suppress(OverflowError, ValueError):
+        os.utime(path, (member.mtime, member.mtime))
+
+
+def discard(folder: Path, names: Iterable[str]) -> None:
+    """Delete the files with these names: their writer has found that they are not whole."""
+    with Folder.own(folder) as root:
+        for name in names:
+            with contextlib.suppress(OSError):
+                if stat.S_ISREG(root.status(name).st_mode):
+                    root.delete(name)
 
 
 def publish(source: Path, destination: Path) -> None:
@@ -211,13 +186,14 @@ def publish(source: Path, destination: Path) -> None:
 
 
 def _moves(source: Path, destination: Path) -> Iterator[tuple[Path, Path]]:
-    if os.path.lexists(destination):
-        is_folder = [one.is_dir() and not one.is_symlink() for one in (source, destination)]
-        if is_folder[0] != is_folder[1]:
+    waiting = [(source, destination)]
+    while waiting:
+        old, new = waiting.pop()
+        is_folder = [one.is_dir() and not one.is_symlink() for one in (old, new)]
+        if os.path.lexists(new) and is_folder[0] != is_folder[1]:
             what = "is a folder" if is_folder[1] else "is a file or a link"
-            raise _refused(f"{destination} {what}, and is in the way: choose another destination")
-        if is_folder[0]:
-            for inner in source.iterdir():
-                yield from _moves(inner, destination / inner.name)
-            return
-    yield source, destination
+            raise _refused(f"{new} {what}, and is in the way: choose another destination")
+        if all(is_folder):
+            waiting += ((inner, new / inner.name) for inner in old.iterdir())
+        else:
+            yield old, new

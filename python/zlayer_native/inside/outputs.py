@@ -3,15 +3,19 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import hashlib
 import os
 from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-from zlayer_native.errors import ArtifactError, Refused
+from zlayer_native.errors import ArtifactError, Refused, ZLayerError
 from zlayer_native.following.backend import Backend, Document
-from zlayer_native.inside import archives
+from zlayer_native.inside import archives, listing, packing
+from zlayer_native.inside.left_out import LeftOut, describe
+from zlayer_native.jobs import runs
+from zlayer_native.machine.folders import Folder
 from zlayer_native.supervision import all_of
 
 #: Downloads at a time.
@@ -24,6 +28,19 @@ class Fetched(NamedTuple):
     job: Document
     tasks: list[int]
     warnings: list[str]
+
+    @property
+    def lack_of_success(self) -> str:
+        """Why the files may be partial; empty if their tasks have all succeeded."""
+        task, run = self.job["task"], self.job["run"]
+        if (task or run)["state"] == "succeeded":
+            return ""
+        if not task:
+            failures = "".join(f"; {runs.failure_text(one)}" for one in self.job["failures"][:3])
+            return runs.progress(run) + failures
+        if task["state"] == "failed":
+            return f"task {task['index']} failed: {task['text']}"
+        return f"task {task['index']} has not finished, and run {run['run']} is {run['state']}"
 
 
 def _more(paths: list[Path]) -> str:
@@ -39,19 +56,27 @@ class _Remarks:
             self._patterns = []
         self._unmatched, self._unwritten = {*self._patterns}, set[str]()
         self._kept: list[Path] = []
+        self._left_out: LeftOut = {}
 
-    def review(self, files: Path, unchanged: list[str], folder: Path) -> None:
+    def review(self, files: Path, unpacked: archives.Unpacked, folder: Path) -> None:
         """Note a task's files. One that it did not change replaces none, which may be newer."""
-        self._unmatched -= {one for one in [*self._unmatched] if archives.matches(files, one)}
+        unchanged, left_out = unpacked
+        self._left_out |= {str(folder / name): why for name, why in left_out.items()}
         self._unwritten |= {*map(os.path.normpath, self._patterns)}.intersection(unchanged)
-        for name in unchanged:
-            new, old = files / name, folder / name
-            if old.is_file():
-                self._kept += [] if archives.is_same_file(new, old) else [old]
-                new.unlink()
+        with Folder.own(files) as new, Folder.own(folder) as old:
+            self._unmatched -= {
+                one
+                for one in [*self._unmatched]
+                if os.path.normpath(one) in left_out or listing.matches(new, one, {})
+            }
+            for name in unchanged:
+                if (folder / name).is_file():
+                    self._kept += [] if packing.is_same_file(new, old, name) else [folder / name]
+                    new.delete(name)
 
     def texts(self) -> Iterator[str]:
         """Yield the warnings."""
+        yield from describe(self._left_out)
         yield from (f"no file matched {one}" for one in sorted(self._unmatched))
         for name in sorted(self._unwritten):
             yield f"the task did not change {name}: it is the file that was uploaded"
@@ -74,6 +99,8 @@ async def fetch(
         why = f"`zlayerd job ps {name}{f' --run {run}' if run else ''}` shows its tasks"
         if not job["spec"].get("outputs"):
             why = "name them with the key `outputs`, or with `zlayerd run --fetch PATH -- COMMAND`"
+        if (job["run"] or {}).get("left", {}).get("files"):
+            why = f"`zlayerd job ps {name}{f' --run {run}' if run else ''}` names the files it left"
         which = name if task is None else f"task {task} of {name}"
         raise Refused(f"{which} has no stored outputs: {why}", code="no_outputs")
     waiting, remarks = iter(wanted), _Remarks(job)
@@ -87,6 +114,10 @@ async def fetch(
     warnings = [f"{name}: {one}" for one in remarks.texts()]
     if task is None and (stale := await asyncio.to_thread(_stale_folders, job, to)):
         warnings.append(f"{name}: not from this run, and left in place: {stale[0]}/{_more(stale)}")
+    if len(wanted) == len(stored) and job["spec"].get("keep_results_for"):
+        # A token that may only read can't say so. The run is then kept for longer.
+        with contextlib.suppress(ZLayerError):
+            await backend.note_fetched(name, job["run"]["run"])
     return Fetched(job, wanted, warnings)
 
 

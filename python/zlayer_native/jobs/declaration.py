@@ -111,6 +111,8 @@ class Job(Workload):
             however many others follow them.
         keep_for: how long a finished run is kept; the newest is kept regardless.
         temporary: the job removes itself `keep_for` after its last run has ended.
+        keep_results_for: with `temporary`, how long a run is kept while it has files on nodes, or
+            outputs that nobody has fetched. `zlayerd run --keep-for` sets it.
         outputs: files and folders that are kept of each task: paths or patterns, relative to where
             it starts.
         interactive: the one task waits up to 30 s for a caller, and has its input and output.
@@ -137,6 +139,7 @@ class Job(Workload):
     keep_runs: Annotated[int, whole(*limits_of("keep_runs"))] = default("job.keep_runs")
     keep_for: Duration = default("job.keep_for_ms")
     temporary: Switch = False
+    keep_results_for: Duration | None = None
     outputs: Annotated[tuple[Line, ...], BeforeValidator(as_list)] = ()
     interactive: Switch = False
     wait_for_reader: Switch = False
@@ -179,6 +182,9 @@ class Job(Workload):
         if self.temporary and self.schedule is not None:
             told = "a job with a schedule would remove itself between two runs"
             yield ("temporary",), field_error(told, "only one of them")
+        if self.keep_results_for is not None and not self.temporary:
+            why = "it is for a job with temporary: true"
+            yield ("keep_results_for",), field_error(why, "keep_for in its place")
 
     def _own_variables(self) -> tuple[str, ...]:
         given = ("TASK_INPUT",) * bool(self.each) + ("TASK_NEEDS",) * bool(self.needs)

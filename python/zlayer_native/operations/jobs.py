@@ -72,6 +72,10 @@ class JobOperations:
         """Reopen a run, or the newest, for its tasks that did not succeed."""
         return await self._change({"job": {"retry": {"run": run}}})
 
+    async def fetched(self, run: int | None) -> JobChanged:
+        """Note that all outputs of a run, or of the newest, were downloaded."""
+        return await self._change({"job": {"fetched": {"run": run}}})
+
     async def remove(self) -> JobChanged:
         """Stop all tasks, then forget the job."""
         return await self._change({"job": "remove"})

@@ -15,7 +15,7 @@ from zlayer_native.replicas.attached_replica import AttachedReplica
 from zlayer_native.replicas.driver import CannotStart, boot_ms, no_logs
 
 if TYPE_CHECKING:
-    from zlayer_native._bridge.generated.session import AssignedLane, TaskOutcome
+    from zlayer_native._bridge.generated.session import AssignedLane, LeftFiles, TaskOutcome
 
 #: Seconds beyond the time that a handler has to return, for a coroutine that is cancelled then.
 _CANCEL_SECS = 1.0
@@ -74,6 +74,9 @@ class AttachedDriver:
         """Do nothing: a job can't be attached."""
 
     def outcomes(self) -> list[TaskOutcome]:  # noqa: D102 - see Driver
+        return []
+
+    def left_files(self) -> list[LeftFiles]:  # noqa: D102 - see Driver
         return []
 
     async def stop(self, fence: int) -> None:  # noqa: D102 - see Driver

@@ -12,7 +12,12 @@ from zlayer_native.errors import ZLayerError
 from zlayer_native.replicas.additions import NOTHING, Additions
 
 if TYPE_CHECKING:
-    from zlayer_native._bridge.generated.session import AssignedLane, ReplicaCause, TaskOutcome
+    from zlayer_native._bridge.generated.session import (
+        AssignedLane,
+        LeftFiles,
+        ReplicaCause,
+        TaskOutcome,
+    )
 
 
 def boot_ms() -> int:
@@ -73,6 +78,9 @@ class Driver(Protocol):
 
     def outcomes(self) -> list[TaskOutcome]:
         """Return how the tasks have ended that were last handed to their lanes."""
+
+    def left_files(self) -> list[LeftFiles]:
+        """Return what there is to say of the files that tasks have left."""
 
     async def stop(self, fence: int) -> None:
         """Ask a replica to stop; it is done when its state is `ended`."""

@@ -21,6 +21,7 @@ from zlayer_native.replicas.driver import CannotStart, no_logs
 from zlayer_native.replicas.guard import GuardClient, GuardGone, GuardRefused, end_guard
 from zlayer_native.replicas.guard_program import find_guard, is_run_by
 from zlayer_native.replicas.guard_spec import guard_spec
+from zlayer_native.replicas.kept.lanes import KeptFiles
 from zlayer_native.replicas.lanes import Lanes
 from zlayer_native.replicas.leftovers import Leftovers
 from zlayer_native.replicas.logs import keep_ms, read_logs
@@ -29,7 +30,7 @@ from zlayer_native.replicas.workdir import let_users_through, remove_empty_workd
 from zlayer_native.supervision import spawn, start
 
 if TYPE_CHECKING:
-    from zlayer_native._bridge.generated.session import AssignedLane, TaskOutcome
+    from zlayer_native._bridge.generated.session import AssignedLane, LeftFiles, TaskOutcome
     from zlayer_native._bridge.session import Session
 
 _log = get_logger(__name__)
@@ -46,6 +47,7 @@ class GuardDriver:
         user: account of the replicas whose service names none; None for this process's own.
         session: for asking which lanes are still listed; without one, all that they leave stays.
         outputs_bytes: most bytes of the outputs of one task.
+        kept_bytes: most bytes of the files that ended tasks have left.
     """
 
     def __init__(
@@ -58,6 +60,7 @@ class GuardDriver:
         user: str | None = None,
         session: Session | None = None,
         outputs_bytes: int = 2 << 30,
+        kept_bytes: int = 50 << 30,
     ) -> None:
         self.changed = asyncio.Event()
         self.folder = folder
@@ -74,14 +77,18 @@ class GuardDriver:
         self._lanes = Lanes()
         self._leftovers = Leftovers(folder, self, session)
         self._is_ending = False
-        self.attended = AttendedLanes(folder, session, outputs_bytes, self.changed.set, self._note)
+        wake = self.changed.set
+        self.kept = KeptFiles(folder, kept_bytes, self._leftovers.is_jobs_own, wake)
+        self.attended = AttendedLanes(folder, session, self.kept, outputs_bytes, wake, self._note)
 
     def statuses(self) -> Mapping[int, ReplicaStatus]:  # noqa: D102 - see Driver
         self.outcomes()  # Begins to store the outputs of tasks that have just ended.
         found = {fence: status_of(state) for fence, state in self._states.items()}
         for fence, status in found.items():
-            if self.attended.is_busy(fence):  # Its end would make the cluster run the task again.
-                status.update({"state": "healthy", "detail": self.attended.trouble(fence)})
+            # Its end would make the cluster run the task again.
+            if self.attended.is_busy(fence) or self.kept.is_counting(fence):
+                busy: Any = {"state": "healthy", "detail": "", **self.attended.trouble(fence)}
+                status.update(busy)
         return found
 
     @property
@@ -110,11 +117,12 @@ class GuardDriver:
         return {fence: state["replica"] for fence, state in states if state["phase"] != "ended"}
 
     async def adopt(self) -> None:  # noqa: D102 - see Driver
-        self._leftovers.begin()
         if self._guard is None and (self.folder / "guard.sock").exists():
             await self._connect()
             # A service manager may have closed the data folder again.
             await asyncio.to_thread(let_users_through, self.folder, self._data_dir)
+        await self.kept.adopt(self.live_names)
+        self._leftovers.begin()
 
     def needs_lease(self) -> bool:
         """Go by the guard's word: it may have the replicas of an earlier process."""
@@ -138,12 +146,15 @@ class GuardDriver:
             raise CannotStart(f"{NODE_FAULT}{error}", is_early=True, cause="node") from error
         try:
             await self._leftovers.claim(replica)
+            await self.kept.leave_earlier_runs(replica)
             spec = await asyncio.to_thread(self._prepare, replica, additions, guard.spec_version)
             spec["logs"] = {**spec["logs"], "keep_stopped_ms": keep_ms(replica, guard)}
             if is_contained(replica):
                 await self._contain(replica, spec, additions)
             else:
-                self.attended.add(replica, spec, additions.folder)
+                await self.kept.begin(
+                    replica, spec, self.attended.add(replica, spec, additions.folder)
+                )
             state = await guard.start(spec)
             # The watch may have told of a later state already, such as the end of a short run.
             self._states.setdefault(replica["fence"], state)
@@ -181,9 +192,10 @@ class GuardDriver:
 
         if additions.account is None or (root := additions.account.root) is None:
             raise Unsupported("this worker runs no containers")
-        self.attended.add(
+        shared = self.attended.add(
             replica, spec, additions.folder, outputs_place(replica, self.folder, root, additions)
         )
+        await self.kept.begin(replica, spec, shared)
         await asyncio.to_thread(
             contain, spec, replica, root, additions, folder=self.folder, gpus=self._gpus or {}
         )
@@ -193,12 +205,17 @@ class GuardDriver:
             self._leftovers.note_log(slot_of(replica), replica["fence"])
 
     async def hand_tasks(self, lanes: Sequence[AssignedLane]) -> None:  # noqa: D102 - see Driver
+        self.kept.keep_only(self._states.keys() | {one["fence"] for one in lanes})
         await self._lanes.hand(
             self._guard, self._states, self.attended.startable(lanes, self._states)
         )
 
     def outcomes(self) -> list[TaskOutcome]:  # noqa: D102 - see Driver
-        return self.attended.completed(self._lanes.outcomes(self._states))
+        completed = self.attended.completed(self._lanes.outcomes(self._states))
+        return self.kept.released(completed, self._states)
+
+    def left_files(self) -> list[LeftFiles]:  # noqa: D102 - see Driver
+        return self.kept.reports()
 
     async def stop(self, fence: int) -> None:  # noqa: D102 - see Driver
         if self._guard is not None and fence in self._states:
@@ -217,6 +234,12 @@ class GuardDriver:
 
     def is_in_use(self, slot: str) -> bool:  # noqa: D102 - see LaneHost
         return any(one["replica"].rpartition(".")[0] == slot for one in self._states.values())
+
+    def drop_files(self, name: str) -> None:  # noqa: D102 - see LaneHost
+        self.kept.drop(name)
+
+    def make_room(self) -> None:  # noqa: D102 - see LaneHost
+        self.kept.store.make_room()
 
     async def release_log(self, name: str, fence: int) -> bool:  # noqa: D102 - see LaneHost
         guard = self._guard or await self._connect()
@@ -266,6 +289,7 @@ class GuardDriver:
     async def close(self) -> None:
         """End the connection to the guard. It and its replicas go on."""
         self.attended.close()
+        self.kept.close()
         self._leftovers.end()
         if self._follower is not None:
             self._follower.cancel()
@@ -293,6 +317,8 @@ class GuardDriver:
                     self._states.pop(fence, None)
                 else:
                     self._states[state["fence"]] = state
+                    if state["phase"] == "ended":
+                        self.kept.end(state["fence"])
                 self.changed.set()
         except GuardGone:
             if not self._is_ending:
@@ -300,6 +326,8 @@ class GuardDriver:
             # It takes all of them along.
             self._guard = None
             self._lanes.outlive_guard(self._states)
+            for fence in self._states:
+                self.kept.lose(fence)
             self._states.clear()
             await guard.close()
             self.changed.set()

@@ -51,6 +51,15 @@ def task_variables(replica: NewReplica) -> dict[str, str]:
     return variables
 
 
+def keeps_changes(replica: NewReplica) -> bool:
+    """Return whether what a task changes in its image outlives its container.
+
+    That takes a new folder and a round trip for each task, which an array pays only for outputs.
+    """
+    job = replica["spec"].get("job") or {}
+    return bool(job.get("outputs") or job.get("count") == 1 or job.get("gang"))
+
+
 def filled_command(words: Sequence[str], env: Mapping[str, str]) -> list[str]:
     """Put variables into a command. A script reads an input itself, or that would become code."""
     safe = {name: value for name, value in env.items() if _INPUT_MARK not in value}

@@ -1,4 +1,4 @@
-"""What lanes leave on a worker, a log and a folder, is deleted once no run lists the lane.
+"""What lanes leave on a worker, a log and folders, is deleted once no run lists the lane.
 
 The worker asks the cluster about its lanes in turn, so it also learns what was removed while it
 was down. Empty files in `leftovers/` record what there is:
@@ -51,6 +51,12 @@ class LaneHost(Protocol):
 
     def is_in_use(self, slot: str) -> bool:
         """Return whether a replica of this slot is there."""
+
+    def drop_files(self, name: str) -> None:
+        """Delete the folders that were moved aside when the tasks of a lane had ended."""
+
+    def make_room(self) -> None:
+        """Delete the oldest of those folders if the disk needs their room."""
 
 
 class Leftovers:
@@ -120,6 +126,12 @@ class Leftovers:
         with contextlib.suppress(OSError):  # Then only this process knows.
             self._record(slot, fence).touch(0o600)
 
+    def is_jobs_own(self, slot: str) -> bool:
+        """Return whether a slot's folder has only what tasks have put there, and is not in use."""
+        is_free = slot not in self._removing and not self._host.is_in_use(slot)
+        path = workdir.work_folder(self._folder).resolve() / slot
+        return is_free and self._record(slot, _FOLDER).exists() and not workdir.has_mount(path)
+
     def had_log(self, slot: str, fence: int) -> bool:
         """Return whether a lane is known to have had a log here."""
         is_known = fence in self._fences.get(slot, ()) and fence not in self._without_log
@@ -159,7 +171,8 @@ class Leftovers:
             for name in (*lanes, *(f"{slot}.{_FOLDER}" for slot in folders)):
                 (new / name).touch(0o600)
             new.rename(self._records)
-        return [path.name for path in self._records.iterdir()]
+        kept = (path.name.partition("@")[0] for path in self._folder.glob("kept/*.json"))
+        return [*(path.name for path in self._records.iterdir()), *kept]
 
     @restarted("deleting what ended jobs have left")
     async def _run(self, session: Session) -> None:
@@ -168,6 +181,7 @@ class Leftovers:
             has_found = False
             try:
                 await self._load()
+                self._host.make_room()
                 if not self._fences:
                     self._has_lanes.clear()
                     await self._has_lanes.wait()
@@ -218,6 +232,7 @@ class Leftovers:
         """Delete the log of a lane, and the folder if no other lane is left of its slot."""
         if not await self._host.release_log(f"{slot}.{fence}", fence) or slot in self._removing:
             return
+        self._host.drop_files(f"{slot}.{fence}")
         if self._fences.get(slot) == [fence] and self._record(slot, _FOLDER).exists():
             if self._host.is_in_use(slot):
                 return

@@ -51,6 +51,7 @@ def process_runner(
         user=user,
         session=session,
         outputs_bytes=settings.unpacked_bytes,
+        kept_bytes=settings.kept_bytes,
     )
     secrets = SecretsProvider(session, folder, data_dir)
 

@@ -320,6 +320,8 @@ class ServiceRunner:
         }
         if outcomes := self._driver.outcomes():
             report["outcomes"] = outcomes
+        if left := self._driver.left_files():
+            report["left"] = left
         if report != self._reported:
             self._session.set_replicas(report)
             self._reported = report

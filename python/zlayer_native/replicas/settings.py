@@ -28,12 +28,14 @@ class CacheSettings:
         unpacked_files: most files and folders that it may have.
         size_bytes: size of the cache.
         images_bytes: size of the container images.
+        kept_bytes: size of the files that ended tasks have left.
     """
 
     unpacked_bytes: int = 2 << 30
     unpacked_files: int = 200_000
     size_bytes: int = 5 << 30
     images_bytes: int = 50 << 30
+    kept_bytes: int = 50 << 30
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -74,6 +76,7 @@ class ServiceSettings:
             unpacked_files=config.max_unpacked_files,
             size_bytes=config.cache_size,
             images_bytes=config.image_cache_size,
+            kept_bytes=config.kept_files_size,
         )
         return cls(
             ports=(int(first), int(last)),

@@ -15,7 +15,7 @@ from zlayer_native.log import get_logger
 from zlayer_native.replicas.account import Ids
 
 if TYPE_CHECKING:
-    from zlayer_native.machine.folders import Entry, Folder
+    from zlayer_native.machine.folders import Folder
 
 _WORK = "work"
 #: Lets others pass through a folder, but not list it.
@@ -97,24 +97,6 @@ def is_empty(folder: Path, slot: str) -> bool:
             return next(entries, None) is None
     except OSError as error:
         return isinstance(error, FileNotFoundError)
-
-
-def new_files(folder: Path, since: float) -> str:
-    """Name a few files below a folder that were written after a time; it looks at 10,000."""
-    names: list[str] = []
-    with contextlib.suppress(OSError), _open(folder.parent) as parent:
-        walk = parent.walk(folder.name, enters=_is_visible, on_error=lambda *_: None)
-        names += (
-            one.name.partition("/")[2]
-            for one in itertools.islice(walk, 10_000)
-            if one.status.st_mtime > since and not stat.S_ISDIR(one.status.st_mode)
-        )
-    names.sort()
-    return ", ".join(names[:3]) + (f" and {len(names) - 3} more" if names[3:] else "")
-
-
-def _is_visible(folder: Entry) -> bool:
-    return not folder.base.startswith((".", "__pycache__"))
 
 
 def slot_around(folder: Path, path: str) -> str | None:

@@ -12,11 +12,12 @@ MISSING = "missing"
 #: Begins the guard's line about the end of a process; the rest of it is JSON.
 ENDED = "ended: "
 
-#: Begins a worker's line about the files that a task has left, and that nobody fetches.
+#: Begins the line of a worker of 0.2.0 about files that a task has left, and that it deletes.
 LEFT_FILES = "left files that are not kept: "
 
-#: Begins a worker's line about outputs that can't be stored until its disk has room.
-OUTPUTS_WAIT = "the outputs wait for room on the node's disk, and a cancel loses them: "
+#: Begins a worker's line about outputs that can't be stored yet; and that of a worker of 0.2.0.
+OUTPUTS_WAIT = "the outputs wait, and are not stored yet: "
+OUTPUTS_WAIT_BEFORE = "the outputs wait for room on the node's disk, and a cancel loses them: "
 
 #: Seconds after which a follower shows a line that has no end yet.
 WAIT_SECS = 1.0

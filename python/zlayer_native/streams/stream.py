@@ -30,7 +30,7 @@ def opened(frame: bytes) -> tuple[Head, bytes]:
 
 def check_request(request: Head) -> None:
     """Raise `InvalidRequest` if a command's words or a path are not UTF-8."""
-    for word in (*request.get("argv", ()), *map(request.get, ("from", "to", "name"))):
+    for word in (*request.get("argv", ()), *map(request.get, ("from", "left", "to", "name"))):
         if word and word != word.encode(errors="replace").decode():
             way = "pass it as input" if "argv" in request else "copy the folder that has it"
             raise InvalidRequest(f"{os.fsencode(word)!r} is not UTF-8: {way}", code="invalid")

@@ -105,6 +105,10 @@ def test_cp(rig: Rig, web: str, tmp_path: Path) -> None:
     rig.sh(web, "test -O there/a")
     rig.api.cp(f"{web}:there", str(tmp_path / "back"))
     assert tree(tmp_path / "back") == files | {"kept": "3"}
+    rig.sh(web, "ln -s /etc there/out; mkfifo there/pipe")
+    with pytest.raises(Refused, match=r"^left out there/out: [^\n]*$"):
+        rig.api.cp(f"{web}:there", str(tmp_path / "part"), exclude=["größe", "k*"])
+    assert tree(tmp_path / "part") == {"a": "1", "link": "-> a"}
     with pytest.raises(Refused, match="nothing: no such file or folder"):
         rig.api.cp(f"{web}:nothing", str(tmp_path))
 
@@ -160,6 +164,16 @@ def test_tasks_have_outputs_and_an_empty_tmpdir(
     assert tree(tmp_path) == {"0/out": "0\n", "1/out": "1\n"}
     said = rig.output(f"next-{kind}", 'cat "$TASK_NEEDS"/*/1/out', needs=[f"array-{kind}"], **keys)
     assert said == "1"
+
+
+def test_what_a_task_leaves_is_named_and_can_be_copied(
+    rig: Rig, kind: str, keys: Keys, tmp_path: Path
+) -> None:
+    script = "mkdir out; echo trained >out/model; ln -s /etc/passwd out/link"
+    assert rig.job(f"left-{kind}", script, **keys)["run"]["left"]["names"] == ["out/model"]
+    with pytest.raises(Refused, match="left out out/link"):
+        rig.api.cp(f"left-{kind}.0:out", tmp_path)
+    assert tree(tmp_path) == {"out/model": "trained\n"}
 
 
 def test_a_signal_and_a_missing_program_are_told_as_such(rig: Rig, kind: str, keys: Keys) -> None:

@@ -15,6 +15,7 @@ import psutil
 import pytest
 
 from tests.cluster.support.servers import OneServer, Servers
+from tests.folders import tree, write_tree  # noqa: F401 - for the tests that use a caller
 from tests.harness import ZLAYERD, Server, eventually
 from tests.patience import PATIENCE
 from tests.unit.cli.terminal import Terminal, terminal
@@ -119,28 +120,6 @@ def open_folder() -> Iterator[Path]:
     with tempfile.TemporaryDirectory(prefix="inside-") as made:
         (folder := Path(made)).chmod(0o711)
         yield folder
-
-
-def tree(folder: Path) -> dict[str, str]:
-    """The text of each file below a folder, and `-> TARGET` for each link."""
-    return {
-        str(path.relative_to(folder)): (
-            f"-> {path.readlink()}" if path.is_symlink() else path.read_text()
-        )
-        for path in folder.rglob("*")
-        if path.is_symlink() or path.is_file()
-    }
-
-
-def write_tree(folder: Path, files: dict[str, str]) -> Path:
-    """The reverse of `tree`."""
-    for name, text in files.items():
-        (path := folder / name).parent.mkdir(parents=True, exist_ok=True)
-        if text.startswith("-> "):
-            path.symlink_to(text[3:])
-        else:
-            path.write_text(text)
-    return folder
 
 
 def wait_gone(pid: int) -> None:

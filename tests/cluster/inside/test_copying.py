@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
 import os
 import pwd
 import random
@@ -17,7 +19,9 @@ from tests.cluster.inside.caller import AS_ROOT, Caller, open_folder, tree, writ
 from tests.folders import names_in
 from tests.harness import ZLAYERD, cluster, eventually
 from tests.patience import PATIENCE
+from zlayer_native import connect
 from zlayer_native.errors import InvalidRequest, Refused
+from zlayer_native.inside import copying
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300)]
 
@@ -147,12 +151,67 @@ def test_exactly_one_end_is_a_replica(caller: Caller) -> None:
 
 
 @pytest.mark.parametrize("target", ["../other", "{near}/other", "up/../other"])
-def test_a_link_that_leads_outside_is_refused(copy, near: Path, far: Path, target: str) -> None:
+def test_a_link_that_leads_outside_is_left_out(copy, near: Path, far: Path, target: str) -> None:
     links = {"data/up": "-> .", "data/link": f"-> {target.format(near=near)}"}
     write_tree(near, {"other": "other", "data/file": "file"} | links)
-    with pytest.raises(Refused, match=r"link is a link to .* outside"):
+    with pytest.raises(Refused, match=r"data/link: it is a link to .* outside") as refused:
         copy(near / "data", far)
-    assert not names_in(far)
+    assert (refused.value.code, tree(far)) == (
+        "incomplete",
+        {"data/up": "-> .", "data/file": "file"},
+    )
+
+
+@pytest.mark.parametrize("way", ["to", "from"])
+def test_what_is_excluded_or_no_file_is_no_error(
+    caller: Caller, near: Path, far: Path, way: str
+) -> None:
+    wanted = {"model": "m", "logs/keep": "k", "b/c": "c", "a\\b": "b"}
+    skipped = {
+        ".venv/bin/python": "-> /usr/bin/python3",
+        "logs/x.tmp": "",
+        "d/a/b/c": "",
+        "n\\t": "",
+    }
+    source = write_tree(near / ".venv", wanted | skipped)
+    os.mkfifo(source / "pipe")
+    os.mknod(source / "socket", stat.S_IFSOCK)
+    ends = (source, f"web:{far}/copy") if way == "to" else (f"web:{source}", far / "copy")
+    words = [word for one in (".*", "*.tmp", "a/b/", "n\\t") for word in ("--exclude", one)]
+    assert caller.cli("cp", *ends, *words) == (0, b"", "")
+    assert tree(far / "copy") == wanted
+    shutil.rmtree(far / "copy")
+    code, _, err = caller.cli("cp", *ends)
+    assert (code, ".venv/bin/python: it is a link to /usr/bin/python3" in err) == (3, True)
+    assert tree(far / "copy").keys() == (wanted | skipped).keys() - {".venv/bin/python"}
+
+
+@pytest.mark.parametrize("way", ["to", "from"])
+def test_a_file_that_grows_is_copied_and_one_that_shrinks_replaces_nothing(
+    caller: Caller, near: Path, far: Path, way: str
+) -> None:
+    size = 64 << 20  # More than all buffers on the way.
+    for name, new_size in (("grows", 2 * size), ("shrinks", 0)):
+        source = write_tree(near / name, {name: "", "z": "z"})
+        os.truncate(source / name, size)
+        write_tree(far / name, {name: "old"})
+        ends = (str(source), f"web:{far}") if way == "to" else (f"web:{source}", str(far))
+
+        def change(done: int, _: object, file: Path = source / name, to: int = new_size) -> None:
+            if done > 1 << 16 and file.stat().st_size == size:
+                os.truncate(file, to)
+
+        with pytest.raises(Refused, match="shorter") if not new_size else contextlib.nullcontext():
+            asyncio.run(copied(caller, ends, change))
+        assert ((far / name / name).stat().st_size, (far / name / "z").exists()) == (
+            size if new_size else len("old"),
+            True,
+        )
+
+
+async def copied(caller: Caller, ends: tuple[str, str], on_progress: copying.OnProgress) -> None:
+    async with connect(caller.server.url, token_file=caller.server.admin_token) as cluster:
+        await copying.copy(cluster._backend, *ends, on_progress)
 
 
 def test_a_link_or_dots_in_the_source_do_not_move_the_destination(
@@ -187,7 +246,7 @@ def test_a_copy_has_the_rights_of_the_replicas_account(
             caller.api.cp(*ends)
         assert ".zlayer-" not in str(refused.value)
     assert str(refused.value) == f"modest.0: cannot write in {folder}: Permission denied"
-    assert (tree(folder), names_in(near)) == (files, [])
+    assert (tree(folder), tree(near)) == (files, {"of-root/open": "open"})
     caller.api.cp(folder, "modest:")
     owners = caller.sh("modest", "stat -c %u of-root of-root/private")
     assert owners == f"{pwd.getpwnam('nobody').pw_uid}\n" * 2
@@ -220,8 +279,11 @@ def test_outputs_wait_for_room_on_a_full_disk_until_their_run_is_cancelled(
         for run in (given_up, patient):
             assert run.stderr is not None
             assert any(b"No space left on device" in line for line in run.stderr)
+        code, out, _ = caller.cli("status", "--check")
+        assert (code, b"can't store its outputs" in out) == (3, True)
         caller.shown("job", "cancel", "given-up")
         assert caller.ended("given-up")["run"]["state"] == "cancelled"
+        caller.api.cp("given-up.0:model", far / "model")
         caller.sh("web", f"mount -o remount,size=8m {packed_in}")
         assert patient.wait(PATIENCE) == 0
     assert (near / "model").stat().st_size == 1_500_000

@@ -33,7 +33,12 @@ def test_each_node_runs_commands_and_stores_outputs(mode: str, tmp_path: Path) -
                 assert (done.exit_code, done.stdout) == (0, b">%d\n" % node.node_id)
 
                 name = f"job-{name}"
-                job = caller.job(name, "echo $ZLAYER_NODE_ID >out", outputs=["out"], place=place)
+                job = caller.job(
+                    name, "echo $ZLAYER_NODE_ID | tee out >other", outputs=["out"], place=place
+                )
                 assert job["run"]["state"] == "succeeded", job
                 caller.api.jobs.fetch(name, tmp_path / name)
                 assert tree(tmp_path / name) == {"0/out": f"{node.node_id}\n"}
+                assert job["run"]["left"]["names"] == ["other"]
+                caller.api.cp(f"{name}.0:other", tmp_path / name)
+                assert (tmp_path / name / "other").read_text() == f"{node.node_id}\n"

@@ -10,6 +10,7 @@ import signal
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
+from typing import Any
 
 import pytest
 
@@ -157,7 +158,6 @@ def test_a_change_stands_for_its_run(caller: Caller, tmp_path: Path) -> None:
     ("name", "script", "why"),
     [
         ("missing", "touch other", "the task did not write out"),
-        ("outside", "ln -s .. out", "out is a link that leads outside"),
         ("large", "head -c 3000000 /dev/zero >out", "services.max_unpacked_size is 2097152"),
     ],
 )
@@ -171,21 +171,29 @@ def test_outputs_that_are_refused_fail_the_task(
         fetched(caller, name, tmp_path)
 
 
-@pytest.mark.parametrize(
-    ("name", "script", "why"),
-    [
-        ("typo", "true", "the task did not write out"),
-        ("absolute", "mkdir out; ln -s $PWD/model out/latest", "out/latest is a link"),
-        ("escaping", "ln -s .. out", "out is a link that leads outside"),
-    ],
-)
-def test_one_bad_output_does_not_lose_the_others(
-    caller: Caller, tmp_path: Path, name: str, script: str, why: str
+def test_a_missing_output_does_not_lose_the_others(
+    caller: Caller, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
-    job = caller.job(name, f"echo trained >model; {script}", outputs=["model", "out"])
+    job = caller.job("typo", "echo trained >model", outputs=["model", "out"])
     assert job["run"]["state"] == "failed"
-    assert why in str(job["failures"])
-    assert fetched(caller, name, tmp_path) == {"0/model": "trained\n"}
+    assert "the task did not write out" in str(job["failures"])
+    assert fetched(caller, "typo", tmp_path) == {"0/model": "trained\n"}
+    assert "typo: the outputs may be partial: run 1 failed" in caplog.text
+
+
+def test_odd_entries_among_the_outputs_are_named_and_fail_no_task(
+    caller: Caller, tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    script = r"""
+    mkdir out; echo trained >out/model; ln -s $PWD/x out/latest; ln -s .. up; mkfifo out/pipe
+    ln -s / "out/$(printf '\377\n.')"; ln -s . out/self
+    """
+    job = caller.job("odd", script, outputs=["out", "up", "up/x", "**/model"])
+    assert job["run"]["state"] == "succeeded"
+    assert fetched(caller, "odd", tmp_path) == {"0/out/model": "trained\n", "0/out/self": "-> ."}
+    logged = caller.shown("job", "logs", "odd")
+    for name in ("out/latest", "up", "up/x", r"out/\xff\n."):
+        assert (f"left out {name}: " in logged, "odd/0/" + name[:5] in caplog.text) == (True, True)
 
 
 def test_a_cancelled_task_keeps_what_it_saved_on_its_signal(caller: Caller, tmp_path: Path) -> None:
@@ -301,6 +309,25 @@ def test_a_backup_has_the_outputs(caller: Caller, tmp_path: Path) -> None:
         restored.start_server()
         with Caller(restored) as other:
             assert fetched(other, "saved", tmp_path) == {"0/out": "saved\n"}
+
+
+def test_a_step_whose_needed_outputs_are_gone_is_not_well_and_its_advice_works(
+    running: Servers, caller: Caller, tmp_path: Path
+) -> None:
+    job = caller.job("prep", "echo $JOB_RUN >out", outputs=["out"])
+    (running[1].data / "artifacts" / job["stored"]["0"]["sha256"]).unlink()
+    caller.declare("jobs", "report", "cp $TASK_NEEDS/prep/0/out .", needs=["prep"], outputs=["out"])
+
+    def verdict() -> dict[str, Any]:
+        return caller.server.get("/api/v1/jobs/report")["verdict"]
+
+    eventually(lambda: verdict()["alarm"], within=PATIENCE, what=lambda: str(verdict()))
+    reason = verdict()["reason"]
+    assert "no server has the outputs of prep.0" in reason
+    for command in re.findall("`zlayerd (.*?)`", reason):
+        caller.shown(*command.split())
+    assert caller.ended("report")["run"]["state"] == "succeeded"
+    assert fetched(caller, "report", tmp_path) == {"0/out": "2\n"}
 
 
 def test_only_the_removed_job_leaves_nothing_on_any_disk(

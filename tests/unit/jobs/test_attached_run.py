@@ -12,6 +12,7 @@ from zlayer_native.api_client.blocking_socket import BlockingSocket
 from zlayer_native.cli.verbs.inside import terminal
 from zlayer_native.cli.verbs.inside.signals import Signalled
 from zlayer_native.cli.verbs.job import attached
+from zlayer_native.cli.verbs.job.submitting import Submitted
 from zlayer_native.errors import ApiError
 from zlayer_native.process import exits
 
@@ -40,6 +41,11 @@ def test_a_second_signal_during_the_cancellation_says_that_the_run_may_go_on(mon
     assert "zlayerd job cancel many" in capsys.readouterr().err
 
 
+def test_a_caller_whose_token_is_revoked_learns_that_the_run_goes_on(monkeypatch):
+    with pytest.raises(ApiError, match=r"(?s)revoked.*goes on.*`zlayerd job cancel many`"):
+        follow(monkeypatch, Mock(), ApiError("revoked", status=401, code="unauthorized"))
+
+
 def test_an_interactive_run_that_can_not_be_cancelled_is_said_to_go_on(monkeypatch):
     lane = {"state": "healthy", "slot": 0, "node_id": 1, "fence": 1}
     states = (
@@ -48,7 +54,7 @@ def test_an_interactive_run_that_can_not_be_cancelled_is_said_to_go_on(monkeypat
     monkeypatch.setattr(attached.waiting, "states", Mock(return_value=states))
     monkeypatch.setattr(terminal, "converse", Mock(side_effect=ApiError("it broke")))
     api = Mock(post=Mock(side_effect=ApiError("no answer")))
-    run = attached.InteractiveRun(api, "shell", told="", has_input=True, has_terminal=True)
+    run = attached.InteractiveRun(api, "shell", Submitted(1, ""), has_input=True, has_terminal=True)
     with pytest.raises(ApiError, match=r"(?s)it broke.*zlayerd job cancel shell"):
         run.follow(Mock())
 

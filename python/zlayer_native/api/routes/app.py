@@ -189,6 +189,7 @@ def create_app(
         _in_project("POST", f"{job}/trigger", Scope.OPERATE, jobs.trigger),
         _in_project("POST", f"{job}/cancel", Scope.OPERATE, jobs.cancel),
         _in_project("POST", f"{job}/retry", Scope.OPERATE, jobs.retry),
+        _in_project("POST", f"{job}/fetched", Scope.OPERATE, jobs.fetched),
         _in_project("GET", "/api/v1/queue", Scope.READ, queue),
         _in_project("GET", "/api/v1/accounting", Scope.READ, accounting),
         _in_project("GET", "/api/v1/usage", Scope.READ, Usages(core, options).index),

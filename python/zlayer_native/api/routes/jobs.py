@@ -204,6 +204,13 @@ class Jobs:
         """Retry the tasks that did not succeed in the run `run`, or in the newest run."""
         return Json(await self._as_caller(request).retry(body.run))
 
+    async def fetched(self, request: Request, body: ChosenRun) -> Json[JobChanged]:
+        """Note that all outputs of the run `run`, or of the newest run, were downloaded.
+
+        They then no longer keep the run for `keep_results_for`.
+        """
+        return Json(await self._as_caller(request).fetched(body.run))
+
     async def remove(self, request: Request, query: Forcing) -> Json[JobChanged]:
         """Stop all tasks, then delete the job and its runs."""
         await _check_no_body(request, "remove")

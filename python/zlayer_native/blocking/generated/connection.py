@@ -128,9 +128,16 @@ class Connection(ProcessBound):
         """Run a command in a replica, with its account, folder and variables."""
         return self._loop.run(self._inner.exec(target, command, input=input, timeout=timeout))
 
-    def cp(self, source: str | os.PathLike[str], destination: str | os.PathLike[str]) -> None:
+    def cp(
+        self,
+        source: str | os.PathLike[str],
+        destination: str | os.PathLike[str],
+        *,
+        exclude: Sequence[str] = (),
+        run: int | None = None,
+    ) -> None:
         """Copy a file or folder to or from a replica, as `cp -r` does. Raises as `exec`."""
-        self._loop.run(self._inner.cp(source, destination))
+        self._loop.run(self._inner.cp(source, destination, exclude=exclude, run=run))
 
     def port_forward(self, target: str, port: str | int, local: int = 0) -> PortForward:
         """Make a port of a replica reachable on 127.0.0.1. Raises as `exec`."""

@@ -78,6 +78,7 @@ class Kind(enum.StrEnum):
     RUN_CANCELLED = "run_cancelled"
     RUN_MISSED = "run_missed"
     REPLICA_ENTERED = "replica_entered"
+    FILES_DELETED = "files_deleted"
     PROJECT_CHANGED = "project_changed"
     RUN_PREEMPTED = "run_preempted"
 
@@ -135,6 +136,7 @@ _STYLES = {
     "run_failed": "red",
     "run_missed": "yellow",
     "run_preempted": "yellow",
+    "files_deleted": "yellow",
     "left": "dim",
 }
 

@@ -177,7 +177,8 @@ class ClusterJobs(ProcessBound):
     ) -> Sequence[int]:
         """Download the `outputs` of a run into `to/INDEX/`; return the tasks that have some.
 
-        A warning is logged for each pattern that has matched no file.
+        A warning is logged for each pattern that has matched no file, for what was left out, and if
+        the run or the task has not succeeded: the files of a failed task may be partial.
 
         Args:
             name: name of the job, or the change that began a run.
@@ -194,6 +195,8 @@ class ClusterJobs(ProcessBound):
         fetched = await fetch(self._backend, name, Path(to), task, run)
         for warning in fetched.warnings:
             _log.warning(warning)
+        if why := fetched.lack_of_success:
+            _log.warning(f"{name}: the outputs may be partial: {why}")
         return fetched.tasks
 
 

@@ -77,6 +77,8 @@ class JobRun:
         busy_ms: sum of the run times of the attempts that have ended.
         cpu_ms: sum of their CPU time; None if no worker has reported it.
         peak_bytes: peak resident memory of their largest process; None likewise.
+        left_files: number of files that its tasks have left on their nodes, beside their outputs.
+        kept_until_ms: when it is deleted; None unless it has ended and its job is temporary.
     """
 
     run: int
@@ -100,12 +102,15 @@ class JobRun:
     busy_ms: int = field(default=0, compare=False, kw_only=True)
     cpu_ms: int | None = field(default=None, compare=False, kw_only=True)
     peak_bytes: int | None = field(default=None, compare=False, kw_only=True)
+    left_files: int = field(default=0, compare=False, kw_only=True)
+    kept_until_ms: int | None = field(default=None, compare=False, kw_only=True)
 
     @classmethod
     def of(cls, view: Mapping[str, Any]) -> JobRun:
         """Create an instance from the core's view of a run."""
         given = {**view, "verdict": Verdict.of(view), "notes": tuple(view.get("notes", ()))}
-        unknown = {"busy_ms": 0, "cpu_ms": None, "peak_bytes": None}
+        unknown = {"busy_ms": 0, "cpu_ms": None, "peak_bytes": None, "kept_until_ms": None}
+        given["left_files"] = (view.get("left") or {}).get("files", 0)
         return cls(**of_view(cls, {**unknown, **given, **(view.get("usage") or {})}))
 
 

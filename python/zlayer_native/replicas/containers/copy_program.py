@@ -1,8 +1,8 @@
 """The program of `cp` for an image, which may have neither a shell nor tar.
 
-Arguments: `FOLDER from PATH`, or `FOLDER to PATH NAME`, where FOLDER is the container's. The
-archives are those of `streams/copying.py`. It enters the container's root with no more rights than
-the replica has, and must load no code from then on: the image would supply it.
+Arguments: `FOLDER from PATH [EXCLUDED…]`, or `FOLDER to PATH NAME`, with the container's FOLDER.
+The archives are those of `streams/copying.py`. It enters the container's root with no more rights
+than the replica has, and must load no code from then on: the image would supply it.
 """
 
 from __future__ import annotations
@@ -16,6 +16,12 @@ import sys
 import tarfile
 import tempfile
 from pathlib import Path
+
+if __name__ == "__main__":
+    sys.path.insert(0, str(Path(__file__).parents[3]))
+
+from zlayer_native.inside import listing, packing
+from zlayer_native.machine.folders import Folder
 
 #: `_LINUX_CAPABILITY_VERSION_3`, and the bits of CAP_DAC_OVERRIDE and CAP_FOWNER.
 _CAPABILITIES_VERSION, _OF_ROOT = 0x20080522, 0b1010
@@ -49,12 +55,12 @@ def _check(result: int) -> None:
         raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()), "the container")
 
 
-def _send(path: str) -> None:
+def _send(path: str, *excluded: str) -> int:
     if not Path(path).exists():
         sys.exit(f"{path.removeprefix('./')}: no such file or folder in {Path.cwd()}")
     real = Path(path).resolve()
-    with tarfile.open(fileobj=sys.stdout.buffer, mode="w|", bufsize=_BUFFER_BYTES) as archive:
-        archive.add(real, f"./{real.name}")
+    with Folder(real.parent) as root:
+        return packing.write_copy(root, real.name, listing.Excludes(excluded))
 
 
 def _receive(path: str, name: str) -> None:
@@ -71,8 +77,10 @@ def _receive(path: str, name: str) -> None:
             # The caller may write wherever the replica may, and the files become the replica's.
             vars(archive).update(extraction_filter=lambda one, _: one, chown=lambda *_, **__: None)
             archive.extractall(stage)  # noqa: S202
-        if not (stage / "complete").exists():
+        if not any((stage / last).exists() for last in ("complete", "partial")):
             sys.exit("the copy was cut short")
+        for torn in stage.glob("torn/*"):
+            (stage / "data" / os.fsdecode(torn.read_bytes())).unlink()
         _merge(stage / "data", to)
     finally:
         shutil.rmtree(stage, ignore_errors=True)
@@ -95,7 +103,7 @@ if __name__ == "__main__":
         except (FileNotFoundError, ProcessLookupError):
             sys.exit("its program is not running")
         if sys.argv[2] == "from":
-            _send(sys.argv[3])
+            sys.exit(_send(*sys.argv[3:]))
         else:
             _receive(*sys.argv[3:])
     except OSError as error:

@@ -19,6 +19,7 @@ from zlayer_native.replicas.account import Root
 from zlayer_native.replicas.additions import Additions
 from zlayer_native.replicas.assigned import name_of, slot_of
 from zlayer_native.replicas.containers import oci, view
+from zlayer_native.replicas.lanes import keeps_changes
 from zlayer_native.replicas.visible_gpus import visible_gpus
 from zlayer_native.replicas.volumes import mounts_of
 from zlayer_native.replicas.workdir import container_folder, without_own_links, work_folder
@@ -92,7 +93,7 @@ def contain(
         spec["env"] |= add_gpus(config, wanted, gpus)
     spec["container"] = view.container(root, own, config)
     place = outputs_place(replica, folder, root, additions)
-    if place and place[0] is None and (declared.get("job") or {}).get("outputs"):
+    if place and place[0] is None and keeps_changes(replica):
         spec["container"]["changes"] = f"{spec['workdir']}/{_CHANGES}"
     if image := declared.get("image"):
         _follow_image(spec, root.image, keeps_entrypoint=image["keeps_entrypoint"])

@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
-import glob
+import contextlib
 import hashlib
 import stat
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from pathlib import Path
-from typing import Any
+from typing import Any, BinaryIO
 
 from zlayer_native.errors import Refused
-from zlayer_native.inside import archives
+from zlayer_native.inside import listing, packing
+from zlayer_native.inside.left_out import SHRANK, LeftOut, describe, printable
 from zlayer_native.machine.folders import Folder, LinkRefused
 from zlayer_native.replicas.preparing.failure import Failure
 from zlayer_native.replicas.preparing.trees import as_user
@@ -31,54 +32,128 @@ def collect(
 ) -> dict[str, Any] | None:
     """Write the archive of the outputs with the task's rights; return its hash and size.
 
-    Returns None if a task that has failed left none. The task started in `folder/below`, which
-    was a copy of the folder `artifact` if there is one.
-    If only some are missing or refused, the others are packed, and `problem` says what is wrong.
+    Returns None if there is nothing to store. The task started in `folder/below`, which
+    was a copy of the folder `artifact` if there is one. `left_out` has a line for each odd entry
+    that is not packed, and `problem` says which name without a wildcard is missing, if one is.
 
     Raises:
         Failure: with the blame `version` if it is the task's fault.
     """
-    digest, root = hashlib.sha256(), Path(folder, below)
-    problems: list[str] = []
-    with Path(file).open("wb") as archive, as_user(ids):
+    with contextlib.ExitStack() as opened:
+        archive = opened.enter_context(Path(file).open("wb"))
+        shipped = None
+        if artifact is not None:
+            with contextlib.suppress(OSError), Folder.own(Path(artifact).parent) as around:
+                shipped = opened.enter_context(around.folder(Path(artifact).name))
         try:
-            if is_contained:  # A plain process follows links with its own rights.
-                Folder(folder).close()
-            if not root.resolve().is_relative_to(Path(folder).resolve()):
-                raise Refused("the task has replaced its working directory with a link")
-            missing = problems if has_succeeded else []
-            names = [name for one in patterns for name in _matches(root, one, missing)]
-            found = archives.entries(root, names, problems)
-            if problems and not found:
-                raise Refused(problems[0])
-            size = sum(one.st_size for one in found.values() if stat.S_ISREG(one.st_mode))
-            if size > max_bytes:
-                limit = f"this node's services.max_unpacked_size is {max_bytes}"
-                raise Refused(f"they have {size} bytes, and {limit}")
-            if not (found or has_succeeded):
+            top = opened.enter_context(_open(folder, ids, is_contained=is_contained))
+            opened.enter_context(as_user(ids))
+            root = _start(top, below)
+        except (LinkRefused, PermissionError, FileNotFoundError, NotADirectoryError) as error:
+            raise Failure(f"they can't be read: {error}", "version") from None
+        if root is None:
+            names = [one for one in patterns if has_succeeded and not listing.has_wildcard(one)]
+            _raise_first([f"the task did not write {name}" for name in names])
+            return None
+        try:
+            packer = _Packer(opened.enter_context(root), patterns, max_bytes)
+            problems = packer.problems() if has_succeeded else []
+            if not packer.found and (problems or not has_succeeded):
+                _raise_first(problems)
                 return None
-            unchanged = {
-                name
-                for name in found
-                if artifact and archives.is_same_file(root / name, Path(artifact, name))
-            }
-            for chunk in archives.pack(root, found, unchanged=unchanged):
+            sha256 = packer.write(archive, shipped, fence)
+        except Refused as error:
+            raise Failure(str(error), "version") from None
+        problems = packer.problems() if has_succeeded else []
+        if packer.found.keys() <= packer.left_out.keys():
+            _raise_first(problems)
+        return {
+            "sha256": sha256,
+            "size": archive.tell(),
+            "problem": printable(problems[0]) if problems else "",
+            "left_out": [*describe(packer.left_out)],
+        }
+
+
+def _raise_first(problems: list[str]) -> None:
+    if problems:
+        raise Failure(printable(problems[0]), "version")
+
+
+def _open(folder: str, ids: Mapping[str, Any] | None, *, is_contained: bool) -> Folder:
+    """Open a task's folder. A plain process follows links in its path, with its own rights."""
+    try:
+        return Folder(folder)
+    except LinkRefused:
+        if is_contained:
+            raise
+    with as_user(ids):
+        return Folder.own(folder)
+
+
+def _start(top: Folder, below: str) -> Folder | None:
+    """Open the folder that the task started in. The changes to an image may not have it."""
+    with contextlib.suppress(FileNotFoundError):
+        return top.folder(top.resolve(below))
+    return None
+
+
+class _Packer:
+    """The outputs in a folder."""
+
+    def __init__(self, root: Folder, patterns: Iterable[str], max_bytes: int) -> None:
+        self._root, self._max_bytes = root, max_bytes
+        self.left_out: LeftOut = {}
+        #: The names without a wildcard that are missing, and those of files and folders.
+        self._missing: list[str] = []
+        self._required: list[str] = []
+        names: dict[str, str] = {}
+        for pattern in patterns:
+            outside: LeftOut = {}
+            names |= (matched := listing.matches(root, pattern, outside))
+            self.left_out |= outside
+            if not listing.has_wildcard(pattern):
+                self._missing += [] if matched or outside else [pattern]
+                self._required += (a for a, b in matched.items() if not self._is_link(b))
+        self.found = listing.entries(root, names, self.left_out)
+        self._check_size(sum(item.size for item in self.found.values()))
+
+    def _is_link(self, real: str) -> bool:
+        with contextlib.suppress(OSError):
+            return stat.S_ISLNK(self._root.status(real).st_mode)
+        return False
+
+    def _check_size(self, size: int) -> None:
+        if size > self._max_bytes:
+            limit = f"this node's services.max_unpacked_size is {self._max_bytes}"
+            raise Refused(f"they have {size} bytes, and {limit}")
+
+    def problems(self) -> list[str]:
+        """Say which of the names without a wildcard the task has not delivered."""
+        unread = [name for name in self._required if name in self.left_out]
+        return [f"the task did not write {name}" for name in self._missing] + [
+            f"{name or '.'} can't be read: {self.left_out[name]}" for name in unread
+        ]
+
+    def write(self, archive: BinaryIO, shipped: Folder | None, fence: int) -> str:
+        """Write the archive, and return its hash."""
+        unchanged = {
+            name
+            for name, item in self.found.items()
+            if shipped and packing.is_same_file(self._root, shipped, item.real)
+        }
+        while True:
+            digest = hashlib.sha256()
+            for chunk in packing.pack(self._root, self.found, self.left_out, unchanged=unchanged):
                 digest.update(chunk)
                 archive.write(chunk)
-        except (Refused, LinkRefused) as error:
-            raise Failure(str(error), "version") from None
-        except (PermissionError, FileNotFoundError, NotADirectoryError, RuntimeError) as error:
-            raise Failure(f"they can't be read: {error}", "version") from None
+            # Earlier releases would take a file that has been filled up for a whole one.
+            if not (torn := [name for name in self.found if self.left_out.get(name) == SHRANK]):
+                break
+            self.found = {name: one for name, one in self.found.items() if name not in torn}
+            archive.truncate(archive.seek(0))
         # No tar reads past the end. Servers tell by it when the archive can go (`outputs.rs`).
-        end = archives.END + f"zlayer outputs of lane {fence}".encode().ljust(512, b"\0")
-        digest.update(end)
+        mark = f"zlayer outputs of lane {fence}".encode().ljust(512, b"\0")
+        digest.update(end := packing.end(self.left_out) + mark)
         archive.write(end)
-        packed = {"sha256": digest.hexdigest(), "size": archive.tell()}
-        return {**packed, "problem": problems[0]} if problems else packed
-
-
-def _matches(root: Path, pattern: str, missing: list[str]) -> list[str]:
-    found = archives.matches(root, pattern)
-    if not found and glob.escape(pattern) == pattern:
-        missing.append(f"the task did not write {pattern}")
-    return found
+        return digest.hexdigest()

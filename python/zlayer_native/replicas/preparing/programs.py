@@ -38,6 +38,8 @@ from zlayer_native.supervision import all_of
 _LOCAL_STEPS_MAX = 4
 #: The folder within an entry that has what tasks read.
 _FILES = "files"
+#: Seconds without progress after which the download of needed outputs is reported, and begun again.
+_NEEDED_PATIENCE_SECS = 3.0
 
 
 class Programs:
@@ -56,7 +58,7 @@ class Programs:
         folder: Path,
         data_dir: Path,
         settings: CacheSettings,
-        fetch: Callable[[str, int, Path], Awaitable[None]],
+        fetch: Callable[..., Awaitable[None]],
         secret: Callable[[int, bool, str], Awaitable[str]],
     ) -> None:
         self._folder, self._data_dir = folder.absolute(), data_dir.absolute()
@@ -189,7 +191,10 @@ class Programs:
 
                 async def download() -> None:
                     for sha256, size in wanted:
-                        await self._fetch(sha256, size, downloads / sha256)
+                        if step == "lay_out":
+                            await self._fetch_needed(places, sha256, size, downloads / sha256)
+                        else:
+                            await self._fetch(sha256, size, downloads / sha256)
 
                 await all_of(download(), download())  # Half of what a server allows a worker.
                 files = {place: downloads / one["sha256"] for place, one in places.items()}
@@ -200,6 +205,19 @@ class Programs:
                     os.chown(entry, ids.uid, ids.gid)
                 cache.publish(key, entry, size)
             return target
+
+    async def _fetch_needed(
+        self, places: Mapping[str, Any], sha256: str, size: int, file: Path
+    ) -> None:
+        """Fetch the outputs of a needed task. They were on a majority, so no wait brings them."""
+        try:
+            await self._fetch(sha256, size, file, patience=_NEEDED_PATIENCE_SECS)
+        except ArtifactError as error:
+            if error.reason != "missing":
+                raise
+            place = next(name for name, one in places.items() if one["sha256"] == sha256)
+            why = f"no server has the outputs of {place.replace('/', '.')}"
+            raise CannotStart(why, is_early=True, cause="needs_gone") from None
 
     def keep_only(self, fences: AbstractSet[int]) -> None:
         """Release what other replicas than these have used."""

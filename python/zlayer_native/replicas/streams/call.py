@@ -38,6 +38,15 @@ class Call(NamedTuple):
         return self.replica in self.driver.live_names().values()
 
     @property
+    def has_left_files(self) -> bool:
+        """Whether this worker keeps files of the replica's job."""
+        from zlayer_native.replicas.guard_driver import GuardDriver
+
+        lanes = self.driver.kept.store.lanes if isinstance(self.driver, GuardDriver) else ()
+        job = self.replica.rsplit(".", 2)[0]
+        return any(lane.rsplit(".", 2)[0] == job for lane in lanes)
+
+    @property
     def label(self) -> str:
         """The replica, for a message."""
         return local_name(self.replica).rpartition(".")[0]

@@ -1,36 +1,45 @@
 """The kind `cp`: the replica's own `tar`, run as its commands are: with its rights alone.
 
-An image need not have one, so `containers/copy_program.py` does the same for it.
+An image need not have one, so `containers/copy_program.py` does the same for it, and
+`kept/copy_program.py` for a task that has ended.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+import json
 from pathlib import Path
 
 from zlayer_native.errors import Refused
+from zlayer_native.inside.listing import Excludes
 from zlayer_native.machine.interpreter import find_interpreter
+from zlayer_native.replicas.kept import reading
 from zlayer_native.replicas.streams.call import Call
 from zlayer_native.replicas.streams.commands import run
 from zlayer_native.replicas.streams.stdio import Stdio
 from zlayer_native.replicas.workdir import container_folder
+from zlayer_native.streams.frames import Head
 from zlayer_native.streams.stream import Stream
 from zlayer_native.supervision import first_of, start, start_process
 
-#: GNU tar would read `\t` in a name as a tab; others ignore the variable.
-_SETUP = "unset CDPATH; export TAR_OPTIONS=--no-unquote"
+#: GNU tar would read `\t` in a name as a tab; others ignore the variable. The caller reads its
+#: messages, so they are not translated.
+_SETUP = "unset CDPATH; export LC_ALL=C TAR_OPTIONS='--no-unquote --anchored'"
+#: As in a shell: what is added to the number of a signal.
+_SIGNALLED = 128
 
-#: Writes an archive whose one entry is $1, or what a link of that name leads to. The dot keeps
-#: a line break at the end of the name.
+#: Writes an archive whose one entry is $1, or what a link of that name leads to. The other
+#: arguments are options. The dot keeps a line break at the end of the name.
 _FROM = """
 [ -e "$1" ] || { printf '%s: no such file or folder in %s\\n' "${1#./}" "$PWD" >&2; exit 1; }
-path=$(realpath "$1" && echo .) && path=${path%??} &&
-    cd "${path%/*}/" && exec tar -b 256 -cf - "./${path##*/}"
+path=$(realpath "$1" && echo .) && path=${path%??} && shift &&
+    cd "${path%/*}/" && exec tar -b 256 "$@" -cf - "./${path##*/}"
 """
 
 #: Reads an archive with the entries `data` and, last, `complete`; then `data` becomes $1, or
-#: $1/$2 if that is a folder.
+#: $1/$2 if that is a folder. `partial` in place of `complete` follows files in `torn/`, each with
+#: the name of a file in `data` that is not whole.
 _TO = """
 set -e
 to=$1
@@ -42,7 +51,10 @@ stage=$(mktemp -d "$folder/.zlayer-XXXXXX" 2>&1) ||
 trap 'rm -rf "$stage"' EXIT
 trap 'exit 1' TERM HUP PIPE
 tar -C "$stage" -b 256 -xof -
-[ -e "$stage/complete" ]
+if [ ! -e "$stage/complete" ]; then
+    [ -e "$stage/partial" ]
+    for torn in "$stage"/torn/*; do name=$(cat "$torn"; echo .); rm -f "$stage/data/${name%.}"; done
+fi
 if [ -d "$to" ] && [ -d "$stage/data" ]; then
     cp -RPlf "$stage/data/." "$to"
 else
@@ -52,35 +64,55 @@ fi
 
 
 async def serve(stream: Stream, call: Call) -> None:
-    """Send the archive of the path `from`, or store the one that follows at the path `to`."""
+    """Send the archive of the path `from` or `left`, or store the one that follows at `to`."""
     request, _ = await stream.receive()
-    script, path = (_FROM, request["from"]) if "from" in request else (_TO, request["to"])
-    path = path if path.startswith("/") else f"./{path}"  # No option, whatever it begins with.
-    if (replica := call.assignment(call.fence)) and replica["spec"].get("image"):
-        way = "from" if "from" in request else "to"
-        await _in_image(stream, call, [way, path, request.get("name", "")])
+    excluded = Excludes(request.get("exclude", ())).patterns
+    if "left" in request:
+        await _from_ended(stream, call, request, excluded)
         return
-    words = ["/bin/sh", "-c", _SETUP + script, "cp", path, request.get("name", "")]
-    await run(stream, call, words)
+    way = "from" if "from" in request else "to"
+    path = request[way]
+    path = path if path.startswith("/") else f"./{path}"  # No option, whatever it begins with.
+    more = excluded if way == "from" else [request.get("name", "")]
+    if (replica := call.assignment(call.fence)) and replica["spec"].get("image"):
+        await _in_image(stream, call, [way, path, *more])
+        return
+    if way == "from":  # Below the one entry, at any depth.
+        more = ["--exclude=./*/" + one.replace("\\", "\\\\") for one in excluded]
+    script = _SETUP + (_FROM if way == "from" else _TO)
+    await run(stream, call, ["/bin/sh", "-c", script, "cp", path, *more])
 
 
 async def _in_image(stream: Stream, call: Call, arguments: list[str]) -> None:
-    """The program ends by itself, and cleans up, when its pipes are closed."""
     folder = container_folder(call.processes.folder, call.replica)
     while not (folder / "started").is_symlink():
         if call.fence not in call.processes.main_pids():
             raise Refused(f"{call.label}: its program is not running", code="not_running")
         await asyncio.sleep(0.01)
-    program = Path(__file__).parents[1] / "containers" / "copy_program.py"
+    await _run_program(stream, "containers", [str(folder), *arguments])
+
+
+async def _from_ended(stream: Stream, call: Call, request: Head, excluded: list[str]) -> None:
+    job, task, fences = call.replica.rsplit(".", 2)[0], request["task"], request["fences"]
+    root, name, ids = await reading.find(call.processes.kept, (job, task, fences), request["left"])
+    with root:
+        await _run_program(stream, "kept", [json.dumps([root.fd, name, ids, excluded])], root.fd)
+
+
+async def _run_program(stream: Stream, package: str, arguments: list[str], *passed: int) -> None:
+    """Run a package's `copy_program`. It ends by itself, and cleans up, when its pipes close."""
+    program = Path(__file__).parents[1] / package / "copy_program.py"
     with contextlib.closing(Stdio(None, None)) as stdio:
         stdin, stdout, stderr = stdio.theirs
-        command = (find_interpreter(), "-S", "-P", str(program), str(folder), *arguments)
-        child = await start_process(*command, stdin=stdin, stdout=stdout, stderr=stderr)
+        command = (find_interpreter(), "-S", "-P", str(program), *arguments)
+        child = await start_process(
+            *command, stdin=stdin, stdout=stdout, stderr=stderr, pass_fds=passed
+        )
         stdio.hand_over()
         ended = start(child.wait())
 
         async def answer() -> None:
             await stdio.send_output(stream, ended)
-            await stream.send({"exit": abs(await ended)})
+            await stream.send({"exit": code if (code := await ended) >= 0 else _SIGNALLED - code})
 
         await first_of(stdio.take_input(stream), answer())

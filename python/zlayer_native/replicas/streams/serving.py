@@ -99,7 +99,9 @@ class StreamServer:
                 "a caller opened a stream", kind=kind, replica=call.replica, by=opening["caller"]
             )
         await self.has_adopted.wait()
-        if kind in _ENTERING and not call.is_replica_here:
+        if kind in _ENTERING and not (
+            call.is_replica_here or (kind == "cp" and call.has_left_files)
+        ):
             await stream.send({"accepted": True, "is_missing": True})
             raise Refused(f"{call.label} is not running", code="not_running")
         await stream.send({"accepted": True})

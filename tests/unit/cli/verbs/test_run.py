@@ -1,13 +1,16 @@
-"""`zlayerd run`: which file `--requirements` means."""
+"""`zlayerd run`: which file `--requirements` means, how long it is kept, and older servers."""
 
 from __future__ import annotations
 
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 import typer
 
-from zlayer_native.cli.verbs.job.run import _requirements
+from zlayer_native.cli.verbs.job.run_keys import keeping, requirements_of
+from zlayer_native.cli.verbs.job.submitting import submit
+from zlayer_native.errors import ApiError
 
 
 @pytest.mark.parametrize(
@@ -35,7 +38,7 @@ def test_requirements_are_found_in_the_artifact_or_by_their_local_path(
     for name in ("app/needs.txt", "app/both.txt", "app/app/both.txt", "outside.txt", "app.tar"):
         Path(name).write_text("six  # A comment.\n")
     given = file.format(here=Path.cwd())
-    assert _requirements(given, Path(artifact) if artifact else None) == meant
+    assert requirements_of(given, Path(artifact) if artifact else None) == meant
 
 
 @pytest.mark.parametrize(
@@ -52,7 +55,31 @@ def test_requirements_are_found_in_the_artifact_or_by_their_local_path(
 def test_a_local_file_is_read_as_it_was_saved(tmp_path: Path, data: bytes, meant: object) -> None:
     (tmp_path / "r.txt").write_bytes(data)
     if " " not in meant:
-        assert _requirements(str(tmp_path / "r.txt"), None) == meant
+        assert requirements_of(str(tmp_path / "r.txt"), None) == meant
         return
     with pytest.raises(typer.BadParameter, match=meant):
-        _requirements(str(tmp_path / "r.txt"), None)
+        requirements_of(str(tmp_path / "r.txt"), None)
+
+
+@pytest.mark.parametrize(
+    ("given", "is_detached", "times"),
+    [(None, False, ("1h", "7d")), ("30d", True, ("1d", "30d")), ("2h", True, ("7200s", "2h"))],
+)
+def test_keep_for_is_also_the_longest_time_of_a_run_without_results(
+    given: str | None, is_detached: bool, times: tuple[str, str]
+) -> None:
+    keys = keeping(given, is_detached=is_detached)
+    assert (keys["keep_for"], keys["keep_results_for"]) == times
+
+
+@pytest.mark.parametrize("known", [{"wait_for_reader"}, set()])
+def test_keys_that_a_server_refuses_are_left_out_whatever_its_words(known: set[str]) -> None:
+    def put(_: str, job: dict[str, object]) -> dict[str, object]:
+        if job.keys() - known - {"exec"}:
+            raise ApiError("no", status=400, code="invalid_request")
+        return {"run": 4, "notes": [], "reasons": [], "partial": []}
+
+    api = Mock(put_repeatable=Mock(side_effect=put))
+    job = {"exec": ["true"], "wait_for_reader": True, "keep_results_for": "7d"}
+    assert submit(api, "one", job, is_generated=True).run == 4
+    assert api.put_repeatable.call_args.args[1].keys() == {"exec", *known}

@@ -8,9 +8,11 @@ from typing import Annotated
 import typer
 
 from zlayer_native.api_client.connection import Remote
-from zlayer_native.cli import options
+from zlayer_native.cli import options, output
 from zlayer_native.cli.output.transfer import transfer_bar
 from zlayer_native.cli.verbs.inside.signals import Signals
+from zlayer_native.errors import Refused
+from zlayer_native.process import exits
 
 app = options.new_app()
 
@@ -25,23 +27,47 @@ def command(
     destination: Annotated[
         str, typer.Argument(metavar="DESTINATION", help="The other of the two.")
     ],
+    exclude: Annotated[
+        list[str] | None,
+        typer.Option(
+            metavar="PATTERN", help="Leave out what has this name, at any depth; repeatable."
+        ),
+    ] = None,
+    run: Annotated[
+        int | None,
+        typer.Option(metavar="N", min=1, help="Copy from a task of this run, not of the newest."),
+    ] = None,
     _recursive: Annotated[
         bool, typer.Option("--recursive", "-r", help="Has no effect: it is implied.")
     ] = False,
 ) -> None:
-    """Copy a file or folder to or from a replica or a running task, as `cp -r` does.
+    """Copy a file or folder to or from a replica or a task, as `cp -r` does.
 
     A relative PATH begins in the replica's working directory. The copy has the rights of the
-    replica's account. A copy that is cut leaves nothing under the final name.
+    replica's account. A copy that is cut leaves nothing under the final name. After a task has
+    ended, the files that it has left can still be copied from it.
+
+    The exit code is 3 if the copy was made without something that it names: a link that leads
+    outside, or a file that can't be read, or that vanished or shrank meanwhile.
 
     Examples:
         zlayerd cp web.0:report.csv .
         zlayerd cp fixtures web:data/
+        zlayerd cp train.0:. results --exclude .venv --exclude '*.tmp'
     """
     from zlayer_native.cli.following import backend_of, complete
-    from zlayer_native.inside.copying import copy
+    from zlayer_native.inside.copying import INCOMPLETE, copy
 
     signals = Signals()
-    with remote.connect() as api, transfer_bar() as show, signals.handled():
-        signals.release()
-        complete(copy(backend_of(api), source, destination, partial(show, source)))
+    try:
+        with remote.connect() as api, transfer_bar() as show, signals.handled():
+            signals.release()
+            ends = (source, destination, partial(show, source))
+            complete(copy(backend_of(api), *ends, exclude=exclude or (), run=run))
+    except Refused as error:
+        if error.code != INCOMPLETE:
+            raise
+        for line in str(error).splitlines():
+            output.note(line)
+        output.note("all else was copied; --exclude PATTERN leaves such files out without an error")
+        raise typer.Exit(exits.DEGRADED) from None

@@ -17,6 +17,7 @@ from zlayer_native.cli.verbs.inside.signals import Signalled, Signals
 from zlayer_native.cli.verbs.job import waiting
 from zlayer_native.cli.verbs.job.logs import parts
 from zlayer_native.cli.verbs.job.lookup import path_of
+from zlayer_native.cli.verbs.job.submitting import Submitted
 from zlayer_native.cli.verbs.service.logs import writer_of
 from zlayer_native.errors import ApiError, ZLayerError
 from zlayer_native.following.backend import RETRY_SECS
@@ -28,6 +29,7 @@ from zlayer_native.services.lines import (
     LEFT_FILES,
     MISSING,
     OUTPUTS_WAIT,
+    OUTPUTS_WAIT_BEFORE,
     Piece,
     RawPiece,
     is_progress_bar,
@@ -44,25 +46,36 @@ _PATIENCE_SECS = 15.0
 _CANCEL_SECS = 3.0
 #: How Python ends at `breakpoint()` and at `input()` when there is no input.
 _NO_INPUT = (b"BdbQuit\n", b"EOFError: EOF when reading a line\n")
+_FIRST = Submitted(1, "")
+_WAITS = (OUTPUTS_WAIT, OUTPUTS_WAIT_BEFORE)
 
 
 class AttachedRun:
-    """The first run of a job, with its output on this process's streams.
+    """A new run of a job, with its output on this process's streams.
 
     The output of a single task is passed on unchanged as it comes, that of several in whole lines.
+
+    Attributes:
+        run: the run, once it has been seen to end.
     """
 
-    def __init__(self, api: Api, name: str, *, count: int, label: bool, told: str = "") -> None:
+    _outlives_caller = True
+
+    def __init__(
+        self, api: Api, name: str, new: Submitted = _FIRST, *, count: int, label: bool
+    ) -> None:
+        self.run: Mapping[str, Any] | None = None
+        self._number = new.run
         self._api, self._name, self._label = api, name, label
         self._is_single = count == 1
         # With a start time, output that was rotated away before the first read counts as lost.
-        self._reader = RunOutputReader(follow=True, run=1, since_ms=1)
+        self._reader = RunOutputReader(follow=True, run=new.run, since_ms=1)
         self._reader.position |= {"hold": True, "raw": self._is_single and not label}
-        self._began, self._told = time.monotonic(), told
+        self._began, self._said = time.monotonic(), new.note
         self._printer = LinePrinter(is_raw=True)
         #: When to stop waiting for output that can't be read.
         self._deadline: float | None = None
-        self._is_altered = False
+        self._is_altered = self._do_outputs_wait = False
         self._last_errors = b""
 
     def follow(self, signals: Signals) -> int:
@@ -80,6 +93,13 @@ class AttachedRun:
         except OSError:  # Nobody reads the output any more.
             self._cancel()
             raise
+        except ZLayerError as error:
+            if self._outlives_caller and getattr(error, "code", "") != "job_not_found":
+                error.add_note(
+                    f"{self._name} was not cancelled, and goes on: `zlayerd job wait {self._name}`"
+                    f" waits for it, and `zlayerd job cancel {self._name}` stops it"
+                )
+            raise
 
     def _follow(self) -> int:
         """Print the output until the run has ended; return the exit code for it."""
@@ -95,10 +115,11 @@ class AttachedRun:
             )
         else:
             if run is not None and run["state"] == "succeeded":
-                for told in run.get("notes", ()):
-                    self._printer.note(f"{self._name}: {told}")
+                self.run = run
+                for remark in run.get("notes", ()):
+                    self._printer.note(f"{self._name}: {remark}")
                 return exits.DEGRADED if self._reader.has_gap else exits.OK
-        return self._exit_code(waiting.wait_for_end(self._api, self._name, 1, math.inf))
+        return self._exit_code(waiting.wait_for_end(self._api, self._name, self._number, math.inf))
 
     def _cancel(self, within: float | None = None) -> None:
         hint = f"the run may still be active: cancel it with `zlayerd job cancel {self._name}`"
@@ -148,8 +169,8 @@ class AttachedRun:
                 self._last_errors = (self._last_errors + raw[-64:])[-64:]
             if not data and "\ufffd" in piece["text"] and not self._is_altered:
                 self._is_altered = self._reader.has_gap = True
-                told = "bytes that are not UTF-8 were replaced: upgrade the servers to 0.2.0"
-                self._printer.note(f"{self._name}: {told}")
+                why = "bytes that are not UTF-8 were replaced: upgrade the servers to 0.2.0"
+                self._printer.note(f"{self._name}: {why}")
 
     def _print(self, block: Piece, *, with_lines: bool) -> None:
         if block["stream"] == MISSING:
@@ -157,11 +178,11 @@ class AttachedRun:
             self._printer.note(f"{block['replica']}{where}: output is missing: {block['text']}")
         elif is_restart_note(block):
             self._printer.note(f"{block['replica']}: {block['text']}")
-        elif block["stream"] == "guard" and block["text"].startswith(OUTPUTS_WAIT):
+        elif block["stream"] == "guard" and block["text"].startswith(_WAITS):
+            self._do_outputs_wait = True
             self._printer.note(f"{self._name} on {block['node_name']}: {block['text']}")
         elif block["stream"] == "guard" and block["text"].startswith(LEFT_FILES):
-            if sys.stderr.isatty():
-                self._printer.note(f"{self._name} {block['text']}; --fetch PATH brings one here")
+            self._printer.note(f"{self._name} {block['text']}; --fetch PATH brings one here")
         elif with_lines and (stream := _stream_of(block)) is not None:
             self._printer.lines(writer_of(block), self._prefix(block), block["text"], stream)
 
@@ -187,17 +208,20 @@ class AttachedRun:
         if is_waiting:
             self._reader.position["wait_ms"] = int(_QUIET_SECS * 1000)
         is_late = time.monotonic() - self._began >= _QUIET_SECS
-        if is_waiting and is_late and run["message"] not in (None, self._told):
-            self._told = run["message"]
-            self._printer.note(f"{self._name}: {self._told}")
+        is_unwell = (run.get("verdict") or {}).get("health") == "degraded" and not run["failed"]
+        is_held_up = is_unwell and not self._do_outputs_wait
+        if (is_waiting or is_held_up) and is_late and run["message"] not in (None, self._said):
+            self._said = run["message"]
+            self._printer.note(f"{self._name}: {self._said}")
 
     def _exit_code(self, job: Mapping[str, Any]) -> int:
         run, failures = job["run"], job["failures"]
+        self.run = run
         if run["state"] == "succeeded":
             return exits.DEGRADED if self._reader.has_gap else exits.OK
         has_failed = run["state"] == "failed" and bool(failures)
         if not (self._is_single and has_failed):
-            waiting.report(job)
+            waiting.report(job, with_results=False)
         elif not (isinstance(failures[0]["end"], dict) and "exit" in failures[0]["end"]):
             output.note(f"{self._name}: {failures[0]['text']}")
         elif self._last_errors.endswith(_NO_INPUT):
@@ -217,10 +241,12 @@ def _may_split(line: Piece) -> bool:
 class InteractiveRun(AttachedRun):
     """A run whose one task has this process's input and output, maybe through a terminal."""
 
+    _outlives_caller = False
+
     def __init__(
-        self, api: Api, name: str, *, told: str, has_input: bool, has_terminal: bool
+        self, api: Api, name: str, new: Submitted, *, has_input: bool, has_terminal: bool
     ) -> None:
-        super().__init__(api, name, count=1, label=False, told=told)
+        super().__init__(api, name, new, count=1, label=False)
         self._how = {"has_input": has_input, "has_terminal": has_terminal}
 
     def _print_output(self) -> None:
@@ -229,7 +255,7 @@ class InteractiveRun(AttachedRun):
 
         if self._deadline is not None:  # It was cancelled.
             return
-        jobs = waiting.states(self._api, self._name, 1, math.inf, max_lanes=9)
+        jobs = waiting.states(self._api, self._name, self._number, math.inf, max_lanes=9)
         with contextlib.closing(jobs):
             for job in jobs:
                 if runs.has_ended(job["run"]):

@@ -29,7 +29,6 @@ from zlayer_native.cli.verbs.job.lookup import (
     path_of,
     time_limit,
 )
-from zlayer_native.jobs import runs
 from zlayer_native.process import exits
 
 app = options.new_app("Run jobs: single tasks, arrays, gangs and schedules.", group=True)
@@ -206,7 +205,8 @@ def get(
 
     with remote.connect() as api:
         name, task = job_and_task(api, name, task)
-        job, tasks, warnings = complete(fetch(backend_of(api), name, to, task, run))
+        fetched = complete(fetch(backend_of(api), name, to, task, run))
+    job, tasks, warnings = fetched
     for warning in warnings:
         output.note(warning)
     where = to if task is not None else to / ("INDEX" if tasks[1:] else str(tasks[0]))
@@ -214,9 +214,8 @@ def get(
     if len({one["by"] for one in job["runs"]} - {""}) > 1:
         count += f" of run {job['run']['run']}, by {job['run']['by'] or 'the schedule'},"
     output.note(f"{name}: wrote the outputs of {count} to {where}/")
-    if (state := (job["task"] or job["run"])["state"]) != "succeeded":
-        told = runs.progress(job["run"]) if task is None else f"task {task} {state}"
-        output.note(f"{name}: {told}")
+    if why := fetched.lack_of_success:
+        output.note(f"{name}: {why}")
         raise typer.Exit(exits.DEGRADED)
 
 

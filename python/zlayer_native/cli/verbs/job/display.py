@@ -10,6 +10,7 @@ from zlayer_native.cli import output
 from zlayer_native.cli.output import Cell, Format, resources
 from zlayer_native.cli.output.health import health_cell, reason_cell, verdict_cell
 from zlayer_native.cli.output.listing import Listing
+from zlayer_native.cli.verbs.job import results
 from zlayer_native.cli.verbs.service.display import (
     draw_node_reasons,
     draw_notes,
@@ -139,6 +140,8 @@ def draw_run(job: Mapping[str, Any], wide: bool) -> None:
         output.plain_line(line)
     for told in (run or {}).get("notes", ()):
         output.note(f"{name}: {told}")
+    if run:
+        results.note(name, run, is_newest=all(one["run"] <= run["run"] for one in job["runs"]))
     if "verdict" in job and job["verdict"]["alarm"]:
         output.note(f"{name}: {verdict_cell(job).text}")
     if job["schedule"]:

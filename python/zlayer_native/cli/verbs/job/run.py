@@ -8,52 +8,24 @@ from __future__ import annotations
 
 import contextlib
 import os
-import re
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Annotated, Any
 
 import typer
 
-from zlayer_native.api_client.client import Api
-from zlayer_native.api_client.node_lookup import Directory
-from zlayer_native.api_client.paths import workload_path
 from zlayer_native.cli import options, output
 from zlayer_native.cli.connection_options import ChangingRemote
 from zlayer_native.cli.verbs.inside.options import Interactive, Terminal, passes_input
 from zlayer_native.cli.verbs.inside.signals import Signals
 from zlayer_native.cli.verbs.inside.unused_input import has_unused_input
-from zlayer_native.cli.verbs.job import local_files
+from zlayer_native.cli.verbs.job import local_files, results, run_keys
 from zlayer_native.cli.verbs.job.attached import AttachedRun, InteractiveRun
-from zlayer_native.cli.verbs.job.lookup import path_of
-from zlayer_native.cli.verbs.service.display import draw_notes
+from zlayer_native.cli.verbs.job.submitting import submit, uploaded
 from zlayer_native.config.labels import NAME_EXPECTED, is_name
-from zlayer_native.errors import ApiError, ZLayerError
-from zlayer_native.process import suggested
-from zlayer_native.process.exits import UNKNOWN_CODE
-from zlayer_native.process.limited_input import read_limited
-from zlayer_native.services import requirements_file
 
 app = options.new_app()
 
-#: The option of each key whose name differs.
-_OPTIONS = {
-    "exec": "COMMAND",
-    "env_from_secret": "--secret",
-    "stop": "--stop-signal",
-    "resources": "--cpu, --memory or --gpu",
-    "resources.limit": "--hard-limits",
-    "resources.cpu": "--cpu",
-    "resources.memory": "--memory",
-    "resources.devices.gpu": "--gpu",
-    "place.max_per_node": "--max-per-node",
-    "outputs": "--fetch",
-    "image_secret": "--image-secret",
-    "ports": "--port",
-}
-#: Keys that `--like` takes from a service, beside its variables.
-_OF_SERVICE = ("artifact", "requirements", "files", "user", "workdir", "umask", "os", "arch")
-_OF_CONTAINER = ("image", "image_digests", "image_secret", "sandbox")
 #: Exit codes of interpreters and shells that can't find a file.
 _FAILED = (1, 2, 127)
 #: Log files of 10 MiB for a single task: it may write an archive faster than that is read.
@@ -207,6 +179,14 @@ def run(
             "File, folder or pattern to bring here afterwards; repeatable.",
         ),
     ] = None,
+    keep_for: Annotated[
+        str | None,
+        _option(
+            "DURATION",
+            "Time for which a run is kept if it has left files, or outputs that nobody has"
+            " fetched; 7d by default.",
+        ),
+    ] = None,
     interactive: Interactive = False,
     terminal: Terminal = False,
     label: Annotated[
@@ -230,6 +210,7 @@ def run(
     The exit code is the command's: 128+N after signal N, 124 after --timeout, 127 if it could not
     be started. With several tasks, the most frequent failure determines the exit code. Ctrl-C
     cancels the run. Standard input is passed on only with -i; such a task is never started again.
+    Files that the command leaves stay on its node, and `zlayerd cp NAME.0:PATH .` copies them.
 
     Examples:
         zlayerd run -- hostname
@@ -240,7 +221,7 @@ def run(
     """
     if name is not None and not is_name(name):
         raise typer.BadParameter(f"expected {NAME_EXPECTED}", param_hint="--name")
-    of_inputs, inputs = _inputs(each, count)
+    of_inputs, inputs = run_keys.inputs_of(each, count)
     count = of_inputs["count"]
     if not (command or image):
         raise typer.BadParameter("missing; name a program, or --image", param_hint="COMMAND")
@@ -259,24 +240,23 @@ def run(
         "stop": {"signal": stop_signal} if stop_signal else {},
         "gang": gang,
         "priority": priority,
-        "resources": {"cpu": cpu, "memory": memory, "devices": _gpus(gpu)},
+        "resources": {"cpu": cpu, "memory": memory, "devices": run_keys.gpus_of(gpu)},
         "select": select,
         "place": {"max_per_node": max_per_node},
-        "env": _variables(env or []),
+        "env": run_keys.variables_of(env or []),
         "env_from_secret": options.labels(secret, "--secret"),
-        "requirements": requirements and _requirements(requirements, artifact),
+        "requirements": requirements and run_keys.requirements_of(requirements, artifact),
         "user": user,
         "workdir": workdir,
         "logs": {"files": _LOG_FILES} if count == 1 and not detach else {},
-        "temporary": True,
-        "keep_for": "1d" if detach else "1h",
+        **run_keys.keeping(keep_for, is_detached=detach),
     }
     # Left out unless they are given: an older server does not know them.
     job |= {
         key: value for key, value in {"outputs": fetch, "interactive": has_caller}.items() if value
     }
     if port:
-        job["ports"] = dict(map(_port, port))
+        job["ports"] = dict(map(run_keys.port_of, port))
     if preemptible:
         job["preemptible"] = True
     contained = {"image": image, "image_secret": image_secret, "sandbox": sandbox or None}
@@ -289,11 +269,11 @@ def run(
     has_input = passes_input(interactive, terminal)
     local_files.note_directives(command or ())
     with remote.connect() as api, contextlib.nullcontext() if has_input else _noting_unused_input():
-        _look_up(api, job, node, like)
+        run_keys.look_up(api, job, node, like)
         if artifact is not None:
-            job["artifact"] = _uploaded(api, chosen, artifact, dry_run=dry_run)
+            job["artifact"] = uploaded(api, chosen, artifact, dry_run=dry_run)
         if dry_run:
-            _submit(api, chosen, job, is_generated=False, dry_run=True)
+            submit(api, chosen, job, is_generated=False, dry_run=True)
             output.plain_line(f"{chosen}: would run {count} task{'s' * (count != 1)}")
             return
         if inputs is not None:
@@ -301,90 +281,28 @@ def run(
 
             upload(api, inputs, lambda _: None)
         if detach:
-            _submit(api, chosen, job, is_generated=name is None)
+            submit(api, chosen, job, is_generated=name is None)
             output.plain_line(chosen)
+            if keep_for or fetch:
+                results.note_short_life(api, chosen)
             return
         signals = Signals()
         with signals.handled():
             job |= {} if has_caller else {"wait_for_reader": True}
-            told = _submit(api, chosen, job, is_generated=name is None)
-            attached = AttachedRun(api, chosen, count=count, label=label, told=told)
+            new = submit(api, chosen, job, is_generated=name is None)
+            attached = AttachedRun(api, chosen, new, count=count, label=label)
             if has_caller:
                 attached = InteractiveRun(
-                    api, chosen, told=told, has_input=has_input, has_terminal=terminal
+                    api, chosen, new, has_input=has_input, has_terminal=terminal
                 )
             code = attached.follow(signals)
         if code in _FAILED and not any(map(job.get, ("artifact", "workdir", "image"))):
             local_files.note_not_shipped(command or ())
         if fetch:
-            _fetch(api, chosen, count, has_failed=code != 0)
+            results.fetch_here(api, chosen, (new.run, count), has_failed=code != 0)
+        if attached.run is not None:
+            results.note(chosen, attached.run, are_outputs_fetched=True)
     raise SystemExit(code)
-
-
-def _look_up(api: Api, job: dict[str, Any], node: str | None, like: str | None) -> None:
-    """Add what `--node` and `--like` stand for. Other options win over the service's keys."""
-    if node is not None:
-        job["place"]["node"] = Directory(api).node(node)["id"]
-    if like is not None:
-        service = api.get(workload_path("services", like))["spec"]
-        own = job["env"].keys() | job["env_from_secret"].keys()
-        for key in ("env", "env_from_secret"):
-            job[key] |= {name: one for name, one in service.get(key, {}).items() if name not in own}
-        job |= {key: service[key] for key in _OF_SERVICE if service.get(key) and not job.get(key)}
-        # For their addresses. Not its jobs: a failed migration is a reason to open a shell.
-        if needed := [name for name in service.get("needs", ()) if _is_service(api, name)]:
-            job["needs"] = [*job.get("needs", ()), *needed]
-        if "image" not in job:
-            job |= {
-                key: service[key] for key in _OF_CONTAINER if key in service.keys() - job.keys()
-            }
-        # Its variables may name them.
-        job["ports"] = dict.fromkeys(service["ports"], "auto") | job.get("ports", {})
-        if volumes := ", ".join(service.get("volumes", ())):
-            output.note(
-                f"the task lacks the volumes of {like} ({volumes}):"
-                f" `zlayerd exec {like} -- COMMAND` has them"
-            )
-
-
-def _inputs(file: Path | None, count: int) -> tuple[dict[str, Any], Any]:
-    """Return the keys that say which tasks there are, and the file to upload for `--each`."""
-    if file is None:
-        return {"count": count}, None
-    from zlayer_native.services.inputs import pack_inputs, read_inputs
-
-    if count != 1:
-        raise typer.BadParameter("--each can't be combined with --count")
-    try:
-        return pack_inputs(read_inputs(Path("/dev/stdin") if str(file) == "-" else file))
-    except ValueError as error:
-        raise typer.BadParameter(str(error), param_hint="--each") from None
-
-
-def _is_service(api: Api, name: str) -> bool:
-    try:
-        return bool(api.get(workload_path("services", name)))
-    except ApiError as error:
-        if error.code != "service_not_found":
-            raise
-        return False
-
-
-def _fetch(api: Api, name: str, count: int, *, has_failed: bool) -> None:
-    from zlayer_native.cli.following import backend_of, complete
-    from zlayer_native.inside.outputs import fetch
-
-    try:
-        fetched = complete(fetch(backend_of(api), name, Path(), 0 if count == 1 else None, 1))
-        for warning in fetched.warnings:
-            output.note(warning)
-    except ZLayerError as error:
-        if not (has_failed and getattr(error, "code", "") == "no_outputs"):
-            error.add_note(
-                f"the outputs are kept for an hour: `zlayerd job get {name}` tries again"
-            )
-            raise
-        output.note(f"nothing was fetched: {error}")
 
 
 @contextlib.contextmanager
@@ -399,103 +317,3 @@ def _noting_unused_input() -> Iterator[None]:
     yield
     if not is_told and has_unused_input():
         output.note(told)
-
-
-def _port(word: str) -> tuple[str, int | str]:
-    """Read `NAME`, `NAME=NUMBER` or `NUMBER`."""
-    name, _, number = (f"p{word}={word}" if word.isdecimal() else word).partition("=")
-    return name, int(number) if number.isdecimal() and len(number) < 10 else number or "auto"
-
-
-def _gpus(gpu: str | None) -> dict[str, str]:
-    return {} if gpu in (None, "0") else {"gpu": str(gpu)}
-
-
-def _variables(values: list[str]) -> dict[str, str]:
-    """Read `NAME=VALUE`, and `NAME` for this process's own value."""
-    found = {}
-    for value in values:
-        name, equals, wanted = value.partition("=")
-        if not equals and name not in os.environ:
-            raise typer.BadParameter(f"{name} is not set; write {name}=VALUE", param_hint="--env")
-        found[name] = wanted if equals else os.environ[name]
-    return found
-
-
-def _requirements(file: str, artifact: Path | None) -> str | list[str]:
-    """Return the job's `requirements`. A file in the artifact may be given by its local path."""
-    if artifact is None:
-        return _packages(file)
-    given = Path(file)
-    # ValueError: it is outside the artifact. The worker reports a file that it can't find.
-    with contextlib.suppress(OSError, ValueError):
-        if given.is_file() and (given.is_absolute() or not (artifact / given).exists()):
-            return (given.parent.resolve().relative_to(artifact.resolve()) / given.name).as_posix()
-    return file
-
-
-def _packages(file: str) -> str | list[str]:
-    """Read a local file of requirements as a list; return its name if it has to go as it is."""
-    try:
-        content = read_limited(Path(file).absolute(), requirements_file.FILE_BYTES_MAX)
-        lines = requirements_file.lines_of(requirements_file.text_of(content, file))
-    except OSError as error:
-        raise typer.BadParameter(f"{file}: {error.strerror}", param_hint="--requirements") from None
-    except ValueError as error:
-        raise typer.BadParameter(str(error), param_hint="--requirements") from None
-    names_files = re.compile(r"-[rc]|--(requirement|constraint)|(-e|--editable)?[\s=]*\.").match
-    if re.search(r"(pyproject\.toml|setup\.(py|cfg)|(uv|poetry)\.lock)$", file) or any(
-        names_files(line) and "://" not in line for line in lines
-    ):
-        told = f"{file} needs other files of its project: add --artifact {Path(file).parent}"
-        raise typer.BadParameter(told, param_hint="--requirements")
-    is_entry = re.compile(rf"(?!-|.* --)[ -~]{{1,{requirements_file.ENTRY_BYTES_MAX}}}").fullmatch
-    is_list = len(lines) <= requirements_file.ENTRIES_MAX and all(map(is_entry, lines))
-    return lines if is_list and not file.endswith(".toml") else Path(file).name
-
-
-def _uploaded(api: Api, name: str, path: Path, *, dry_run: bool) -> dict[str, Any]:
-    """Pack an artifact, and upload it or list its files; return its key."""
-    from zlayer_native.api_client.artifacts import admit
-    from zlayer_native.cli.verbs.service import uploading
-    from zlayer_native.services.packing import pack
-
-    packed = pack(path, lambda contents: admit(api, contents))
-    uploading.warn(name, packed)
-    if dry_run:
-        uploading.show_files(name, packed)
-    else:
-        uploading.upload(api, name, packed)
-    return {"sha256": packed.sha256, "size": packed.size, "name": packed.name}
-
-
-def _submit(
-    api: Api, name: str, job: dict[str, Any], *, is_generated: bool, dry_run: bool = False
-) -> str:
-    """Create the job, and return the last note on it. An error about a key names its option."""
-    try:
-        if is_generated:  # The same declaration again starts no second run.
-            answer = api.put_repeatable(path_of(name), job)
-        else:
-            query = {"if_revision": "0"} | ({"dry_run": "true"} if dry_run else {})
-            answer = api.put(path_of(name), job, query)
-    except UnicodeEncodeError:
-        raise typer.BadParameter("the command and its variables must be valid UTF-8") from None
-    except ApiError as error:
-        if "wait_for_reader" in str(error) and job.pop(
-            "wait_for_reader", False
-        ):  # An older server.
-            return _submit(api, name, job, is_generated=is_generated)
-        if error.code == UNKNOWN_CODE:
-            error.add_note(f"`zlayerd job ps {name}` shows whether it runs")
-        if error.code == "revision_mismatch":
-            told = f"{name} exists already; choose another name, or `zlayerd job rm {name}`"
-            raise typer.BadParameter(suggested.completed(told), param_hint="--name") from None
-        key, _, problem = str(error).partition(": ")
-        top = key.partition(".")[0]
-        if error.code != "invalid_request" or top not in job:
-            raise
-        option = _OPTIONS.get(key) or _OPTIONS.get(top, f"--{top}")
-        raise typer.BadParameter(problem, param_hint=option) from None
-    draw_notes(answer)
-    return str(answer["notes"][-1]) if answer["notes"] else ""

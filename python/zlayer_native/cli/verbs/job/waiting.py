@@ -13,6 +13,7 @@ import typer
 
 from zlayer_native.api_client.client import Api
 from zlayer_native.cli import output
+from zlayer_native.cli.verbs.job import results
 from zlayer_native.cli.verbs.job.display import duration_ms
 from zlayer_native.errors import ApiError
 from zlayer_native.jobs import runs
@@ -87,7 +88,7 @@ def wait_until_gone(api: Api, name: str, timeout: float) -> None:
             raise
 
 
-def report(job: Mapping[str, Any]) -> bool:
+def report(job: Mapping[str, Any], *, with_results: bool = True) -> bool:
     """Say on standard error how a run ended; return whether it succeeded."""
     name, run = job["name"], job["run"]
     took = "" if run["started_ms"] is None else f" ({text.span(duration_ms(run))})"
@@ -100,6 +101,8 @@ def report(job: Mapping[str, Any]) -> bool:
     which = "" if is_newest else f" --run {run['run']}"
     if run.get("outputs"):
         output.note(f"`zlayerd job get {name}{which}` downloads the outputs")
+    if with_results:
+        results.note(name, run, is_newest=is_newest)
     if job["failures"]:
         task = job["failures"][0]["example"]["task"]
         output.note(f"`zlayerd job logs {name} {task}{which}` shows the output of a failed task")
@@ -139,6 +142,10 @@ def _progress(name: str) -> Iterator[Callable[[Mapping[str, Any]], None]]:
         yield show
 
 
+def _state_of(run: Mapping[str, Any]) -> str:
+    return f"{run['state']} {(run.get('verdict') or {}).get('health')}"
+
+
 class _Lines:
     """Progress for a log: a line when the run's state changes, and now and then for its tasks."""
 
@@ -148,7 +155,7 @@ class _Lines:
 
     def show(self, run: Mapping[str, Any]) -> None:
         told, now = runs.progress(run), time.monotonic()
-        is_due = run["state"] != self._state or now - self._told_at >= _LINE_SECS
+        is_due = (state := _state_of(run)) != self._state or now - self._told_at >= _LINE_SECS
         if is_due and told != self._told:
-            self._state, self._told, self._told_at = run["state"], told, now
+            self._state, self._told, self._told_at = state, told, now
             output.note(f"{self._name}: {told}{_time_left(run)}")

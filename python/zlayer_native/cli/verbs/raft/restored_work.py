@@ -55,7 +55,8 @@ class RestoredWork:
             output.note(
                 f"the restored server lacks {self._lack()}. A node without a cached copy can't"
                 " start them: apply their files again, or copy the folder of `save --artifacts`"
-                " to artifacts/ in the data directory"
+                " to artifacts/ in the data directory. Outputs do not come back by applying files:"
+                " `zlayerd job trigger NAME` makes those of a job again"
             )
         if unfinished := self._work["unfinished"]:
             output.note(

@@ -1,0 +1,73 @@
+"""What `run`, `job wait` and `job ps` say of a run's results: where they are, and until when."""
+
+from __future__ import annotations
+
+import contextlib
+import shlex
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+from zlayer_native.api_client.client import Api
+from zlayer_native.cli import output
+from zlayer_native.cli.verbs.job.lookup import path_of
+from zlayer_native.errors import ApiError, ZLayerError
+from zlayer_native.process import text
+
+
+def note(
+    name: str, run: Mapping[str, Any], *, is_newest: bool = True, are_outputs_fetched: bool = False
+) -> None:
+    """Name the files that the tasks of a run have left, and say when its results are deleted."""
+    left, which = run.get("left") or {}, "" if is_newest else f" --run {run['run']}"
+    if has_files := bool(left.get("files")):
+        names, nodes = left["names"], left["nodes"]
+        where = f"node {nodes[0]}" if len(nodes) == 1 else f"{len(nodes)} nodes"
+        output.note(f"{name}: left {_files(left)} ({text.size(left['bytes'])}) on {where}")
+        example = names[0] if names and "`" not in names[0] else "PATH"
+        source = shlex.quote(f"{name}.{left['task']}:{example}")
+        one = "it" if left["files"] == 1 else "one"
+        output.note(f"`zlayerd cp {source} .{which}` copies {one} here")
+    if left.get("deleted"):
+        output.note(f"{name}: a node has deleted files that its tasks had left, to make room")
+    has_outputs = bool(run.get("outputs")) and not are_outputs_fetched
+    if (until := run.get("kept_until_ms")) and (has_files or has_outputs):
+        output.note(f"{name}: its results are kept until {text.local_time(until)}")
+
+
+def _files(left: Mapping[str, Any]) -> str:
+    names, count = left["names"], int(left["files"])
+    if not names:
+        return f"{count} file{'s' * (count != 1)}"
+    return ", ".join(names) + f" and {count - len(names)} more" * (count > len(names))
+
+
+def note_short_life(api: Api, name: str) -> None:
+    """Say so if the servers do not keep the results of a new run for `--keep-for`."""
+    with contextlib.suppress(ApiError):
+        spec = api.get(path_of(name), {"max_lanes": 0})["spec"]
+        if not spec.get("keep_results_for"):
+            output.note(
+                f"{name}: its results are deleted {spec['keep_for']} after its end, because"
+                " --keep-for needs feature level 6 on all servers"
+            )
+
+
+def fetch_here(api: Api, name: str, which: tuple[int, int], *, has_failed: bool) -> None:
+    """Download the outputs of a run, given by its number and its count, to the current folder."""
+    from zlayer_native.cli.following import backend_of, complete
+    from zlayer_native.inside.outputs import fetch
+
+    run, count = which
+    try:
+        fetched = complete(fetch(backend_of(api), name, Path(), 0 if count == 1 else None, run))
+    except ZLayerError as error:
+        if not (has_failed and getattr(error, "code", "") == "no_outputs"):
+            error.add_note(f"the outputs are still stored: `zlayerd job get {name}` tries again")
+            raise
+        output.note(f"nothing was fetched: {error}")
+        return
+    for warning in fetched.warnings:
+        output.note(warning)
+    if why := fetched.lack_of_success:
+        output.note(f"{name}: the fetched files may be partial: {why}")

@@ -1,0 +1,137 @@
+"""From the options of `zlayerd run` to the keys of its job."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import re
+from pathlib import Path
+from typing import Any
+
+import typer
+
+from zlayer_native.api_client.client import Api
+from zlayer_native.api_client.node_lookup import Directory
+from zlayer_native.api_client.paths import workload_path
+from zlayer_native.cli import options, output
+from zlayer_native.errors import ApiError
+from zlayer_native.process.limited_input import read_limited
+from zlayer_native.services import requirements_file
+
+#: Keys that `--like` takes from a service, beside its variables.
+_OF_SERVICE = ("artifact", "requirements", "files", "user", "workdir", "umask", "os", "arch")
+_OF_CONTAINER = ("image", "image_digests", "image_secret", "sandbox")
+#: Seconds for which a run without results is kept: attached, and detached.
+_KEPT_SECS = (3600, 86_400)
+
+
+def keeping(keep_for: str | None, *, is_detached: bool) -> dict[str, Any]:
+    """Return the keys that say when the job goes."""
+    wanted = None if keep_for is None else options.seconds(keep_for, "--keep-for")
+    plain = "1d" if is_detached else "1h"
+    if wanted is not None and wanted < _KEPT_SECS[is_detached]:
+        plain = f"{wanted}s"
+    return {"temporary": True, "keep_for": plain, "keep_results_for": keep_for or "7d"}
+
+
+def look_up(api: Api, job: dict[str, Any], node: str | None, like: str | None) -> None:
+    """Add what `--node` and `--like` stand for. Other options win over the service's keys."""
+    if node is not None:
+        job["place"]["node"] = Directory(api).node(node)["id"]
+    if like is not None:
+        service = api.get(workload_path("services", like))["spec"]
+        own = job["env"].keys() | job["env_from_secret"].keys()
+        for key in ("env", "env_from_secret"):
+            job[key] |= {name: one for name, one in service.get(key, {}).items() if name not in own}
+        job |= {key: service[key] for key in _OF_SERVICE if service.get(key) and not job.get(key)}
+        # For their addresses. Not its jobs: a failed migration is a reason to open a shell.
+        if needed := [name for name in service.get("needs", ()) if _is_service(api, name)]:
+            job["needs"] = [*job.get("needs", ()), *needed]
+        if "image" not in job:
+            job |= {
+                key: service[key] for key in _OF_CONTAINER if key in service.keys() - job.keys()
+            }
+        # Its variables may name them.
+        job["ports"] = dict.fromkeys(service["ports"], "auto") | job.get("ports", {})
+        if volumes := ", ".join(service.get("volumes", ())):
+            output.note(
+                f"the task lacks the volumes of {like} ({volumes}):"
+                f" `zlayerd exec {like} -- COMMAND` has them"
+            )
+
+
+def inputs_of(file: Path | None, count: int) -> tuple[dict[str, Any], Any]:
+    """Return the keys that say which tasks there are, and the file to upload for `--each`."""
+    if file is None:
+        return {"count": count}, None
+    from zlayer_native.services.inputs import pack_inputs, read_inputs
+
+    if count != 1:
+        raise typer.BadParameter("--each can't be combined with --count")
+    try:
+        return pack_inputs(read_inputs(Path("/dev/stdin") if str(file) == "-" else file))
+    except ValueError as error:
+        raise typer.BadParameter(str(error), param_hint="--each") from None
+
+
+def _is_service(api: Api, name: str) -> bool:
+    try:
+        return bool(api.get(workload_path("services", name)))
+    except ApiError as error:
+        if error.code != "service_not_found":
+            raise
+        return False
+
+
+def port_of(word: str) -> tuple[str, int | str]:
+    """Read `NAME`, `NAME=NUMBER` or `NUMBER`."""
+    name, _, number = (f"p{word}={word}" if word.isdecimal() else word).partition("=")
+    return name, int(number) if number.isdecimal() and len(number) < 10 else number or "auto"
+
+
+def gpus_of(gpu: str | None) -> dict[str, str]:
+    """Return the devices that `--gpu` asks for."""
+    return {} if gpu in (None, "0") else {"gpu": str(gpu)}
+
+
+def variables_of(values: list[str]) -> dict[str, str]:
+    """Read `NAME=VALUE`, and `NAME` for this process's own value."""
+    found = {}
+    for value in values:
+        name, equals, wanted = value.partition("=")
+        if not equals and name not in os.environ:
+            raise typer.BadParameter(f"{name} is not set; write {name}=VALUE", param_hint="--env")
+        found[name] = wanted if equals else os.environ[name]
+    return found
+
+
+def requirements_of(file: str, artifact: Path | None) -> str | list[str]:
+    """Return the job's `requirements`. A file in the artifact may be given by its local path."""
+    if artifact is None:
+        return _packages(file)
+    given = Path(file)
+    # ValueError: it is outside the artifact. The worker reports a file that it can't find.
+    with contextlib.suppress(OSError, ValueError):
+        if given.is_file() and (given.is_absolute() or not (artifact / given).exists()):
+            return (given.parent.resolve().relative_to(artifact.resolve()) / given.name).as_posix()
+    return file
+
+
+def _packages(file: str) -> str | list[str]:
+    """Read a local file of requirements as a list; return its name if it has to go as it is."""
+    try:
+        content = read_limited(Path(file).absolute(), requirements_file.FILE_BYTES_MAX)
+        lines = requirements_file.lines_of(requirements_file.text_of(content, file))
+    except OSError as error:
+        raise typer.BadParameter(f"{file}: {error.strerror}", param_hint="--requirements") from None
+    except ValueError as error:
+        raise typer.BadParameter(str(error), param_hint="--requirements") from None
+    names_files = re.compile(r"-[rc]|--(requirement|constraint)|(-e|--editable)?[\s=]*\.").match
+    if re.search(r"(pyproject\.toml|setup\.(py|cfg)|(uv|poetry)\.lock)$", file) or any(
+        names_files(line) and "://" not in line for line in lines
+    ):
+        told = f"{file} needs other files of its project: add --artifact {Path(file).parent}"
+        raise typer.BadParameter(told, param_hint="--requirements")
+    is_entry = re.compile(rf"(?!-|.* --)[ -~]{{1,{requirements_file.ENTRY_BYTES_MAX}}}").fullmatch
+    is_list = len(lines) <= requirements_file.ENTRIES_MAX and all(map(is_entry, lines))
+    return lines if is_list and not file.endswith(".toml") else Path(file).name

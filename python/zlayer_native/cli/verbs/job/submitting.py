@@ -1,0 +1,104 @@
+"""Creating the job of `zlayerd run`, with its artifact."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any, NamedTuple
+
+import typer
+
+from zlayer_native.api_client.client import Api
+from zlayer_native.cli.verbs.job.lookup import path_of
+from zlayer_native.cli.verbs.service.display import draw_notes
+from zlayer_native.errors import ApiError
+from zlayer_native.process import suggested
+from zlayer_native.process.exits import UNKNOWN_CODE
+
+#: The option of each key whose name differs.
+_OPTIONS = {
+    "exec": "COMMAND",
+    "env_from_secret": "--secret",
+    "stop": "--stop-signal",
+    "resources": "--cpu, --memory or --gpu",
+    "resources.limit": "--hard-limits",
+    "resources.cpu": "--cpu",
+    "resources.memory": "--memory",
+    "resources.devices.gpu": "--gpu",
+    "place.max_per_node": "--max-per-node",
+    "outputs": "--fetch",
+    "image_secret": "--image-secret",
+    "ports": "--port",
+    "keep_for": "--keep-for",
+}
+#: Keys that a run can do without, and that earlier servers refuse; the newest first.
+_OPTIONAL = ("keep_results_for", "wait_for_reader")
+
+
+class Submitted(NamedTuple):
+    """The number of the new run, and the last note on it."""
+
+    run: int
+    note: str
+
+
+def uploaded(api: Api, name: str, path: Path, *, dry_run: bool) -> dict[str, Any]:
+    """Pack an artifact, and upload it or list its files; return its key."""
+    from zlayer_native.api_client.artifacts import admit
+    from zlayer_native.cli.verbs.service import uploading
+    from zlayer_native.services.packing import pack
+
+    packed = pack(path, lambda contents: admit(api, contents))
+    uploading.warn(name, packed)
+    if dry_run:
+        uploading.show_files(name, packed)
+    else:
+        uploading.upload(api, name, packed)
+    return {"sha256": packed.sha256, "size": packed.size, "name": packed.name}
+
+
+def submit(
+    api: Api, name: str, job: dict[str, Any], *, is_generated: bool, dry_run: bool = False
+) -> Submitted:
+    """Create the job. An error about a key names its option."""
+    try:
+        answer = _put(api, name, job, is_generated=is_generated, dry_run=dry_run)
+    except UnicodeEncodeError:
+        raise typer.BadParameter("the command and its variables must be valid UTF-8") from None
+    except ApiError as error:
+        if error.code == UNKNOWN_CODE:
+            error.add_note(f"`zlayerd job ps {name}` shows whether it runs")
+        if error.code == "revision_mismatch":
+            why = f"{name} exists already; choose another name, or `zlayerd job rm {name}`"
+            raise typer.BadParameter(suggested.completed(why), param_hint="--name") from None
+        if error.code != "invalid_request":
+            raise
+        raise _as_usage_error(error, job) from None
+    draw_notes(answer)
+    return Submitted(answer["run"] or 1, str(answer["notes"][-1]) if answer["notes"] else "")
+
+
+def _put(
+    api: Api, name: str, job: dict[str, Any], *, is_generated: bool, dry_run: bool
+) -> dict[str, Any]:
+    """Send the job; while it is refused as invalid, again with one optional key less."""
+    optional = [key for key in _OPTIONAL if key in job]
+    while True:
+        try:
+            if is_generated:  # The same declaration again starts no second run.
+                return api.put_repeatable(path_of(name), job)
+            query = {"if_revision": "0"} | ({"dry_run": "true"} if dry_run else {})
+            return api.put(path_of(name), job, query)
+        except ApiError as error:
+            if error.code != "invalid_request" or not optional:
+                raise
+        left_out = optional.pop(0)
+        job = {key: value for key, value in job.items() if key != left_out}
+
+
+def _as_usage_error(error: ApiError, job: dict[str, Any]) -> typer.BadParameter:
+    """Word the refusal for this command: where it begins with a key, that becomes its option."""
+    key, _, problem = str(error).partition(": ")
+    if (top := key.partition(".")[0]) not in job:
+        return typer.BadParameter(suggested.completed(str(error)))
+    option = _OPTIONS.get(key) or _OPTIONS.get(top, f"--{top}")
+    return typer.BadParameter(suggested.completed(problem), param_hint=option)

@@ -1,0 +1,1 @@
+"""What tasks leave on their node: it stays while their run is listed, within a bound."""

@@ -1,0 +1,30 @@
+"""The program of `cp` for a task that has ended: it packs files with the rights of the task.
+
+Its argument is JSON: the descriptor of an open folder, a name without links in that, the task's
+account, and the patterns to exclude.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import sys
+from pathlib import Path
+
+
+def _main(descriptor: int, name: str, ids: dict[str, list[int] | int], exclude: list[str]) -> int:
+    sys.path.insert(0, str(Path(__file__).parents[3]))
+    from zlayer_native.inside import listing, packing
+    from zlayer_native.machine.folders import Folder
+
+    with Folder("/") as root:
+        os.dup2(descriptor, root.fd)
+        if ids and os.geteuid() == 0:
+            os.setgroups(ids["groups"])  # type: ignore[arg-type]
+            os.setgid(ids["gid"])  # type: ignore[arg-type]
+            os.setuid(ids["uid"])  # type: ignore[arg-type]
+        return packing.write_copy(root, name, listing.Excludes(exclude))
+
+
+if __name__ == "__main__":
+    sys.exit(_main(*json.loads(sys.argv[1])))

@@ -1,0 +1,321 @@
+"""Follows the folders of lanes from their start, and tells the cluster what is left in them.
+
+A lane's files are counted when the lane has nothing to do, not after each task. Its last outcome
+waits for that, so that a run's end and its files are recorded together.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import itertools
+import os
+import time
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Set as AbstractSet
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from zlayer_native.replicas import workdir
+from zlayer_native.replicas.assigned import name_of, slot_of
+from zlayer_native.replicas.kept import scans
+from zlayer_native.replicas.kept.record import Record
+from zlayer_native.replicas.kept.store import KeptLane, Store
+from zlayer_native.supervision import spawn
+
+if TYPE_CHECKING:
+    from zlayer_native._bridge.generated.session import LeftFiles, NewReplica, TaskOutcome
+
+#: Seconds for which an outcome waits for the count of its files. They are counted again later.
+_COUNT_SECS = 5.0
+#: A busy lane spends at most one part in this many of its time on counting.
+_COUNT_SHARE = 50
+#: Seconds for which a change is reported after its lane has gone, and most such lanes.
+_NEWS_SECS, _NEWS_MAX = 60.0, 200
+
+
+@dataclass
+class _Lane:
+    """A lane that the guard has, or is about to get."""
+
+    name: str
+    #: Its folders that are in use.
+    records: list[Record] = field(default_factory=list)
+    #: That of its newest record.
+    number: int = 0
+    is_array: bool = True
+    #: The sequence numbers up to which outcomes were seen, and their files counted.
+    seen: int = 0
+    counted: int = 0
+    counting: asyncio.Task[None] | None = None
+    #: No count begins before this time.
+    next_count: float = 0
+
+    @property
+    def shared(self) -> list[Record]:
+        return [one for one in self.records if one.kind != "fresh"]
+
+
+class KeptFiles:
+    """The files of this worker's tasks.
+
+    Args:
+        folder: of the guard.
+        bytes_max: the bound of what ended tasks have left.
+        is_jobs_own: says whether a slot's folder has only files of tasks, and no replica uses it.
+        wake: has the runner take a step.
+    """
+
+    def __init__(
+        self,
+        folder: Path,
+        bytes_max: int,
+        is_jobs_own: Callable[[str], bool],
+        wake: Callable[[], None],
+    ) -> None:
+        self._folder, self._is_jobs_own, self._wake = folder, is_jobs_own, wake
+        self.store = Store(folder, bytes_max, self._may_delete, self._note_change)
+        self._lanes: dict[int, _Lane] = {}
+        #: The lanes whose figures have changed, with the time of that; the latest comes last.
+        self._news: dict[str, tuple[KeptLane, float]] = {}
+        self._is_adopted = False
+
+    async def adopt(self, live: Callable[[], Mapping[int, str]]) -> None:
+        """Go on from the records of an earlier process, given the lanes that have not ended."""
+        if self._is_adopted:
+            return
+        for record in await self.store.load():
+            self._lane(record.lane).records.append(record)
+        self._is_adopted = True
+        running = live()
+        for fence, lane in self._lanes.items():
+            self._note_change(self.store.lanes[lane.name])
+            if fence not in running:
+                self.lose(fence)
+        self.store.make_room()
+
+    def _lane(self, name: str) -> _Lane:
+        if (fence := _fence_of(name)) not in self._lanes:
+            known = self.store.lanes.get(name)
+            self._lanes[fence] = _Lane(name, number=max(known.records) if known else 0)
+        return self._lanes[fence]
+
+    def close(self) -> None:
+        """End the work in the background."""
+        self.store.close()
+        for lane in self._lanes.values():
+            if lane.counting is not None:
+                lane.counting.cancel()
+
+    async def begin(self, replica: NewReplica, spec: Mapping[str, Any], start: str | None) -> None:
+        """Take note of a lane that is about to start, and whose folders are there.
+
+        Args:
+            replica: the assignment.
+            spec: the guard's.
+            start: where its tasks start, if they share that folder and the worker has made it.
+        """
+        name, job, tasks = name_of(replica), replica["spec"].get("job"), replica.get("lane")
+        if job is None or tasks is None:
+            return
+        lane = self._lane(name)
+        lane.is_array = job["count"] > 1
+        if lane.shared:  # Its start is being tried again.
+            return
+        first = tasks["tasks"][0]["first"] if tasks["tasks"] else 0
+        known = {"ids": spec["user"], "version": replica["version"], "task": first}
+        slot = str(workdir.work_folder(self._folder.absolute()) / slot_of(replica))
+        is_copy = start is not None and bool(replica["spec"].get("artifact"))
+        if replica["spec"].get("image") or not replica["spec"]["workdir"]:
+            inside = None if is_copy or start is None else ""
+            since_ns = scans.file_clock_ns()
+            await self._add(lane, kind="slot", path=slot, start=inside, since_ns=since_ns, **known)
+        if is_copy:
+            await self._add(lane, kind="copy", path=start, start="", has_copy=True, **known)
+
+    async def leave_earlier_runs(self, replica: NewReplica) -> None:
+        """Give a `run` that has taken the name of a kept one a folder of its own."""
+        path = str(workdir.work_folder(self._folder.absolute()) / slot_of(replica))
+        last, job = self.store.newest_of_slot(path), replica["spec"].get("job") or {}
+        if last and job.get("temporary") and last.version != replica["version"]:
+            await self.store.move_slot(path)
+
+    async def begin_task(self, name: str, **fields: Any) -> None:
+        """Take note of a folder that was made for one task of the lane `name`."""
+        await self._add(self._lane(name), kind="fresh", **fields)
+
+    async def _add(self, lane: _Lane, *, has_copy: bool = False, **fields: Any) -> None:
+        lane.number += 1
+        record = Record(lane.name, lane.number, **{"seen_as": fields["path"], **fields})
+
+        def write_manifest() -> None:
+            self.store.records.mkdir(0o700, exist_ok=True)
+            with record.open() as root:
+                record.manifest(self.store.records).write_bytes(scans.manifest_of(root))
+
+        if has_copy:
+            await asyncio.to_thread(write_manifest)
+        self.store.add(record)
+        lane.records.append(record)
+
+    async def count_task(self, fence: int, stored: Sequence[str]) -> None:
+        """Count what a task has left in its own folder, but for the patterns that were `stored`."""
+        for record in self._lanes[fence].records if fence in self._lanes else ():
+            if record.kind == "fresh":
+                await self._count(record, stored)
+                record.is_counted = True
+                with contextlib.suppress(OSError):
+                    record.save(self.store.records)
+
+    async def _count(self, record: Record, stored: Sequence[str] = ()) -> None:
+        def count(root: Any) -> scans.Figures:
+            with root:
+                return record.count(root, self.store.records, stored, _COUNT_SECS)
+
+        await self.store.settled(record)
+        if record.state == "used":
+            with contextlib.suppress(OSError):
+                figures = await asyncio.to_thread(count, record.open())
+                if record.state == "used":
+                    self.store.set_figures(record, figures)
+
+    def end_task(self, fence: int) -> None:
+        """Keep the folder of a lane's last task, whose outcome the cluster has recorded."""
+        if lane := self._lanes.get(fence):
+            for record in {*lane.records} - {*lane.shared}:
+                lane.records.remove(record)
+                self.store.keep(record)
+
+    def end(self, fence: int) -> None:
+        """Keep the shared folders of a lane that has ended, before the cache takes its copy."""
+        for record in self._lanes[fence].shared if fence in self._lanes else ():
+            self.store.keep(record)
+
+    def keep_only(self, fences: AbstractSet[int]) -> None:
+        """Let go of the other lanes: they are neither assigned nor with the guard."""
+        for fence in self._lanes.keys() - fences:
+            self.end(fence)
+            self.end_task(fence)
+            if (name := self._lanes.pop(fence).name) not in self.store.lanes:
+                self._tasks_file(name).unlink(missing_ok=True)
+
+    def lose(self, fence: int) -> None:
+        """Note that a lane has gone with its guard. It may start again, in new folders."""
+        self.end(fence)
+        if lane := self._lanes.get(fence):
+            lane.records = [one for one in lane.records if one.kind == "fresh"]
+
+    def drop(self, name: str) -> None:
+        """Delete what a lane has left, because no run lists it any more."""
+        lane = self.store.lanes.get(name)
+        for record in [*lane.records.values()] if lane else ():
+            self.store.forget(record)
+        self._news.pop(name, None)
+        self._tasks_file(name).unlink(missing_ok=True)
+
+    def _may_delete(self, slot: str) -> bool:
+        used = (one for lane in self._lanes.values() for one in lane.records if one.state == "used")
+        is_used = any(one.lane.rpartition(".")[0] == slot for one in used)
+        return not is_used and self._is_jobs_own(slot)
+
+    def released(
+        self, outcomes: Sequence[TaskOutcome], states: Mapping[int, Mapping[str, Any]]
+    ) -> list[TaskOutcome]:
+        """Return the outcomes that may be reported; count the files of the others."""
+        for outcome in outcomes:
+            if lane := self._lanes.get(outcome["fence"]):
+                self._note_outcome(lane, outcome)
+        fences = {outcome["fence"] for outcome in outcomes} & self._lanes.keys() & states.keys()
+        for fence in fences:
+            if states[fence]["phase"] in ("idle", "ended"):
+                self._begin_count(self._lanes[fence])
+        held = {*filter(self.is_counting, fences)}
+        return [outcome for outcome in outcomes if outcome["fence"] not in held]
+
+    def is_counting(self, fence: int) -> bool:
+        """Whether outcomes of a lane wait for the count of its files."""
+        counting = self._lanes[fence].counting if fence in self._lanes else None
+        return counting is not None and not counting.done()
+
+    def _note_outcome(self, lane: _Lane, outcome: TaskOutcome) -> None:
+        end = outcome["seq"] + outcome["count"]
+        if end > lane.seen and outcome["end"] != "returned" and lane.is_array and lane.shared:
+            with contextlib.suppress(OSError), self._tasks_file(lane.name).open("ab", 0) as file:
+                file.write(b"%d %d\n" % (outcome["first"], outcome["count"]))
+        lane.seen = max(lane.seen, end)
+
+    def _begin_count(self, lane: _Lane) -> None:
+        began, is_busy = time.monotonic(), lane.counting and not lane.counting.done()
+        if is_busy or lane.counted == lane.seen:
+            return
+        lane.counted = lane.seen
+        records = [one for one in lane.shared if one.figures.files or not _is_empty(one)]
+
+        async def count() -> None:
+            for record in records:
+                await self._count(record)
+            lane.next_count = began + (time.monotonic() - began) * _COUNT_SHARE
+
+        if records and began >= lane.next_count:
+            lane.counting = spawn(count(), "zlayer-kept-files")
+            lane.counting.add_done_callback(lambda work: work.cancelled() or self._wake())
+
+    def _note_change(self, lane: KeptLane) -> None:
+        self._news.pop(lane.name, None)
+        self._news[lane.name] = (lane, time.monotonic())
+        self._wake()
+
+    def reports(self) -> list[LeftFiles]:
+        """Return what the cluster is told: of lanes that are there, and what has changed lately."""
+        now, found = time.monotonic(), []
+        for at, (name, (lane, changed)) in enumerate([*reversed(self._news.items())]):
+            if _fence_of(name) in self._lanes or (at < _NEWS_MAX and now - changed < _NEWS_SECS):
+                found.append(_report(lane))
+            else:
+                del self._news[name]
+        return found
+
+    def _tasks_file(self, lane: str) -> Path:
+        return self.store.records / f"{lane}.tasks"
+
+    def of_task(self, lane: str, task: int) -> Iterator[Record]:
+        """Yield the records of the folders that a task may have written to, the newest first."""
+        known = self.store.lanes.get(lane)
+        records = sorted(known.records.values() if known else (), key=lambda one: -one.number)
+        own = [one for one in records if one.kind == "fresh" and one.task == task]
+        shared = [one for one in records if one.kind != "fresh"]
+        has_run = own or any(one.task == task for one in shared) or self._has_run(lane, task)
+        return itertools.chain(own, shared if has_run else ())
+
+    def _has_run(self, lane: str, task: int) -> bool:
+        with contextlib.suppress(OSError, ValueError), self._tasks_file(lane).open("rb") as file:
+            ranges = (map(int, line.split()) for line in file)
+            return any(first <= task < first + count for first, count in ranges)
+        return False
+
+
+def _fence_of(lane: str) -> int:
+    return int(lane.rpartition(".")[2])
+
+
+def _is_empty(record: Record) -> bool:
+    """The quick test for a slot's folder, whose path is the worker's own."""
+    if record.kind != "slot":
+        return False
+    with contextlib.suppress(OSError), os.scandir(record.path) as entries:
+        return next(entries, None) is None
+    return True
+
+
+def _report(lane: KeptLane) -> LeftFiles:
+    job, _, fence = lane.name.rsplit(".", 2)
+    return {
+        "job": job,
+        "fence": int(fence),
+        "files": min(lane.files, 2**32 - 1),
+        "bytes": min(lane.size, 2**63),
+        "task": lane.sample.task if lane.sample else 0,
+        "names": [*lane.sample.figures.names] if lane.sample else [],
+        "deleted": lane.has_lost,
+    }

@@ -1,0 +1,120 @@
+"""The record of one folder in which tasks have run."""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import json
+import os
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any, Literal, Self
+
+from zlayer_native.machine.folders import Entry, Folder
+from zlayer_native.replicas.kept import scans
+from zlayer_native.replicas.kept.scans import Figures
+
+
+@dataclasses.dataclass(slots=True, eq=False)
+class Record:
+    """One use of one folder, by one task or by the tasks of one lane.
+
+    Attributes:
+        lane: `JOB.SLOT.FENCE`.
+        number: tells the records of a lane apart.
+        kind: `slot` is the folder of the lane's slot, which later runs share; `copy` is the lane's
+            copy of its artifact; `fresh` was made for one task.
+        path: where the folder is now.
+        seen_as: the path by which the tasks knew `top`.
+        ids: their account, if that is not this process's.
+        version: of the job.
+        task: the task that had it, or the first one.
+        start: where below `top` they started; None if that was elsewhere.
+        top: the folder in `path` that has the files; not empty for the changes to an image.
+        since_ns: files of a slot that are older are those of earlier runs.
+        state: `used` until the tasks have ended, then `kept`, and `deleted` if it had to make room.
+        figures: what is worth mentioning.
+        is_counted: whether they are final, as those of a single task are.
+        disk: bytes that it takes, once it is kept.
+        ended: Unix time at which it was kept.
+    """
+
+    lane: str
+    number: int
+    kind: Literal["slot", "copy", "fresh"]
+    path: str
+    seen_as: str
+    ids: dict[str, Any] | None
+    version: int
+    task: int = 0
+    start: str | None = None
+    top: str = ""
+    since_ns: int = 0
+    state: Literal["used", "kept", "deleted"] = "used"
+    figures: Figures = Figures()  # noqa: RUF009 - a tuple
+    is_counted: bool = False
+    disk: int = 0
+    ended: float = 0
+
+    @property
+    def name(self) -> str:
+        """The name of its files among the records, and of its folder once that has been moved."""
+        return f"{self.lane}@{self.number}"
+
+    @classmethod
+    def read(cls, file: Path) -> Self | None:
+        """Return the record in a file, without fields of later releases; None if it is damaged."""
+        with contextlib.suppress(OSError, ValueError, TypeError, KeyError):
+            fields = json.loads(file.read_bytes())
+            known = {one.name: fields[one.name] for one in dataclasses.fields(cls)}
+            return cls(**known | {"figures": Figures(*known["figures"])})
+        return None
+
+    def save(self, records: Path) -> None:
+        """Write it into the folder of the records."""
+        fields = {one.name: getattr(self, one.name) for one in dataclasses.fields(self)}
+        (new := records / f"{self.name}.new").write_text(json.dumps(fields))
+        new.replace(records / f"{self.name}.json")
+
+    def manifest(self, records: Path) -> Path:
+        """Return the file of its manifest, which only the copy of an artifact has."""
+        return records / f"{self.name}.manifest"
+
+    def open(self) -> Folder:
+        """Open the folder. Its tasks may have put a link in its place, which is refused."""
+        above, name = os.path.split(self.path)
+        with Folder.own(above) as parent:
+            return parent.folder(name)
+
+    def is_new(self, records: Path) -> scans.IsNew:
+        """Return the test for what its tasks have written. Blocks."""
+        if self.kind == "slot":
+            return lambda entry: entry.status.st_ctime_ns >= self.since_ns
+        if self.top:
+            return _has_content
+        try:
+            return scans.not_in(self.manifest(records).read_bytes())
+        except FileNotFoundError:
+            return scans.not_in(b"")
+
+    def count(self, root: Folder, records: Path, stored: Sequence[str], secs: float) -> Figures:
+        """Count what is new where the tasks started, but for the patterns `stored`. Blocks."""
+        from zlayer_native.inside.listing import matches
+
+        try:
+            start = root.folder(f"{self.top}/{self.start or ''}".strip("/"))
+        except OSError:  # A container has changed nothing there.
+            return Figures()
+        with start:
+            skipped = {real for one in stored for real in matches(start, one, {}).values()}
+            if "" in skipped:
+                return Figures()
+            found = scans.count(start, self.is_new(records), skipped, secs)
+        if self.start is not None:
+            return found
+        return found._replace(names=[f"{self.seen_as}/{name}" for name in found.names])
+
+
+def _has_content(entry: Entry) -> bool:
+    """The runtime makes empty files in a container, on which it mounts others."""
+    return entry.status.st_size > 0

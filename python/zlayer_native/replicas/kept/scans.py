@@ -1,0 +1,134 @@
+"""Which files in a task's folder are new or changed. Each function blocks, and follows no link.
+
+A *manifest* has a short hash for each entry of an artifact's copy, as it was before any task ran.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import heapq
+import math
+import os
+import stat
+import time
+from collections.abc import Callable, Container, Sequence
+from typing import NamedTuple, TypeAlias
+
+from zlayer_native.machine.folders import Entry, Folder
+
+_HASH_BYTES = 8
+#: Most names of `Figures`, and most bytes of one; the servers have the same limits.
+NAMES_MAX, _NAME_BYTES_MAX = 3, 200
+#: Nanoseconds by which the times of files may lag behind the clock.
+_TICK_NS = 12_000_000
+#: What tools write by themselves. It is kept like all else, but is no reason to mention a task.
+_BY_TOOLS = frozenset(
+    [
+        "__pycache__",
+        ".cache",
+        ".config",
+        ".local",
+        ".npm",
+        ".nv",
+        ".triton",
+        ".ipython",
+        ".pytest_cache",
+        ".mypy_cache",
+        ".ruff_cache",
+        ".bash_history",
+        ".python_history",
+        ".lesshst",
+        ".viminfo",
+    ]
+)
+
+IsNew: TypeAlias = Callable[[Entry], bool]
+
+
+class Figures(NamedTuple):
+    """The files that are worth mentioning."""
+
+    files: int = 0
+    size: int = 0
+    #: The largest.
+    names: Sequence[str] = ()
+
+
+def file_clock_ns() -> int:
+    """Return the time that a file would get now."""
+    return time.clock_gettime_ns(5)  # CLOCK_REALTIME_COARSE
+
+
+def _hash(entry: Entry) -> bytes:
+    import hashlib  # An idle worker does without it.
+
+    found = entry.status
+    facts = () if stat.S_ISDIR(found.st_mode) else (found.st_ino, found.st_size, found.st_mtime_ns)
+    text = os.fsencode(f"{entry.name}\0{found.st_mode}{facts}")
+    return hashlib.blake2b(text, digest_size=_HASH_BYTES).digest()
+
+
+def _skip(*_: object) -> None:
+    """What can't be read is neither counted nor deleted."""
+
+
+def manifest_of(root: Folder) -> bytes:
+    """Return the manifest of a folder, once any write to it would change a file's time."""
+    hashes, newest = bytearray(), 0
+    for entry in root.walk(on_error=_skip):
+        changed = entry.status.st_mtime_ns
+        # Where times are whole seconds, a write in this second would not show.
+        if changed % 10**9 or changed < time.time_ns() - 2 * 10**9:
+            hashes += _hash(entry)
+            newest = max(newest, changed)
+    if newest >= file_clock_ns():
+        time.sleep(_TICK_NS / 1e9)
+    return bytes(hashes)
+
+
+def not_in(manifest: bytes) -> IsNew:
+    """Return the test for entries that differ from a manifest."""
+    known = {manifest[at : at + _HASH_BYTES] for at in range(0, len(manifest), _HASH_BYTES)}
+    return lambda entry: not known or _hash(entry) not in known
+
+
+def count(
+    root: Folder, is_new: IsNew, skipped: Container[str] = (), within_secs: float = math.inf
+) -> Figures:
+    """Count the new files, as far as time allows, without the `skipped` and all below those."""
+    files, size, deadline = 0, 0, time.monotonic() + within_secs
+    largest: list[tuple[int, str]] = []
+
+    def counts(entry: Entry) -> bool:
+        return entry.base not in _BY_TOOLS and entry.name not in skipped
+
+    for entry in root.walk(enters=counts, on_error=_skip):
+        if stat.S_ISREG(entry.status.st_mode) and counts(entry) and is_new(entry):
+            files, size = files + 1, size + entry.status.st_size
+            if entry.name.isprintable() and len(entry.name.encode()) <= _NAME_BYTES_MAX:
+                largest = heapq.nsmallest(
+                    NAMES_MAX, [*largest, (-entry.status.st_size, entry.name)]
+                )
+        if time.monotonic() > deadline:
+            break
+    return Figures(files, size, [name for _, name in largest])
+
+
+def prune(root: Folder, is_new: IsNew) -> None:
+    """Delete the entries that are not new. A folder stays if something is left in it."""
+    device = root.status().st_dev
+    for entry in root.walk(
+        folders_last=True, enters=lambda one: one.status.st_dev == device, on_error=_skip
+    ):
+        if not is_new(entry):
+            remove = os.rmdir if stat.S_ISDIR(entry.status.st_mode) else os.unlink
+            with contextlib.suppress(OSError):
+                remove(entry.base, dir_fd=entry.parent)
+
+
+def disk_space(root: Folder) -> int | None:
+    """Return the disk space below a folder; None if it is empty."""
+    total = None
+    for entry in root.walk(on_error=_skip):
+        total = (total or 0) + entry.status.st_blocks * 512
+    return total

@@ -1,0 +1,331 @@
+"""The folders that ended tasks have left, and their bound.
+
+Below the guard's folder:
+
+kept/LANE@N.json       a `Record`
+kept/LANE@N.manifest   of an artifact's copy, until only its new and changed files are left
+kept/LANE.tasks        the tasks that have run in the folders that the lane's tasks share
+work/kept/LANE@N/      the folder; that of a slot stays in `work/JOB.SLOT/`
+work/kept/.trash/      what is being deleted
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import math
+import os
+import time
+from collections.abc import Callable, Coroutine, Iterator
+from pathlib import Path
+from typing import Any
+
+from zlayer_native.log import get_logger
+from zlayer_native.machine.folders import Folder, LinkRefused
+from zlayer_native.replicas import workdir
+from zlayer_native.replicas.kept import scans
+from zlayer_native.replicas.kept.record import Record
+from zlayer_native.replicas.kept.scans import Figures
+from zlayer_native.supervision import spawn
+
+#: Bytes that a folder counts for at least, so that their number has a bound too.
+FOLDER_BYTES_MIN = 1 << 20
+#: Free bytes below which a disk needs room, unless they are more than this share of it.
+_FREE_BYTES_MIN, _FREE_SHARE = 1 << 30, 0.05
+
+_log = get_logger(__name__)
+
+
+class KeptLane:
+    """The records of one lane, with the sums of their figures."""
+
+    def __init__(self, name: str) -> None:
+        self.name = name
+        self.records: dict[int, Record] = {}
+        self.files = self.size = 0
+        #: The record that has named files last.
+        self.sample: Record | None = None
+        #: Whether files that are worth mentioning had to make room.
+        self.has_lost = False
+
+
+class Store:
+    """Moves folders aside, and deletes the oldest when they take too much room.
+
+    Args:
+        folder: of the guard.
+        bytes_max: the bound. The newest folder stays even if it is larger.
+        may_delete: says whether the folder of a slot has nothing but the files of ended tasks.
+        on_change: is called with each lane whose figures have changed.
+    """
+
+    def __init__(
+        self,
+        folder: Path,
+        bytes_max: int,
+        may_delete: Callable[[str], bool],
+        on_change: Callable[[KeptLane], None],
+    ) -> None:
+        self._folder, self.records = folder, folder / "kept"
+        self._data = workdir.work_folder(folder.absolute()) / "kept"
+        self._bytes_max, self._may_delete, self._on_change = bytes_max, may_delete, on_change
+        self.lanes: dict[str, KeptLane] = {}
+        #: The records of each slot's folder, by its path; the newest comes last.
+        self._sharing: dict[str, dict[Record, None]] = {}
+        #: The bytes of each folder that counts, with a record of it, oldest first: those with
+        #: nothing worth mentioning, such as outputs that the servers have too; and the others.
+        self._queues: tuple[dict[str, tuple[int, Record]], ...] = ({}, {})
+        self._total = self._deleting = 0
+        self._settling: dict[Record, asyncio.Task[None]] = {}
+        self._tasks: set[asyncio.Task[None]] = set()
+        self._disk_work = asyncio.Semaphore(2)
+
+    async def load(self) -> list[Record]:
+        """Read the records; return those whose folders were still in use."""
+        found = await asyncio.to_thread(self._read)
+        for record in sorted(found, key=lambda one: one.ended or math.inf):
+            self._enter(record)
+            if record.state == "kept":
+                self._count(record)
+        if (self._data / ".trash").is_dir():
+            for path in (self._data / ".trash").iterdir():
+                self._in_background(self._delete(path.name))
+        return [record for record in found if record.state == "used"]
+
+    def _read(self) -> list[Record]:
+        return [*filter(None, map(Record.read, self.records.glob("*.json")))]
+
+    def close(self) -> None:
+        """End the work in the background. The next process does it again."""
+        for task in self._tasks:
+            task.cancel()
+
+    def add(self, record: Record) -> None:
+        """Record a folder that tasks are about to use.
+
+        Raises:
+            OSError: it can't be written.
+        """
+        for folder in (self.records, self._data):  # Later, the disk may be too full for that.
+            folder.mkdir(0o700, exist_ok=True)
+        record.save(self.records)
+        self._enter(record)
+
+    def _enter(self, record: Record) -> None:
+        lane = self.lanes.setdefault(record.lane, KeptLane(record.lane))
+        lane.records[record.number] = record
+        lane.has_lost |= record.state == "deleted"
+        if record.kind == "slot" and record.state != "deleted":
+            self._sharing.setdefault(record.path, {})[record] = None
+        figures, record.figures = record.figures, Figures()
+        self._sum_up(lane, record, figures)
+
+    def _sum_up(self, lane: KeptLane, record: Record, figures: Figures) -> None:
+        lane.files += figures.files - record.figures.files
+        lane.size += figures.size - record.figures.size
+        record.figures = figures
+        is_first = lane.sample is None or not lane.sample.figures.names
+        if figures.names and (record.start is not None or is_first):
+            lane.sample = record
+
+    def set_figures(self, record: Record, figures: Figures) -> None:
+        """Note what a folder has that is worth mentioning."""
+        lane = self.lanes.get(record.lane)
+        if lane and lane.records.get(record.number) is record and figures != record.figures:
+            self._sum_up(lane, record, figures)
+            self._save(record)
+            self._on_change(lane)
+
+    def _save(self, record: Record) -> None:
+        with contextlib.suppress(OSError):  # Then only this process knows.
+            record.save(self.records)
+
+    def keep(self, record: Record) -> None:
+        """Keep a folder whose tasks have ended. It is moved at once, and reduced afterwards."""
+        if record.state != "used" or record in self._settling:
+            return
+        try:
+            if record.kind != "slot":
+                self._move(record.path, target := self._data / record.name)
+                record.path = str(target)
+            with record.open() as root:
+                is_empty = not root.names()
+        except (FileNotFoundError, LinkRefused):
+            is_empty = True
+        except OSError as error:
+            _log.warning("a task's folder can't be moved or read", lane=record.lane, why=str(error))
+            is_empty = record.kind != "slot" and Path(record.path).parent != self._data
+        if is_empty:
+            self._uncount(record.path)
+            self.forget(record)
+        else:
+            self._settling[record] = self._in_background(self._settle(record))
+
+    def _move(self, path: str, target: Path) -> None:
+        if os.path.lexists(target):  # An earlier process has got this far.
+            return
+        above, name = os.path.split(path)
+        with Folder.own(above) as parent:
+            if os.geteuid() != 0:  # A folder that is read-only can't be moved.
+                with parent.folder(name) as folder:
+                    Path(f"/proc/self/fd/{folder.fd}").chmod(0o700)
+            os.rename(name, target, src_dir_fd=parent.fd)
+
+    async def _settle(self, record: Record) -> None:
+        def reduce(root: Folder) -> tuple[Figures, int | None]:
+            with root:
+                if record.manifest(self.records).exists():
+                    scans.prune(root, record.is_new(self.records))
+                figures = record.figures
+                if not record.is_counted:
+                    figures = record.count(root, self.records, (), math.inf)
+                return figures, scans.disk_space(root)
+
+        try:
+            async with self._disk_work:
+                figures, disk = await asyncio.to_thread(reduce, record.open())
+        except OSError as error:
+            _log.warning("a task's files can't be measured", lane=record.lane, why=str(error))
+            figures, disk = record.figures, 0
+        finally:
+            self._settling.pop(record, None)
+        if disk is None:
+            self.forget(record)
+            return
+        record.state, record.disk, record.ended = "kept", disk, time.time()
+        self.set_figures(record, figures)
+        self._save(record)
+        record.manifest(self.records).unlink(missing_ok=True)
+        self._count(record)
+        self.make_room()
+
+    async def settled(self, record: Record) -> None:
+        """Wait until a folder that has just been kept has only new and changed files."""
+        if task := self._settling.get(record):
+            await asyncio.wait([task])
+
+    def newest_of_slot(self, path: str) -> Record | None:
+        """Return the record of the lane that has used a slot's folder last."""
+        return next(reversed(self._sharing.get(path, {})), None)
+
+    async def move_slot(self, path: str) -> None:
+        """Move a slot's folder aside, so that the next run begins in an empty one."""
+        for record in [*self._sharing.get(path, ())]:
+            await self.settled(record)
+        if (newest := self.newest_of_slot(path)) is None or not self._may_delete(Path(path).name):
+            return
+        self._move(path, target := self._data / newest.name)
+        self._uncount(path)
+        self._sharing[str(target)] = self._sharing.pop(path)
+        for record in self._sharing[str(target)]:
+            record.path = str(target)
+            self._save(record)
+        self._count(newest)
+
+    def _count(self, record: Record) -> None:
+        self._uncount(record.path)
+        size = max(record.disk, FOLDER_BYTES_MIN)
+        is_wanted = record.kind == "slot" or record.figures.files > 0
+        self._queues[is_wanted][record.path] = (size, record)
+        self._total += size
+
+    def _uncount(self, path: str) -> None:
+        for queue in self._queues:
+            self._total -= queue.pop(path, (0,))[0]
+
+    def make_room(self) -> None:
+        """Delete the oldest folders while there are too many bytes, or the disk needs the room."""
+        excess = max(self._total - self._bytes_max, self._lack_of_disk())
+        going = []
+        for size, record in self._deletable() if excess > 0 else ():
+            going.append(record)
+            if (excess := excess - size) <= 0:
+                break
+        for record in going:
+            _log.info("deleting a task's files to make room", lane=record.lane, bytes=record.disk)
+            self._discard(record.path)
+            for one in [*self._sharing.pop(record.path, [record])]:
+                self._mark_deleted(one)
+
+    def _lack_of_disk(self) -> int:
+        """Return the bytes that the disk lacks, if deleting kept files can make up for them."""
+        if not self._total or self._deleting:
+            return 0
+        try:
+            disk = os.statvfs(self._folder)
+        except OSError:
+            return 0
+        wanted = min(_FREE_BYTES_MIN, int(disk.f_blocks * disk.f_frsize * _FREE_SHARE))
+        lack = wanted - disk.f_bavail * disk.f_frsize
+        return lack if 0 < lack <= sum(one.disk for _, one in self._deletable()) else 0
+
+    def _deletable(self) -> Iterator[tuple[int, Record]]:
+        newest: list[Record] = []
+        for _, record in reversed(self._queues[True].values()):
+            if newest and (record.lane != newest[0].lane or record.kind == newest[0].kind):
+                break
+            newest += [record] * (record.figures.files > 0)  # Also its lane's other folder.
+        for queue in self._queues:
+            for path, (size, record) in queue.items():
+                is_moved = Path(path).parent == self._data
+                if record not in newest and (is_moved or self._may_delete(Path(path).name)):
+                    yield size, record
+
+    def _mark_deleted(self, record: Record) -> None:
+        """Forget a folder that had to make room. One record of its lane stays, and says so."""
+        lane = self.lanes[record.lane]
+        if lane.has_lost or not record.figures.files:
+            self.forget(record)
+            return
+        record.state, lane.has_lost = "deleted", True
+        self.set_figures(record, Figures())
+
+    def forget(self, record: Record) -> None:
+        """Delete a record, and its folder if that was moved aside and no other record has it."""
+        if task := self._settling.pop(record, None):
+            task.cancel()
+        lane = self.lanes.get(record.lane)
+        if lane is None or lane.records.get(record.number) is not record:
+            return
+        self.set_figures(record, Figures())
+        del lane.records[record.number]
+        if not lane.records:
+            del self.lanes[lane.name]
+        (others := self._sharing.get(record.path, {})).pop(record, None)
+        if not others and record.state != "deleted":
+            self._sharing.pop(record.path, None)
+            self._uncount(record.path)
+            if Path(record.path).parent == self._data:
+                self._discard(record.path)
+        record.state = "deleted"
+        for suffix in ("json", "manifest"):
+            (self.records / f"{record.name}.{suffix}").unlink(missing_ok=True)
+
+    def _discard(self, path: str) -> None:
+        self._uncount(path)
+        name = os.urandom(8).hex()
+        try:
+            (self._data / ".trash").mkdir(0o700, exist_ok=True)
+            self._move(path, self._data / ".trash" / name)
+        except FileNotFoundError:
+            return
+        except OSError:  # Even a new name takes room, which a full disk may not have.
+            if Path(path).parent == self._data:
+                self._in_background(self._delete(Path(path).name, ""))
+        else:
+            self._in_background(self._delete(name))
+
+    async def _delete(self, name: str, within: str = ".trash/") -> None:
+        self._deleting += 1
+        try:
+            async with self._disk_work:
+                await asyncio.to_thread(
+                    workdir.remove_workdir, self._folder, f"kept/{within}{name}"
+                )
+        finally:
+            self._deleting -= 1
+
+    def _in_background(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
+        self._tasks.add(task := spawn(work, "zlayer-kept-files"))
+        task.add_done_callback(self._tasks.discard)
+        return task

@@ -1,0 +1,133 @@
+"""The outputs of one task, on their way from its folder to the servers."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Awaitable, Callable, Mapping
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from zlayer_native.errors import ArtifactError, ZLayerError
+from zlayer_native.replicas.preparing.failure import Failure
+from zlayer_native.replicas.preparing.helper import run_step
+from zlayer_native.services.lines import OUTPUTS_WAIT
+from zlayer_native.supervision import first_of
+from zlayer_native.time_limits import time_limit
+
+if TYPE_CHECKING:
+    from zlayer_native._bridge.generated.session import TaskOutcome
+    from zlayer_native._bridge.session import Session
+
+#: Seconds that packing may take, and all of storing; then the task fails.
+PACK_SECS, STORE_SECS = 3600, 86_400
+#: Seconds that are left for storing once the lane has been stopped.
+STOPPED_SECS = 120
+#: Seconds between two tries: at first, and at most.
+_RETRY_SECS_MIN, _RETRY_SECS_MAX = 0.25, 10.0
+#: Seconds for which other trouble than a full disk is not reported: it may be an election.
+_QUIET_SECS = 15.0
+
+
+class Storing:
+    """Packs and uploads the outputs of a task that has ended, for as long as that may succeed.
+
+    Args:
+        outcome: of the task.
+        file: for the archive.
+        stopped: is set once its lane has been stopped, as by a cancellation.
+        on_trouble: takes the reason why it does not get on.
+        write_log: appends a line to the log of its lane.
+    """
+
+    def __init__(
+        self,
+        outcome: TaskOutcome,
+        file: Path,
+        stopped: asyncio.Event,
+        on_trouble: Callable[[str], None],
+        write_log: Callable[[str], Awaitable[None]],
+    ) -> None:
+        self._outcome, self._file, self._stopped = outcome, file, stopped
+        self._on_trouble, self._write_log = on_trouble, write_log
+        self._has_succeeded = outcome["end"] == "succeeded"
+        #: Why the last try has failed.
+        self._trouble = "it takes too long"
+
+    async def run(self, session: Session | None, arguments: Mapping[str, Any]) -> dict[str, Any]:
+        """Return what to change in the outcome. `arguments` are those of the step `collect`."""
+        try:
+            async with time_limit(STORE_SECS):
+                return await first_of(self._until_stored(session, arguments), self._after_stop())
+        except TimeoutError:
+            return await self._failed(f"not stored in {STORE_SECS // 3600} hours: {self._trouble}")
+        finally:
+            self._file.unlink(missing_ok=True)
+
+    async def _until_stored(
+        self, session: Session | None, arguments: Mapping[str, Any]
+    ) -> dict[str, Any]:
+        began, pause, has_said = time.monotonic(), _RETRY_SECS_MIN, False
+        fence, packed = self._outcome["fence"], None
+        while True:
+            try:
+                if not (packed := packed or await self._pack(arguments)):
+                    return {}
+                output = {"sha256": packed["sha256"], "size": packed["size"]}
+                if session is not None:
+                    await session.keep_output(packed["sha256"], packed["size"], self._file, fence)
+                break
+            except (Failure, ZLayerError, OSError) as error:
+                kind = _kind_of(error)
+                if kind in ("version", "too_large"):
+                    return await self._failed(str(error))
+                if not packed or kind == "corrupt":
+                    packed = None
+                    self._file.unlink(missing_ok=True)
+                self._trouble = str(error)
+            if kind == "disk" and self._stopped.is_set():
+                return await self._given_up()
+            if kind == "disk" or time.monotonic() - began >= _QUIET_SECS:
+                self._on_trouble(self._trouble)
+                if not has_said:
+                    has_said = True
+                    await self._write_log(f"{OUTPUTS_WAIT}{self._trouble}")
+            waits = [] if self._stopped.is_set() else [self._stopped.wait()]
+            await first_of(asyncio.sleep(pause, True), *waits)
+            pause = min(2 * pause, _RETRY_SECS_MAX)
+        for line in packed["left_out"]:
+            await self._say(line)
+        return {"output": output} | (await self._failed(why) if (why := packed["problem"]) else {})
+
+    async def _pack(self, arguments: Mapping[str, Any]) -> Any:
+        own = {"file": self._file, "fence": self._outcome["fence"]}
+        try:
+            async with time_limit(PACK_SECS):
+                own["has_succeeded"] = self._has_succeeded
+                return await run_step("collect", {**arguments, **own})
+        except TimeoutError:
+            raise Failure(f"packing took more than {PACK_SECS // 60} minutes", "version") from None
+
+    async def _after_stop(self) -> dict[str, Any]:
+        await self._stopped.wait()
+        await asyncio.sleep(STOPPED_SECS)
+        return await self._given_up()
+
+    async def _given_up(self) -> dict[str, Any]:
+        """A stopped lane does not keep its place. Without its outputs, a task has not succeeded."""
+        await self._say(f"not stored, and left on this node: {self._trouble}")
+        return {"end": "interrupted"} if self._has_succeeded else {}
+
+    async def _failed(self, why: str) -> dict[str, Any]:
+        why = why.encode(errors="backslashreplace").decode()
+        await self._say(why)
+        return {"end": {"no_output": why[:200]}} if self._has_succeeded else {}
+
+    async def _say(self, text: str) -> None:
+        await self._write_log(f"outputs of task {self._outcome['first']}: {text}")
+
+
+def _kind_of(error: Exception) -> str:
+    if isinstance(error, Failure):
+        return error.blame
+    return error.reason if isinstance(error, ArtifactError) else "node"
