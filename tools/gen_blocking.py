@@ -17,6 +17,7 @@ CLASSES = {
     "ClusterServices": ("services", "services"),
     "ClusterJobs": ("jobs/access", "jobs"),
     "ClusterSecrets": ("secrets", "secrets"),
+    "ClusterVolumes": ("volumes", "volumes"),
 }
 HEAD = """\"\"\"Written by tools/gen_blocking.py from the asynchronous classes. Do not edit.\"\"\"
 

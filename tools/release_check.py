@@ -68,6 +68,7 @@ _SIMULATIONS = {
     "sim-services": ("--services --seeds 1..5000", "--static --seeds 1..1000"),
     "sim-jobs": ("--jobs --seeds 1..1000", "--shared --seeds 1..500"),
     "sim-placement": ("--tight --seeds 1..10000", "--uneven --seeds 1..10000"),
+    "sim-volumes": ("--volumes --seeds 1..10000",),
 }
 _PLATFORMS = ("manylinux-x86_64", "manylinux-aarch64", "musllinux-x86_64", "musllinux-aarch64")
 

@@ -58,6 +58,7 @@ jobs:
           - sim-services
           - sim-jobs
           - sim-placement
+          - sim-volumes
           - wheel-manylinux-x86_64
           - wheel-manylinux-aarch64
           - wheel-musllinux-x86_64

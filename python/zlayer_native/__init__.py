@@ -29,6 +29,7 @@ if TYPE_CHECKING:
     from zlayer_native.cluster import ClusterJobs as ClusterJobs
     from zlayer_native.cluster import ClusterSecrets as ClusterSecrets
     from zlayer_native.cluster import ClusterServices as ClusterServices
+    from zlayer_native.cluster import ClusterVolumes as ClusterVolumes
     from zlayer_native.cluster import Connection as Connection
     from zlayer_native.cluster import Endpoint as Endpoint
     from zlayer_native.cluster import Event as Event
@@ -68,6 +69,9 @@ if TYPE_CHECKING:
     from zlayer_native.cluster import Usage as Usage
     from zlayer_native.cluster import ValueChange as ValueChange
     from zlayer_native.cluster import Verdict as Verdict
+    from zlayer_native.cluster import Volume as Volume
+    from zlayer_native.cluster import VolumeAdoption as VolumeAdoption
+    from zlayer_native.cluster import VolumeCopy as VolumeCopy
     from zlayer_native.cluster.compat import Entry as Entry
     from zlayer_native.cluster.compat import EventsLost as EventsLost
     from zlayer_native.cluster.compat import Term as Term

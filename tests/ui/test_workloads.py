@@ -158,6 +158,15 @@ def test_the_queue_shows_the_order_and_the_reasons(fleet, tab):
     expect(tab.page).to_have_url(re.compile("#/jobs/urgent"))
 
 
+def test_volumes_are_listed_with_their_nodes_and_sizes(fleet, tab):
+    fleet.apply("kept", "echo rows >$VOLUME_DATA/rows; exec sleep 3600", volumes={"data": {}})
+    fleet.wait_rolled_out("kept")
+    tab.sign_in(sign_in_link(fleet.leader))
+    tab.show("volumes")
+    expect(tab.row("Volumes", "kept.0.data")).to_contain_text(re.compile(r"w\d.*in use.*\d K?i?B"))
+    assert (tab.violations(), tab.overflow()) == ([], 0)
+
+
 def test_each_project_has_its_own_pages(fleet, tab):
     fleet.change("POST", "projects", {"name": "vision"})
     fleet.change("PUT", "jobs/look?project=vision", {"exec": ["echo", "seen"]})

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import AsyncGenerator, Callable
+from collections.abc import AsyncGenerator, Callable, Mapping
 from typing import Any, cast, get_type_hints
 
 from pydantic_core import to_json
@@ -22,7 +22,8 @@ from zlayer_native.api.needed_grants import NeededGrant
 from zlayer_native.api.parsing import read_query
 from zlayer_native.api.problem import Problem, problem_of
 from zlayer_native.api.stream_limits import OpenStreams, watch_token
-from zlayer_native.errors import Unreachable, ZLayerError
+from zlayer_native.errors import InvalidRequest, Unreachable, ZLayerError
+from zlayer_native.streams import frames
 from zlayer_native.streams.stream import Stream
 from zlayer_native.supervision import first_of
 from zlayer_native.time_limits import time_limit
@@ -91,6 +92,25 @@ class Socket:
 
         await self.accept()
         await first_of(to_caller(), self._pass_on(stream))
+
+    async def send_frame(self, head: Mapping[str, Any], data: bytes = b"") -> None:
+        """Send a frame as one binary message."""
+        await self._socket.send_bytes(frames.pack(head, data))
+
+    async def receive_frame(self) -> tuple[frames.Head, bytes]:
+        """Wait for the caller's next frame. Raises `WebSocketDisconnect` once it has gone."""
+        while (message := await self._socket.receive())["type"] == "websocket.receive":
+            if message.get("bytes"):
+                try:
+                    return frames.unpack(message["bytes"])
+                except ZLayerError as error:
+                    raise InvalidRequest(str(error), code="invalid") from None
+        raise WebSocketDisconnect
+
+    async def until_gone(self) -> None:
+        """Wait until the caller has gone, and drop what it sends."""
+        if self._socket.client_state is not WebSocketState.DISCONNECTED:
+            await self._pass_on(None)
 
     async def _pass_on(self, stream: Stream | None) -> None:
         while (message := await self._socket.receive())["type"] == "websocket.receive":

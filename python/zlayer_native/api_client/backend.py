@@ -93,6 +93,10 @@ class HttpBackend:
                 f"/api/v1/streams/{kind}", {"node": node_id, "replica": replica}
             )
 
+    async def open_socket(self, path: str, query: Mapping[str, Any]) -> SocketBase:
+        """Open a WebSocket."""
+        return await self._open(path, query)
+
     async def output(self, kind: Kind, name: str, query: Mapping[str, Any]) -> AsyncGenerator[Any]:
         """Yield the parts from a WebSocket, or else by polling."""
         with self.errors():

@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from zlayer_native.blocking.generated.secrets import ClusterSecrets as ClusterSecrets
     from zlayer_native.blocking.generated.services import ClusterServices as ClusterServices
     from zlayer_native.blocking.generated.values import KV as KV
+    from zlayer_native.blocking.generated.volumes import ClusterVolumes as ClusterVolumes
     from zlayer_native.blocking.locks import Lock as Lock
     from zlayer_native.blocking.remote import connect as connect
 

@@ -62,5 +62,9 @@ if TYPE_CHECKING:
     from zlayer_native.cluster.service_output import OutputLine as OutputLine
     from zlayer_native.cluster.service_watch import ServiceState as ServiceState
     from zlayer_native.cluster.services import ClusterServices as ClusterServices
+    from zlayer_native.cluster.volumes import ClusterVolumes as ClusterVolumes
+    from zlayer_native.cluster.volumes import Volume as Volume
+    from zlayer_native.cluster.volumes import VolumeAdoption as VolumeAdoption
+    from zlayer_native.cluster.volumes import VolumeCopy as VolumeCopy
 
 LazyExports(globals())

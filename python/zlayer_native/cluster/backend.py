@@ -10,6 +10,7 @@ from zlayer_native.following.backend import Backend, Document, Kind
 if TYPE_CHECKING:
     from zlayer_native._bridge.generated.spec import VersionNote
     from zlayer_native.cluster.events import EventsPart
+    from zlayer_native.following.volumes import VolumeBackend
     from zlayer_native.services.packing import Packed
     from zlayer_native.services.workload import Workload
 
@@ -20,6 +21,10 @@ class ClusterBackend(Backend, Protocol):
     @property
     def state(self) -> str:
         """`open` or `closed`, for people."""
+
+    @property
+    def volumes(self) -> VolumeBackend:
+        """The named volumes."""
 
     def now(self) -> float:
         """Return the cluster's time, as well as it is known here, in Unix seconds."""

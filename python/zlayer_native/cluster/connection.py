@@ -26,7 +26,15 @@ from zlayer_native.cluster.model import ExecResult, Node, Usage
 from zlayer_native.cluster.replica import of_view
 from zlayer_native.cluster.secrets import ClusterSecrets
 from zlayer_native.cluster.services import ClusterServices
-from zlayer_native.errors import DrainTimeout, ExecTimeout, InvalidRequest, LimitReached
+from zlayer_native.cluster.volumes import ClusterVolumes
+from zlayer_native.errors import (
+    DrainTimeout,
+    ExecTimeout,
+    InvalidRequest,
+    LimitReached,
+    ZLayerError,
+)
+from zlayer_native.following.volumes import logged, move_off
 from zlayer_native.following.waits import Late, busy_nodes, first
 from zlayer_native.inside import targets
 from zlayer_native.inside.commands import Command, inputs_of
@@ -49,17 +57,19 @@ class Connection(ProcessBound):
         services: the cluster's services.
         jobs: the cluster's jobs.
         secrets: the secrets of services and jobs.
+        volumes: the named volumes of services.
     """
 
     values: KV
     services: ClusterServices
     jobs: ClusterJobs
     secrets: ClusterSecrets
+    volumes: ClusterVolumes
 
     def _use(self, backend: ClusterBackend, values: KV) -> None:
         self._backend, self.values = backend, values
         self.services, self.jobs = ClusterServices(backend), ClusterJobs(backend)
-        self.secrets = ClusterSecrets(backend)
+        self.secrets, self.volumes = ClusterSecrets(backend), ClusterVolumes(backend)
 
     def _across(self, all_projects: bool) -> ClusterBackend:
         return self._backend.everywhere() if all_projects else self._backend
@@ -190,6 +200,7 @@ class Connection(ProcessBound):
         reason: str = "",
         detach: bool = False,
         timeout: float | None = None,
+        move_volumes: bool = False,
     ) -> None:
         """Move a node's replicas to other nodes, and wait until none is left.
 
@@ -203,11 +214,17 @@ class Connection(ProcessBound):
             reason: a note for operators, stored with the node.
             detach: do not wait.
             timeout: longest wait in seconds; None waits indefinitely.
+            move_volumes: first move its named volumes, of all projects, as `volumes.move` does.
+                The first error is raised once all have been tried.
 
         Raises:
             DrainTimeout: replicas were left after `timeout`; the drain continues.
         """
         await self._backend.change_node(node_id, "drain", draining=True, force=force, reason=reason)
+        if move_volumes:
+            moves = move_off(self._backend.volumes, node_id, lambda _: logged())
+            for error in [done async for _, done in moves if isinstance(done, ZLayerError)]:
+                raise error
         if detach:
             return
         try:

@@ -27,6 +27,7 @@ from zlayer_native.operations.observing import observe
 from zlayer_native.operations.output import run_parts, service_parts
 from zlayer_native.operations.secrets import SecretOperations
 from zlayer_native.operations.services import ServiceOperations
+from zlayer_native.operations.volumes import VolumeOperations
 from zlayer_native.services import declaration_of
 from zlayer_native.streams.opening import open_stream
 from zlayer_native.streams.stream import Stream
@@ -48,6 +49,10 @@ class LocalBackend:
     @property
     def state(self) -> str:
         return self._core.state
+
+    @property
+    def volumes(self) -> VolumeOperations:
+        return VolumeOperations(self._core, owner())
 
     def now(self) -> float:
         return self._core.cluster_time_s()

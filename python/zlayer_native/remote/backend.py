@@ -19,6 +19,7 @@ from zlayer_native.api_client.backend import HttpBackend, query_of
 from zlayer_native.api_client.client import Api
 from zlayer_native.api_client.event_stream import EVENTS
 from zlayer_native.api_client.paths import ARTIFACTS, NODES, SECRETS, secret_path, workload_path
+from zlayer_native.api_client.volumes import HttpVolumes
 from zlayer_native.config.labels import NAME_EXPECTED, is_name
 from zlayer_native.following.backend import Document, Kind
 
@@ -102,6 +103,10 @@ class RemoteBackend(HttpBackend):
         self._check_meanwhile()
         self._sockets.add(socket)
         return socket
+
+    @property
+    def volumes(self) -> HttpVolumes:
+        return HttpVolumes(self)
 
     def now(self) -> float:
         return time.time()

@@ -26,6 +26,8 @@ from zlayer_native.replicas.lanes import Lanes
 from zlayer_native.replicas.leftovers import Leftovers
 from zlayer_native.replicas.logs import keep_ms, read_logs
 from zlayer_native.replicas.status import NODE_FAULT, status_of
+from zlayer_native.replicas.volume_disk import VolumeDisk
+from zlayer_native.replicas.volumes import uncovered
 from zlayer_native.replicas.workdir import let_users_through, remove_empty_workdir
 from zlayer_native.supervision import spawn, start
 
@@ -74,8 +76,11 @@ class GuardDriver:
         self._follower: asyncio.Task[None] | None = None
         #: The guard's states, by fence.
         self._states: dict[int, dict[str, Any]] = {}
+        #: What a healthy replica shows as its detail, by fence.
+        self._warnings: dict[int, str] = {}
         self._lanes = Lanes()
         self._leftovers = Leftovers(folder, self, session)
+        self.disk = VolumeDisk(folder, self.changed.set)
         self._is_ending = False
         wake = self.changed.set
         self.kept = KeptFiles(folder, kept_bytes, self._leftovers.is_jobs_own, wake)
@@ -89,6 +94,8 @@ class GuardDriver:
             if self.attended.is_busy(fence) or self.kept.is_counting(fence):
                 busy: Any = {"state": "healthy", "detail": "", **self.attended.trouble(fence)}
                 status.update(busy)
+            elif fence in self._warnings and status["state"] == "healthy":
+                status["detail"] = status.get("detail") or self._warnings[fence]
         return found
 
     @property
@@ -159,6 +166,10 @@ class GuardDriver:
             # The watch may have told of a later state already, such as the end of a short run.
             self._states.setdefault(replica["fence"], state)
             self._note_log(replica)
+            root = additions.account and additions.account.root
+            if root and (warning := uncovered(replica, root.image)):
+                self._warnings[replica["fence"]] = warning
+                await self._note(replica["fence"], f"{warning}\n")
         except (GuardGone, CannotStart):
             raise
         except Unsupported as error:
@@ -226,6 +237,7 @@ class GuardDriver:
             state = self._states[fence]
             await self._guard.forget(state["replica"], fence)
             self._states.pop(fence, None)
+            self._warnings.pop(fence, None)
             slot = state["replica"].rpartition(".")[0]
             if "outcomes" in state:
                 self._leftovers.note_log(slot, fence)  # An earlier process may have started it.

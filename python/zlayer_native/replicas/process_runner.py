@@ -77,4 +77,6 @@ def process_runner(
     preparer = Preparer(
         driver, folder, programs, providers, user=user, roots=roots, host_paths=paths
     )
-    return ServiceRunner(session, driver, preparer, services.refuse if services else ())
+    return ServiceRunner(
+        session, driver, preparer, services.refuse if services else (), driver.disk
+    )

@@ -36,6 +36,7 @@ from zlayer_native.time_limits import time_limit
 
 if TYPE_CHECKING:
     from zlayer_native.replicas.preparer import Preparer
+    from zlayer_native.replicas.volume_disk import VolumeDisk
 from zlayer_native.replicas.stop_delays import StopDelays
 from zlayer_native.replicas.streams.serving import StreamServer
 from zlayer_native.supervision import start
@@ -71,6 +72,7 @@ class ServiceRunner:
         driver: runs the replicas.
         preparer: gets what replicas need before their start; None where they need nothing.
         refused: the kinds of stream that the configuration turns off.
+        disk: the named volumes of this machine; None where it can have none.
     """
 
     def __init__(
@@ -79,7 +81,9 @@ class ServiceRunner:
         driver: Driver,
         preparer: Preparer | None = None,
         refused: Collection[str] = (),
+        disk: VolumeDisk | None = None,
     ) -> None:
+        self._disk = disk
         self._streams = StreamServer(driver, self._assignment, refused)
         self._session = session
         self._driver = driver
@@ -224,6 +228,11 @@ class ServiceRunner:
         for replica in plan["start"]:
             await self._start(replica, assigned)
         await self._driver.hand_tasks(plan.get("lanes", ()))
+        if self._disk is not None:
+            starting = (
+                one for one in plan["start"] if "volumes" in one["spec"] and "lane" not in one
+            )
+            await self._disk.refresh({(one["service"], one["slot"]) for one in starting})
         is_preparing = self._follow_preparations(plan)
         self._report(plan)
         return (
@@ -285,7 +294,9 @@ class ServiceRunner:
                 "detail": str(error)[:250],
                 "cause": error.cause,
             }
-            if status != self._unstarted.get(fence):  # Not again with each attempt.
+            is_new_volume = not all(one["made"] for one in replica.get("volumes", {}).values())
+            is_usual = is_new_volume and error.is_early and error.cause == "version"
+            if status != self._unstarted.get(fence) and not is_usual:  # Not with each attempt.
                 _log.warning("a replica can't be started", replica=name, why=str(error))
             self._unstarted[fence] = status
         else:
@@ -322,6 +333,8 @@ class ServiceRunner:
             report["outcomes"] = outcomes
         if left := self._driver.left_files():
             report["left"] = left
+        if self._disk is not None and self._disk.copies:
+            report["volumes"] = self._disk.copies
         if report != self._reported:
             self._session.set_replicas(report)
             self._reported = report

@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
-from zlayer_native._bridge.generated.session import NewReplica
+from zlayer_native._bridge.generated.session import AssignedVolume, NewReplica
 from zlayer_native.replicas.account import Ids
 from zlayer_native.replicas.assigned import slot_of
 from zlayer_native.replicas.cause import Unsupported
-from zlayer_native.replicas.workdir import give_tree, has_mount, volumes_folder
+from zlayer_native.replicas.driver import CannotStart
+from zlayer_native.replicas.volume_store import Identity, StoredVolume, changing
+from zlayer_native.replicas.workdir import give_tree, volumes_folder
 from zlayer_native.services.variables import volume_variable
 
 
@@ -43,48 +46,80 @@ def prepare_volumes(replica: NewReplica, folder: Path, ids: Ids | None) -> dict[
     """Make a replica's named volumes, give them to its user, and return all volumes' variables.
 
     Raises:
-        Unsupported: a path of the host can't be used, or a named volume's data is gone.
+        Unsupported: a path of the host can't be used.
+        CannotStart: a named volume's own data is not here, or has only just been made.
         OSError: a folder can't be made.
     """
     mounts = mounts_of(replica, folder)
     for mount in mounts:
         if mount.is_named:
-            _make_once(mount.source, record_of(mount.source, folder), ids)
-        elif not mount.source.exists():
+            continue
+        if not mount.source.exists():
             # It is never made: it may be on a disk that is not mounted.
             raise Unsupported(f"the volume's host path {mount.source} is not on this machine")
+    _claim_named(replica, folder, ids)
     return {mount.variable: mount.at or str(mount.source) for mount in mounts}
 
 
-def record_of(path: Path, folder: Path) -> Path:
-    """Return the file that says that a named volume was made.
-
-    It is outside `work/`, so that it stays when a disk that holds the volumes is not mounted.
-    """
-    return folder / "volumes-made" / f"{path.parent.name}.{path.name}"
-
-
-def _make_once(path: Path, record: Path, ids: Ids | None) -> None:
-    """Make a new volume, or check an old one: a database takes an empty folder for a new start."""
-    before = record.read_text() if record.exists() else None
-    now = "disk" if has_mount(path.resolve()) else "folder"
-    is_unmounted = (before, now) == ("disk", "folder")
-    if before is not None and (not path.is_dir() or (is_unmounted and not any(path.iterdir()))):
-        raise Unsupported(
-            f"volume {path.name} has lost its {before or now}: mount or restore {path};"
-            " to start empty, stop the service and remove the volume"
-        )
-    _make(path, ids)
-    if now != before:
-        record.parent.mkdir(0o700, exist_ok=True)
-        record.write_text(now)
+def uncovered(replica: NewReplica, image: Mapping[str, Any]) -> str:
+    """Return the warning for an image's `VOLUME` paths that no volume covers; empty for none."""
+    places = [
+        Path(one["at"]) for one in replica["spec"].get("volumes", {}).values() if one.get("at")
+    ]
+    paths = [
+        path
+        for path in map(Path, sorted(image.get("Volumes") or ()))
+        if not any(path.is_relative_to(at) or at.is_relative_to(path) for at in places)
+    ]
+    if not paths or replica.get("lane") is not None:
+        return ""
+    named = "".join(filter(str.isprintable, ", ".join(map(str, paths))))[:100]
+    return (
+        f"warning: no volume covers the image's VOLUME {named}, so what is written there is lost"
+        " at each restart: add a volume with that path as its `at`"
+    )
 
 
-def _make(path: Path, ids: Ids | None) -> None:
-    path.parents[2].mkdir(0o700, parents=True, exist_ok=True)
-    for shared in (path.parents[1], path.parent):
-        shared.mkdir(exist_ok=True)
-        shared.chmod(0o711)
-    path.mkdir(0o700, exist_ok=True)
-    if ids is not None and ids.uid != 0:  # A program that starts as root chooses the owners itself.
-        give_tree(path, ids)
+def _claim_named(replica: NewReplica, folder: Path, ids: Ids | None) -> None:
+    """Check that each named volume is the slot's own, and make those that never were."""
+    is_new = False
+    for name, declared in replica["spec"].get("volumes", {}).items():
+        if not declared.get("host"):
+            volume = StoredVolume(folder, f"{slot_of(replica)}.{name}")
+            assigned = replica.get("volumes", {}).get(name)
+            with changing:
+                _claim(volume, assigned)
+            is_new |= assigned is not None and not assigned["made"]
+            # A program that starts as root chooses the owners itself.
+            if ids is not None and ids.uid != 0:
+                give_tree(volume.path, ids)
+    if is_new:
+        # Until then, a disk that is lost would be taken for one that never had the volume.
+        raise CannotStart("waiting for the cluster to record its new volume", is_early=True)
+
+
+def _claim(volume: StoredVolume, assigned: AssignedVolume | None) -> None:
+    """A database takes an empty folder for a new start, so none stands in for lost data."""
+    number, failed_moves = (assigned["id"], assigned["failed_moves"]) if assigned else (0, 0)
+    volume.activate(number)
+    identity = volume.identity()
+    if identity is None:
+        # Servers before 0.3.0 do not know whether it was made; this machine may.
+        if assigned["made"] if assigned else volume.loss():
+            raise _waits(volume, f"has lost its {volume.loss() or 'folder'}: mount or restore")
+        volume.make(number or None)
+    elif number not in (0, identity.id):
+        raise _waits(volume, "is not the data that is in")
+    elif identity.is_stale(failed_moves):
+        raise _waits(volume, "was moved to another node, which has superseded")
+    else:
+        if identity.superseded_at is not None:
+            volume.mark(Identity(identity.id))
+        volume.make_parents()
+        volume.note_use()
+
+
+def _waits(volume: StoredVolume, why: str) -> CannotStart:
+    return CannotStart(
+        f"volume {volume.path.name} {why} {volume.path}", is_early=True, cause="node"
+    )

@@ -17,7 +17,7 @@ use crate::record::{
     Value,
 };
 use crate::secret::SealedSecret;
-use crate::service::{ServiceStep, ServiceVerb};
+use crate::service::{ServiceStep, ServiceVerb, VolumeChange};
 use crate::time::UnixMs;
 
 pub use refusal::Refusal;
@@ -133,7 +133,7 @@ pub enum Command {
     RemoveNode {
         /// Id of the node.
         node_id: NodeId,
-        /// Remove it even if it has a lease and runs a singleton. Of feature level 4.
+        /// Remove it even if it has named volumes, or has a lease and runs a singleton. Of feature level 4.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         force: bool,
     },
@@ -415,6 +415,17 @@ pub enum Command {
         slot: u32,
         /// Its name in the declaration.
         name: String,
+    },
+    /// Takes a step of a move, an import or an adoption of a slot's volumes. Answers `Done`, also to a repeat. Of feature level 6.
+    ChangeVolumes {
+        /// Qualified name of their service.
+        service: String,
+        /// Their slot.
+        slot: u32,
+        /// Random number of the operation; 0 to switch a slot that has no volumes yet.
+        token: u64,
+        /// The step.
+        change: VolumeChange,
     },
     /// Removes a secret that no service uses. Answers `Done`.
     RemoveSecret {

@@ -51,6 +51,7 @@ mod streams;
 mod tls;
 mod wire_records;
 mod wire_tasks;
+mod wire_volumes;
 
 pub use answers::backup::BackupWork;
 pub use answers::members::BackupTrust;
@@ -68,6 +69,7 @@ pub use options::{
 pub use requests::{
     AccountingQuery, AdminError, AdminRequest, AdminResponse, JobQuery, JobsQuery, LogsQuery,
     NodesQuery, QueueQuery, ServiceQuery, ServiceRequest, ServicesQuery, StreamQuery, TokensQuery,
+    VolumesQuery,
 };
 pub use requests::{ChangedValue, SignInCode, StoredValue, ValueAnswer, ValueWrite};
 pub use requests::{admin_request_from_json, command_from_json};

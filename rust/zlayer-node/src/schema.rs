@@ -114,6 +114,7 @@ impl Schemas {
             .takes::<requests::AdminRequest>()
             .gives::<members::MembersView>()
             .gives::<zlayer_core::verdict::ClusterHealth>()
+            .gives::<crate::answers::disks::DisksView>()
             .gives::<members::Transferred>()
             .gives::<members::WallClock>()
             .gives::<crate::answers::artifacts::ArtifactFile>()

@@ -14,6 +14,7 @@ use zlayer_core::scheduling::{
 };
 
 use crate::wire_tasks::{add_outcomes, lane_of, lane_to_wire, left_of, left_to_wire, outcome_of};
+use crate::wire_volumes::{disk_to_wire, disk_volume_of};
 
 /// Read an assignment. The node that the grant names is not on the wire: it is the reader's.
 pub(crate) fn assignment_of(wire: v1::Assignment) -> Assignment {
@@ -58,6 +59,7 @@ pub(crate) fn assignment_to_wire(assignment: &Assignment) -> v1::Assignment {
         stopping: assignment.stopping,
         successor_version: assignment.successor.unwrap_or(0),
         lane: assignment.lane.as_ref().map(lane_to_wire),
+        volumes: Vec::new(),
     }
 }
 
@@ -141,6 +143,7 @@ pub(crate) fn report_of(wire: &v1::ReplicaReport) -> NodeReport {
         restarting: wire.restarting,
         outcomes: wire.outcomes.iter().filter_map(outcome_of).collect(),
         left: wire.left.iter().map(left_of).collect(),
+        volumes: wire.volumes.iter().filter_map(disk_volume_of).collect(),
     }
 }
 
@@ -169,10 +172,11 @@ const REPLICA_BYTES: usize = 26;
 const SUCCESSOR_BYTES: usize = 10;
 
 /// Return the bytes that each detail of a report may have, so that the report fits into a message.
-fn detail_bytes_max(report: &NodeReport) -> usize {
+fn detail_bytes_max(report: &NodeReport, taken: usize) -> usize {
     let successors = report.replicas.iter().filter(|one| one.successor.is_some()).count();
     let successors = successors * SUCCESSOR_BYTES;
-    let room = REPORT_BYTES.saturating_sub(report.replicas.len() * REPLICA_BYTES + successors);
+    let room =
+        REPORT_BYTES.saturating_sub(report.replicas.len() * REPLICA_BYTES + successors + taken);
     let lengths = report.replicas.iter().map(|one| one.detail.len()).filter(|length| *length > 0);
     if lengths.clone().sum::<usize>() <= room { room } else { room / lengths.count() }
 }
@@ -184,7 +188,10 @@ fn start_of(text: &str, bytes_max: usize) -> &str {
 
 /// Write a report. Details are shortened where the report would be too large for a server.
 pub(crate) fn report_to_wire(report: &NodeReport) -> v1::ReplicaReport {
-    let detail_bytes = detail_bytes_max(report);
+    let room =
+        REPORT_BYTES.saturating_sub(report.replicas.len() * (REPLICA_BYTES + SUCCESSOR_BYTES));
+    let (volumes, taken) = disk_to_wire(&report.volumes, room);
+    let detail_bytes = detail_bytes_max(report, taken);
     let replicas = report.replicas.iter().map(|replica| v1::ReplicaStatus {
         fence: replica.fence,
         state: match replica.state {
@@ -229,6 +236,7 @@ pub(crate) fn report_to_wire(report: &NodeReport) -> v1::ReplicaReport {
         restarting: report.restarting,
         outcomes: Vec::new(),
         left: left_to_wire(&report.left),
+        volumes,
     };
     add_outcomes(&mut wire, &report.outcomes);
     wire
@@ -313,6 +321,14 @@ mod tests {
             restarting: true,
             outcomes: Vec::new(),
             left: Vec::new(),
+            volumes: vec![zlayer_core::service::DiskVolume {
+                service: "lab..db".into(),
+                slot: 1,
+                name: "data".into(),
+                id: 7,
+                superseded_at: Some(0),
+                is_staged: true,
+            }],
         };
         assert_eq!(report_of(&report_to_wire(&report)), report);
     }

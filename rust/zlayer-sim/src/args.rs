@@ -15,6 +15,7 @@ usage: zlayer-sim [--seed N | --seeds A..B] [--workers N] [--hours N | --minutes
        zlayer-sim --static [--seed N | --seeds A..B]
        zlayer-sim --tight [--seed N | --seeds A..B]
        zlayer-sim --uneven [--seed N | --seeds A..B]
+       zlayer-sim --volumes [--seed N | --seeds A..B]
        zlayer-sim --shared [--seed N | --seeds A..B]
        zlayer-sim --fleet [--seed N | --seeds A..B] [--workers N] [--servers N]
 
@@ -34,6 +35,7 @@ broken, and the report says which, when, and how to reproduce it; 2: the argumen
   --static         services on three to five nodes of mode static, which have no vote
   --tight          updates, restarts and drains of one service on a fleet with no room to spare
   --uneven         crash loops, and the reasons of work that waits, on machines that differ
+  --volumes        named volumes through lost disks, new enrolments, moves, imports and restores
   --shared         fair share, quotas, preemption and needs among projects, through failovers
   --fleet          up to 100000 workers with services on several servers, through failovers
   --servers N      of --fleet: 3 to 7 (default 7)";
@@ -73,6 +75,8 @@ pub(crate) enum Kind {
     Tight,
     /// Crash loops and reasons on machines that differ.
     Uneven,
+    /// Named volumes on disks that are lost, moved and restored.
+    Volumes,
     /// Projects that share a cluster.
     Shared,
     /// Many workers with services on several servers.
@@ -116,6 +120,7 @@ impl Args {
                 "--static" => Some(Kind::Static),
                 "--tight" => Some(Kind::Tight),
                 "--uneven" => Some(Kind::Uneven),
+                "--volumes" => Some(Kind::Volumes),
                 "--shared" => Some(Kind::Shared),
                 "--fleet" => Some(Kind::Fleet),
                 _ => None,

@@ -90,7 +90,7 @@ pub use scenario::{Fault, SCENARIOS, Scenario};
 pub use services::{
     JobBug, JobSummary, ServiceBug, ServiceFailure, ServiceSummary, ServiceWorld, SharedSummary,
     SharedWorld, StaticBug, StaticSummary, StaticWorld, TightSummary, TightWorld, UnevenSummary,
-    UnevenWorld, VerdictBug,
+    UnevenWorld, VerdictBug, VolumeBug, VolumeSummary, VolumeWorld,
 };
 pub use settings::Settings;
 pub use stalls::{StallBug, StallWorld};

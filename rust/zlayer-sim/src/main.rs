@@ -9,7 +9,7 @@ use std::process::ExitCode;
 
 use args::{Args, Kind, USAGE};
 use zlayer_sim::{
-    FleetWorld, ServiceWorld, SharedWorld, StaticWorld, TightWorld, UnevenWorld, World,
+    FleetWorld, ServiceWorld, SharedWorld, StaticWorld, TightWorld, UnevenWorld, VolumeWorld, World,
 };
 
 fn main() -> ExitCode {
@@ -33,6 +33,7 @@ fn main() -> ExitCode {
             Kind::Static => run_static(seed),
             Kind::Tight => run_tight(seed),
             Kind::Uneven => run_uneven(seed),
+            Kind::Volumes => run_volumes(seed),
             Kind::Shared => run_shared(seed),
             Kind::Fleet => run_fleet(&args, seed),
         };
@@ -79,6 +80,12 @@ fn run_tight(seed: u64) -> Result<String, String> {
 fn run_uneven(seed: u64) -> Result<String, String> {
     let summary = UnevenWorld::new(seed).run().map_err(|failure| failure.to_string())?;
     Ok(format!("seed {seed}, uneven: {summary}"))
+}
+
+/// Run a world of named volumes; return a line about it, or the report of a failure.
+fn run_volumes(seed: u64) -> Result<String, String> {
+    let summary = VolumeWorld::new(seed).run().map_err(|failure| failure.to_string())?;
+    Ok(format!("seed {seed}, volumes: {summary}"))
 }
 
 /// Run a world that projects share; return a line about it, or the report of a failure.

@@ -61,11 +61,20 @@ def test_nginx_without_a_shell(rig: Rig, tmp_path: Path) -> None:
     port, accounts = free_port(), {k: v for k, v in busybox().items() if k.startswith("/etc")}
     files = {**with_libraries("nginx"), **accounts, "/var/lib/nginx/.keep": b""}
     files["/etc/nginx/nginx.conf"] = NGINX.replace("PORT", str(port)).encode()
-    image = rig.registry.push("nginx:1", files, Entrypoint=["nginx"], StopSignal="SIGQUIT")
+    image = rig.registry.push(
+        "nginx:1",
+        files,
+        Entrypoint=["nginx"],
+        StopSignal="SIGQUIT",
+        Volumes={"/logs": {}, "/cache": {}},
+    )
     health = {"http": "/", "every": "100ms"}
     keys = {"volumes": {"logs": {"host": str(tmp_path), "at": "/logs"}}, **rig.on("root")}
     rig.service("nginx", "", image=image, ports={"http": port}, health=health, **keys)
     assert httpx.get(f"http://127.0.0.1:{port}", trust_env=False, timeout=PATIENCE).text == "hello"
+    assert (
+        "covers the image's VOLUME /cache, so" in rig.api.services.get("nginx").replicas[0].detail
+    )
     assert b"successful" in rig.api.exec("nginx", ["nginx", "-t"]).stderr
     rig.api.cp("nginx:/etc/passwd", str(tmp_path))
     assert (tmp_path / "passwd").read_bytes() == accounts["/etc/passwd"]

@@ -88,6 +88,11 @@ FILES = {
 }
 
 
+def needs_other_data(words: list[str]) -> bool:
+    """Whether it takes found data, an archive or a second node. test_volume_recovery runs those."""
+    return words[0] == "volume" and bool({"--node", "--to"} & {*words})
+
+
 def filled(template: str) -> Iterator[str]:
     """The commands that a template stands for."""
     for place, values in VALUES.items():
@@ -238,7 +243,7 @@ def test_every_command_works_and_leaves_the_same_names_of_another_project_alone(
     for advice, words in of_the_core("lab"):
         commands[shlex.join(words)] = admin if advice["needs_admin"] else ada
     for text, person in commands.items():
-        if is_safe(shlex.split(text)):
+        if is_safe(shlex.split(text)) and not needs_other_data(shlex.split(text)):
             follow(person, shlex.split(text))
     assert not faults, "\n".join(faults)
     assert contents(admin, "default") == before
@@ -248,7 +253,8 @@ def test_every_command_works_and_leaves_the_same_names_of_another_project_alone(
     eventually(lambda: ["old", 1] not in contents(admin, "lab")["jobs"], within=PATIENCE, what="rm")
     before = contents(admin, "lab")
     for advice, words in of_the_core("default"):
-        if advice["project"] == "default" and words[1] not in ("ls", "ps", "inspect"):
+        is_change = words[1:2] not in (["ls"], ["ps"], ["inspect"]) and not needs_other_data(words)
+        if advice["project"] == "default" and is_change:
             follow(admin, words, ZLAYERD_PROJECT="lab")
     assert not faults, "\n".join(faults)
     assert contents(admin, "lab") == before
@@ -281,9 +287,10 @@ def test_a_verdict_has_its_advice_as_data(site):
     ada.serve("store", volumes={"data": {}})
     (node,) = admin.ask("GET", "cluster/nodes")["items"]
     assert admin.cli("node", "remove", str(node["id"]), "--yes", "--force")[0] == 0
-    (advice,) = eventually(
+    restore, advice = eventually(
         lambda: ada.api.services.get("store").verdict.advice, within=PATIENCE, what="advice"
     )
+    assert (restore.verb, restore.project) == ("volume_import", "lab")
     assert (advice.verb, advice.subject, advice.project) == (
         "volume_discard",
         "store.0.data",

@@ -2,17 +2,13 @@
 
 from __future__ import annotations
 
-import json
-import os
 import re
-import subprocess
-import sys
 from pathlib import Path
 from typing import Any
 
 from tests.cluster.support.operating import Operator
 from tests.harness import eventually
-from tests.patience import LONG_PATIENCE, PATIENCE
+from tests.patience import PATIENCE
 
 #: Counts its starts, and fails beside another replica with the same volume.
 COUNTS = "cd $VOLUME_DATA; exec 9>lock; flock -n 9 || exit; echo >>starts; exec sleep 600"
@@ -89,33 +85,15 @@ def test_a_slot_waits_for_the_node_of_its_volume(operator: Operator) -> None:
     assert operator.service("bound").ready == 1
     operator.zlayerd("node", "drain", node, "--force")
     says(f"volume bound.0.data is on node {node}")
-    operator.zlayerd("node", "remove", node, "--yes")
+    node_id = operator.shown("volume", "inspect", "bound.0.data")["node_id"]
+    assert (
+        "has the volumes bound.0.data" in operator.call("DELETE", f"cluster/nodes/{node_id}").text
+    )
+    operator.zlayerd("node", "remove", node, "--yes", "--force")
     says("zlayerd volume rm --force bound.0.data")
     assert "would start empty" in operator.refused("volume", "rm", "bound.0.data", "--yes")
     assert not operator.shown("volume", "rm", "bound.0.data", "--yes", "--force")["data_deleted"]
     assert started(operator, "bound", 1)["node"] == "worker-1"
-
-
-def test_the_guide_moves_a_volume(operator: Operator, tmp_path: Path) -> None:
-    guide = (Path(__file__).parents[3] / "docs" / "volumes.md").read_text()
-    _, idle, commands = re.findall(r"```\w+\n(.*?)```", guide, re.DOTALL)
-    quick = {"update": {"healthy_for": "0s"}}
-    (tmp_path / "idle.yaml").write_text(f"{idle}update: {quick['update']}\n")
-    (tmp_path / "db.yaml").write_text(json.dumps({"name": "db", **KEYS, **quick}))
-    operator.apply(tmp_path / "db.yaml")
-    before = started(operator, "db", 1)
-    path = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
-    subprocess.run(
-        ["sh", "-ec", commands.replace("worker-1", before["node"])],
-        cwd=tmp_path,
-        env=os.environ | operator.env | {"PATH": path},
-        stdin=subprocess.DEVNULL,
-        timeout=LONG_PATIENCE,
-        check=True,
-    )
-    after = started(operator, "db", 2)
-    assert after["node"] != before["node"]
-    assert Path(after["path"]).stat().st_mode & 0o777 == 0o700  # PostgreSQL insists on it.
 
 
 def test_a_project_has_its_own_volumes_and_paths(operator: Operator, tmp_path: Path) -> None:

@@ -97,6 +97,7 @@ SOCKETS = [
     (EVENTS, Scope.READ),
     ("/api/v1/values", Scope.OPERATE),
     ("/api/v1/streams/{kind}", Scope.OPERATE),
+    *((f"/api/v1/volumes/{{volume}}/{one}", Scope.OPERATE) for one in ("export", "import", "move")),
 ]
 #: Their bodies are not JSON, so they have a test of their own.
 ARTIFACT_ROUTES = [
@@ -117,6 +118,9 @@ TEAM_ROUTES = [
     ("GET", "/api/v1/volumes", Scope.READ),
     ("GET", "/api/v1/volumes/{volume}", Scope.READ),
     ("DELETE", "/api/v1/volumes/{volume}", Scope.OPERATE),
+    ("POST", "/api/v1/volumes/{volume}/move", Scope.OPERATE),
+    ("POST", "/api/v1/volumes/{volume}/adopt", Scope.ADMIN),
+    ("POST", "/api/v1/volumes/adopt", Scope.ADMIN),
     ("GET", "/api/v1/discovery/traefik", Scope.MONITOR),
     ("GET", "/api/v1/discovery/servers", Scope.MONITOR),
 ]
@@ -223,7 +227,7 @@ async def test_a_websocket_wants_its_scope_and_no_more(api: Api, path: str, leas
         receive, send = AsyncMock(return_value={"type": "websocket.connect"}), AsyncMock()
         handshake = {
             "type": "websocket",
-            "path": path.format(name="web", kind="exec"),
+            "path": path.format(name="web", kind="exec", volume="a.0.b"),
             "query_string": b"unknown=1",
             "headers": [(b"host", b"localhost")],
             "subprotocols": [f"bearer.{secret}"] if secret else [],

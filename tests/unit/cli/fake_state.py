@@ -123,6 +123,8 @@ class FakeState:
     def ask(self, request: dict[str, Any]) -> dict[str, Any]:
         if "health" in request:
             return self.health
+        if "volumes" in request:
+            return {"found": [], "missing": []}
         if "members" not in request:
             self.asked.append(request)
         if self.refusal is not None:

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import os
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from zlayer_native.replicas import volumes
-from zlayer_native.replicas.cause import Unsupported
+from zlayer_native.replicas import volume_store, volumes
+from zlayer_native.replicas.driver import CannotStart
+from zlayer_native.replicas.volume_store import Identity, StoredVolume
 
 REPLICA: Any = {"service": "db", "slot": 0, "spec": {"volumes": {"data": {}}}}
 
@@ -17,11 +19,104 @@ def test_a_bare_mount_point_is_not_taken_for_the_volume(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with monkeypatch.context() as mounted:
-        mounted.setattr(volumes, "has_mount", lambda _: True, raising=False)
+        mounted.setattr(volume_store, "has_mount", lambda _: True)
         path = Path(volumes.prepare_volumes(REPLICA, tmp_path, None)["VOLUME_DATA"])
-    with pytest.raises(Unsupported, match="has lost its disk"):
+    with pytest.raises(CannotStart, match="has lost its disk"):
         volumes.prepare_volumes(REPLICA, tmp_path, None)
     (path / "copied from the disk").touch()
     volumes.prepare_volumes(REPLICA, tmp_path, None)
     (path / "copied from the disk").unlink()
     volumes.prepare_volumes(REPLICA, tmp_path, None)
+
+
+def start(folder: Path, number: int, *, made: bool = True, failed_moves: int = 0) -> str:
+    """Returns why a replica does not start on the copy with this id; empty if it does."""
+    assigned = {"data": {"id": number, "made": made, "failed_moves": failed_moves}}
+    try:
+        volumes.prepare_volumes({**REPLICA, "volumes": assigned}, folder, None)
+    except CannotStart as error:
+        assert error.is_early  # noqa: PT017 - it is tried again, and blames no version
+        return str(error)
+    return ""
+
+
+@pytest.fixture
+def volume(tmp_path: Path) -> StoredVolume:
+    """A volume with the id 7 and one file."""
+    assert "to record its new volume" in start(tmp_path, 7, made=False)
+    (volume := StoredVolume(tmp_path, "db.0.data")).path.joinpath("rows").write_text("old")
+    return volume
+
+
+def test_a_replica_starts_only_on_the_copy_that_the_log_names(
+    tmp_path: Path, volume: StoredVolume
+) -> None:
+    assert volume_store.scan(tmp_path) == [{"service": "db", "slot": 0, "name": "data", "id": 7}]
+    assert not start(tmp_path, 7)
+    assert "is not the data" in start(tmp_path, 8)
+    assert "is not the data" in start(tmp_path, 8, made=False)
+    for number in (7, 0):
+        assert "has lost its folder" in start(tmp_path / "new disk", number)
+    assert not (tmp_path / "new disk").exists()
+
+
+def test_an_empty_folder_in_the_place_of_the_volume_is_not_the_volume(
+    tmp_path: Path, volume: StoredVolume
+) -> None:
+    (volume.path / "rows").unlink()
+    assert not start(tmp_path, 7)
+    is_tagged = bool(os.listxattr(volume.path))
+    volume.path.rmdir()
+    assert "has lost its folder" in start(tmp_path, 7)
+    volume.path.mkdir()
+    assert ("has lost its folder" in start(tmp_path, 7)) == is_tagged
+
+
+def test_the_source_of_a_move_is_used_only_once_that_move_was_given_up(
+    tmp_path: Path, volume: StoredVolume
+) -> None:
+    volume.mark(Identity(7, superseded_at=2))
+    assert "was moved" in start(tmp_path, 7, failed_moves=2)
+    with pytest.raises(CannotStart, match="was moved"):  # A backup of 0.2.0 has no identities.
+        volumes.prepare_volumes(REPLICA, tmp_path, None)
+    assert not start(tmp_path, 7, failed_moves=3)
+    assert volume.identity() == Identity(7)
+
+
+def test_a_staged_copy_replaces_the_data_only_when_the_log_names_it(
+    tmp_path: Path, volume: StoredVolume
+) -> None:
+    for kind in ("staged", "partial"):
+        volume.copy(kind, 9).mkdir()
+        (volume.copy(kind, 9) / "rows").write_text(kind)
+    assert [(one["id"], one.get("is_staged")) for one in volume_store.scan(tmp_path)] == [
+        (9, True),
+        (7, None),
+    ]
+    assert (start(tmp_path, 7), (volume.path / "rows").read_text()) == ("", "old")
+    assert (start(tmp_path, 9), (volume.path / "rows").read_text()) == ("", "staged")
+    volume_store.sweep(volume_store.rubbish(tmp_path, ()))
+    assert [one.name for one in volume.path.parent.iterdir() if one.is_dir()] == ["data"]
+
+
+def test_a_volume_of_an_earlier_release_gets_its_identity_where_it_is(tmp_path: Path) -> None:
+    (path := tmp_path / "work/volumes/lab..db.3/data").mkdir(parents=True)
+    assert volume_store.scan(tmp_path) == []  # A place that somebody has prepared.
+    (path / "rows").touch()
+    (found,) = volume_store.scan(tmp_path)
+    assert (found["service"], found["slot"], found["name"]) == ("lab..db", 3, "data")
+    assert volume_store.scan(tmp_path) == [found]
+    assert [*path.iterdir()] == [path / "rows"]
+
+
+@pytest.mark.parametrize(
+    ("at", "is_covered"),
+    [("/var/db", True), ("/var", True), ("/var/db/x", True), ("/var/d", False)],
+)
+def test_a_volume_of_the_image_is_covered_by_one_at_above_or_below_it(
+    at: str, is_covered: bool
+) -> None:
+    replica: Any = {"spec": {"volumes": {"data": {"at": at}}}}
+    assert (
+        "VOLUME /var/db," in volumes.uncovered(replica, {"Volumes": {"/var/db/": {}}})
+    ) != is_covered

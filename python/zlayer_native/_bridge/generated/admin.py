@@ -18,6 +18,8 @@ from zlayer_native._bridge.generated.services import (
     TablePosition,
     Verdict,
 )
+from zlayer_native._bridge.generated.session import DiskVolume
+from zlayer_native._bridge.generated.views import VolumeUse
 
 
 class Transferred(TypedDict):
@@ -199,6 +201,31 @@ class PeerListsView(TypedDict):
     """
 
 
+class FoundCopy(TypedDict):
+    """A copy that no record names."""
+
+    node_id: int
+    node_name: str
+    copy: DiskVolume
+
+
+class VolumeRecord(TypedDict):
+    """A named volume, with what an operation on it has to know."""
+
+    slot: int
+    name: str
+    node_id: int
+    id: int
+    """Id of its copy; 0 if it has none yet."""
+    failed_moves: int
+    """A mark as superseded is void if its number is lower than this."""
+    is_held: bool
+    """An operation keeps its slot stopped."""
+    state: VolumeUse
+    has_data: bool | None
+    """Whether its worker has reported its data; null if that is not known."""
+
+
 class Disk(TypedDict):
     """The file system of a data folder."""
 
@@ -236,6 +263,8 @@ class AdminRequestRemoveFields(TypedDict):
     """Id of the server."""
     actor: NotRequired[str]
     """Who asked for it, for the event; may be empty."""
+    even_with_volumes: NotRequired[bool]
+    """Remove the server even if its node has named volumes."""
     even_without_quorum: NotRequired[bool]
     """Remove the server even if too few reachable servers would remain for a quorum."""
 
@@ -266,6 +295,17 @@ class AdminRequestObservedFields(TypedDict):
 class AdminRequestRenewLocksFields(TypedDict):
     items: list[HeldLock]
     """The locks."""
+
+
+class VolumesQuery(TypedDict):
+    """Which volumes to tell of."""
+
+    service: NotRequired[str | None]
+    """Only those of the service with this qualified name, and also their records."""
+    move_slot: NotRequired[int | None]
+    """Find a node that this slot of the service could move to."""
+    move_to: NotRequired[int | None]
+    """The only node to consider for that."""
 
 
 class ServiceWatchQuery(TypedDict):
@@ -340,6 +380,25 @@ Subject: TypeAlias = Literal["server", "node", "service", "job"]
 
 ArtifactVerb: TypeAlias = Literal["find", "fetch", "admit", "reserve", "replicate"]
 """What is asked about an artifact."""
+
+
+class DisksView(TypedDict):
+    """The volumes on the workers' disks, compared with their records."""
+
+    identifies: bool
+    """Every server reads the identities of volumes."""
+    found: list[FoundCopy]
+    """Copies that no record names."""
+    missing: list[str]
+    """Volumes whose workers do not have their data, as qualified `SERVICE.SLOT.NAME`."""
+    records: list[VolumeRecord]
+    """The records of the service that was asked for."""
+    is_per_node: bool
+    """That service is of the kind `per_node`."""
+    target: int | None
+    """The node that the slot could move to; null if there is none, or the service was removed."""
+    obstacle: str
+    """Why there is none; otherwise empty."""
 
 
 class WallClock(TypedDict):
@@ -420,6 +479,12 @@ class AdminRequestRenewLocks(TypedDict):
     """
 
     renew_locks: AdminRequestRenewLocksFields
+
+
+class AdminRequestVolumes(TypedDict):
+    """Tell which volumes are on the workers' disks. Answered by a document."""
+
+    volumes: VolumesQuery
 
 
 class AdminRequestServiceWatch(TypedDict):
@@ -621,6 +686,7 @@ AdminRequest: TypeAlias = (
     | AdminRequestJobs
     | AdminRequestQueue
     | AdminRequestUsage
+    | AdminRequestVolumes
     | AdminRequestJob
     | AdminRequestServiceNews
     | AdminRequestServiceWatch

@@ -42,7 +42,10 @@ class RemoveNode(TypedDict):
     node_id: int
     """Id of the node."""
     force: NotRequired[bool]
-    """Remove it even if it has a lease and runs a singleton. Of feature level 4."""
+    """
+    Remove it even if it has named volumes, or has a lease and runs a singleton. Of feature
+    level 4.
+    """
 
 
 class HoldExpiry(TypedDict):
@@ -597,6 +600,16 @@ class Quota(TypedDict):
     """Thousandths of a device, by kind."""
 
 
+PlainVolumeChange: TypeAlias = Literal["hold", "renew", "hand_over", "release"]
+
+
+class VolumeChangeSwitchFields(TypedDict):
+    node_id: int
+    """The node that has them."""
+    ids: dict[str, int]
+    """Their ids, by the names of the volumes."""
+
+
 Outcome: TypeAlias = (
     Done
     | Redeemed
@@ -838,6 +851,12 @@ class ProjectRecord(TypedDict):
     """Whether its programs must run in a sandbox or a container."""
 
 
+class VolumeChangeSwitch(TypedDict):
+    """End the hold, and go on with other copies."""
+
+    switch: VolumeChangeSwitchFields
+
+
 class Transition(TypedDict):
     """Liveness changes that the leader decided, in order. Answers `Transitioned`."""
 
@@ -854,6 +873,27 @@ class PutProject(TypedDict):
     """The settings."""
     if_revision: NotRequired[int | None]
     """Only if the project has this revision; 0: only if there is no such project."""
+
+
+VolumeChange: TypeAlias = VolumeChangeSwitch | PlainVolumeChange
+"""A step of an operation on the volumes of one slot."""
+
+
+class ChangeVolumes(TypedDict):
+    """
+    Takes a step of a move, an import or an adoption of a slot's volumes. Answers `Done`, also
+    to a repeat. Of feature level 6.
+    """
+
+    type: Literal["change_volumes"]
+    service: str
+    """Qualified name of their service."""
+    slot: int
+    """Their slot."""
+    token: int
+    """Random number of the operation; 0 to switch a slot that has no volumes yet."""
+    change: VolumeChange
+    """The step."""
 
 
 Command: TypeAlias = Union[
@@ -898,6 +938,7 @@ Command: TypeAlias = Union[
     RevokeApiToken,
     PutSecret,
     RemoveVolume,
+    ChangeVolumes,
     RemoveSecret,
     NoteAccess,
     NoteServerSecret,

@@ -73,6 +73,21 @@ class LeftFiles(TypedDict):
     """The largest files in that folder; may be empty."""
     deleted: bool
     """The worker has deleted files of the lane to make room."""
+class DiskVolume(TypedDict):
+    """A copy of a volume on a worker's disk."""
+
+    service: str
+    """Qualified name of its service."""
+    slot: int
+    """Its slot."""
+    name: str
+    """Its name in the declaration."""
+    id: int
+    """Id of the copy."""
+    is_staged: NotRequired[bool]
+    """It was received by a move or an import, and has not been put to use."""
+    superseded_at: NotRequired[int | None]
+    """If it is the source of a move: the slot's number of failed moves at that time."""
 
 
 class Connected(TypedDict):
@@ -201,6 +216,17 @@ class DeviceGrant(TypedDict):
     """Id of the device on its node."""
     thousandths: int
     """Thousandths of the device; 1,000 is the whole."""
+
+
+class AssignedVolume(TypedDict):
+    """Which data a replica may start on."""
+
+    id: int
+    """Id of the copy; 0 for whichever the worker has under its name."""
+    made: bool
+    """If false, the worker makes it, and waits with the replica's start."""
+    failed_moves: int
+    """A mark as superseded is void if its number is lower than this."""
 
 
 class ReplicaCausePortTaken(TypedDict):
@@ -451,6 +477,8 @@ class NewReplica(TypedDict):
     """
     lane: NotRequired[Lane]
     """Present if it belongs to a job."""
+    volumes: NotRequired[dict[str, AssignedVolume]]
+    """The identities of its named volumes, by name; absent while they have none."""
 
 
 class AssignedLane(TypedDict):
@@ -475,6 +503,8 @@ class NodeReport(TypedDict):
     """What became of tasks that are still assigned to its lanes."""
     restarting: NotRequired[bool]
     """The worker's process is about to restart, and leaves its replicas running."""
+    volumes: NotRequired[list[DiskVolume]]
+    """The copies of named volumes on its disk. Servers read it from feature level 6 on."""
 
 
 class Plan(TypedDict):

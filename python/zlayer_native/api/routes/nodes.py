@@ -42,7 +42,8 @@ class RemovalParameters(parsing.Parameters):
     """How to remove a node."""
 
     #: Remove the node even if it is connected and runs a singleton. The singleton starts elsewhere
-    #: immediately, so two copies run until the removed machine stops its copy.
+    #: immediately, so two copies run until the removed machine stops its copy. Also remove it if it
+    #: has named volumes; their slots then wait for their data.
     force: fields.Switch = False
 
 

@@ -44,6 +44,8 @@ class RemovalParameters(parsing.Parameters):
 
     #: Remove the server even if too few reachable servers would remain for a quorum.
     even_without_quorum: fields.Switch = False
+    #: Remove the server even if its node has named volumes. Their slots then wait for their data.
+    abandon_volumes: fields.Switch = False
 
 
 class Successor(parsing.Body):
@@ -110,6 +112,8 @@ class Servers(Handlers):
         removal: admin.AdminRequestRemoveFields = {"id": server_id, "actor": actor.name(request)}
         if query.even_without_quorum:
             removal["even_without_quorum"] = True
+        if query.abandon_volumes:
+            removal["even_with_volumes"] = True
         was_member = _has(self._core.members(), server_id)
         try:
             await self._core.admin_request({"remove": removal})

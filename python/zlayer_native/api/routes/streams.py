@@ -17,6 +17,7 @@ from zlayer_native.api.handlers import Handlers
 from zlayer_native.api.routes.jobs import JobLogsParameters, job_name
 from zlayer_native.api.routes.service_logs import LogsParameters
 from zlayer_native.api.routes.services import service_name
+from zlayer_native.api.routes.volumes import Volumes
 from zlayer_native.api.sockets import Socket, Sockets
 from zlayer_native.cluster.events import events_of_core
 from zlayer_native.cluster.service_watch import services_of_core
@@ -73,7 +74,8 @@ class Streams(Handlers):
     def routes(self) -> list[WebSocketRoute]:
         """Return the routes."""
         route = partial(Sockets(self._options.stopping).route, reach=access.Reach.PROJECT)
-        base = "/api/v1"
+        base, volumes = "/api/v1", Volumes(self._core, self._options)
+        volume = f"{base}/volumes/{{volume}}"
         return [
             route(f"{base}/services/{{name}}/logs", Scope.READ, self._service_output),
             route(f"{base}/jobs/{{name}}/logs", Scope.READ, self._run_output),
@@ -81,6 +83,9 @@ class Streams(Handlers):
             route(f"{base}/cluster/events", Scope.READ, self._events),
             route(f"{base}/values", Scope.OPERATE, self._values, needed_grants.read_values),
             route(f"{base}/streams/{{kind}}", Scope.OPERATE, self._stream),
+            route(f"{volume}/export", Scope.OPERATE, volumes.stream_export),
+            route(f"{volume}/import", Scope.OPERATE, volumes.stream_import),
+            route(f"{volume}/move", Scope.OPERATE, volumes.stream_move),
         ]
 
     async def _service_output(self, socket: Socket, query: _ServiceOutput) -> None:

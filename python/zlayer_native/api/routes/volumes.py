@@ -1,15 +1,30 @@
-"""Handlers of `/api/v1/volumes`."""
+"""Handlers of `/api/v1/volumes`. docs/protocol.md has the frames of those that are WebSockets."""
 
 from __future__ import annotations
 
-from typing import TypedDict
+from collections.abc import AsyncIterator, Coroutine, Mapping
+from typing import Annotated, Any
 
+from pydantic import Field
 from starlette.requests import Request
 
 from zlayer_native.api import access, actor, fields, parsing
 from zlayer_native.api.answers import Json
 from zlayer_native.api.handlers import Handlers
-from zlayer_native.operations.volumes import VolumeOperations, VolumeRemoved, VolumeSummary
+from zlayer_native.api.sockets import Socket
+from zlayer_native.operations.volume_adoption import VolumeAdopted, VolumesAdopted
+from zlayer_native.operations.volume_transfers import VolumeCopied
+from zlayer_native.operations.volumes import (
+    VolumeOperations,
+    VolumeRemoved,
+    VolumesAnswer,
+    VolumeSummary,
+)
+from zlayer_native.supervision import first_of
+
+_Node = Annotated[
+    str | None, Field(pattern=r"^[!-~]{1,253}$"), fields.Expected("the id or the name of a node")
+]
 
 
 class VolumesParameters(parsing.Parameters):
@@ -17,6 +32,8 @@ class VolumesParameters(parsing.Parameters):
 
     #: Ask the workers for paths and sizes, for up to 15 seconds.
     sizes: fields.Switch = False
+    #: Only those on the node with this id, of all projects that the token may see.
+    node: Annotated[int | None, fields.Whole(1, fields.ID_MAX)] = None
 
 
 class VolumeRemoval(parsing.Parameters):
@@ -24,36 +41,130 @@ class VolumeRemoval(parsing.Parameters):
 
     #: Remove it even if its node can't be reached, or its slot would then start without the data.
     force: fields.Switch = False
+    #: Delete only the data that was found on the node with this id or name.
+    node: _Node = None
 
 
-class VolumesAnswer(TypedDict):
-    """Named volumes, sorted by service, slot and name."""
+class VolumeAdoption(parsing.Body):
+    """Which data to adopt."""
 
-    items: list[VolumeSummary]
+    #: Id or name of the node that has it; needed if several have.
+    node: _Node = None
+
+
+class VolumeMove(parsing.Body):
+    """Where to move a volume."""
+
+    #: Id or name of the node; by default, any that can run the slot's replica.
+    to: _Node = None
+
+
+class _Export(parsing.Parameters):
+    stop: fields.Switch = False
+
+
+class _Import(parsing.Parameters):
+    node: _Node = None
+    size: Annotated[int | None, fields.Whole(0, 2**63 - 1)] = None
+
+
+class _Move(parsing.Parameters):
+    to: _Node = None
 
 
 class Volumes(Handlers):
-    """Handlers that list, show and remove named volumes."""
+    """Handlers of named volumes."""
 
     async def index(self, request: Request, query: VolumesParameters) -> Json[VolumesAnswer]:
-        """List named volumes; without a project, all that the token may see."""
-        operations = self._operations(request)
-        items = await operations.summaries(access.named(request))
+        """List named volumes, and other data that was found on the workers' disks.
+
+        Without a project, it lists all that the token may see.
+        """
+        if query.node is None:
+            return Json(await self._operations(request).listing(sizes=query.sizes))
+        operations = VolumeOperations(self._core, "", access.token(request).project)
+        listed = await operations.listing(sizes=False)
+        items = [one for one in listed["items"] if one["node_id"] == query.node]
+        found = [one for one in listed["found"] if one["node_id"] == query.node]
         if query.sizes:
-            await operations.measure(items)
-        return Json({"items": items})
+            await operations.measure([*items, *found])
+        return Json({"items": items, "found": found})
 
     async def show(self, request: Request) -> Json[VolumeSummary]:
         """Get a volume, named `SERVICE.SLOT.VOLUME`, with its path and size."""
         operations = self._operations(request)
-        found = await operations.find(access.project(request), request.path_params["volume"])
+        found = await operations.find(request.path_params["volume"])
         await operations.measure([found])
         return Json(found)
 
     async def remove(self, request: Request, query: VolumeRemoval) -> Json[VolumeRemoved]:
         """Delete a volume and its data. Fails with `volume_in_use` while a replica has it."""
-        project, name = access.project(request), request.path_params["volume"]
-        return Json(await self._operations(request).remove(project, name, force=query.force))
+        name, operations = request.path_params["volume"], self._operations(request)
+        return Json(await operations.remove(name, force=query.force, node=query.node))
+
+    async def adopt(self, request: Request, body: VolumeAdoption) -> Json[VolumeAdopted]:
+        """Make data that was found on a node the volume's own. A project's token is refused."""
+        access.check_whole_cluster(request)
+        return Json(await self._operations(request).adopt(request.path_params["volume"], body.node))
+
+    async def adopt_all(self, request: Request) -> Json[VolumesAdopted]:
+        """Adopt the found volumes of all projects, and say which are in doubt."""
+        return Json(await self._operations(request).adopt_all())
+
+    async def move(self, request: Request, body: VolumeMove) -> Json[VolumeCopied]:
+        """Move a slot's volumes to another node, and answer when that is done.
+
+        A WebSocket at the same path reports the progress. Others, at `export` and `import` beside
+        it, carry a volume's archive.
+        """
+
+        async def ignore(_: Mapping[str, Any]) -> None:
+            pass
+
+        name = request.path_params["volume"]
+        return Json(await self._operations(request).move(name, ignore, to=body.to))
+
+    async def stream_export(self, socket: Socket, query: _Export) -> None:
+        """Send a volume's archive."""
+
+        async def write(chunk: bytes) -> None:
+            await socket.send_frame({"fd": 1}, chunk)
+
+        name, operations = await self._accept(socket)
+        await _answer(socket, operations.export(name, write, socket.send_frame, stop=query.stop))
+
+    async def stream_import(self, socket: Socket, query: _Import) -> None:
+        """Take an archive as a volume's data. Once it is all there, the caller may go."""
+
+        async def chunks() -> AsyncIterator[bytes]:
+            while "eof" not in (frame := await socket.receive_frame())[0]:
+                yield frame[1]
+
+        name, operations = await self._accept(socket)
+        tell = socket.send_frame
+        done = await operations.import_(name, chunks(), tell, node=query.node, size=query.size)
+        await socket.send_frame({"result": done})
+        await socket.until_gone()
+
+    async def stream_move(self, socket: Socket, query: _Move) -> None:
+        """Move a slot's volumes, for as long as the caller stays."""
+        name, operations = await self._accept(socket)
+        await _answer(socket, operations.move(name, socket.send_frame, to=query.to))
+
+    async def _accept(self, socket: Socket) -> tuple[str, VolumeOperations]:
+        socket.request.scope["method"] = "CONNECT"  # Audited as a write.
+        await socket.accept()
+        return socket.request.path_params["volume"], self._operations(socket.request)
 
     def _operations(self, request: Request) -> VolumeOperations:
-        return VolumeOperations(self._core, actor.name(request))
+        return VolumeOperations(self._core, actor.name(request), access.named(request))
+
+
+async def _answer(socket: Socket, work: Coroutine[Any, Any, VolumeCopied]) -> None:
+    """Do the work unless the caller goes. The caller closes first, so that it loses no frame."""
+
+    async def answer() -> None:
+        await socket.send_frame({"result": await work})
+
+    await first_of(answer(), socket.until_gone())
+    await socket.until_gone()

@@ -13,6 +13,7 @@ from zlayer_native.blocking.generated.jobs import ClusterJobs
 from zlayer_native.blocking.generated.secrets import ClusterSecrets
 from zlayer_native.blocking.generated.services import ClusterServices
 from zlayer_native.blocking.generated.values import KV
+from zlayer_native.blocking.generated.volumes import ClusterVolumes
 from zlayer_native.blocking.loop import EventLoopThread
 from zlayer_native.cluster.application import Applied
 from zlayer_native.cluster.events import Event, EventsCompacted, NodeEvent
@@ -33,6 +34,7 @@ class Connection(ProcessBound):
         self.services = ClusterServices(cluster, loop)
         self.jobs = ClusterJobs(cluster, loop)
         self.secrets = ClusterSecrets(cluster, loop)
+        self.volumes = ClusterVolumes(cluster, loop)
 
     def _describe(self) -> str:
         return self._inner._describe()
@@ -97,10 +99,18 @@ class Connection(ProcessBound):
         reason: str = "",
         detach: bool = False,
         timeout: float | None = None,
+        move_volumes: bool = False,
     ) -> None:
         """Move a node's replicas to other nodes, and wait until none is left."""
         self._loop.run(
-            self._inner.drain(node_id, force=force, reason=reason, detach=detach, timeout=timeout)
+            self._inner.drain(
+                node_id,
+                force=force,
+                reason=reason,
+                detach=detach,
+                timeout=timeout,
+                move_volumes=move_volumes,
+            )
         )
 
     def undrain(self, node_id: int) -> None:

@@ -12,21 +12,14 @@ from zlayer_native.cli import options, output, projects, suggestions
 from zlayer_native.cli.output import Cell, Format
 from zlayer_native.cli.output.confirm import check_can_ask, confirm
 from zlayer_native.cli.output.listing import Listing
-from zlayer_native.process import text
+from zlayer_native.cli.verbs import volume_transfers
+from zlayer_native.cli.verbs.volume_transfers import Name, node_option
+from zlayer_native.process import exits, text
 
-app = options.new_app("List, inspect and remove the named volumes of services.", group=True)
+app = options.new_app("List, copy, move and remove the named volumes of services.", group=True)
 
-#: Seconds to wait for a worker to delete the files. Chosen: enough for millions.
+#: Seconds to wait for a worker to delete millions of files, or to stop a replica.
 _REMOVE_SECS = 600.0
-
-_Name = Annotated[
-    str,
-    typer.Argument(
-        metavar="VOLUME",
-        autocompletion=suggestions.volumes,
-        help="Service, slot and name of the volume, such as db.0.data.",
-    ),
-]
 
 
 @app.command("ls")
@@ -35,11 +28,16 @@ def list_command(
 ) -> None:
     """List volumes with their nodes and sizes; without --project, those of all projects.
 
+    A volume is `missing` if its node does not have its data. Data on a node that is not the own
+    data of any volume is `found`: `volume adopt` uses it, and `volume rm --node` deletes it.
+
     Example:
         zlayerd volume ls
     """
     with remote.connect(all_projects=all_projects) as api:
-        _VOLUMES.show(form, api.get(VOLUMES, {"sizes": "true"}))
+        listed = api.get(VOLUMES, {"sizes": "true"})
+    found = listed.pop("found", [])
+    _VOLUMES.show(form, {**listed, "items": [*listed["items"], *found]})
     projects.note_limit(api, all_projects, unless_named=True)
 
 
@@ -53,9 +51,11 @@ def _size(item: dict[str, Any]) -> str:
 
 
 def _row(item: dict[str, Any], wide: bool) -> list[Cell]:
-    cells = [item["name"], item["project"], _node(item), _size(item), item["state"]]
+    state = "missing" if item.get("is_missing") else item["state"]
+    cells = [item["name"], item["project"], _node(item), _size(item), state]
+    created = text.since(item["created_ms"]) if "created_ms" in item else "-"
     more = [item["path"] or "-", item["detail"] or "-"] if wide else []
-    return [*map(Cell, (*cells, text.since(item["created_ms"]), *more))]
+    return [*map(Cell, (*cells, created, *more))]
 
 
 _VOLUMES = Listing(
@@ -68,7 +68,7 @@ _VOLUMES = Listing(
 
 
 @app.command()
-def inspect(remote: Remote, name: _Name, form: options.Output = Format.TABLE) -> None:
+def inspect(remote: Remote, name: Name, form: options.Output = Format.TABLE) -> None:
     """Show a volume, with its folder on its node.
 
     Example:
@@ -81,10 +81,75 @@ def inspect(remote: Remote, name: _Name, form: options.Output = Format.TABLE) ->
     output.item(form, item, name, lambda: output.facts(facts))
 
 
+app.command("export")(volume_transfers.export)
+app.command("import")(volume_transfers.import_)
+app.command("move")(volume_transfers.move)
+
+
+@app.command()
+def adopt(
+    remote: Remote,
+    name: Annotated[
+        str | None,
+        typer.Argument(
+            metavar="VOLUME",
+            autocompletion=suggestions.volumes,
+            help="A volume that `volume ls` lists as found, such as db.0.data.",
+        ),
+    ] = None,
+    node: Annotated[
+        str | None, node_option("--node", "Node that has the data; needed if several have.")
+    ] = None,
+    everything: Annotated[
+        bool, typer.Option("--all", help="Adopt all found volumes, of all projects.")
+    ] = False,
+    form: options.Output = Format.TABLE,
+) -> None:
+    """Use data that was found on a node, after a restore or a new enrolment. Nothing is deleted.
+
+    It needs an admin token without a project. With --all, data that two nodes claim or that may be
+    out of date is left as it is, and the exit code is 3.
+
+    Examples:
+        zlayerd volume adopt --all
+        zlayerd volume adopt db.0.data --node worker-2
+    """
+    if everything == (name is not None) or (everything and node is not None):
+        raise typer.BadParameter("expected either a volume, optionally with --node, or --all")
+    with remote.connect(None if "timeout" in remote.typed else _REMOVE_SECS) as api:
+        if name is not None:
+            done = api.post(f"{volume_path(name)}/adopt", {} if node is None else {"node": node})
+            output.outcome(form, done, done["name"], _adopted(done))
+            return
+        done = api.post(f"{VOLUMES}/adopt", {})
+
+    def draw(_: bool) -> None:
+        for one in done["adopted"]:
+            output.plain_line(_adopted(one))
+
+    output.show(form, done, (one["name"] for one in done["adopted"]), draw)
+    for one in done["skipped"]:
+        output.note(f"not adopted: {_shown(one)}: {one['why']}")
+    if done["skipped"]:
+        raise typer.Exit(exits.DEGRADED)
+    if not done["adopted"]:
+        output.note("no volumes were found; a worker reports its own once it is connected")
+
+
+def _shown(item: dict[str, Any]) -> str:
+    return str(
+        item["name"] if item["project"] == "default" else f"{item['project']}/{item['name']}"
+    )
+
+
+def _adopted(item: dict[str, Any]) -> str:
+    return f"{_shown(item)}: adopted on node {item['node']}"
+
+
 @app.command("rm")
 def remove(
     remote: Remote,
-    name: _Name,
+    name: Name,
     yes: options.Yes = False,
     force: Annotated[
         bool,
@@ -95,19 +160,26 @@ def remove(
         ),
     ] = False,
     form: options.Output = Format.TABLE,
+    node: Annotated[
+        str | None, node_option("--node", "Delete only the data that was found on this node.")
+    ] = None,
 ) -> None:
     """Delete a volume and its data permanently. The command fails while a replica has it.
 
-    Example:
+    Examples:
         zlayerd volume rm db.0.data
+        zlayerd volume rm db.0.data --node worker-1
     """
     check_can_ask(yes)
-    if not yes:
+    if not yes and node is not None:
+        confirm(f"Delete the data of {name} that was found on node {node} for good?")
+    elif not yes:
         with remote.connect() as api:
             item = api.get(volume_path(name))
         facts = f"project {item['project']}, node {_node(item)}, size {_size(item)}"
         confirm(f"Delete volume {name} ({facts}) for good?")
+    query = ({"force": "true"} if force else {}) | ({} if node is None else {"node": node})
     with remote.connect(None if "timeout" in remote.typed else _REMOVE_SECS) as api:
-        done = api.delete(volume_path(name), {"force": "true"} if force else None)
-    left = "forgotten; its folder is still on that machine, where the slot would find it again"
+        done = api.delete(volume_path(name), query or None)
+    left = "forgotten; what that machine has of it stays, and is listed as `found`"
     output.outcome(form, done, name, f"{name}: {'removed' if done['data_deleted'] else left}")

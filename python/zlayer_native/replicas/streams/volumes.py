@@ -1,35 +1,53 @@
-"""The kind `volumes`: a server has named volumes measured, or one deleted."""
+"""The kind `volumes`: what a server has done to named volumes. docs/protocol.md has the frames.
+
+The worker checks no rights here. It does check that a request means the data that is there, by
+its id, and that no replica has data that is to change.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+import errno
 import os
-import re
+from collections.abc import Callable
 from pathlib import Path
+from typing import TypeVar
 
 from zlayer_native.errors import Refused
-from zlayer_native.replicas import workdir
+from zlayer_native.replicas import volume_archive, volume_store
+from zlayer_native.replicas.account import account_of
 from zlayer_native.replicas.preparing.failure import Failure
 from zlayer_native.replicas.preparing.helper import run_step
 from zlayer_native.replicas.streams.call import Call
-from zlayer_native.replicas.volumes import record_of
+from zlayer_native.replicas.volume_store import Identity, StoredVolume
+from zlayer_native.streams.frames import Head
 from zlayer_native.streams.stream import Stream
+from zlayer_native.supervision import start
 
-_NAME = re.compile(r"(\w[\w.-]*\.\d+)\.([\w-]+)", re.ASCII)
-_REMOVED = ".removed-"
+_T = TypeVar("_T")
 
 
 async def serve(stream: Stream, call: Call) -> None:
-    """Delete the volume `remove`; or send the `path`, then the `bytes`, of each of `measure`."""
+    """Carry out one request; its first known key says which."""
     request, _ = await stream.receive()
-    if "remove" in request:
-        _set_aside(call, path := _path(call, request["remove"]))
-        await asyncio.to_thread(_delete_removed, path.parent)
-        await stream.send({"removed": True})
-        return
-    paths = [_path(call, name) for name in request["measure"]]
-    for path in paths:
+    try:
+        if "measure" in request:
+            await _measure(stream, call, request)
+            return
+        verb = next((key for key in _VERBS if key in request), "measure")
+        volume = StoredVolume(call.processes.folder, request[verb])
+        await _VERBS[verb](stream, call, volume, request)
+    finally:
+        call.processes.disk.note_change()
+
+
+async def _measure(stream: Stream, call: Call, request: Head) -> None:
+    paths = []
+    for at, name in enumerate(request["measure"]):
+        volume = StoredVolume(call.processes.folder, name)
+        staged = volume.copy("staged", request["ids"][at] if "ids" in request else 0)
+        paths.append(path := staged if staged.is_dir() else volume.path)
         await stream.send({"path": str(path) if path.is_dir() else None})
     try:
         sizes = await run_step("measure", {"folders": paths, "unshared": False})
@@ -38,30 +56,188 @@ async def serve(stream: Stream, call: Call) -> None:
     await stream.send({"bytes": sizes})
 
 
-def _path(call: Call, name: str) -> Path:
-    if not (found := _NAME.fullmatch(name)):
-        raise ValueError(name)
-    return workdir.volumes_folder(call.processes.folder).joinpath(*found.groups())
-
-
-def _set_aside(call: Call, path: Path) -> None:
-    """Rename a volume that no replica has, so that no later one finds a part of the data."""
-    slot = path.parent
+def _check_idle(call: Call, path: Path) -> None:
     for fence, name in call.driver.live_names().items():
-        if name.rpartition(".")[0] == slot.name:
+        if name.rpartition(".")[0] == path.parent.name:
             replica = call.assignment(fence)
             own = {} if replica is None else replica["spec"].get("volumes", {}).get(path.name)
             if own is not None and not own.get("host"):
                 raise Refused("a replica with this volume is still running", code="volume_in_use")
-    if workdir.has_mount(path.resolve()):
-        raise Refused(f"a file system is mounted in {path}: unmount it", code="volume_in_use")
-    with contextlib.suppress(FileNotFoundError):
-        path.rename(slot / f"{_REMOVED}{os.urandom(8).hex()}")
-    record_of(path, call.processes.folder).unlink(missing_ok=True)
 
 
-def _delete_removed(slot: Path) -> None:
-    for removed in [*slot.glob(f"{_REMOVED}*")]:  # Also what an interrupted call has left.
-        workdir.delete_tree(removed)
-    with contextlib.suppress(OSError):
-        slot.rmdir()
+def _check_unmounted(volume: StoredVolume) -> None:
+    if volume.is_mounted():
+        raise Refused(
+            f"a file system is mounted in {volume.path}: unmount it", code="volume_in_use"
+        )
+
+
+def _own(volume: StoredVolume, number: int) -> Identity:
+    """Return the identity of the data if it is the copy with this id; 0 means any."""
+    if (identity := volume.identity()) is None or number not in (0, identity.id):
+        what = "no data" if identity is None else "other data than the volume's own"
+        raise Refused(f"{volume.path} has {what}: see `zlayerd volume ls`", code="refused")
+    return identity
+
+
+async def _sweep(call: Call, volume: StoredVolume) -> None:
+    def delete() -> None:
+        rubbish = volume_store.rubbish(call.processes.folder, call.processes.disk.receiving)
+        volume_store.sweep([one for one in rubbish if one.parent == volume.path.parent])
+
+    await asyncio.to_thread(delete)
+
+
+async def _remove(stream: Stream, call: Call, volume: StoredVolume, request: Head) -> None:
+    """Delete the copy with the `id`. Other data of that name stays."""
+    number, identity = request.get("id", 0), volume.identity()
+    is_removed = volume.copy("staged", number).is_dir()
+    volume.set_aside(staged=number)
+    if not request.get("staged") and (identity is None or number in (0, identity.id)):
+        _check_idle(call, volume.path)
+        _check_unmounted(volume)
+        volume.set_aside()
+        is_removed = True
+    await _sweep(call, volume)
+    with volume_store.changing, contextlib.suppress(OSError):
+        volume.path.parent.rmdir()
+    await stream.send({"removed": is_removed})
+
+
+async def _activate(stream: Stream, call: Call, volume: StoredVolume, request: Head) -> None:
+    """Put the copy with the `id` to use, as the next start would. `adopt` also lifts its mark."""
+    number = request["id"]
+    if volume.copy("staged", number).is_dir():
+        _check_idle(call, volume.path)
+        await asyncio.to_thread(volume.activate, number)
+    if _own(volume, number).superseded_at is not None and request.get("adopt"):
+        await asyncio.to_thread(volume.mark, Identity(number))
+    await _sweep(call, volume)
+    await stream.send({"activated": True})
+
+
+async def _find(stream: Stream, call: Call, volume: StoredVolume, request: Head) -> None:
+    """Confirm that the copy with the `id` is here; with `as`, give it to another slot."""
+    if not volume.copy("staged", request["id"]).is_dir():
+        _own(volume, request["id"])
+    if "as" in request:
+        other = StoredVolume(call.processes.folder, request["as"])
+        _check_idle(call, volume.path)
+        _check_unmounted(volume)
+        if other.identity() is not None:
+            raise Refused(f"{other.path} has data already", code="refused")
+        await asyncio.to_thread(volume.rename, other)
+    await stream.send({"found": True})
+
+
+async def _supersede(stream: Stream, call: Call, volume: StoredVolume, request: Head) -> None:
+    """Mark the source of a move, so that no older record starts a replica on it."""
+    _check_idle(call, volume.path)
+    identity = _own(volume, request["id"])
+    latest = max(request["failed_moves"], identity.superseded_at or 0)  # A request may come late.
+    await asyncio.to_thread(volume.mark, Identity(identity.id, latest))
+    await stream.send({"superseded": identity.id})
+
+
+async def _export(stream: Stream, call: Call, volume: StoredVolume, request: Head) -> None:
+    """Send the archive. The last frame has its end, which the server passes on if all is well."""
+    if request["idle"] or volume.copy("staged", request["id"]).is_dir():
+        _check_idle(call, volume.path)
+        await asyncio.to_thread(volume.activate, request["id"])
+    if _own(volume, request["id"]).is_stale(request["failed_moves"]):
+        why = f"{volume.path} was superseded by a move: see `zlayerd volume ls`"
+        raise Refused(why, code="refused")
+    with contextlib.closing(volume_archive.pack(volume.path)) as chunks:
+        while (chunk := await _to_its_end(lambda: next(chunks, None))) is not None:
+            await stream.send({"fd": 1}, chunk)
+    await stream.send({"eof": True}, volume_archive.END)
+
+
+async def _receive(stream: Stream, call: Call, volume: StoredVolume, request: Head) -> None:
+    """Stage the archive that follows as the copy with the `id`; with `check`, only say whether."""
+    owner = await asyncio.to_thread(_check_target, volume, request)
+    await stream.send({"ready": True})
+    if request.get("check"):
+        return
+    partial, receiving = volume.copy("partial", request["id"]), call.processes.disk.receiving
+    chunks: asyncio.Queue[bytes] = asyncio.Queue(2)
+    loop, is_over = asyncio.get_running_loop(), False
+
+    def pull() -> bytes:
+        return b"" if is_over else asyncio.run_coroutine_threadsafe(chunks.get(), loop).result()
+
+    def store() -> None:
+        with volume_store.changing:
+            volume.make_parents()
+            partial.mkdir(0o700)
+        volume_archive.unpack(pull, partial, owner)
+        if not is_over:
+            partial.rename(volume.copy("staged", request["id"]))
+            volume_store.sync_folder(partial.parent)
+
+    async def take() -> None:
+        while "eof" not in (frame := await stream.receive())[0]:
+            if frame[1]:
+                await chunks.put(frame[1])
+        await chunks.put(b"")
+        await stream.receive()  # Raises when the server has gone.
+
+    receiving.add(partial)
+    storing, taking = start(asyncio.to_thread(store)), start(take())
+    try:
+        await asyncio.wait([storing, taking], return_when=asyncio.FIRST_COMPLETED)
+        (storing if storing.done() else taking).result()
+    except OSError as error:
+        if error.errno in (errno.ENOSPC, errno.EDQUOT):
+            raise _no_room(volume, "it has run out of room") from None
+        raise
+    finally:
+        taking.cancel()
+        is_over = True
+        with contextlib.suppress(asyncio.QueueFull):
+            chunks.put_nowait(b"")
+        await asyncio.wait([storing, taking])
+        receiving.discard(partial)
+        await _sweep(call, volume)
+    await stream.send({"staged": True})
+
+
+def _check_target(volume: StoredVolume, request: Head) -> tuple[int, int] | None:
+    """Refuse a copy that would not fit, or would replace unnamed data. Return who owns it."""
+    _check_unmounted(volume)
+    if volume.path.is_symlink():
+        raise Refused(f"{volume.path} is a link, which a copy would replace", code="refused")
+    there = volume.identity()
+    if there and there.superseded_at is None and request["replaces"] not in (0, there.id):
+        why = f"{volume.path} has other data of that name: adopt or remove it"
+        raise Refused(f"{why}, see `zlayerd volume ls`", code="refused")
+    room = os.statvfs(next(one for one in volume.path.parents if one.exists()))
+    if (free := room.f_bavail * room.f_frsize) < request["bytes"]:
+        needed = f"it needs {-(-request['bytes'] // 2**20)} MiB, and {free >> 20} MiB are free"
+        raise _no_room(volume, needed)
+    ids = account_of(request["user"]).ids if request["user"] else None
+    return None if ids is None else (ids.uid, ids.gid)
+
+
+def _no_room(volume: StoredVolume, why: str) -> Refused:
+    where = volume.path.parents[1]
+    return Refused(f"no room in {where}: {why}; nothing was changed", code="limit_reached")
+
+
+async def _to_its_end(work: Callable[[], _T]) -> _T:
+    """Run a function in a thread, and wait for it if cancelled: it uses what is closed next."""
+    running = start(asyncio.to_thread(work))
+    try:
+        return await asyncio.shield(running)
+    finally:
+        await asyncio.wait([running])
+
+
+_VERBS = {
+    "remove": _remove,
+    "activate": _activate,
+    "find": _find,
+    "supersede": _supersede,
+    "export": _export,
+    "receive": _receive,
+}

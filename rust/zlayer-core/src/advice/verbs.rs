@@ -80,6 +80,16 @@ verbs! {
     VolumeLs => Volume, Member, "volume ls";
     /// Give up the data of a volume whose node is gone.
     VolumeDiscard => Volume, Member, "volume rm --force {subject}";
+    /// Use the data that was found on a node, which is the argument.
+    VolumeAdopt => Volume, Admin, "volume adopt {subject} --node {argument}";
+    /// Use all data that was found on the nodes.
+    VolumeAdoptAll => Cluster, Admin, "volume adopt --all";
+    /// Delete the data that was found on a node, which is the argument.
+    VolumeDiscardFound => Volume, Member, "volume rm {subject} --node {argument}";
+    /// Go on with an export of a volume whose data is gone.
+    VolumeImport => Volume, Member, "volume import {subject} --node NODE --file ARCHIVE";
+    /// Move the replicas and the volumes off a node.
+    NodeMoveVolumes => Cluster, Admin, "node drain {subject} --move-volumes";
     /// Set a secret.
     SecretPut => Secret, Member, "secret put {subject}";
     /// Set the paths that a project may use.

@@ -8,7 +8,7 @@ use crate::desired::DesiredState;
 use crate::job::JobStep;
 use crate::level_range::{ANNOUNCED_FROM, FeatureLevel};
 use crate::record::TokenRole;
-use crate::service::ServiceVerb;
+use crate::service::{ServiceVerb, VOLUME_IDENTITY_LEVEL};
 
 impl Command {
     /// Return the lowest active level at which the command may enter the log. A new command gets the next version's
@@ -116,9 +116,11 @@ impl Command {
             Self::ChangeService { verb, step, .. } => {
                 let of_job = step.job.iter().map(JobStep::min_level);
                 let of_job = of_job.chain(step.needs.first().map(|_| crate::needs::NEEDS_LEVEL));
+                let of_job = of_job.chain(step.volumes.first().map(|_| VOLUME_IDENTITY_LEVEL));
                 ("change_service", highest(verb.iter().map(ServiceVerb::min_level).chain(of_job)))
             }
             Self::RemoveVolume { .. } => ("remove_volume", 5),
+            Self::ChangeVolumes { .. } => ("change_volumes", VOLUME_IDENTITY_LEVEL),
             Self::Adopt { items } => ("adopt", highest(items.iter().map(DesiredState::min_level))),
             Self::NoteLeaders { .. } => ("note_leaders", 2),
             Self::ByLeader { command, .. } if command.changes_api_token() => ("by_leader", 4),

@@ -227,10 +227,9 @@ impl DesiredState {
     /// Return the highest level of what the item carries: all versions, the superseded one, and the runs of a job.
     pub(super) fn min_level(&self) -> FeatureLevel {
         let Self { item, lineage: _, superseded } = self;
-        let record = match item {
-            DesiredItem::Service { volumes, .. } if !volumes.is_empty() => return 5,
-            DesiredItem::Service { name: _, record, volumes: _ } => record.as_deref(),
-            DesiredItem::Node { id: _, cordoned: _, drain: _ } => None,
+        let (record, volumes) = match item {
+            DesiredItem::Service { name: _, record, volumes } => (record.as_deref(), Some(volumes)),
+            DesiredItem::Node { id: _, cordoned: _, drain: _ } => (None, None),
             DesiredItem::ApiToken { name: _, record: _ }
             | DesiredItem::Secret { name: _, record: _ } => return 4,
         };
@@ -244,6 +243,9 @@ impl DesiredState {
             Some(_) => Some(RESULTS_LEVEL),
             None => run.history.as_ref().map(|_| HISTORY_LEVEL),
         });
+        let slots = volumes.into_iter().flat_map(|all| all.values());
+        let of_volumes = slots.map(|own| if own.has_identities() { 6 } else { 5 });
+        let of_runs = of_runs.chain(of_volumes);
         highest(specs.map(Spec::min_level).chain(of_runs).chain(is_new.then_some(NEEDS_LEVEL)))
     }
 }

@@ -136,6 +136,7 @@ impl Change {
             start: self.start.clone(),
             rollout: is_changed.then(|| self.rollout.to_record()),
             job: self.job.as_ref().map(|job| job.step.clone()),
+            volumes: Vec::new(),
         }
     }
 

@@ -72,6 +72,10 @@ pub struct View {
     pub shutting_down: BTreeSet<NodeId>,
     /// [`crate::state::State::volumes`].
     pub volumes: Volumes,
+    /// Slots of the service that stop, and stay empty, while their volumes are copied.
+    pub held: BTreeSet<u32>,
+    /// Slots of the service that must not make new volumes: their data may be on some node already.
+    pub withheld: BTreeSet<u32>,
     /// Nodes on which this version of the service failed lately.
     pub avoid: BTreeMap<NodeId, Avoid>,
     /// [`crate::state::State::first_service_since_restore`].
@@ -92,6 +96,11 @@ pub struct View {
 }
 
 impl View {
+    /// Whether its volumes keep a slot from starting this version.
+    pub(super) fn bars(&self, slot: u32, spec: &Spec) -> bool {
+        self.held.contains(&slot) || self.withheld.contains(&slot) && spec.has_named_volumes()
+    }
+
     /// Return the exits of a replica since it was last healthy for `update.healthy_for`, and for ten seconds at least.
     pub fn exits_of(&self, fence: u64, spec: &Spec, now: MonoMs) -> Option<Exits> {
         let exits = *self.exits.get(&fence)?;

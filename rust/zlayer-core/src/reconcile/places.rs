@@ -39,8 +39,9 @@ impl<'a> Places<'a> {
         let Ok(spec) = service.spec(version) else { return };
         let gone: BTreeSet<u64> = self.change.give_up.iter().copied().collect();
         // What was told to stop fills its slot until its end.
-        let (slots, full): (Vec<u32>, Vec<u32>) =
-            slots.iter().partition(|slot| service.has_room(**slot, spec, &gone));
+        let (slots, full): (Vec<u32>, Vec<u32>) = slots.iter().partition(|slot| {
+            service.has_room(**slot, spec, &gone) && !self.plan.view.bars(**slot, spec)
+        });
         self.change.pending.extend(full);
         if slots.is_empty() {
             return;
@@ -313,6 +314,7 @@ pub(super) fn set_aside_vacant(
         let is_closed = |node: NodeId| !fleet.is_available(node);
         let waits = |slot: &u32| {
             node_of(service, *slot, plan.spec, fleet, plan.view).is_some_and(is_closed)
+                || plan.view.bars(*slot, plan.spec)
         };
         vacant.extend(empty.iter().copied().filter(waits));
         empty.retain(|slot| !vacant.contains(slot));

@@ -32,6 +32,10 @@ pub enum PlanBug {
     BystandersNamed,
     /// A restored singleton starts without waiting for the nodes' reports.
     BackupTrusted,
+    /// A slot makes a new volume although a worker has reported data of that name.
+    FoundVolumeIgnored,
+    /// The log never learns that a volume was made.
+    MadeVolumeForgotten,
     /// A job is not looked at when a back-off ends.
     BackOffUnwatched,
     /// Runs and versions start without waiting for their needs.

@@ -52,6 +52,13 @@ impl Plan<'_> {
     /// When a replica on a lost node is given up; none if it waits for the node.
     fn given_up_at(&self, replica: &ReplicaRecord, loss: Loss) -> Option<MonoMs> {
         let spec = self.service.spec(replica.version).ok()?;
+        // An operator replaces its data, so what it may still write is given up anyway.
+        let is_held = |slot: &u32| {
+            self.service.slots.get(slot).is_some_and(|slot| slot.replicas.contains(replica))
+        };
+        if !spec.singleton && self.view.held.iter().any(is_held) {
+            return Some(loss.since);
+        }
         // No other node has its data, so it may as well run on.
         if spec.kind == Kind::Service && self.keeps_volumes(replica) && !replica.stopping {
             return None;
@@ -117,7 +124,8 @@ impl Plan<'_> {
                     continue;
                 }
             }
-            for view in views.iter_mut().filter(|view| self.stops_at_once(view)) {
+            let is_held = self.view.held.contains(&slot);
+            for view in views.iter_mut().filter(|view| self.stops_at_once(view, is_held)) {
                 change.stop.push(view.fence);
                 view.stage = Stage::Stopping { since: self.now };
             }
@@ -238,13 +246,14 @@ impl Plan<'_> {
     }
 
     /// Whether a replica stops without waiting for a successor.
-    fn stops_at_once(&self, view: &ReplicaView) -> bool {
+    fn stops_at_once(&self, view: &ReplicaView, is_held: bool) -> bool {
         // A pinned slot has no other node to go to.
         let is_pinned = view.leaves && self.spec.is_pinned();
         let is_forced = is_pinned || self.view.forced.contains(&view.node);
         let is_awaited = self.view.planted.is(PlanBug::UnhealthyMoveAwaited);
         match view.stage {
             Stage::Stopping { .. } => false,
+            _ if is_held => true,
             // One that stays is the rollout's to judge.
             Stage::Failed => view.leaves && !is_awaited,
             Stage::Healthy { .. } => is_forced,

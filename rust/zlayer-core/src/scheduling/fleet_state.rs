@@ -11,14 +11,15 @@ use crate::liveness::LivenessLimits;
 use crate::node_names::NodeNames;
 use crate::placement::{Fleet, Node, ServiceId};
 use crate::reconcile::{Loss, Observed, Unconfirmed, View};
-use crate::record::{Liveness, NodeId, NodeRecord};
+use crate::record::{FIRST_WORKER_ID, Liveness, NodeId, NodeRecord};
 use crate::rollout::{Cause, Exits, Stage};
-use crate::service::{ReplicaRecord, ServiceRecord, Spec};
+use crate::service::{Hold, ReplicaRecord, ServiceRecord, Spec, VOLUME_IDENTITY_LEVEL};
 use crate::state::State;
 use crate::time::{MonoMs, UnixMs};
 
 use super::cause::{cause_of, exit_count, lacks_program};
 use super::crashes::Crashes;
+use super::disks::{Disks, is_older};
 use super::endpoints::Reachability;
 use super::report::{NodeReport, ReplicaState, ReplicaStatus};
 use super::stopped_tasks::doubt_last_success;
@@ -48,6 +49,12 @@ pub struct FleetState {
     pub reachability: Reachability,
     /// What messages call the nodes.
     pub names: NodeNames,
+    /// The volumes that workers have reported.
+    pub disks: Disks,
+    /// Every server reads the identities of volumes.
+    pub identifies: bool,
+    /// The holds on volumes, by service and slot, as of the last decision about the service.
+    pub(super) holds: BTreeMap<String, BTreeMap<u32, SeenHold>>,
     /// The services and jobs as they were last committed, to say who holds what.
     pub(super) records: BTreeMap<ServiceId, Arc<ServiceRecord>>,
     /// Revision of the assignments that each worker has carried out, as it said last.
@@ -64,6 +71,14 @@ pub struct FleetState {
     pub(super) is_room_new: bool,
     /// Revision of the newest event that was followed.
     seen: u64,
+}
+
+/// A hold as the leader has seen it last.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct SeenHold {
+    pub(super) hold: Hold,
+    pub(super) since: MonoMs,
+    pub(super) has_ended: bool,
 }
 
 /// Services that have to be looked at.
@@ -98,6 +113,7 @@ impl FleetState {
         self.fleet = Fleet::default();
         self.seen = state.revision();
         self.view.first_service_since_restore = state.first_service_since_restore();
+        self.disks.retain(|id| state.node(id).is_some());
         self.view.unconfirmed.retain(|id, _| state.node(*id).is_some());
         for node in state.nodes() {
             self.refresh(state, node.id, now);
@@ -132,7 +148,14 @@ impl FleetState {
         self.view.keeps_history = state.feature_level() >= HISTORY_LEVEL
             && (state.lineages().is_empty() || !state.nodes().any(is_below_history_level));
         self.view.has_owners_level = state.feature_level() >= crate::job::OWNERS_LEVEL;
-        self.view.volumes = state.volumes().clone();
+        let before = std::mem::replace(&mut self.view.volumes, state.volumes().clone());
+        if !before.is_shared_with(state.volumes()) {
+            for node in self.view.not_ready.union(&self.suspect) {
+                self.disks.forget_given_up(*node, &before, state.volumes());
+            }
+        }
+        self.identifies = state.feature_level() >= VOLUME_IDENTITY_LEVEL
+            && !state.nodes().take_while(|node| node.id < FIRST_WORKER_ID).any(is_older);
         let is_room_new = std::mem::take(&mut self.is_room_new);
         let mut touched = Touched { is_room_new, ..Touched::default() };
         for node in self.reachability.end_graces(now) {
@@ -182,6 +205,7 @@ impl FleetState {
     fn refresh(&mut self, state: &State, id: NodeId, now: MonoMs) -> bool {
         self.reachability.follow(id, state.node(id), now);
         self.names.set(id, state.node(id).map(|record| record.name.as_str()));
+        self.disks.follow(id, state.node(id));
         let Some(record) = state.node(id) else {
             self.fleet.remove_node(id);
             self.view.lost.remove(&id);
@@ -506,6 +530,16 @@ impl FleetState {
         self.awaited.contains_key(&node)
             && !self.carried_out.contains_key(&node)
             && !self.view.not_ready.contains(&node)
+    }
+
+    /// Whether a node's worker has reported to this leader.
+    pub(super) fn has_reported(&self, node: NodeId) -> bool {
+        self.carried_out.contains_key(&node)
+    }
+
+    /// Whether a node has not been removed.
+    pub(super) fn is_member(&self, node: NodeId) -> bool {
+        self.fleet.availability(node).is_some()
     }
 
     /// Whether a node holds a lease, and its worker is out of contact.

@@ -4,10 +4,9 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use crate::advice::{Advice, AdviceVerb, Explanation};
+use crate::advice::Explanation;
 use crate::placement::{Avoid, Demand, Miss, PlacementReason, ServiceId};
-use crate::project::{DEFAULT, QualifiedName, local_name, project_of};
-use crate::qualified_name::sibling;
+use crate::project::{DEFAULT, QualifiedName, project_of};
 use crate::reconcile::{PlanBug, QueuePosition, node_of};
 use crate::record::NodeId;
 use crate::service::{Kind, ServiceRecord, Spec};
@@ -192,27 +191,6 @@ impl FleetState {
         });
         let parts: Vec<String> = of_node.into_iter().chain(ahead).collect();
         (!parts.is_empty()).then(|| Shortage { nearest, explanation: parts.join("; ").into() })
-    }
-
-    /// Say why the node with the volumes of a waiting slot does not take it.
-    fn awaited_volume(&self, wanted: &Wanted<'_>) -> Option<Explanation> {
-        let Wanted { service, spec, slots, avoid, .. } = *wanted;
-        let mut slots = slots.iter().take_while(|_| spec.has_named_volumes());
-        let (slot, own) = slots
-            .find_map(|slot| Some((slot, self.view.volumes.of_slot(&service.name, *slot)?)))?;
-        let name = format!("{}.{slot}.{}", local_name(&service.name), own.names.keys().next()?);
-        let mut misses = self.fleet.misses(service.id, &spec.demand(), Some(own.node), avoid);
-        misses.retain(|miss| miss.node == own.node);
-        let why = match self.obstacles(wanted, misses).pop() {
-            Some(one) if one.miss.reason == PlacementReason::NotChosen => return None,
-            Some(one) => Explanation::new(one.text),
-            None => {
-                let discard = Advice::new(AdviceVerb::VolumeDiscard, sibling(&service.name, &name));
-                let text = format!("removed; to start without the data, run {discard}");
-                Explanation::new(text).advising(discard)
-            }
-        };
-        Some(why.after(&format!("volume {name} is on node {}: ", self.names.of(own.node))))
     }
 
     /// Return the name of one for whom a node or quota is reserved that a run could use.

@@ -190,6 +190,11 @@ impl Planner {
     fn take_report(&mut self, state: &State, node: NodeId, report: &NodeReport, now: MonoMs) {
         let (names, failed) = self.fleet.take_report(state, node, report, now);
         self.touch(names);
+        if state.node(node).is_some() {
+            let mut names = self.fleet.disks.take(node, &report.volumes);
+            names.retain(|name| state.service(name).is_some());
+            self.touch(names);
+        }
         self.note_remarks(state, node, report);
         self.note_left(state, node, report);
         for failure in failed {
@@ -390,6 +395,7 @@ impl Planner {
         memory.failures.forget(now);
         self.fleet.expect(&service, now);
         self.fleet.view.avoid = memory.failures.avoided(now);
+        self.fleet.look_at_volumes(&service, now);
         let leave = match request.as_ref().map(|request| &request.verb) {
             Some(ServiceVerb::Rebalance { max_moves }) => {
                 let FleetState { fleet, view, .. } = &mut self.fleet;
@@ -402,6 +408,9 @@ impl Planner {
             && !self.fleet.knows(&service, now);
         let plan = if is_unheard { reconcile_unheard } else { reconcile };
         let mut change = plan(&service, &mut self.fleet.fleet, &self.fleet.view, now);
+        // They are this service's alone.
+        self.fleet.view.held.clear();
+        self.fleet.view.withheld.clear();
         // A phase that is given up takes its count along.
         let gave_up = change.rollout.phase != service.rollout.phase
             && matches!(change.rollout.phase, Phase::RollingBack | Phase::Held(_))
@@ -457,6 +466,9 @@ impl Planner {
         if_revision: u64,
         request: Option<ServiceRequest>,
     ) -> Option<Decision> {
+        // Only copies of one name are ever compared, and no two of them are made in the same millisecond.
+        let new_id = self.time.1.0.saturating_mul(1_000).saturating_add(1 + self.time.0.0 % 999);
+        let volumes = self.fleet.volume_notes(&service, &change.start, new_id);
         let memory = self.services.entry(service.name.clone()).or_default();
         if memory.look_at.is_some() {
             self.timed.insert(service.name.clone());
@@ -467,7 +479,8 @@ impl Planner {
         self.fleet.view.quotas.set(&service, change.starts().filter(|_| is_counted));
         let is_gone = service.intent == Intent::Remove && service.slots.is_empty();
         let needs = std::mem::take(&mut memory.needs);
-        if request.is_none() && needs.is_empty() && change.is_empty(&service) && !is_gone {
+        let has_notes = !needs.is_empty() || !volumes.is_empty();
+        if request.is_none() && !has_notes && change.is_empty(&service) && !is_gone {
             memory.rollout = Some(change.rollout);
             return None;
         }
@@ -475,7 +488,7 @@ impl Planner {
         let (verb, actor) =
             request.map_or((None, String::new()), |asked| (Some(asked.verb), asked.actor));
         let name = service.name.clone();
-        let step = Box::new(ServiceStep { needs, ..change.to_step(&service) });
+        let step = Box::new(ServiceStep { needs, volumes, ..change.to_step(&service) });
         let command = Command::ChangeService { name, if_revision, verb, step };
         let command = match actor.as_str() {
             "" => command,

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::job::{LeftFiles, TaskOutcome};
 use crate::rollout::Preparation;
+use crate::service::DiskVolume;
 
 /// Most bytes of a replica's detail that are kept.
 pub const DETAIL_MAX: usize = 256;
@@ -25,6 +26,9 @@ pub struct NodeReport {
     /// What became of tasks that are still assigned to its lanes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub outcomes: Vec<TaskOutcome>,
+    /// The copies of named volumes on its disk. Servers read it from feature level 6 on.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub volumes: Vec<DiskVolume>,
     /// The files that the tasks of lanes have left on the node.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub left: Vec<LeftFiles>,

@@ -20,6 +20,7 @@ mod spec;
 mod step;
 mod verb;
 mod versions;
+mod volume_identity;
 mod volumes;
 mod waiting;
 
@@ -39,6 +40,9 @@ pub use route::Route;
 pub use spec::{Disconnect, Kind, Run, Spec};
 pub use step::{NewReplica, ServiceStep};
 pub use verb::ServiceVerb;
+pub use volume_identity::{
+    DiskVolume, HOLD_MS, Hold, VOLUME_IDENTITY_LEVEL, VolumeChange, VolumeIdentity, VolumeNote,
+};
 pub(crate) use volumes::is_volume_name;
 pub use volumes::{ServiceVolumes, SlotVolumes, Volume, Volumes};
 

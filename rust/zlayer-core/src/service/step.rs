@@ -5,6 +5,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use super::volume_identity::VolumeNote;
 use crate::job::JobStep;
 use crate::needs::NeedsStep;
 use crate::placement::Allocation;
@@ -36,6 +37,9 @@ pub struct ServiceStep {
     /// What happens to the runs and tasks of a job.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub job: Option<JobStep>,
+    /// Identities of its named volumes to record, after the starts. Of feature level 6.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub volumes: Vec<VolumeNote>,
 }
 
 /// A replica to start.

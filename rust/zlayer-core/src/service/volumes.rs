@@ -6,7 +6,9 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::error::{ServiceError, invalid};
+use super::volume_identity::{DiskVolume, Hold, VolumeIdentity};
 use crate::labels::is_name;
+use crate::qualified_name::is_qualified;
 use crate::record::NodeId;
 use crate::time::UnixMs;
 
@@ -40,6 +42,52 @@ pub struct SlotVolumes {
     pub node: NodeId,
     /// When each was first given to a replica, by name.
     pub names: BTreeMap<String, UnixMs>,
+    /// The identities of those that have one, by name. Of feature level 6, as those below.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub identities: BTreeMap<String, VolumeIdentity>,
+    /// What keeps the slot without a replica.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hold: Option<Hold>,
+    /// Moves that were given up after their source may have been marked as superseded. A mark has the number at its time, and
+    /// is void once this is higher. A backup from before the move has no higher number, so it can't bring stale data back.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub failed_moves: u32,
+}
+
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
+fn is_zero(number: &u32) -> bool {
+    *number == 0
+}
+
+impl SlotVolumes {
+    /// Make the record of a slot that has no volumes yet.
+    pub fn on(node: NodeId) -> Self {
+        Self { node, names: [].into(), identities: [].into(), hold: None, failed_moves: 0 }
+    }
+
+    /// Return the id of a volume's own copy; 0 if it has none yet.
+    pub fn id_of(&self, name: &str) -> u64 {
+        self.identities.get(name).map_or(0, |identity| identity.id)
+    }
+
+    /// Whether it has anything that servers before feature level 6 can't read.
+    pub fn has_identities(&self) -> bool {
+        !self.identities.is_empty() || self.hold.is_some() || self.failed_moves > 0
+    }
+
+    /// Go on with the data as it was.
+    pub(crate) fn end_hold(&mut self) {
+        if self.hold.take().is_some_and(|hold| hold.is_handed_over) {
+            self.failed_moves = self.failed_moves.saturating_add(1);
+        }
+    }
+}
+
+impl DiskVolume {
+    /// Whether its names are valid ones, and so are safe to show.
+    pub fn is_valid(&self) -> bool {
+        is_qualified(&self.service) && is_volume_name(&self.name) && self.id != 0
+    }
 }
 
 /// The named volumes of a service, by slot.
@@ -55,6 +103,11 @@ impl Volumes {
         self.0.is_empty()
     }
 
+    /// Whether one is a clone of the other, and neither has changed since.
+    pub(crate) fn is_shared_with(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+
     /// Return those of one slot.
     pub fn of_slot(&self, service: &str, slot: u32) -> Option<&SlotVolumes> {
         self.0.get(service)?.get(&slot)
@@ -63,6 +116,32 @@ impl Volumes {
     /// Return a copy of those of one service.
     pub fn of_service(&self, service: &str) -> ServiceVolumes {
         self.0.get(service).map(|own| ServiceVolumes::clone(own)).unwrap_or_default()
+    }
+
+    /// Return the slots of one service that have any.
+    pub fn slots_of(&self, service: &str) -> impl Iterator<Item = (u32, &SlotVolumes)> + use<'_> {
+        self.0.get(service).into_iter().flat_map(|all| all.iter().map(|(slot, own)| (*slot, own)))
+    }
+
+    /// Whether a copy on this node is a volume's own data.
+    pub fn names(&self, node: NodeId, copy: &DiskVolume) -> bool {
+        let Some(own) = self.of_slot(&copy.service, copy.slot) else { return false };
+        let id = own.id_of(&copy.name);
+        let is_moving = own.hold.is_some_and(|hold| hold.is_handed_over);
+        own.node == node
+            && own.names.contains_key(&copy.name)
+            && (id == copy.id || id == 0 && !copy.is_staged)
+            && copy.superseded_at.is_none_or(|at| at < own.failed_moves || is_moving)
+    }
+
+    /// Go on from a backup. Any volume may have been made since, and any move may have been completed.
+    pub(crate) fn restore(&mut self) {
+        for own in
+            Arc::make_mut(&mut self.0).values_mut().flat_map(|all| Arc::make_mut(all).values_mut())
+        {
+            own.hold = None;
+            own.identities.values_mut().for_each(|identity| identity.made = true);
+        }
     }
 
     /// Return the slots that have any, in order of service and slot.

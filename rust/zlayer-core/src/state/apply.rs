@@ -172,6 +172,9 @@ impl State {
             Command::RemoveVolume { service, slot, name } => {
                 self.remove_volume(service, *slot, name)
             }
+            Command::ChangeVolumes { service, slot, token, change } => {
+                self.change_volumes((service, *slot), *token, change)
+            }
             Command::RemoveSecret { name } => self.remove_secret(name),
             Command::NoteAccess { node_id, detail } => Ok(self.note_access(*node_id, detail)),
             Command::NoteServerSecret { id, hash } => self.note_server_secret(*id, hash),

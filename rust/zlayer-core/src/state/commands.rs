@@ -18,4 +18,5 @@ pub(super) mod servers;
 pub(super) mod services;
 pub(super) mod tokens;
 pub(super) mod values;
+mod volume_changes;
 pub(super) mod volumes;

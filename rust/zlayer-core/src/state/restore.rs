@@ -80,6 +80,7 @@ impl State {
         let may_skip_runs = self.feature_level() >= 5 || !self.is_feature_level_held();
         self.next_service_id += RESUME_MARGIN;
         self.last_fence += RESUME_MARGIN;
+        self.volumes.restore();
         for service in self.services.values_mut() {
             let service = Arc::make_mut(service);
             service.restore(&mut self.last_fence, |node| self.nodes.contains_key(&node));

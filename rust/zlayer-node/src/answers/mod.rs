@@ -8,6 +8,7 @@ pub(crate) mod backup;
 pub(crate) mod claims;
 pub(crate) mod client;
 pub(crate) mod coordination;
+pub(crate) mod disks;
 pub(crate) mod jobs;
 pub(crate) mod logs;
 pub(crate) mod material;

@@ -15,6 +15,7 @@ use super::services::{
     TablePosition,
 };
 use super::values::ValueAnswer;
+use super::volumes::VolumesQuery;
 use crate::artifacts::ArtifactError;
 use crate::options::MemberOptions;
 
@@ -42,6 +43,9 @@ pub enum AdminRequest {
         /// Remove the server even if too few reachable servers would remain for a quorum.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         even_without_quorum: bool,
+        /// Remove the server even if its node has named volumes.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        even_with_volumes: bool,
         /// Who asked for it, for the event; may be empty.
         #[serde(default, skip_serializing_if = "String::is_empty")]
         actor: String,
@@ -86,6 +90,8 @@ pub enum AdminRequest {
     Queue(QueueQuery),
     /// Sum up what projects and owners have used. Answered by a document.
     Usage(AccountingQuery),
+    /// Tell which volumes are on the workers' disks. Answered by a document.
+    Volumes(VolumesQuery),
     /// Look at one job, or wait for its next change. Answered by a document.
     Job(JobQuery),
     /// Wait for changes of services since a position; all 0 for all services. Answered by a document.

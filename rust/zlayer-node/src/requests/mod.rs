@@ -9,6 +9,7 @@ mod queue;
 mod scoped;
 mod services;
 mod values;
+mod volumes;
 
 pub use admin::{AdminError, AdminRequest, AdminResponse, SignInCode};
 pub use jobs::{JobQuery, JobsQuery};
@@ -18,3 +19,4 @@ pub use queue::{AccountingQuery, QueueQuery};
 pub use services::{LogsQuery, ServiceQuery, ServiceRequest, ServicesQuery, StreamQuery};
 pub(crate) use services::{ServiceWatchQuery, TablePosition, WorkerReportsRequest};
 pub use values::{ChangedValue, StoredValue, ValueAnswer, ValueWrite};
+pub use volumes::VolumesQuery;

@@ -92,6 +92,7 @@ impl AdminRequest {
             | Self::KeepCode(_)
             | Self::TakeCode { .. }
             | Self::Clock {}
+            | Self::Volumes(_)
             | Self::Snapshot { .. } => {
                 let why = format!("this request is about the whole cluster, not about {project}");
                 return Err(Refusal::Invalid { field: "project".into(), why });

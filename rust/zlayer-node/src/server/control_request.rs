@@ -90,6 +90,7 @@ impl ControlRequest {
                 | AdminRequest::Jobs(_)
                 | AdminRequest::Queue(_)
                 | AdminRequest::Usage(_)
+                | AdminRequest::Volumes(_)
                 | AdminRequest::TakeCode { .. }
                 | AdminRequest::OpenStream(_)
                 | AdminRequest::ReadLogs(_),
@@ -134,6 +135,7 @@ impl ControlRequest {
                         | AdminRequest::Jobs(_)
                         | AdminRequest::Queue(_)
                         | AdminRequest::Usage(_)
+                        | AdminRequest::Volumes(_)
                         | AdminRequest::Job(_)
                         | AdminRequest::ServiceNews(_)
                         | AdminRequest::ReadLogs(_)
@@ -176,6 +178,7 @@ fn is_idempotent(command: &Command) -> bool {
         | Command::RotateApiToken { .. }
         | Command::NoteServerSecret { .. }
         | Command::NoteInventory { .. }
+        | Command::ChangeVolumes { .. }
         | Command::AcquireLock { .. }
         | Command::ReleaseLocks { .. } => true,
         // The second one would be refused, or would be another event.

@@ -23,6 +23,8 @@ pub struct Assignments {
     partial: Option<Parts>,
     /// `stop.unready_first` of those versions that have it, milliseconds.
     unready_first_ms: BTreeMap<(u64, u64), u64>,
+    /// Identities of the named volumes of those replicas that have any, by fence and name.
+    volumes: BTreeMap<u64, BTreeMap<String, AssignedVolume>>,
     /// IP address that this worker advertises; empty for none.
     advertised: String,
     /// IP address that the server chose for it last; empty if that is too old to say.
@@ -57,6 +59,18 @@ pub struct PlanView<'a> {
     /// The tasks of all assigned replicas of jobs.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     lanes: Vec<AssignedLane<'a>>,
+}
+
+/// Which data a replica may start on.
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+struct AssignedVolume {
+    /// Id of the copy; 0 for whichever the worker has under its name.
+    id: u64,
+    /// If false, the worker makes it, and waits with the replica's start.
+    made: bool,
+    /// A mark as superseded is void if its number is lower than this.
+    failed_moves: u32,
 }
 
 /// The tasks of a job's replica.
@@ -98,6 +112,9 @@ struct StartView<'a> {
     /// Of a gang's member: the devices of the other members on this node, in order of their ranks.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     gang_devices: Vec<&'a DeviceGrant>,
+    /// The identities of its named volumes, by name; absent while they have none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    volumes: Option<&'a BTreeMap<String, AssignedVolume>>,
 }
 
 /// Which replicas the owner of a session has.
@@ -141,6 +158,17 @@ impl Assignments {
             };
             self.versions.insert(key, version);
         }
+        for item in &set {
+            let volumes = item.volumes.iter().map(|one| {
+                let (id, made, failed_moves) = (one.id, one.made, one.failed_moves);
+                (one.name.clone(), AssignedVolume { id, made, failed_moves })
+            });
+            if item.volumes.is_empty() {
+                self.volumes.remove(&item.fence);
+            } else {
+                self.volumes.insert(item.fence, volumes.collect());
+            }
+        }
         let parts = self.partial.get_or_insert_with(|| Parts {
             is_snapshot,
             set: Vec::new(),
@@ -167,6 +195,10 @@ impl Assignments {
         let used: BTreeSet<_> = desired.items().flat_map(named).collect();
         self.versions.retain(|version, _| used.contains(version));
         self.unready_first_ms.retain(|version, _| used.contains(version));
+        if !self.volumes.is_empty() {
+            let fences: BTreeSet<u64> = desired.items().map(|item| item.fence).collect();
+            self.volumes.retain(|fence, _| fences.contains(fence));
+        }
         self.source_address = response.source_address;
         Ok(Some(to))
     }
@@ -200,6 +232,7 @@ impl Assignments {
                 spec,
                 lane,
                 gang_devices,
+                volumes: self.volumes.get(&fence),
             })
         };
         let runs = desired.items().filter(|item| running.fences.contains(&item.fence));

@@ -138,7 +138,12 @@ fn a_server_that_was_removed_is_refused() {
     assert_eq!(
         fleet.admin_request(
             leader,
-            AdminRequest::Remove { id, even_without_quorum: false, actor: String::new() }
+            AdminRequest::Remove {
+                id,
+                even_without_quorum: false,
+                even_with_volumes: false,
+                actor: String::new()
+            }
         ),
         Ok(Outcome::Done)
     );
@@ -165,7 +170,12 @@ fn a_server_that_is_back_counts_for_a_removal_at_once() {
     let mut fleet = Fleet::steady(3);
     let (leader, lost) = (fleet.leader(), fleet.follower());
     let id = fleet.options[3 - leader - lost].node_id;
-    let remove = || AdminRequest::Remove { id, even_without_quorum: false, actor: String::new() };
+    let remove = || AdminRequest::Remove {
+        id,
+        even_without_quorum: false,
+        even_with_volumes: false,
+        actor: String::new(),
+    };
     fleet.kill(lost);
     // Until the leader's pause between dials is at its longest.
     let began = std::time::Instant::now();

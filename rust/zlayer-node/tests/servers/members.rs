@@ -31,7 +31,12 @@ fn servers_are_added_promoted_and_removed_and_the_lead_is_handed_over() {
     assert!(members["items"].as_array().unwrap().iter().all(|item| item["voter"] == true));
     let unknown = fleet.admin_request(
         1,
-        AdminRequest::Remove { id: 9, even_without_quorum: false, actor: String::new() },
+        AdminRequest::Remove {
+            id: 9,
+            even_without_quorum: false,
+            even_with_volumes: false,
+            actor: String::new(),
+        },
     );
     assert_eq!(unknown, Err(AdminError::Members(MembershipError::NotMember { id: 9 })));
     let handed = fleet.admin_document(0, AdminRequest::Transfer { to: Some(2) });
@@ -40,7 +45,12 @@ fn servers_are_added_promoted_and_removed_and_the_lead_is_handed_over() {
     assert_eq!(
         fleet.admin_request(
             1,
-            AdminRequest::Remove { id: 3, even_without_quorum: false, actor: String::new() }
+            AdminRequest::Remove {
+                id: 3,
+                even_without_quorum: false,
+                even_with_volumes: false,
+                actor: String::new()
+            }
         ),
         Ok(Outcome::Done)
     );
@@ -74,7 +84,12 @@ fn a_server_alone_has_no_members_and_says_so() {
     assert_eq!(
         fleet.admin_request(
             0,
-            AdminRequest::Remove { id: 1, even_without_quorum: false, actor: String::new() }
+            AdminRequest::Remove {
+                id: 1,
+                even_without_quorum: false,
+                even_with_volumes: false,
+                actor: String::new()
+            }
         ),
         Err(AdminError::Alone)
     );
@@ -109,7 +124,12 @@ fn an_eighth_server_is_not_enrolled_and_who_is_not_reached_is_shown() {
     assert_eq!(
         fleet.admin_request(
             0,
-            AdminRequest::Remove { id: 7, even_without_quorum: false, actor: String::new() }
+            AdminRequest::Remove {
+                id: 7,
+                even_without_quorum: false,
+                even_with_volumes: false,
+                actor: String::new()
+            }
         ),
         Ok(Outcome::Done)
     );
@@ -187,7 +207,12 @@ fn who_enrolled_votes_by_itself_and_who_was_removed_stays_out() {
     assert_eq!(
         fleet.admin_request(
             elsewhere,
-            AdminRequest::Remove { id: 4, even_without_quorum: false, actor: String::new() }
+            AdminRequest::Remove {
+                id: 4,
+                even_without_quorum: false,
+                even_with_volumes: false,
+                actor: String::new()
+            }
         ),
         Ok(Outcome::Done)
     );
@@ -219,7 +244,12 @@ fn a_server_that_enrolled_and_never_came_holds_nobody_up() {
         assert_eq!(
             fleet.admin_request(
                 0,
-                AdminRequest::Remove { id: 2, even_without_quorum: false, actor: String::new() }
+                AdminRequest::Remove {
+                    id: 2,
+                    even_without_quorum: false,
+                    even_with_volumes: false,
+                    actor: String::new()
+                }
             ),
             Ok(Outcome::Done)
         );

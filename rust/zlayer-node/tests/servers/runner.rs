@@ -86,6 +86,7 @@ impl Runner {
             replicas: statuses.collect(),
             draining: self.draining,
             restarting: false,
+            volumes: Vec::new(),
         };
         if self.reported.as_ref() != Some(&report) {
             self.session.set_replicas(&report);

@@ -16,7 +16,7 @@
 //!
 //! `jobs` adds arrays, gangs and schedules to this world. `static_cluster` has the same services on nodes without a vote.
 //! `tight` has updates and drains on fleets with no room to spare. `uneven` has crash loops, and machines that differ.
-//! `shared` has projects, quotas, fair share and preemption.
+//! `shared` has projects, quotas, fair share and preemption. `volumes` has disks, moves and restores.
 
 mod bug;
 mod daemon;
@@ -34,6 +34,7 @@ mod specs;
 mod static_cluster;
 mod tight;
 mod uneven;
+mod volumes;
 mod world;
 
 pub use bug::ServiceBug;
@@ -44,4 +45,5 @@ pub use shared::{SharedSummary, SharedWorld};
 pub use static_cluster::{StaticBug, StaticSummary, StaticWorld};
 pub use tight::{TightSummary, TightWorld};
 pub use uneven::{UnevenSummary, UnevenWorld};
+pub use volumes::{VolumeBug, VolumeSummary, VolumeWorld};
 pub use world::ServiceWorld;

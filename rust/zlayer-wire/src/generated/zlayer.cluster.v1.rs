@@ -43,6 +43,10 @@ pub struct ReplicaReport {
     /// the task.
     #[prost(message, repeated, tag = "40")]
     pub outcomes: ::prost::alloc::vec::Vec<TaskOutcome>,
+    /// The copies of named volumes on the worker's disk, from feature level 6 on. If they don't all fit into the message,
+    /// those of assigned replicas come first.
+    #[prost(message, repeated, tag = "60")]
+    pub volumes: ::prost::alloc::vec::Vec<DiskVolume>,
     /// The files that the tasks of lanes have left on the node. Optional. Send a lane's entry along with its last outcome,
     /// and repeat it while the lane is assigned, and for a minute after files were deleted.
     #[prost(message, repeated, tag = "65")]
@@ -72,6 +76,28 @@ pub struct LeftFiles {
     /// The worker has deleted files of the lane to make room.
     #[prost(bool, tag = "7")]
     pub deleted: bool,
+}
+/// A copy of a named volume. Sent by the worker.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DiskVolume {
+    /// Name of its service, as in ServiceVersion.
+    #[prost(string, tag = "1")]
+    pub service: ::prost::alloc::string::String,
+    /// Number of its slot.
+    #[prost(uint32, tag = "2")]
+    pub slot: u32,
+    /// Its name in the declaration.
+    #[prost(string, tag = "3")]
+    pub name: ::prost::alloc::string::String,
+    /// Id of the copy, above 0. The worker gives a random one to a folder that has none.
+    #[prost(uint64, tag = "4")]
+    pub id: u64,
+    /// Present if it is the source of a move: the slot's `failed_moves` at that time.
+    #[prost(uint32, optional, tag = "5")]
+    pub superseded_at: ::core::option::Option<u32>,
+    /// It was received by a move or an import, and has not been put to use.
+    #[prost(bool, tag = "6")]
+    pub staged: bool,
 }
 /// The common outcome of consecutive tasks of a lane. Sent by the worker.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -470,6 +496,26 @@ pub struct Assignment {
     /// Present if the replica belongs to a job. It then runs the program once for each task, one after another.
     #[prost(message, optional, tag = "40")]
     pub lane: ::core::option::Option<Lane>,
+    /// The identities of the slot's named volumes. A volume that is not listed has none yet.
+    #[prost(message, repeated, tag = "60")]
+    pub volumes: ::prost::alloc::vec::Vec<AssignedVolume>,
+}
+/// Which data a replica may start on. Set by the server.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AssignedVolume {
+    /// Name of the volume in the declaration.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Id of its copy; 0 for whichever the worker has under this name.
+    #[prost(uint64, tag = "2")]
+    pub id: u64,
+    /// If false, the worker makes an empty copy with this id and reports it, and starts the replica once this is true. If
+    /// true, the worker never makes it.
+    #[prost(bool, tag = "3")]
+    pub made: bool,
+    /// A mark as superseded is void if its number is lower than this.
+    #[prost(uint32, tag = "4")]
+    pub failed_moves: u32,
 }
 /// The tasks of a job's replica. Set by the server.
 #[derive(Clone, PartialEq, ::prost::Message)]

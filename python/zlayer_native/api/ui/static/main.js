@@ -19,6 +19,7 @@ import { ServersPage } from "./pages/servers.js";
 import { ServicePage } from "./pages/service.js";
 import { ServicesPage } from "./pages/services.js";
 import { SignInPage } from "./pages/sign_in.js";
+import { VolumesPage } from "./pages/volumes.js";
 import { Actions, caller } from "./parts/action.js";
 import { Heading, Notice } from "./parts/basics.js";
 import { Banners, Footer, TopBar } from "./parts/frame.js";
@@ -30,6 +31,7 @@ const PAGES = new Map([
   ["services", [ServicesPage, ServicePage]],
   ["jobs", [JobsPage, JobPage]],
   ["queue", [QueuePage]],
+  ["volumes", [VolumesPage]],
   ["servers", [ServersPage]],
   ["events", [EventsPage]],
 ]);

@@ -50,6 +50,14 @@ def drain(
         str, typer.Option(metavar="TEXT", help="Reason for the drain, shown by `node ls`.")
     ] = "",
     form: options.Output = Format.TABLE,
+    move_volumes: Annotated[
+        bool,
+        typer.Option(
+            "--move-volumes",
+            help="Also move the named volumes, of all projects, one slot at a time. Each replica is"
+            " stopped while its volumes are copied.",
+        ),
+    ] = False,
 ) -> None:
     """Move all replicas off nodes, and place no new ones there. The nodes stay in the cluster.
 
@@ -57,7 +65,8 @@ def drain(
     The command waits until no replica is left; Ctrl-C stops waiting, but the drain continues. Exit
     code 3 means that replicas were left at the deadline. `node ls` shows the reason.
 
-    A replica with a named volume can't move: it holds up the drain, unless you use --force.
+    A replica with a named volume holds up the drain, unless you use --move-volumes or --force. The
+    command itself moves the volumes, also with --detach, and exits with 3 if one could not move.
 
     Examples:
         zlayerd node drain worker-1 --deadline 10m --reason 'new kernel'
@@ -68,7 +77,12 @@ def drain(
     # What is not asked for is left out: a server of an earlier version does not know it.
     how = {key: value for key, value in (("force", force), ("reason", reason)) if value}
     with remote.connect() as api:
-        drained = _switch(api, choice, "drain", {"draining": True, **how}, form)
+        drained = _switch(api, choice, "drain", {"draining": True, **how}, form, moves=move_volumes)
+        if move_volumes:
+            from zlayer_native.cli.verbs.volume_transfers import move_all
+
+            if not move_all(api, [int(node["id"]) for node in drained.nodes]):
+                raise typer.Exit(exits.DEGRADED)
         if not detach and not _wait_until_empty(api, drained.nodes, limit):
             raise typer.Exit(exits.DEGRADED)
         drained.check()
@@ -209,20 +223,28 @@ def unlabel(
         _change_labels(api, choice, {"unset": found}, form)
 
 
-def _switch(api: Api, choice: NodeChoice, path: str, body: dict[str, Any], form: Format) -> Found:
+def _switch(
+    api: Api,
+    choice: NodeChoice,
+    path: str,
+    body: dict[str, Any],
+    form: Format,
+    *,
+    moves: bool = False,
+) -> Found:
     """Switch the first field of `body` for nodes; return those for which it is done."""
     field = next(iter(body))
 
     def change(node: Node) -> tuple[Any, str]:
         answer = api.put(f"{NODES}/{int(node['id'])}/{path}", body)
         if body.get("draining"):
-            if volumes := ", ".join(map(api.shown, node.get("volumes_in_use", ()))):
+            if not moves and (volumes := ", ".join(map(api.shown, node.get("volumes_in_use", ())))):
                 output.note(
                     f"warning: the replicas with the volumes {volumes} stop and do not move; they"
                     f" start again after `zlayerd node undrain {node['id']}`"
                     if body.get("force")
                     else f"volumes hold up the drain of {named([node])}: {volumes}; their replicas"
-                    " keep running until you stop their services, or use --force"
+                    " keep running until you stop their services, or use --move-volumes or --force"
                 )
             for service in map(api.shown, node.get("pinned_services", ())):
                 output.note(

@@ -36,7 +36,8 @@ _Force = Annotated[
     typer.Option(
         "--force",
         help="Also remove a connected node that runs a singleton. The singleton starts elsewhere at"
-        " once, and runs twice until that machine has stopped it.",
+        " once, and runs twice until that machine has stopped it. Also remove a node with named"
+        " volumes, whose slots then wait for their data.",
     ),
 ]
 
@@ -59,7 +60,8 @@ def remove(
     The node is disconnected and its certificate stops working. The machine can rejoin only with a
     new token, as a new node. Its replicas are started elsewhere immediately, so make sure that an
     unreachable machine is powered off. Drain a connected node that runs a singleton first, or use
-    --force if it has to go at once.
+    --force if it has to go at once. A node with named volumes is refused without --force: move them
+    first, with `node drain --move-volumes`.
 
     If any of the named nodes does not exist, none is removed.
 
@@ -75,7 +77,7 @@ def remove(
         for node, volumes in _with_volumes(api, found.nodes):
             output.note(
                 f"warning: {named([node])} has the volumes {volumes}; without it, their slots"
-                " do not start until you run `zlayerd volume rm --force NAME --project PROJECT`"
+                " wait until the volumes are adopted, imported or removed"
             )
         _remove(api, choice, found, yes, dry_run, form, force=force)
 
@@ -172,11 +174,13 @@ def _remove(
 
 
 def _with_volumes(api: Api, nodes: list[Node]) -> list[tuple[Node, str]]:
-    """Return the nodes that have named volumes, each with a list of them."""
+    """Return the nodes that have named volumes, of any project, each with a list of them."""
     names: dict[int, list[str]] = {}
     try:
-        for one in api.get(VOLUMES)["items"]:
-            names.setdefault(one["node_id"], []).append(one["name"])
+        listed = api.everywhere().get(VOLUMES)
+        for one in (*listed["items"], *listed.get("found", ())):
+            project = "" if one["project"] == "default" else f"{one['project']}/"
+            names.setdefault(one["node_id"], []).append(project + one["name"])
     except ApiError as error:
         if error.code != "not_found":  # An earlier release has no volumes.
             raise

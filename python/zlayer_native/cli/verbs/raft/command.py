@@ -153,6 +153,14 @@ def remove(
         ),
     ] = False,
     form: options.Output = Format.TABLE,
+    abandon_volumes: Annotated[
+        bool,
+        typer.Option(
+            "--abandon-volumes",
+            help="Remove the server even if its node has named volumes. Their slots then wait for"
+            " their data.",
+        ),
+    ] = False,
 ) -> None:
     """Remove a server permanently: it no longer votes, and its ID is never reused.
 
@@ -161,7 +169,7 @@ def remove(
     revoke any secret: the server has had access to the key of the cluster's CA.
 
     In mode raft, the server also stops its replicas, and its node is removed. Drain the node first
-    to move them without a gap.
+    to move them without a gap, with --move-volumes if it has named volumes.
 
     Example:
         zlayerd raft remove 3
@@ -170,8 +178,9 @@ def remove(
         check_can_ask(yes)
         confirm(f"Remove server {server} for good?")
     with remote.connect() as api:
-        query = {"even_without_quorum": "true"} if even_without_quorum else None
-        answer = api.delete(f"{RAFT}/peers/{server}", query)
+        given = {"even_without_quorum": even_without_quorum, "abandon_volumes": abandon_volumes}
+        query = {key: "true" for key, is_given in given.items() if is_given}
+        answer = api.delete(f"{RAFT}/peers/{server}", query or None)
     output.outcome(form, answer, server, f"removed server {server}")
 
 

@@ -7,7 +7,7 @@ use proptest::prelude::*;
 use super::rig::Rig;
 use crate::command::{Command, Outcome, Refusal};
 use crate::record::NodeId;
-use crate::service::{Run, ServiceVerb, Spec, Volume};
+use crate::service::{Run, ServiceVerb, Spec, Volume, VolumeChange};
 
 fn apply(program: &str, replicas: u32) -> ServiceVerb {
     let mut spec = Spec::new(Run::Exec(vec![program.into()]));
@@ -56,6 +56,62 @@ fn a_slot_waits_for_a_removed_node_until_its_volume_is_removed() {
     assert_eq!(settled(&mut rig), []);
     assert_eq!(rig.commit(remove()), Outcome::Done);
     assert_ne!(settled(&mut rig)[0].0, node);
+}
+
+/// A cluster of level 6 whose worker knows no identities, as during an upgrade.
+fn upgraded() -> (Rig, NodeId) {
+    let (mut rig, node) = running();
+    rig.commit(Command::RaiseFeatureLevel { to: 6 });
+    rig.ask("db", apply("one", 1)).unwrap();
+    settled(&mut rig);
+    (rig, node)
+}
+
+fn change(rig: &mut Rig, token: u64, change: VolumeChange) -> bool {
+    rig.commit(Command::ChangeVolumes { service: "db".into(), slot: 0, token, change })
+        == Outcome::Done
+}
+
+#[test]
+fn a_volume_from_before_the_upgrade_is_recorded_as_made_and_keeps_its_node_in_the_cluster() {
+    let (mut rig, node) = upgraded();
+    let identity = rig.state.volumes().of_slot("db", 0).unwrap().identities["data"];
+    assert_eq!((identity.id, identity.made), (0, true));
+    let Outcome::Refused { refusal } =
+        rig.commit(Command::RemoveNode { node_id: node, force: false })
+    else {
+        panic!("removed");
+    };
+    assert!(refusal.to_string().contains("has the volumes db.0.data"), "{refusal}");
+    assert_eq!(rig.commit(Command::RemoveNode { node_id: node, force: true }), Outcome::Done);
+}
+
+#[test]
+fn a_hold_stops_the_slot_and_lets_only_its_holder_switch() {
+    let (mut rig, node) = upgraded();
+    let other = *rig.workers.keys().find(|one| **one != node).unwrap();
+    let switch = || VolumeChange::Switch { node_id: other, ids: [("data".into(), 7)].into() };
+    assert!(change(&mut rig, 1, VolumeChange::Hold) && !change(&mut rig, 2, VolumeChange::Hold));
+    assert!(!change(&mut rig, 1, switch()), "its replica still runs");
+    assert_eq!(settled(&mut rig), []);
+    assert!(!change(&mut rig, 2, switch()));
+    assert!(change(&mut rig, 1, switch()) && change(&mut rig, 1, switch()));
+    assert_eq!(settled(&mut rig), [(other, 1)]);
+}
+
+#[test]
+fn a_hold_that_is_not_renewed_ends_and_voids_its_mark_but_a_restore_does_not() {
+    let (mut rig, node) = upgraded();
+    assert!(change(&mut rig, 1, VolumeChange::Hold) && change(&mut rig, 1, VolumeChange::HandOver));
+    rig.pass(9_000);
+    assert_eq!(settled(&mut rig), []);
+    let restored = rig.state.clone().resumed(1, rig.state.stamp()).unwrap();
+    let own = restored.volumes().of_slot("db", 0).unwrap();
+    assert_eq!((own.hold, own.failed_moves), (None, 0));
+    rig.pass(3_000);
+    assert_eq!(settled(&mut rig), [(node, 1)]);
+    assert!(!change(&mut rig, 1, VolumeChange::Renew));
+    assert_eq!(rig.state.volumes().of_slot("db", 0).unwrap().failed_moves, 1);
 }
 
 proptest! {

@@ -102,7 +102,7 @@ impl State {
     fn adopt_item(&mut self, item: &DesiredItem) {
         match item {
             DesiredItem::Service { name, record, volumes } => {
-                self.volumes.set(name, volumes.clone());
+                self.set_volumes(name, volumes.clone());
                 self.replace_service(name, record.as_deref());
             }
             DesiredItem::ApiToken { name, record } => self.adopt_api_token(name, record.as_deref()),
@@ -296,9 +296,9 @@ impl State {
 /// Return the item whose desired state a command changes; `None` for any other command.
 pub fn key_of(command: &Command) -> Option<ItemKey> {
     match command {
-        Command::ChangeService { name, .. } | Command::RemoveVolume { service: name, .. } => {
-            Some(ItemKey::Service(name.clone()))
-        }
+        Command::ChangeService { name, .. }
+        | Command::RemoveVolume { service: name, .. }
+        | Command::ChangeVolumes { service: name, .. } => Some(ItemKey::Service(name.clone())),
         Command::SetCordoned { node_id, .. } | Command::SetDraining { node_id, .. } => {
             Some(ItemKey::Node(*node_id))
         }

@@ -185,6 +185,9 @@ impl State {
         if !self.nodes.contains_key(&node_id) {
             return Err(Refusal::NodeNotFound { node_id });
         }
+        if !force && self.guards_volumes_on(node_id) {
+            self.check_no_volumes_on(node_id, "--force")?;
+        }
         if let Some(service) = self.singleton_on(node_id).filter(|_| !force) {
             let service = Scope::All.show(service);
             let why = format!(

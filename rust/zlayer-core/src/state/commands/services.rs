@@ -162,7 +162,7 @@ impl State {
         // Nothing is refused from here on.
         let released = self.pin_secrets(&mut service);
         self.last_fence = fence;
-        self.note_volumes(&service, &step.start);
+        self.note_volumes(&service, step);
         self.next_service_id = self.next_service_id.max(service.id + 1);
         service.revision = self.applied_index;
         self.digest.fold(&(name, verb, step, &started));

@@ -3,17 +3,23 @@
 use serde::Serialize;
 
 use crate::advice::{Advice, AdviceVerb};
+use crate::assignment::Assignment;
 use crate::command::{Outcome, Refusal};
 use crate::event_record::EventKind;
+use crate::qualified_name::{DEFAULT, QualifiedName};
 use crate::record::NodeId;
 use crate::service::{
-    Intent, Kind, NewReplica, ServiceRecord, ServiceVerb, SlotVolumes, Spec, Volumes,
+    Intent, Kind, NewReplica, ServiceRecord, ServiceStep, ServiceVerb, ServiceVolumes, SlotVolumes,
+    Spec, VOLUME_IDENTITY_LEVEL, VolumeNote, Volumes,
 };
 use crate::state::control_state::{Applied, State};
 use crate::state::rules;
 
 /// Most named volumes that operators may ask for. Chosen: they are listed in one answer.
 const VOLUMES_MAX: usize = 10_000;
+
+/// Volumes that a refusal names; it counts the others.
+const NAMED_MAX: usize = 10;
 
 /// Whether a named volume is needed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -85,7 +91,11 @@ impl State {
             let is_new = |name: &&str| own.get(&slot).is_none_or(|o| !o.names.contains_key(*name));
             spec.named_volumes().filter(is_new).count()
         };
-        let new: usize = (0..service.wanted).map(missing).sum();
+        self.check_volume_count((0..service.wanted).map(missing).sum())
+    }
+
+    /// Refuse this many new volumes if they are too many.
+    pub(super) fn check_volume_count(&self, new: usize) -> Result<(), Refusal> {
         let all = || self.volumes.slots().map(|(_, _, one)| one.names.len()).sum::<usize>();
         if new > 0 && new + all() > VOLUMES_MAX {
             let what = "named volumes".into();
@@ -94,27 +104,94 @@ impl State {
         Ok(())
     }
 
+    /// Refuse to remove a node that has volumes, of any project. `flag` is the option that insists.
+    ///
+    /// # Errors
+    /// [`Refusal::Invalid`], with the volumes and the ways out.
+    pub fn check_no_volumes_on(&self, node: NodeId, flag: &str) -> Result<(), Refusal> {
+        let slots = self.volumes.slots().filter(|(.., own)| own.node == node);
+        let mut names = slots.flat_map(|(service, slot, own)| {
+            let QualifiedName { project, name: service } = QualifiedName::of(service);
+            let project = if project == DEFAULT { String::new() } else { format!("{project}/") };
+            own.names.keys().map(move |name| format!("{project}{service}.{slot}.{name}"))
+        });
+        let listed = names.by_ref().take(NAMED_MAX).collect::<Vec<_>>().join(", ");
+        let Some(record) = self.node(node).filter(|_| !listed.is_empty()) else { return Ok(()) };
+        let more = match names.count() {
+            0 => String::new(),
+            count => format!(" and {count} more"),
+        };
+        let drain = Advice::new(AdviceVerb::NodeMoveVolumes, node);
+        let adopt = Advice::new(AdviceVerb::VolumeAdoptAll, "");
+        let why = format!(
+            "node {node} ({}) has the volumes {listed}{more}: move them with {drain}; if the machine \
+             has enrolled again, run {adopt}; or remove it with {flag}, and their slots wait for \
+             their data",
+            record.name
+        );
+        Err(rules::invalid("node_id", why))
+    }
+
+    /// Whether the log refuses to remove a node for its volumes. The node of a removed server goes with that.
+    pub(super) fn guards_volumes_on(&self, node: NodeId) -> bool {
+        self.feature_level() >= VOLUME_IDENTITY_LEVEL
+            && self.server(node).is_none_or(|server| !server.removed)
+    }
+
+    /// Replace the volumes of a service. The workers of the slots whose identities change get their assignments again.
+    pub(super) fn set_volumes(&mut self, service: &str, all: ServiceVolumes) {
+        let before = self.volumes.clone();
+        self.volumes.set(service, all);
+        let Some(record) = self.service(service).cloned() else { return };
+        for (slot, own) in self.volumes.slots_of(service) {
+            if before.of_slot(service, slot).is_some_and(|old| old.identities != own.identities) {
+                for replica in record.slots.get(&slot).into_iter().flat_map(|one| &one.replicas) {
+                    let item = Assignment::of(&record, slot, replica);
+                    self.assignments.set(self.applied_index, replica.grant.node, item);
+                }
+            }
+        }
+    }
+
     /// Whether a replica would start on another node than the one with its volumes.
     pub(super) fn misses_volumes(&self, service: &ServiceRecord, new: &NewReplica) -> bool {
         self.volumes.of_slot(&service.name, new.slot).is_some_and(|own| own.node != new.grant.node)
             && service.spec(new.version).is_ok_and(Spec::has_named_volumes)
     }
 
-    /// Record the volumes that new replicas get.
-    pub(super) fn note_volumes(&mut self, service: &ServiceRecord, starts: &[NewReplica]) {
+    /// Record the volumes that new replicas get, and the identities that a step brings.
+    pub(super) fn note_volumes(&mut self, service: &ServiceRecord, step: &ServiceStep) {
         let mut changed = None;
-        for new in starts {
+        for new in &step.start {
+            // The leader starts a held slot only once the hold has gone unrenewed.
+            if self.volumes.of_slot(&service.name, new.slot).is_some_and(|own| own.hold.is_some()) {
+                let all = changed.get_or_insert_with(|| self.volumes.of_service(&service.name));
+                all.entry(new.slot).and_modify(SlotVolumes::end_hold);
+            }
             for name in service.spec(new.version).into_iter().flat_map(Spec::named_volumes) {
                 let own = self.volumes.of_slot(&service.name, new.slot);
                 if own.is_none_or(|own| !own.names.contains_key(name)) {
                     let all = changed.get_or_insert_with(|| self.volumes.of_service(&service.name));
-                    let first = SlotVolumes { node: new.grant.node, names: [].into() };
+                    let first = SlotVolumes::on(new.grant.node);
                     all.entry(new.slot).or_insert(first).names.insert(name.to_owned(), self.now);
                 }
             }
         }
+        for VolumeNote { slot, name, node, identity } in &step.volumes {
+            let all = changed.get_or_insert_with(|| self.volumes.of_service(&service.name));
+            if let Some(own) = all.get_mut(slot)
+                && own.node == *node
+                && own.names.contains_key(name)
+                && own
+                    .identities
+                    .get(name)
+                    .is_none_or(|known| identity.made && (!known.made || known.id == 0))
+            {
+                own.identities.insert(name.clone(), *identity);
+            }
+        }
         if let Some(all) = changed {
-            self.volumes.set(&service.name, all);
+            self.set_volumes(&service.name, all);
         }
     }
 
@@ -132,6 +209,7 @@ impl State {
         if self.volume_use(service, slot, name) == VolumeUse::InUse {
             return Err(Refusal::VolumeInUse { name: whole });
         }
+        all.entry(slot).and_modify(|own| own.identities.retain(|one, _| one != name));
         all.retain(|_, own| !own.names.is_empty());
         self.volumes.set(service, all);
         let detail = format!("remove volume {name} of slot {slot}");

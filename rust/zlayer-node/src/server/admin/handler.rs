@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use zlayer_core::command::{Command, HeldLock, Outcome};
 use zlayer_core::record::ServerRecord;
+use zlayer_core::state::State;
 use zlayer_raft::{ControlLog, MembershipError, ProposeError, Replicated, backup};
 
 use super::members::{addresses, document, joining, local_document, transfer_to_any};
@@ -15,7 +16,7 @@ use crate::answers::members::{Transferred, WallClock};
 use crate::clock::Clock;
 use crate::options::MemberOptions;
 use crate::requests::{AdminError, AdminRequest, AdminResponse};
-use crate::server::services::{job_queries, news, queue_queries, scheduler};
+use crate::server::services::{job_queries, news, queue_queries, scheduler, volume_queries};
 use crate::server::session::state::Sessions;
 use crate::server::software::Software;
 
@@ -55,6 +56,9 @@ pub(crate) async fn handle_admin_request(
         AdminRequest::Service(query) => return scheduler::service(&admin.services, &query).await,
         AdminRequest::Queue(query) => return queue_queries::queue(&admin.services, query).await,
         AdminRequest::Usage(query) => return queue_queries::usage(&admin.services, query).await,
+        AdminRequest::Volumes(query) => {
+            return volume_queries::volumes(&admin.services, query).await;
+        }
         AdminRequest::Jobs(query) => return job_queries::jobs(&admin.services, query).await,
         AdminRequest::Job(query) => return job_queries::job(&admin.services, query).await,
         AdminRequest::ServiceNews(after) => {
@@ -85,7 +89,11 @@ pub(crate) async fn handle_admin_request(
             replicated.add_learner(id, raft_addr, api_addr)
         }
         AdminRequest::Promote { ids } => replicated.promote(ids.into_iter().collect()),
-        AdminRequest::Remove { id, even_without_quorum, actor } => {
+        AdminRequest::Remove { id, even_without_quorum, even_with_volumes, actor } => {
+            let check = |state: &State| state.check_no_volumes_on(id, "--abandon-volumes");
+            if !even_with_volumes && let Err(refusal) = log.state().with_state(check) {
+                return Ok(Outcome::Refused { refusal }.into());
+            }
             remove(log, replicated, id, even_without_quorum, actor).await?;
             return Ok(Outcome::Done.into());
         }
@@ -137,7 +145,7 @@ async fn save_backup(
     log.read_barrier().await?;
     let state = log.state();
     let saved = tokio::task::spawn_blocking(move || {
-        let copy = state.with_state(zlayer_core::state::State::clone);
+        let copy = state.with_state(State::clone);
         backup::save(&path, &copy, Clock::unix())
     });
     let failed = |why: String| AdminError::Backup { why };

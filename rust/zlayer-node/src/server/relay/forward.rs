@@ -245,6 +245,7 @@ impl Forwarder {
                 | AdminRequest::Job(_)
                 | AdminRequest::Queue(_)
                 | AdminRequest::Usage(_)
+                | AdminRequest::Volumes(_)
                 | AdminRequest::ChangeService(_),
             ) if state.feature_level() < MAX => Some(Refusal::FeatureLevelTooLow {
                 command: "this request".into(),
@@ -292,6 +293,7 @@ impl Forwarder {
                     | AdminRequest::Jobs(_)
                     | AdminRequest::Queue(_)
                     | AdminRequest::Usage(_)
+                    | AdminRequest::Volumes(_)
                     | AdminRequest::Job(_)
                     | AdminRequest::ServiceNews(_)
             ) | ControlRequest::WorkerReports(_)

@@ -6,9 +6,10 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use tokio::time::{interval, sleep};
 use zlayer_core::command::{Command, Outcome};
-use zlayer_core::feature_level::ANNOUNCED_FROM;
+use zlayer_core::feature_level::{ANNOUNCED_FROM, FeatureLevel};
 use zlayer_core::job::{HISTORY_LEVEL, RESULTS_LEVEL};
 use zlayer_core::record::{Inventory, NodeId};
+use zlayer_core::service::VOLUME_IDENTITY_LEVEL;
 
 use super::forward::Forwarder;
 use crate::requests::{AdminResponse, WorkerReportsRequest};
@@ -40,19 +41,25 @@ impl ReportRelay {
         let reports = &self.services.sessions.worker_reports;
         let has_vote = self.services.sessions.mode.has_common_log();
         let mut again = interval(REPEAT_INTERVAL);
+        // Reports went out without their volumes, which the leader could not read yet.
+        let mut lacks_volumes = false;
         loop {
             tokio::select! {
                 () = self.services.common.stopping.cancelled() => return,
                 Ok(()) = leadership.changed() => reports.reset(),
                 _ = again.tick(), if !has_vote => reports.reset(),
                 () = reports.changed() => {}
-                () = sleep(RETRY_INTERVAL), if reports.has_deferred() => {}
+                () = sleep(RETRY_INTERVAL), if reports.has_deferred() || lacks_volumes => {}
+            }
+            if lacks_volumes && self.level_of_leader() >= VOLUME_IDENTITY_LEVEL {
+                lacks_volumes = false;
+                reports.reset();
             }
             if self.is_level_raised() {
                 reports.release_deferred();
             }
             self.send_inventories().await;
-            while self.send_reports().await {}
+            while self.send_reports(&mut lacks_volumes).await {}
         }
     }
 
@@ -60,13 +67,22 @@ impl ReportRelay {
         self.services.common.state.with_state(|state| state.feature_level() >= ANNOUNCED_FROM)
     }
 
+    fn level_of_leader(&self) -> FeatureLevel {
+        self.services.sessions.mode.level_of_leader(&self.services.common)
+    }
+
     /// Send the next reports; return whether more may be there.
-    async fn send_reports(&self) -> bool {
+    async fn send_reports(&self, lacks_volumes: &mut bool) -> bool {
         let mut reports = self.services.sessions.worker_reports.take();
         if reports.is_empty() || self.services.common.stopping.is_cancelled() {
             return false;
         }
-        let level = self.services.sessions.mode.level_of_leader(&self.services.common);
+        let level = self.level_of_leader();
+        if level < VOLUME_IDENTITY_LEVEL {
+            for (_, report) in &mut reports {
+                *lacks_volumes |= !std::mem::take(&mut report.volumes).is_empty();
+            }
+        }
         if level < RESULTS_LEVEL {
             reports.iter_mut().for_each(|(_, report)| report.drop_results());
         }

@@ -179,6 +179,7 @@ fn needs_leader(request: &ControlRequest) -> bool {
                 | AdminRequest::Jobs(_)
                 | AdminRequest::Queue(_)
                 | AdminRequest::Usage(_)
+                | AdminRequest::Volumes(_)
                 | AdminRequest::Job(_)
                 | AdminRequest::ServiceNews(_)
         ),

@@ -249,20 +249,15 @@ pub(super) fn message(
     let is_any_lost = !fleet.view.lost.is_empty();
     let stays = service.replicas().take_while(|_| is_any_lost).find(|(_, replica)| {
         let spec = service.spec(replica.version);
-        fleet.view.lost.contains_key(&replica.grant.node)
-            && spec.is_ok_and(|spec| stays_when_lost(spec) || spec.has_named_volumes())
+        fleet.view.lost.contains_key(&replica.grant.node) && spec.is_ok_and(stays_when_lost)
     });
     let stays = stays.map(|(slot, replica)| {
         let (name, node) = (local_name(&service.name), fleet.names.of(replica.grant.node));
-        match service.spec(replica.version).ok().and_then(|spec| spec.named_volumes().next()) {
-            Some(volume) => {
-                format!("volume {name}.{slot}.{volume} is on node {node}, which is lost")
-            }
-            None => format!("{name}.{slot} may still run on node {node}, which is lost: {STAYS}"),
-        }
+        format!("{name}.{slot} may still run on node {node}, which is lost: {STAYS}")
     });
     let others = [failure, hold_note(service), stays].map(|text| text.map(Explanation::from));
-    Explanation::joined([awaited, shortage].into_iter().chain(others))
+    let volumes = fleet.volume_trouble(service);
+    Explanation::joined([volumes, awaited, shortage].into_iter().chain(others))
 }
 
 /// Explain a hold that the service's `update` settings do not.

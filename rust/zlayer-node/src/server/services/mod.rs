@@ -23,3 +23,4 @@ pub(super) mod scheduler;
 pub(super) mod state;
 pub(super) mod table;
 mod verdicts;
+pub(super) mod volume_queries;

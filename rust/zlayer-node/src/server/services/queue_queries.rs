@@ -49,7 +49,7 @@ pub(crate) async fn usage(
 }
 
 /// Answer from the planner, once the leadership is confirmed. `read` returns none while that can't answer yet.
-async fn answer(
+pub(super) async fn answer(
     services: &Arc<Services>,
     project: Option<String>,
     read: impl FnOnce(&Planner, &StateView, MonoMs) -> Option<AdminResponse> + Send + 'static,

@@ -85,6 +85,9 @@ impl<'a> Judge<'a> {
                 self.name_of(replica.node)
             )
         };
+        if let Some(trouble) = fleet.volume_trouble(service) {
+            return Some(trouble);
+        }
         if let Some(replica) = facts.failing {
             let status = fleet.statuses.get(&replica.fence);
             let said = status.filter(|status| !status.detail.is_empty());

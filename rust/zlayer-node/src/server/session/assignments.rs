@@ -11,6 +11,7 @@ use zlayer_wire::v1::{
 };
 
 use crate::wire_records::assignment_to_wire;
+use crate::wire_volumes::identities_to_wire;
 
 /// Size from which on a response is sent in parts, bytes. Chosen: with the largest declaration it stays below the limit of a
 /// message.
@@ -74,7 +75,16 @@ fn parts(
         }
         bytes += ASSIGNMENT_BYTES;
         bytes += item.lane.as_ref().map_or(0, |lane| LANE_BYTES + lane.tasks.len() * RANGE_BYTES);
-        part.set.push(assignment_to_wire(item));
+        let mut wire = assignment_to_wire(item);
+        if !state.volumes().is_empty()
+            && let Some(service) = state.service_by_id(item.service)
+            && let Some(own) = state.volumes().of_slot(&service.name, item.slot)
+        {
+            wire.volumes = identities_to_wire(own);
+            bytes +=
+                wire.volumes.iter().map(|one| ASSIGNMENT_BYTES + one.name.len()).sum::<usize>();
+        }
+        part.set.push(wire);
     }
     parts.push(part);
     let last = parts.len() - 1;

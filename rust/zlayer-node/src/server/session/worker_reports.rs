@@ -127,6 +127,8 @@ impl WorkerReports {
                 let sizes = report.replicas.iter().map(|one| REPLICA_BYTES + one.detail.len());
                 bytes += sizes.sum::<usize>()
                     + (report.outcomes.len() + report.left.len()) * OUTCOME_BYTES;
+                let volumes = report.volumes.iter().map(|one| one.service.len() + one.name.len());
+                bytes += volumes.map(|names| REPLICA_BYTES + names).sum::<usize>();
                 taken.push((node, report.clone()));
             }
         }

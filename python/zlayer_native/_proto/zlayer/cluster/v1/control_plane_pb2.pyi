@@ -244,6 +244,7 @@ class ReplicaReport(_message.Message):
     DRAINING_FIELD_NUMBER: _builtins.int
     RESTARTING_FIELD_NUMBER: _builtins.int
     OUTCOMES_FIELD_NUMBER: _builtins.int
+    VOLUMES_FIELD_NUMBER: _builtins.int
     LEFT_FIELD_NUMBER: _builtins.int
     revision: _builtins.int
     """Revision of the assignments that the worker has applied: it has asked the replicas to stop that must stop, and has
@@ -266,6 +267,12 @@ class ReplicaReport(_message.Message):
         """
 
     @_builtins.property
+    def volumes(self) -> _containers.RepeatedCompositeFieldContainer[Global___DiskVolume]:
+        """The copies of named volumes on the worker's disk, from feature level 6 on. If they don't all fit into the message,
+        those of assigned replicas come first.
+        """
+
+    @_builtins.property
     def left(self) -> _containers.RepeatedCompositeFieldContainer[Global___LeftFiles]:
         """The files that the tasks of lanes have left on the node. Optional. Send a lane's entry along with its last outcome,
         and repeat it while the lane is assigned, and for a minute after files were deleted.
@@ -279,11 +286,12 @@ class ReplicaReport(_message.Message):
         draining: _builtins.bool = ...,
         restarting: _builtins.bool = ...,
         outcomes: _abc.Iterable[Global___TaskOutcome] | None = ...,
+        volumes: _abc.Iterable[Global___DiskVolume] | None = ...,
         left: _abc.Iterable[Global___LeftFiles] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["draining", b"draining", "left", b"left", "outcomes", b"outcomes", "replicas", b"replicas", "restarting", b"restarting", "revision", b"revision"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["draining", b"draining", "left", b"left", "outcomes", b"outcomes", "replicas", b"replicas", "restarting", b"restarting", "revision", b"revision", "volumes", b"volumes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -336,6 +344,50 @@ class LeftFiles(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___LeftFiles: _TypeAlias = LeftFiles  # noqa: Y015
+
+@_typing.final
+class DiskVolume(_message.Message):
+    """A copy of a named volume. Sent by the worker."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SERVICE_FIELD_NUMBER: _builtins.int
+    SLOT_FIELD_NUMBER: _builtins.int
+    NAME_FIELD_NUMBER: _builtins.int
+    ID_FIELD_NUMBER: _builtins.int
+    SUPERSEDED_AT_FIELD_NUMBER: _builtins.int
+    STAGED_FIELD_NUMBER: _builtins.int
+    service: _builtins.str
+    """Name of its service, as in ServiceVersion."""
+    slot: _builtins.int
+    """Number of its slot."""
+    name: _builtins.str
+    """Its name in the declaration."""
+    id: _builtins.int
+    """Id of the copy, above 0. The worker gives a random one to a folder that has none."""
+    superseded_at: _builtins.int
+    """Present if it is the source of a move: the slot's `failed_moves` at that time."""
+    staged: _builtins.bool
+    """It was received by a move or an import, and has not been put to use."""
+    def __init__(
+        self,
+        *,
+        service: _builtins.str = ...,
+        slot: _builtins.int = ...,
+        name: _builtins.str = ...,
+        id: _builtins.int = ...,
+        superseded_at: _builtins.int | None = ...,
+        staged: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_superseded_at", b"_superseded_at", "superseded_at", b"superseded_at"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_superseded_at", b"_superseded_at", "id", b"id", "name", b"name", "service", b"service", "slot", b"slot", "staged", b"staged", "superseded_at", b"superseded_at"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__superseded_at: _TypeAlias = _typing.Literal["superseded_at"]  # noqa: Y015
+    _WhichOneofArgType__superseded_at: _TypeAlias = _typing.Literal["_superseded_at", b"_superseded_at"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__superseded_at) -> _WhichOneofReturnType__superseded_at | None: ...
+
+Global___DiskVolume: _TypeAlias = DiskVolume  # noqa: Y015
 
 @_typing.final
 class TaskOutcome(_message.Message):
@@ -1106,6 +1158,7 @@ class Assignment(_message.Message):
     STOPPING_FIELD_NUMBER: _builtins.int
     SUCCESSOR_VERSION_FIELD_NUMBER: _builtins.int
     LANE_FIELD_NUMBER: _builtins.int
+    VOLUMES_FIELD_NUMBER: _builtins.int
     fence: _builtins.int
     """Fencing token; increases with each replica that the cluster starts, and is never reused."""
     service_id: _builtins.int
@@ -1130,6 +1183,10 @@ class Assignment(_message.Message):
     def lane(self) -> Global___Lane:
         """Present if the replica belongs to a job. It then runs the program once for each task, one after another."""
 
+    @_builtins.property
+    def volumes(self) -> _containers.RepeatedCompositeFieldContainer[Global___AssignedVolume]:
+        """The identities of the slot's named volumes. A volume that is not listed has none yet."""
+
     def __init__(
         self,
         *,
@@ -1142,14 +1199,51 @@ class Assignment(_message.Message):
         stopping: _builtins.bool = ...,
         successor_version: _builtins.int = ...,
         lane: Global___Lane | None = ...,
+        volumes: _abc.Iterable[Global___AssignedVolume] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["lane", b"lane"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["devices", b"devices", "fence", b"fence", "lane", b"lane", "ports", b"ports", "service_id", b"service_id", "slot", b"slot", "stopping", b"stopping", "successor_version", b"successor_version", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["devices", b"devices", "fence", b"fence", "lane", b"lane", "ports", b"ports", "service_id", b"service_id", "slot", b"slot", "stopping", b"stopping", "successor_version", b"successor_version", "version", b"version", "volumes", b"volumes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___Assignment: _TypeAlias = Assignment  # noqa: Y015
+
+@_typing.final
+class AssignedVolume(_message.Message):
+    """Which data a replica may start on. Set by the server."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: _builtins.int
+    ID_FIELD_NUMBER: _builtins.int
+    MADE_FIELD_NUMBER: _builtins.int
+    FAILED_MOVES_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    """Name of the volume in the declaration."""
+    id: _builtins.int
+    """Id of its copy; 0 for whichever the worker has under this name."""
+    made: _builtins.bool
+    """If false, the worker makes an empty copy with this id and reports it, and starts the replica once this is true. If
+    true, the worker never makes it.
+    """
+    failed_moves: _builtins.int
+    """A mark as superseded is void if its number is lower than this."""
+    def __init__(
+        self,
+        *,
+        name: _builtins.str = ...,
+        id: _builtins.int = ...,
+        made: _builtins.bool = ...,
+        failed_moves: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["failed_moves", b"failed_moves", "id", b"id", "made", b"made", "name", b"name"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___AssignedVolume: _TypeAlias = AssignedVolume  # noqa: Y015
 
 @_typing.final
 class Lane(_message.Message):

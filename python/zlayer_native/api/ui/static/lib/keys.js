@@ -10,6 +10,7 @@ export const SECTIONS = [
   { key: "s", name: "Services", path: ["services"] },
   { key: "j", name: "Jobs", path: ["jobs"] },
   { key: "q", name: "Queue", path: ["queue"] },
+  { key: "v", name: "Volumes", path: ["volumes"] },
   { key: "c", name: "Servers", path: ["servers"] },
   { key: "e", name: "Events", path: ["events"] },
 ];

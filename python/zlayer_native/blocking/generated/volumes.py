@@ -1,0 +1,73 @@
+"""Written by tools/gen_blocking.py from the asynchronous classes. Do not edit."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable
+from typing import Any, BinaryIO
+
+import zlayer_native.cluster.volumes as original
+from zlayer_native._process_bound import ProcessBound
+from zlayer_native._public import public_blocking
+from zlayer_native.blocking.loop import EventLoopThread
+from zlayer_native.cluster.volumes import Volume, VolumeAdoption, VolumeCopy
+
+
+@public_blocking
+class ClusterVolumes(ProcessBound):
+    """The same as `zlayer_native.ClusterVolumes`, without asyncio; usable from any thread."""
+
+    def __init__(self, cluster: Any, loop: EventLoopThread) -> None:
+        self._inner: original.ClusterVolumes = cluster.volumes
+        self._loop = loop
+
+    def _describe(self) -> str:
+        return self._inner._describe()
+
+    def list(self, *, sizes: bool = False) -> list[Volume]:
+        """Return the volumes, and then the data that was found; `sizes` asks their workers."""
+        return self._loop.run(self._inner.list(sizes=sizes))
+
+    def export(
+        self,
+        name: str,
+        to: str | os.PathLike[str] | BinaryIO,
+        *,
+        stop: bool = False,
+        on_progress: Callable[[int, int | None], None] | None = None,
+    ) -> VolumeCopy:
+        """Write a volume as a tar archive, to an open file or to a path that it gets once whole."""
+        return self._loop.run(self._inner.export(name, to, stop=stop, on_progress=on_progress))
+
+    def import_(
+        self,
+        name: str,
+        source: str | os.PathLike[str] | BinaryIO,
+        *,
+        node: int | str | None = None,
+        on_progress: Callable[[int, int | None], None] | None = None,
+    ) -> VolumeCopy:
+        """Replace a volume's data by a tar archive. Its replica restarts once that is unpacked."""
+        return self._loop.run(self._inner.import_(name, source, node=node, on_progress=on_progress))
+
+    def move(
+        self,
+        name: str,
+        to: int | str | None = None,
+        *,
+        on_progress: Callable[[int, int | None], None] | None = None,
+    ) -> VolumeCopy:
+        """Move a slot's volumes to a node, or to any that suits. Its replica stops meanwhile."""
+        return self._loop.run(self._inner.move(name, to, on_progress=on_progress))
+
+    def adopt(self, name: str, node: int | str | None = None) -> VolumeAdoption:
+        """Make data that was found on a node the volume's own. It needs the scope `admin`."""
+        return self._loop.run(self._inner.adopt(name, node))
+
+    def adopt_all(self) -> tuple[VolumeAdoption, ...]:
+        """Adopt the found volumes of all projects, but for those that `adopt` has to name."""
+        return self._loop.run(self._inner.adopt_all())
+
+    def remove(self, name: str, *, force: bool = False, node: int | str | None = None) -> None:
+        """Delete a volume and its data, or with `node` only the data that was found there."""
+        self._loop.run(self._inner.remove(name, force=force, node=node))

@@ -1,0 +1,227 @@
+"""`zlayerd volume export`, `import` and `move`."""
+
+from __future__ import annotations
+
+import contextlib
+import sys
+from collections.abc import Callable, Iterator, Mapping
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any, BinaryIO
+
+import typer
+
+from zlayer_native.api_client.client import Api
+from zlayer_native.api_client.connection import Remote
+from zlayer_native.api_client.paths import volume_path
+from zlayer_native.cli import options, output, suggestions
+from zlayer_native.cli.output import Format
+from zlayer_native.cli.output.confirm import check_can_ask, confirm
+from zlayer_native.cli.output.transfer import transfer_bar
+from zlayer_native.errors import Refused, ZLayerError
+from zlayer_native.process import text
+
+if TYPE_CHECKING:
+    from zlayer_native.api_client.volumes import HttpVolumes
+    from zlayer_native.following.volumes import Tell
+
+Name = Annotated[
+    str,
+    typer.Argument(
+        metavar="VOLUME",
+        autocompletion=suggestions.volumes,
+        help="Service, slot and name of the volume, such as db.0.data.",
+    ),
+]
+_UNCHANGED = "nothing was changed"
+
+
+def node_option(flag: str, about: str) -> Any:
+    """Return an option that takes a node's ID or name."""
+    return typer.Option(flag, metavar="NODE", autocompletion=suggestions.nodes, help=about)
+
+
+@contextlib.contextmanager
+def _transfers(api: Api) -> Iterator[tuple[HttpVolumes, Callable[[str], Tell]]]:
+    """Provide the volumes, and for a label what shows its notes and its progress."""
+    from zlayer_native.api_client.volumes import HttpVolumes
+    from zlayer_native.cli.following import backend_of
+    from zlayer_native.cli.verbs.inside.signals import Signals
+
+    def tell_of(label: str) -> Tell:
+        async def tell(news: Mapping[str, Any]) -> None:
+            if "note" in news:
+                output.note(news["note"])
+            elif "done" in news:
+                show(label, news["done"], news["whole"])
+
+        return tell
+
+    signals = Signals()
+    with transfer_bar() as show, signals.handled():
+        signals.release()
+        try:
+            yield HttpVolumes(backend_of(api)), tell_of
+        except BrokenPipeError:
+            raise
+        except OSError as error:
+            what = error.filename or "the archive"
+            raise Refused(f"{what}: {error.strerror}", code="failed") from None
+
+
+def export(
+    remote: Remote,
+    name: Name,
+    file: Annotated[
+        Path | None,
+        typer.Option(
+            "--file",
+            "-f",
+            metavar="FILE",
+            help="Write to this file, which appears once it is whole.",
+        ),
+    ] = None,
+    stop: Annotated[
+        bool, typer.Option("--stop", help="Stop the volume's replica during the export.")
+    ] = False,
+) -> None:
+    """Write a volume to standard output as a tar archive, with owners, modes and links.
+
+    The copy of a volume in use may be inconsistent, unless you use --stop. The replica starts
+    again when the export ends, however it ends.
+
+    Examples:
+        zlayerd volume export db.0.data --stop > db.tar
+        zlayerd volume export db.0.data --file db.tar
+    """
+    from zlayer_native.cli.following import complete
+    from zlayer_native.inside.whole_file import whole_file
+
+    if file is None and sys.stdout.isatty():
+        raise typer.BadParameter("an archive is not for a terminal: redirect it, or use --file")
+    with (
+        remote.connect() as api,
+        _transfers(api) as (volumes, tell_of),
+        whole_file(file) if file else contextlib.nullcontext(sys.stdout.buffer) as archive,
+    ):
+
+        async def write(chunk: bytes) -> None:
+            archive.write(chunk)
+
+        complete(volumes.export(name, write, tell_of(name), stop=stop))
+        archive.flush()
+
+
+def import_(
+    remote: Remote,
+    name: Name,
+    file: Annotated[
+        Path | None,
+        typer.Option("--file", "-f", metavar="FILE", help="Read this file, not standard input."),
+    ] = None,
+    node: Annotated[
+        str | None,
+        node_option("--node", "Node for a volume that does not exist yet, or whose node is lost."),
+    ] = None,
+    yes: options.Yes = False,
+    form: options.Output = Format.TABLE,
+) -> None:
+    """Replace a volume's data with a tar archive from standard input.
+
+    The archive is unpacked beside the volume while the replica runs. Only when it is whole does
+    the replica stop, and start again on the new data. A cut or damaged archive changes nothing.
+
+    Examples:
+        zlayerd volume import db.0.data < db.tar
+        zlayerd volume import db.0.data --file db.tar --node worker-2 --yes
+    """
+    from zlayer_native.cli.following import complete
+    from zlayer_native.following.volumes import read_chunks, size_of
+
+    if file is None and sys.stdin.isatty():
+        raise typer.BadParameter("expected a tar archive on standard input, or --file")
+    with remote.connect() as api:
+        if not yes:
+            project = api.project_query.get("project")
+            _ask_terminal(
+                f"Replace all data of volume {name}{f' in project {project}' if project else ''}?"
+            )
+        with _transfers(api) as (volumes, tell_of), _opened(file) as archive:
+            chunks, size = read_chunks(archive.read), size_of(archive)
+            done = complete(volumes.import_(name, chunks, tell_of(name), node=node, size=size))
+    told = f"{name}: imported {text.size(done['bytes'])} on node {done['node']}"
+    output.outcome(form, done, name, told)
+
+
+def _opened(file: Path | None) -> BinaryIO:
+    """Open it without a buffer, whose lock a blocked reader would hold when the command ends."""
+    return open(file or sys.stdin.fileno(), "rb", buffering=0, closefd=file is not None)
+
+
+def _ask_terminal(question: str) -> None:
+    """Ask on the terminal itself: standard input may be the archive."""
+    archive = sys.stdin
+    with contextlib.ExitStack() as stack:
+        if not archive.isatty() and sys.stderr.isatty():
+            with contextlib.suppress(OSError):
+                sys.stdin = stack.enter_context(Path("/dev/tty").open())
+        try:
+            check_can_ask(yes=False)
+            confirm(question, refused=_UNCHANGED)
+        finally:
+            sys.stdin = archive
+
+
+def move(
+    remote: Remote,
+    name: Name,
+    to: Annotated[
+        str | None,
+        node_option("--to", "Node to move it to; by default, any that can run its replica."),
+    ] = None,
+    yes: options.Yes = False,
+    form: options.Output = Format.TABLE,
+) -> None:
+    """Move a volume to another node, with the other volumes of its slot.
+
+    The replica is stopped during the copy, and starts on the new node once the copy is whole. The
+    old copy is then deleted. If the move is cut, the replica starts again where it was.
+
+    Example:
+        zlayerd volume move db.0.data --to worker-2
+    """
+    from zlayer_native.cli.following import complete
+
+    check_can_ask(yes)
+    with remote.connect() as api:
+        if not yes:
+            item = api.get(volume_path(name))
+            size = "size unknown" if item["size_bytes"] is None else text.size(item["size_bytes"])
+            confirm(
+                f"Stop {item['service']}.{item['slot']} of project {item['project']}, and move"
+                f" {name} ({size}) from {item['node'] or item['node_id']}"
+                f" to {to or 'another node'}?",
+                refused=_UNCHANGED,
+            )
+        with _transfers(api) as (volumes, tell_of):
+            done = complete(volumes.move(name, tell_of(name), to=to))
+    output.outcome(form, done, name, _moved(done))
+
+
+def _moved(done: Mapping[str, Any]) -> str:
+    return f"{', '.join(done['names'])}: on node {done['node']}, {text.size(done['bytes'])} moved"
+
+
+def move_all(api: Api, node_ids: list[int]) -> bool:
+    """Move all volumes off these nodes, and say what happens; return whether all have moved."""
+    from zlayer_native.cli.following import each
+    from zlayer_native.following.volumes import move_off
+
+    have_moved = True
+    with _transfers(api) as (volumes, tell_of):
+        for node_id in node_ids:
+            for volume, done in each(move_off(volumes, node_id, tell_of)):
+                have_moved &= not isinstance(done, ZLayerError)
+                told = f"not moved: {done}" if isinstance(done, ZLayerError) else _moved(done)
+                project = "" if volume["project"] == "default" else f"project {volume['project']}: "
+                output.note(project + told)
+    return have_moved

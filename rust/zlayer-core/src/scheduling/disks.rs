@@ -1,0 +1,101 @@
+//! The volumes that workers have reported on their disks.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::record::{NodeId, NodeRecord};
+use crate::service::{DiskVolume, VOLUME_IDENTITY_LEVEL, Volumes};
+
+/// What each worker has reported last. It is kept while the node is away, until the node is removed.
+#[derive(Debug, Default)]
+pub struct Disks {
+    by_node: BTreeMap<NodeId, Vec<DiskVolume>>,
+    /// The nodes that have a copy of any volume of a service.
+    by_service: BTreeMap<String, BTreeSet<NodeId>>,
+    /// Nodes whose workers know no identities, and report no volumes.
+    older: BTreeSet<NodeId>,
+}
+
+impl Disks {
+    /// Take a worker's report; return the services for which it has changed.
+    pub(super) fn take(&mut self, node: NodeId, volumes: &[DiskVolume]) -> BTreeSet<String> {
+        if self.by_node.get(&node).map_or(&[][..], Vec::as_slice) == volumes {
+            return BTreeSet::new();
+        }
+        let before = self.by_node.remove(&node).unwrap_or_default();
+        for one in &before {
+            if let Some(nodes) = self.by_service.get_mut(&one.service)
+                && nodes.remove(&node)
+                && nodes.is_empty()
+            {
+                self.by_service.remove(&one.service);
+            }
+        }
+        for one in volumes {
+            self.by_service.entry(one.service.clone()).or_default().insert(node);
+        }
+        if !volumes.is_empty() {
+            self.by_node.insert(node, volumes.to_vec());
+        }
+        before.iter().chain(volumes).map(|one| one.service.clone()).collect()
+    }
+
+    /// Forget the copies on a node out of contact that an operator has given up: they were a volume's own `before`.
+    pub(super) fn forget_given_up(&mut self, node: NodeId, before: &Volumes, now: &Volumes) {
+        let stays = |copy: &&DiskVolume| !before.names(node, copy) || now.names(node, copy);
+        let kept: Vec<DiskVolume> = self.on(node).iter().filter(stays).cloned().collect();
+        self.take(node, &kept);
+    }
+
+    /// Forget the nodes that are no members any more.
+    pub(super) fn retain(&mut self, is_member: impl Fn(NodeId) -> bool) {
+        let known = self.by_node.keys().chain(&self.older).copied();
+        for id in known.filter(|id| !is_member(*id)).collect::<Vec<_>>() {
+            self.follow(id, None);
+        }
+    }
+
+    /// Take a node over from the control state; none if it was removed.
+    pub(super) fn follow(&mut self, id: NodeId, node: Option<&NodeRecord>) {
+        if node.is_some_and(is_older) {
+            self.older.insert(id);
+        } else {
+            self.older.remove(&id);
+        }
+        if node.is_none() {
+            self.take(id, &[]);
+        }
+    }
+
+    /// Whether a node's worker knows no identities.
+    pub fn is_older(&self, node: NodeId) -> bool {
+        self.older.contains(&node)
+    }
+
+    /// Return the number of copies on a node.
+    pub fn count_on(&self, node: NodeId) -> usize {
+        self.by_node.get(&node).map_or(0, Vec::len)
+    }
+
+    /// Return all copies, in order of their nodes.
+    pub fn all(&self) -> impl Iterator<Item = (NodeId, &DiskVolume)> {
+        self.by_node.iter().flat_map(|(node, all)| all.iter().map(move |one| (*node, one)))
+    }
+
+    /// Return the copies on one node.
+    pub fn on(&self, node: NodeId) -> &[DiskVolume] {
+        self.by_node.get(&node).map_or(&[], Vec::as_slice)
+    }
+
+    /// Return the copies of a service's volumes, in order of their nodes.
+    pub fn of_service(&self, service: &str) -> Vec<(NodeId, &DiskVolume)> {
+        let nodes = self.by_service.get(service).into_iter().flatten();
+        let copies = nodes.flat_map(|node| self.on(*node).iter().map(move |one| (*node, one)));
+        copies.filter(|(_, one)| one.service == service).collect()
+    }
+}
+
+/// Whether a node runs services with a version that knows no identities.
+pub(super) fn is_older(node: &NodeRecord) -> bool {
+    let inventory = node.inventory.as_ref();
+    inventory.is_some_and(|inventory| inventory.feature_level < Some(VOLUME_IDENTITY_LEVEL))
+}

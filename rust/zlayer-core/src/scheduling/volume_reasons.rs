@@ -1,0 +1,127 @@
+//! Why a slot waits for its volumes, and the ways out.
+
+use crate::advice::{Advice, AdviceVerb, Explanation};
+use crate::placement::PlacementReason;
+use crate::project::local_name;
+use crate::record::NodeId;
+use crate::rollout::Stage;
+use crate::service::{DiskVolume, ServiceRecord, SlotVolumes, Spec};
+
+use super::fleet_state::FleetState;
+use super::obstacles::Wanted;
+use super::volumes::has_record;
+
+/// Waiting slots whose volumes are looked at for one reason. Chosen.
+const EXPLAINED_MAX: usize = 100;
+
+impl FleetState {
+    /// Say why a replica that has a node does not run on its volumes.
+    pub fn volume_trouble(&self, service: &ServiceRecord) -> Option<Explanation> {
+        let mut slots = self.view.volumes.slots_of(&service.name);
+        slots.find_map(|(slot, own)| {
+            let replica = service.slots.get(&slot)?.replicas.last()?;
+            let stage = self.view.replicas.get(&replica.fence).map(|seen| seen.stage);
+            let serves = matches!(stage, Some(Stage::Healthy { .. }))
+                && !self.view.not_ready.contains(&own.node);
+            let spec = service.spec(replica.version).ok().filter(|_| !serves)?;
+            self.trouble_of_slot(service, spec, slot)
+        })
+    }
+
+    /// Say why its volumes keep a slot without a node.
+    pub(super) fn awaited_volume(&self, wanted: &Wanted<'_>) -> Option<Explanation> {
+        let Wanted { service, spec, slots, avoid, .. } = *wanted;
+        let slots = if spec.has_named_volumes() { slots } else { &[] };
+        let mut explained = slots.iter().take(EXPLAINED_MAX);
+        if let Some(why) = explained.find_map(|slot| self.trouble_of_slot(service, spec, *slot)) {
+            return Some(why);
+        }
+        let own = |slot: &u32| Some((*slot, self.view.volumes.of_slot(&service.name, *slot)?));
+        let (slot, own) = slots.iter().find_map(own)?;
+        let name = format!("{}.{slot}.{}", local_name(&service.name), own.names.keys().next()?);
+        let mut misses = self.fleet.misses(service.id, &spec.demand(), Some(own.node), avoid);
+        misses.retain(|miss| miss.node == own.node && miss.reason != PlacementReason::NotChosen);
+        let why = self.obstacles(wanted, misses).pop()?.text;
+        Some(format!("volume {name} is on node {}: {why}", self.names.of(own.node)).into())
+    }
+
+    /// Say what keeps a slot from its data, unless it is only that its node has no room or is closed.
+    fn trouble_of_slot(
+        &self,
+        service: &ServiceRecord,
+        spec: &Spec,
+        slot: u32,
+    ) -> Option<Explanation> {
+        let own = self.view.volumes.of_slot(&service.name, slot);
+        let seen = self.holds.get(&service.name).and_then(|holds| holds.get(&slot));
+        let is_held =
+            own.is_some_and(|own| own.hold.is_some()) && seen.is_none_or(|seen| !seen.has_ended);
+        let found = self.found_of(&service.name);
+        spec.named_volumes().find_map(|name| {
+            let volume = format!("{}.{slot}.{name}", service.name);
+            let shown = local_name(&volume);
+            if is_held {
+                return Some(format!("volume {shown} is being copied").into());
+            }
+            let found = Self::in_the_way(&found, spec, (slot, name));
+            // What a move has left behind is the last choice.
+            let best = found.iter().min_by_key(|(node, copy)| {
+                (copy.superseded_at.is_some(), copy.is_staged, self.view.not_ready.contains(node))
+            });
+            let is_made = |own: &&SlotVolumes| {
+                has_record(Some(own), name)
+                    && (own.identities.get(name).is_none_or(|identity| identity.made)
+                        || !self.is_member(own.node)
+                        || self.view.lost.contains_key(&own.node))
+            };
+            let Some(own) = own.filter(is_made) else {
+                let (node, copy) = best?;
+                let discard = Self::on_copy(AdviceVerb::VolumeDiscardFound, *node, copy);
+                let text = format!("to delete it, run {discard}");
+                let adopt = self.adoption(*node, copy);
+                let adopt = adopt.after(&format!("volume {shown} would start empty, but "));
+                return Explanation::joined(
+                    [adopt, Explanation::new(text).advising(discard)].map(Some),
+                );
+            };
+            let node = self.names.of(own.node);
+            let (what, mend) = if !self.is_member(own.node) {
+                (format!("is on node {node}, which was removed"), "")
+            } else if self.view.lost.contains_key(&own.node) {
+                (format!("is on node {node}, which is lost"), "start that node; or ")
+            } else if self.has_data(&service.name, slot, name) == Some(false) {
+                (format!("is missing on node {node}"), "mount or restore its disk; or ")
+            } else {
+                return None;
+            };
+            if let Some((node, copy)) = best {
+                return Some(
+                    self.adoption(*node, copy).after(&format!("volume {shown} {what}, and ")),
+                );
+            }
+            let import = Advice::new(AdviceVerb::VolumeImport, &volume);
+            let discard = Advice::new(AdviceVerb::VolumeDiscard, &volume);
+            let text = format!(
+                "volume {shown} {what}: {mend}restore an export with {import}; to start without \
+                 the data, run {discard}"
+            );
+            Some(Explanation::new(text).advising(import).advising(discard))
+        })
+    }
+
+    fn adoption(&self, node: NodeId, copy: &DiskVolume) -> Explanation {
+        let what = match copy.superseded_at {
+            Some(_) => "a copy from before a move, which may be out of date,",
+            None => "data for it",
+        };
+        let adopt = Self::on_copy(AdviceVerb::VolumeAdopt, node, copy);
+        let node = self.names.of(node);
+        Explanation::new(format!("{what} was found on node {node}: to use that, run {adopt}"))
+            .advising(adopt)
+    }
+
+    /// Make advice about a found copy. It has the node's id, since a machine that enrols again keeps its name.
+    fn on_copy(verb: AdviceVerb, node: NodeId, copy: &DiskVolume) -> Advice {
+        Advice::new(verb, format!("{}.{}.{}", copy.service, copy.slot, copy.name)).with(node)
+    }
+}

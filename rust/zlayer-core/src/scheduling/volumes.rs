@@ -1,0 +1,212 @@
+//! The leader's decisions about named volumes: which identities to record, and which slots must not start.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::placement::{Miss, PlacementReason, ReasonKind};
+use crate::reconcile::PlanBug;
+use crate::record::NodeId;
+use crate::rollout::Stage;
+use crate::service::{
+    DiskVolume, HOLD_MS, Kind, NewReplica, ServiceRecord, SlotVolumes, Spec, VolumeIdentity,
+    VolumeNote,
+};
+use crate::time::MonoMs;
+
+use super::fleet_state::{FleetState, SeenHold};
+use super::obstacles::Wanted;
+
+/// Time for which a restored cluster makes no new volume while a node has yet to report its disk, milliseconds. Chosen: longer
+/// than workers take to reconnect.
+const RESTORED_MS: u64 = 15_000;
+
+impl FleetState {
+    /// Return the copies of a service's volumes that no record names.
+    pub fn found_of(&self, service: &str) -> Vec<(NodeId, &DiskVolume)> {
+        let mut copies = self.disks.of_service(service);
+        copies.retain(|(node, copy)| !self.view.volumes.names(*node, copy));
+        copies
+    }
+
+    /// Whether a volume's worker has reported its own data. None if that is not known.
+    pub fn has_data(&self, service: &str, slot: u32, name: &str) -> Option<bool> {
+        let own = self.view.volumes.of_slot(service, slot)?;
+        let is_known = self.has_reported(own.node)
+            && !self.disks.is_older(own.node)
+            && !self.is_silent(own.node)
+            && !self.view.not_ready.contains(&own.node)
+            && own.identities.get(name).is_some_and(|identity| identity.made);
+        let is_it = |copy: &DiskVolume| {
+            (&*copy.service, copy.slot, &*copy.name) == (service, slot, name)
+                && self.view.volumes.names(own.node, copy)
+        };
+        is_known.then(|| self.disks.on(own.node).iter().any(is_it))
+    }
+
+    /// Return the found copies that keep a slot from making this volume anew.
+    pub(super) fn in_the_way<'a>(
+        found: &[(NodeId, &'a DiskVolume)],
+        spec: &Spec,
+        (slot, name): (u32, &str),
+    ) -> Vec<(NodeId, &'a DiskVolume)> {
+        let concerns = |(node, copy): &(NodeId, &DiskVolume)| {
+            // A node that enrols again has another id, and so another slot.
+            let is_of_slot =
+                copy.slot == slot || spec.kind == Kind::PerNode && *node == NodeId::from(slot);
+            is_of_slot && copy.name == name
+        };
+        found.iter().copied().filter(concerns).collect()
+    }
+
+    /// Set [`crate::reconcile::View::held`] and `withheld` for a decision about this service.
+    pub(super) fn look_at_volumes(&mut self, service: &ServiceRecord, now: MonoMs) {
+        let before = self.holds.remove(&service.name).unwrap_or_default();
+        let holds: BTreeMap<u32, SeenHold> = (self.view.volumes.slots_of(&service.name))
+            .filter_map(|(slot, own)| {
+                let hold = own.hold?;
+                let known = before.get(&slot).filter(|seen| seen.hold == hold);
+                let since = known.map_or(now, |seen| seen.since);
+                Some((slot, SeenHold { hold, since, has_ended: now.since(since) >= HOLD_MS }))
+            })
+            .collect();
+        let held = holds.iter().filter(|(_, seen)| !seen.has_ended).map(|(slot, _)| *slot);
+        self.view.held = held.collect();
+        self.view.withheld = self.withheld(service, now);
+        if !holds.is_empty() {
+            self.holds.insert(service.name.clone(), holds);
+        }
+    }
+
+    /// Return the slots that would make a new volume, although its data may be there already.
+    fn withheld(&self, service: &ServiceRecord, now: MonoMs) -> BTreeSet<u32> {
+        let spec = service.spec(service.rollout.target()).ok();
+        let Some(spec) = spec.filter(|spec| spec.has_named_volumes() && self.identifies) else {
+            return BTreeSet::new();
+        };
+        if self.view.planted.is(PlanBug::FoundVolumeIgnored) {
+            return BTreeSet::new();
+        }
+        let found = self.found_of(&service.name);
+        let is_early = self.view.unconfirmed.iter().any(|(node, doubt)| {
+            !self.has_reported(*node)
+                && !self.view.not_ready.contains(node)
+                && now.since(doubt.since) < RESTORED_MS
+        });
+        let of_copies = found.iter().flat_map(|(node, copy)| {
+            [Some(copy.slot), u32::try_from(*node).ok().filter(|_| spec.kind == Kind::PerNode)]
+        });
+        let slots = of_copies.flatten().chain(0..if is_early { service.wanted } else { 0 });
+        let waits = |slot: &u32| {
+            let own = self.view.volumes.of_slot(&service.name, *slot);
+            let mut new = spec.named_volumes().filter(|name| !has_record(own, name));
+            new.any(|name| is_early || !Self::in_the_way(&found, spec, (*slot, name)).is_empty())
+        };
+        slots.filter(waits).collect()
+    }
+
+    /// Return the identities that an entry with these starts has to record. `new_id` is the id of the volumes that it makes.
+    pub(super) fn volume_notes(
+        &self,
+        service: &ServiceRecord,
+        starts: &[NewReplica],
+        new_id: u64,
+    ) -> Vec<VolumeNote> {
+        let mut notes = BTreeMap::new();
+        if !self.identifies || service.job.is_some() {
+            return Vec::new();
+        }
+        let inherited = VolumeIdentity { id: 0, made: true };
+        for new in starts {
+            let (node, own) = (new.grant.node, self.view.volumes.of_slot(&service.name, new.slot));
+            for name in service.spec(new.version).into_iter().flat_map(Spec::named_volumes) {
+                if !has_record(own, name) && !self.disks.is_older(node) {
+                    let identity = VolumeIdentity { id: new_id, made: false };
+                    notes.insert((new.slot, name), (node, identity));
+                } else if has_record(own, name)
+                    && own.is_some_and(|own| !own.identities.contains_key(name))
+                {
+                    notes.insert((new.slot, name), (node, inherited));
+                }
+            }
+        }
+        let is_forgetful = self.view.planted.is(PlanBug::MadeVolumeForgotten);
+        for (slot, own) in self.view.volumes.slots_of(&service.name).filter(|_| !is_forgetful) {
+            for name in own.names.keys().map(String::as_str) {
+                let is_made = own.identities.get(name).is_some_and(|identity| identity.made);
+                if is_made && own.id_of(name) != 0 {
+                    continue;
+                }
+                let is_it = |copy: &&DiskVolume| {
+                    (&copy.service, copy.slot, &*copy.name) == (&service.name, slot, name)
+                        && self.view.volumes.names(own.node, copy)
+                };
+                if let Some(copy) = self.disks.on(own.node).iter().find(is_it) {
+                    let identity = VolumeIdentity { id: copy.id, made: true };
+                    notes.insert((slot, name), (own.node, identity));
+                } else if !is_made && self.runs_on(service, slot, name) {
+                    notes.insert((slot, name), (own.node, inherited));
+                }
+            }
+        }
+        let into_note = |((slot, name), (node, identity)): ((u32, &str), _)| VolumeNote {
+            slot,
+            name: name.to_owned(),
+            node,
+            identity,
+        };
+        notes.into_iter().map(into_note).collect()
+    }
+
+    /// Whether a healthy replica has this volume.
+    fn runs_on(&self, service: &ServiceRecord, slot: u32, name: &str) -> bool {
+        let has_it = |spec: &Spec| spec.named_volumes().any(|one| one == name);
+        let mut replicas = service.slots.get(&slot).into_iter().flat_map(|slot| &slot.replicas);
+        replicas.any(|replica| {
+            let stage = self.view.replicas.get(&replica.fence).map(|seen| seen.stage);
+            matches!(stage, Some(Stage::Healthy { .. }))
+                && service.spec(replica.version).is_ok_and(has_it)
+        })
+    }
+
+    /// Find a node on which a slot could run after a move: `to`, or else the one with the fewest volumes.
+    ///
+    /// # Errors
+    /// Why it could not run there, or on the node that comes closest.
+    pub fn target_of_move(
+        &self,
+        service: &ServiceRecord,
+        slot: u32,
+        to: Option<NodeId>,
+    ) -> Result<NodeId, String> {
+        let spec = service.spec(service.rollout.target()).map_err(|error| error.to_string())?;
+        if spec.kind == Kind::PerNode {
+            return Err("a slot of a per_node service belongs to its node".to_owned());
+        }
+        let source = self.view.volumes.of_slot(&service.name, slot).map(|own| own.node);
+        let avoid = BTreeMap::new();
+        let mut misses = self.fleet.misses(service.id, &spec.demand(), None, &avoid);
+        misses.retain(|miss| {
+            to.map_or(Some(miss.node) != source && !self.disks.is_older(miss.node), |to| {
+                miss.node == to
+            })
+        });
+        // The replica that moves still counts for its zone.
+        let fits = |reason: &PlacementReason| {
+            *reason == PlacementReason::NotChosen
+                || to.is_some() && reason.kind() == ReasonKind::MaxPerZone
+        };
+        let able = misses.iter().filter(|miss| fits(&miss.reason)).map(|miss| miss.node);
+        if let Some(node) = able.min_by_key(|node| self.disks.count_on(*node)) {
+            return Ok(node);
+        }
+        let wanted = Wanted { service, spec, slots: &[], run: None, avoid: &avoid };
+        let nearest = misses.into_iter().min_by_key(Miss::distance);
+        Err(match self.obstacles(&wanted, nearest.into_iter().collect()).pop() {
+            Some(one) => format!("node {}: {}", self.names.of(one.miss.node), one.text),
+            None => "there is no other node that can take a volume".to_owned(),
+        })
+    }
+}
+
+pub(super) fn has_record(own: Option<&SlotVolumes>, name: &str) -> bool {
+    own.is_some_and(|own| own.names.contains_key(name))
+}

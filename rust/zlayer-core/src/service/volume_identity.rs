@@ -1,0 +1,107 @@
+//! What ties a named volume's record to its data, and how an operator changes that.
+//!
+//! Each copy of a volume's data has an id, which its worker keeps beside it. A slot starts only on the copy that the log names.
+//! A move or an import makes a new copy, and switches to it while a [`Hold`] keeps the slot empty.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::level_range::FeatureLevel;
+use crate::record::NodeId;
+use crate::time::UnixMs;
+
+/// Level from which on volumes have identities, and workers report those on their disks.
+pub const VOLUME_IDENTITY_LEVEL: FeatureLevel = 6;
+
+/// Time after which a hold that is not renewed ends, milliseconds. Chosen: several renewals and an election.
+pub const HOLD_MS: u64 = 15_000;
+
+/// Which data is a volume's own.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub struct VolumeIdentity {
+    /// Id of the copy. 0: a worker without identities has made it, so it is the folder of this name on its node.
+    pub id: u64,
+    /// Whether it was made. Until then its worker may make it, and starts no program on it.
+    pub made: bool,
+}
+
+/// Keeps a slot without a replica while its volumes are copied or replaced.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Hold {
+    /// Random number of the operation that has it.
+    pub token: u64,
+    /// Number of its renewals. The leader times them by its own monotonic clock.
+    pub renewals: u32,
+    /// When it was taken or renewed.
+    pub renewed_ms: UnixMs,
+    /// The data may have been marked as superseded.
+    pub is_handed_over: bool,
+}
+
+impl Hold {
+    /// Whether it was renewed lately, by the cluster's time. No data depends on this: a hold that is taken over can't switch.
+    pub fn is_fresh(&self, now: UnixMs) -> bool {
+        now.0.abs_diff(self.renewed_ms.0) < HOLD_MS
+    }
+}
+
+/// A step of an operation on the volumes of one slot.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "snake_case", deny_unknown_fields)]
+pub enum VolumeChange {
+    /// Stop the slot's replica, and start none.
+    Hold,
+    /// Keep the hold. Refused once it has ended, since a replica may have changed the data.
+    Renew,
+    /// The same, before the source of a move is marked as superseded.
+    HandOver,
+    /// End the hold, and go on with the data as it was.
+    Release,
+    /// End the hold, and go on with other copies.
+    Switch {
+        /// The node that has them.
+        node_id: NodeId,
+        /// Their ids, by the names of the volumes.
+        ids: BTreeMap<String, u64>,
+    },
+}
+
+/// An identity that the leader gives to a volume, or has learned from its worker.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct VolumeNote {
+    /// Slot of the volume.
+    pub slot: u32,
+    /// Its name in the declaration.
+    pub name: String,
+    /// Its node.
+    pub node: NodeId,
+    /// Its identity.
+    pub identity: VolumeIdentity,
+}
+
+/// A copy of a volume on a worker's disk.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub struct DiskVolume {
+    /// Qualified name of its service.
+    pub service: String,
+    /// Its slot.
+    pub slot: u32,
+    /// Its name in the declaration.
+    pub name: String,
+    /// Id of the copy.
+    pub id: u64,
+    /// If it is the source of a move: the slot's number of failed moves at that time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub superseded_at: Option<u32>,
+    /// It was received by a move or an import, and has not been put to use.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_staged: bool,
+}

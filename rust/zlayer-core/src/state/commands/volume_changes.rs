@@ -1,0 +1,116 @@
+//! Rules of moves, imports and adoptions: a slot changes its data only while it has no replica, under a hold that has not ended.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use crate::command::{Outcome, Refusal};
+use crate::event_record::EventKind;
+use crate::project::{is_qualified, local_name, project_of};
+use crate::record::NodeId;
+use crate::service::{Hold, SlotVolumes, VolumeChange, VolumeIdentity, is_volume_name};
+use crate::state::control_state::{Applied, State};
+use crate::state::rules;
+
+use super::volumes::VolumeUse;
+
+impl State {
+    pub(in crate::state) fn change_volumes(
+        &mut self,
+        (service, slot): (&str, u32),
+        token: u64,
+        change: &VolumeChange,
+    ) -> Applied {
+        if !is_qualified(service) {
+            return Err(rules::invalid("service", "the name of a service"));
+        }
+        let (mut all, now) = (self.volumes.of_service(service), self.now);
+        let label = format!("{}.{slot}", local_name(service));
+        let hold = all.get(&slot).and_then(|own| own.hold);
+        let is_own = hold.is_some_and(|hold| hold.token == token);
+        let interrupted = || {
+            let why = format!("{label} was not kept stopped, so nothing was changed: try again");
+            rules::invalid("volume", why)
+        };
+        let detail = match (change, all.get_mut(&slot)) {
+            (VolumeChange::Hold, _) if is_own => return Ok(Outcome::Done),
+            (VolumeChange::Release, _) if !is_own => return Ok(Outcome::Done),
+            (VolumeChange::Hold, Some(_)) if hold.is_some_and(|hold| hold.is_fresh(now)) => {
+                let why = format!("another command is copying the volumes of {label}: wait for it");
+                return Err(rules::invalid("volume", why));
+            }
+            (VolumeChange::Hold, Some(own)) => {
+                own.end_hold();
+                own.hold =
+                    Some(Hold { token, renewals: 0, renewed_ms: now, is_handed_over: false });
+                Some(format!("stop slot {slot} for a copy of its volumes"))
+            }
+            (VolumeChange::Renew | VolumeChange::HandOver, Some(own)) if is_own => {
+                if let Some(hold) = &mut own.hold {
+                    (hold.renewals, hold.renewed_ms) = (hold.renewals.wrapping_add(1), now);
+                    hold.is_handed_over |= *change == VolumeChange::HandOver;
+                }
+                None
+            }
+            (VolumeChange::Release, Some(own)) => {
+                own.end_hold();
+                Some(format!("start slot {slot} again with the same volumes"))
+            }
+            (VolumeChange::Switch { node_id, ids }, own) => {
+                let is_repeat = |own: &SlotVolumes| {
+                    own.node == *node_id && ids.iter().all(|(name, id)| own.id_of(name) == *id)
+                };
+                match own {
+                    Some(own) if !is_own && is_repeat(own) => return Ok(Outcome::Done),
+                    Some(_) if !is_own => return Err(interrupted()),
+                    // A slot without volumes can't be held, and says so with the token 0.
+                    None if token != 0 => return Err(interrupted()),
+                    _ => self.check_switch((service, slot), *node_id, ids)?,
+                }
+                let own = all.entry(slot).or_insert_with(|| SlotVolumes::on(*node_id));
+                (own.node, own.hold) = (*node_id, None);
+                for (name, id) in ids {
+                    own.names.entry(name.clone()).or_insert(now);
+                    own.identities.insert(name.clone(), VolumeIdentity { id: *id, made: true });
+                }
+                let names = ids.keys().map(String::as_str).collect::<Vec<_>>().join(", ");
+                Some(format!("switch volume {names} of slot {slot} to a copy on node {node_id}"))
+            }
+            _ => return Err(interrupted()),
+        };
+        self.digest.fold(&(service, slot, token, change));
+        self.set_volumes(service, all);
+        if let Some(detail) = detail {
+            // What the leader has decided for the slot meanwhile must not enter the log.
+            if let Some(record) = self.service_ids.get(service)
+                && let Some(record) = self.services.get_mut(record)
+            {
+                Arc::make_mut(record).revision = self.applied_index;
+            }
+            self.record_service_event(EventKind::ServiceChanged, service, &detail);
+        }
+        Ok(Outcome::Done)
+    }
+
+    fn check_switch(
+        &self,
+        (service, slot): (&str, u32),
+        node_id: NodeId,
+        ids: &BTreeMap<String, u64>,
+    ) -> Result<(), Refusal> {
+        if ids.is_empty() || !ids.iter().all(|(name, id)| is_volume_name(name) && *id != 0) {
+            return Err(rules::invalid("ids", "names of volumes, each with an id above 0"));
+        }
+        self.existing_project(project_of(service))?;
+        if self.node(node_id).is_none() {
+            return Err(Refusal::NodeNotFound { node_id });
+        }
+        let own = self.volumes.of_slot(service, slot);
+        let known = own.into_iter().flat_map(|own| own.names.keys());
+        let is_used = |name: &&String| self.volume_use(service, slot, name) == VolumeUse::InUse;
+        if let Some(name) = ids.keys().chain(known).find(is_used) {
+            return Err(Refusal::VolumeInUse { name: format!("{service}.{slot}.{name}") });
+        }
+        let is_new = |name: &&String| own.is_none_or(|own| !own.names.contains_key(*name));
+        self.check_volume_count(ids.keys().filter(is_new).count())
+    }
+}

@@ -1,0 +1,53 @@
+//! What the leader knows of the volumes on the workers' disks.
+
+use serde::Serialize;
+use zlayer_core::record::NodeId;
+use zlayer_core::service::DiskVolume;
+use zlayer_core::state::VolumeUse;
+
+/// The volumes on the workers' disks, compared with their records.
+#[derive(Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub(crate) struct DisksView<'a> {
+    /// Every server reads the identities of volumes.
+    pub(crate) identifies: bool,
+    /// Copies that no record names.
+    pub(crate) found: Vec<FoundCopy<'a>>,
+    /// Volumes whose workers do not have their data, as qualified `SERVICE.SLOT.NAME`.
+    pub(crate) missing: Vec<String>,
+    /// The records of the service that was asked for.
+    pub(crate) records: Vec<VolumeRecord<'a>>,
+    /// That service is of the kind `per_node`.
+    pub(crate) is_per_node: bool,
+    /// The node that the slot could move to; null if there is none, or the service was removed.
+    pub(crate) target: Option<NodeId>,
+    /// Why there is none; otherwise empty.
+    pub(crate) obstacle: String,
+}
+
+/// A copy that no record names.
+#[derive(Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub(crate) struct FoundCopy<'a> {
+    pub(crate) node_id: NodeId,
+    pub(crate) node_name: &'a str,
+    pub(crate) copy: &'a DiskVolume,
+}
+
+/// A named volume, with what an operation on it has to know.
+#[derive(Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub(crate) struct VolumeRecord<'a> {
+    pub(crate) slot: u32,
+    pub(crate) name: &'a str,
+    pub(crate) node_id: NodeId,
+    /// Id of its copy; 0 if it has none yet.
+    pub(crate) id: u64,
+    /// A mark as superseded is void if its number is lower than this.
+    pub(crate) failed_moves: u32,
+    /// An operation keeps its slot stopped.
+    pub(crate) is_held: bool,
+    pub(crate) state: VolumeUse,
+    /// Whether its worker has reported its data; null if that is not known.
+    pub(crate) has_data: Option<bool>,
+}

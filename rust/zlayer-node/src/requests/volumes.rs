@@ -1,0 +1,17 @@
+//! The question about named volumes that only the leader can answer.
+
+use serde::{Deserialize, Serialize};
+use zlayer_core::record::NodeId;
+
+/// Which volumes to tell of.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(default, deny_unknown_fields)]
+pub struct VolumesQuery {
+    /// Only those of the service with this qualified name, and also their records.
+    pub service: Option<String>,
+    /// Find a node that this slot of the service could move to.
+    pub move_slot: Option<u32>,
+    /// The only node to consider for that.
+    pub move_to: Option<NodeId>,
+}

@@ -1,0 +1,73 @@
+//! Answers the question about the volumes on the workers' disks, on the leader.
+
+use std::sync::Arc;
+
+use zlayer_core::scheduling::FleetState;
+use zlayer_core::service::Kind;
+use zlayer_core::state::State;
+use zlayer_core::time::UnixMs;
+
+use super::queue_queries::answer;
+use super::state::Services;
+use crate::answers::disks::{DisksView, FoundCopy, VolumeRecord};
+use crate::requests::{AdminError, AdminResponse, VolumesQuery};
+
+/// Found copies in one answer at most. Chosen: it stays below the limit of a message between servers.
+const FOUND_MAX: usize = 5_000;
+
+/// Compare what workers have reported with the records.
+pub(crate) async fn volumes(
+    services: &Arc<Services>,
+    query: VolumesQuery,
+) -> Result<AdminResponse, AdminError> {
+    answer(services, None, move |planner, state, now| {
+        let (fleet, time) = (planner.fleet(), planner.time(now));
+        Some(state.with_state(|state| AdminResponse::document(&view(fleet, state, time, &query))))
+    })
+    .await
+}
+
+fn view<'a>(
+    fleet: &'a FleetState,
+    state: &'a State,
+    time: UnixMs,
+    query: &VolumesQuery,
+) -> DisksView<'a> {
+    let asked = query.service.as_deref();
+    let is_asked = |service: &str| asked.is_none_or(|asked| asked == service);
+    let found = (fleet.disks.all())
+        .filter(|(node, copy)| is_asked(&copy.service) && !state.volumes().names(*node, copy))
+        .map(|(node_id, copy)| FoundCopy { node_id, node_name: fleet.names.get(node_id), copy });
+    let (mut missing, mut records) = (Vec::new(), Vec::new());
+    for (service, slot, own) in state.volumes().slots().filter(|(service, ..)| is_asked(service)) {
+        for name in own.names.keys() {
+            let has_data = fleet.has_data(service, slot, name);
+            if has_data == Some(false) {
+                missing.push(format!("{service}.{slot}.{name}"));
+            }
+            records.extend(asked.map(|_| VolumeRecord {
+                slot,
+                name,
+                node_id: own.node,
+                id: own.id_of(name),
+                failed_moves: own.failed_moves,
+                is_held: own.hold.is_some_and(|hold| hold.is_fresh(state.stamp().max(time))),
+                state: state.volume_use(service, slot, name),
+                has_data,
+            }));
+        }
+    }
+    let service = asked.and_then(|name| state.service(name));
+    let spec = service.and_then(|service| service.spec(service.rollout.target()).ok());
+    let target = service.zip(query.move_slot);
+    let target = target.map(|(service, slot)| fleet.target_of_move(service, slot, query.move_to));
+    DisksView {
+        identifies: fleet.identifies,
+        found: found.take(FOUND_MAX).collect(),
+        missing,
+        records,
+        is_per_node: spec.is_some_and(|spec| spec.kind == Kind::PerNode),
+        target: target.clone().and_then(Result::ok),
+        obstacle: target.and_then(Result::err).unwrap_or_default(),
+    }
+}

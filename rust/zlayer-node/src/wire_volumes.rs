@@ -1,0 +1,41 @@
+//! Named volumes on the wire: their identities in assignments, and the copies in a worker's report.
+
+use zlayer_core::service::{DiskVolume, SlotVolumes};
+use zlayer_wire::{Message, v1};
+
+/// Bytes that a copy takes in a report beside its own.
+const FRAMING_BYTES: usize = 4;
+
+/// Write the identities of a slot's volumes.
+pub(crate) fn identities_to_wire(own: &SlotVolumes) -> Vec<v1::AssignedVolume> {
+    let identities = own.identities.iter().map(|(name, identity)| v1::AssignedVolume {
+        name: name.clone(),
+        id: identity.id,
+        made: identity.made,
+        failed_moves: own.failed_moves,
+    });
+    identities.collect()
+}
+
+/// Read a reported copy; none if its names are not valid.
+pub(crate) fn disk_volume_of(wire: &v1::DiskVolume) -> Option<DiskVolume> {
+    let v1::DiskVolume { service, slot, name, id, superseded_at, staged } = wire.clone();
+    Some(DiskVolume { service, slot, name, id, superseded_at, is_staged: staged })
+        .filter(DiskVolume::is_valid)
+}
+
+/// Write as many of the first copies as fit into `room` bytes; return them with the bytes that they take.
+pub(crate) fn disk_to_wire(volumes: &[DiskVolume], room: usize) -> (Vec<v1::DiskVolume>, usize) {
+    let (mut written, mut taken) = (Vec::new(), 0);
+    for DiskVolume { service, slot, name, id, superseded_at, is_staged } in volumes.iter().cloned()
+    {
+        let wire = v1::DiskVolume { service, slot, name, id, superseded_at, staged: is_staged };
+        let bytes = wire.encoded_len() + FRAMING_BYTES;
+        if taken + bytes > room {
+            break;
+        }
+        taken += bytes;
+        written.push(wire);
+    }
+    (written, taken)
+}

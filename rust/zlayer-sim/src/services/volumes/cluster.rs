@@ -1,0 +1,228 @@
+//! A leader, its log, and machines with disks.
+
+use std::fmt;
+
+use zlayer_core::command::{Command, Outcome};
+use zlayer_core::record::{Inventory, Liveness, NodeId};
+use zlayer_core::scheduling::{Decision, Planner, ServiceRequest};
+use zlayer_core::service::{
+    Run, ServiceVerb, SlotVolumes, Spec, VOLUME_IDENTITY_LEVEL, Volume, VolumeChange,
+};
+use zlayer_core::time::{MonoMs, UnixMs};
+
+use super::bug::VolumeBug;
+use super::machine::{Machine, SERVICE, VOLUME};
+use super::truth::{Checked, EMPTY, Truth};
+use crate::Ms;
+use crate::journal::{EPOCH_MS, Journal};
+use crate::rng::SimRng;
+
+/// Length of a step.
+pub(super) const TICK_MS: Ms = 500;
+const MACHINES: usize = 3;
+
+/// Figures of a world in which every invariant held.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct VolumeSummary {
+    /// Moves and imports that switched to their copies.
+    pub switched: u64,
+    /// Moves and imports that did not.
+    pub cut: u64,
+    /// Volumes that were adopted.
+    pub adopted: u64,
+    /// Restores of a backup.
+    pub restores: u64,
+    /// Removals of nodes that were refused.
+    pub refused: u64,
+}
+
+impl fmt::Display for VolumeSummary {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { switched, cut, adopted, restores, refused } = self;
+        write!(
+            f,
+            "{switched} transfers done, {cut} cut, {adopted} volumes adopted, {restores} restores, \
+             {refused} removals refused"
+        )
+    }
+}
+
+pub(super) struct Cluster {
+    pub(super) now: Ms,
+    pub(super) journal: Journal,
+    pub(super) planner: Planner,
+    pub(super) machines: Vec<Machine>,
+    pub(super) truth: Truth,
+    pub(super) rng: SimRng,
+    pub(super) bug: Option<VolumeBug>,
+    pub(super) facts: Vec<(Ms, String)>,
+    pub(super) summary: VolumeSummary,
+    enrolled: u64,
+}
+
+impl Cluster {
+    pub(super) fn new(rng: SimRng, bug: Option<VolumeBug>) -> Self {
+        let mut cluster = Self {
+            now: 0,
+            journal: Journal::new(),
+            planner: Planner::default(),
+            machines: (0..MACHINES)
+                .map(|_| Machine { is_up: true, ..Machine::default() })
+                .collect(),
+            truth: Truth::default(),
+            rng,
+            bug,
+            facts: Vec::new(),
+            summary: VolumeSummary::default(),
+            enrolled: 0,
+        };
+        cluster.journal.apply(0, Command::RaiseFeatureLevel { to: VOLUME_IDENTITY_LEVEL });
+        (0..MACHINES).for_each(|at| cluster.enrol(at));
+        cluster
+    }
+
+    pub(super) fn note(&mut self, fact: String) {
+        self.facts.push((self.now, fact));
+    }
+
+    /// Enrol a machine as a new node. It keeps its disk, and ends its replicas.
+    pub(super) fn enrol(&mut self, at: usize) {
+        let (jti, token) = self.journal.token(1);
+        self.journal.apply(self.now, token);
+        self.enrolled += 1;
+        let Some(node_id) = self.journal.enrol(self.now, &jti, self.enrolled) else { return };
+        let feature_level = Some(VOLUME_IDENTITY_LEVEL);
+        let inventory = Some(Inventory { feature_level, ..Inventory::default() });
+        self.journal.apply(self.now, Command::NoteInventory { node_id, inventory });
+        let machine = &mut self.machines[at];
+        (machine.node, machine.heard) = (node_id, None);
+        machine.running.clear();
+        self.note(format!("machine {at} enrols as node {node_id}"));
+    }
+
+    /// Let another server lead.
+    pub(super) fn elect(&mut self) {
+        self.planner = Planner::default();
+        for machine in &mut self.machines {
+            machine.heard = None;
+        }
+        self.note("another server leads".to_owned());
+    }
+
+    pub(super) fn record(&self, slot: u32) -> Option<SlotVolumes> {
+        self.journal.state().volumes().of_slot(SERVICE, slot).cloned()
+    }
+
+    /// Return the machine that a stream to this node reaches.
+    pub(super) fn reach(&mut self, node: NodeId) -> Option<&mut Machine> {
+        self.journal.state().node(node)?;
+        self.machines.iter_mut().find(|machine| machine.is_up && machine.node == node)
+    }
+
+    /// Whether any disk has what a slot wrote last.
+    pub(super) fn has_last(&self, slot: u32) -> bool {
+        let mut copies = self.machines.iter().flat_map(|machine| machine.copies(slot));
+        copies.any(|(_, content)| Some(content) == self.truth.last(slot))
+    }
+
+    /// Propose a step of an operation on a slot; return whether the log took it.
+    pub(super) fn change(&mut self, slot: u32, token: u64, change: VolumeChange) -> bool {
+        let fact = (change != VolumeChange::Renew).then(|| format!("slot {slot}: {change:?}"));
+        let command = Command::ChangeVolumes { service: SERVICE.to_owned(), slot, token, change };
+        let outcome = self.journal.apply(self.now, command);
+        self.facts.extend(fact.map(|fact| (self.now, format!("{fact}: {outcome:?}"))));
+        outcome == Outcome::Done
+    }
+
+    /// Declare the service with so many replicas; return whether the leader could decide.
+    pub(super) fn declare(&mut self, replicas: u32) -> Checked<bool> {
+        self.step()?;
+        let mut spec = Spec::new(Run::Exec(vec!["database".into()]));
+        spec.volumes.insert(VOLUME.to_owned(), Volume::default());
+        (spec.update.healthy_for_ms, spec.update.parallel) = (0, replicas.max(1));
+        let request = ServiceRequest {
+            name: SERVICE.to_owned(),
+            verb: ServiceVerb::Apply { replicas: Some(replicas), spec: Box::new(spec) },
+            actor: String::new(),
+            force: false,
+            dry_run: false,
+            if_revision: None,
+        };
+        let now = MonoMs(self.now);
+        let draft = self.planner.draft(self.journal.state(), &request, now).ok();
+        let Some(decision) = draft.and_then(|draft| self.planner.decide(draft, now)) else {
+            return Ok(false);
+        };
+        self.note(format!("apply with {replicas} replicas"));
+        self.commit(&decision).map(|()| true)
+    }
+
+    fn commit(&mut self, decision: &Decision) -> Checked {
+        let change = &decision.change;
+        let start: Vec<_> = change.start.iter().map(|new| (new.slot, new.grant.node)).collect();
+        for (slot, _) in &start {
+            // No leader can know of data that the log has forgotten, and that no worker has reported to it.
+            let last = self.truth.last(*slot);
+            let tells = |machine: &Machine| {
+                machine.heard.is_some() && machine.copies(*slot).any(|(_, one)| Some(one) == last)
+            };
+            if self.record(*slot).is_none() && !self.machines.iter().any(tells) {
+                self.truth.offer(*slot, EMPTY);
+                // The manual has the operator delete it. Else two copies would both be the last.
+                for machine in &mut self.machines {
+                    machine.disk.remove(slot);
+                }
+            }
+        }
+        if !start.is_empty() || !change.stop.is_empty() {
+            self.note(format!("start {start:?}, stop {:?}", change.stop));
+        }
+        match self.journal.apply(self.now, decision.command.clone()) {
+            Outcome::Written { .. } => {}
+            outcome => return Err(("progress", format!("the log refuses: {outcome:?}"))),
+        }
+        self.planner.committed(decision, self.journal.state(), MonoMs(self.now));
+        Ok(())
+    }
+
+    pub(super) fn step(&mut self) -> Checked {
+        self.now += TICK_MS;
+        #[cfg(feature = "planted-bugs")]
+        self.planner.plant(match self.bug {
+            Some(VolumeBug::FoundIgnored) => {
+                Some(zlayer_core::reconcile::PlanBug::FoundVolumeIgnored)
+            }
+            Some(VolumeBug::MadeForgotten) => {
+                Some(zlayer_core::reconcile::PlanBug::MadeVolumeForgotten)
+            }
+            _ => None,
+        });
+        let nodes: Vec<NodeId> = self.journal.state().nodes().map(|node| node.id).collect();
+        for node in nodes {
+            let to =
+                if self.reach(node).is_some() { Liveness::Ready } else { Liveness::Unreachable };
+            self.journal.set_liveness(self.now, node, to);
+        }
+        let (state, now) = (self.journal.state(), MonoMs(self.now));
+        let mut reports = Vec::new();
+        for machine in &mut self.machines {
+            if state.node(machine.node).is_none() {
+                machine.heard = None;
+                machine.running.clear();
+            } else if machine.is_up {
+                let report = machine.step(state, &mut self.truth, self.bug)?;
+                if machine.heard.as_ref() != Some(&report) {
+                    reports.push((machine.node, machine.heard.insert(report).clone()));
+                }
+            }
+        }
+        self.planner.set_time(now, UnixMs(EPOCH_MS + self.now));
+        self.planner.take_reports(state, now, &reports);
+        for draft in self.planner.take_due(state, now) {
+            if let Some(decision) = self.planner.decide(draft, now) {
+                self.commit(&decision)?;
+            }
+        }
+        Ok(())
+    }
+}

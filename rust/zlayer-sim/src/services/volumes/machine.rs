@@ -1,0 +1,140 @@
+//! A machine with its disk, and the worker that starts replicas on it.
+
+use std::collections::BTreeMap;
+
+use zlayer_core::record::NodeId;
+use zlayer_core::scheduling::{NodeReport, ReplicaCause, ReplicaState, ReplicaStatus};
+use zlayer_core::service::{DiskVolume, SlotVolumes};
+use zlayer_core::state::State;
+
+use super::bug::VolumeBug;
+use super::truth::{Checked, Content, EMPTY, Truth};
+
+/// Names of the service and of its volume.
+pub(super) const SERVICE: &str = "db";
+pub(super) const VOLUME: &str = "data";
+
+/// A copy of one slot's volume.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Data {
+    pub(super) id: u64,
+    pub(super) superseded_at: Option<u32>,
+    pub(super) content: Content,
+}
+
+impl Data {
+    pub(super) fn new(id: u64, content: Content) -> Self {
+        Self { id, superseded_at: None, content }
+    }
+
+    pub(super) fn is_stale(&self, own: &SlotVolumes) -> bool {
+        self.superseded_at.is_some_and(|at| at >= own.failed_moves)
+    }
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Machine {
+    pub(super) node: NodeId,
+    pub(super) is_up: bool,
+    /// The volumes' folders, by slot.
+    pub(super) disk: BTreeMap<u32, Data>,
+    /// Whole copies beside them, by slot and id.
+    pub(super) staged: BTreeMap<(u32, u64), Content>,
+    /// Slots of the replicas that run, by fence.
+    pub(super) running: BTreeMap<u64, u32>,
+    /// What the leader has heard of it.
+    pub(super) heard: Option<NodeReport>,
+}
+
+impl Machine {
+    pub(super) fn runs(&self, slot: u32) -> bool {
+        self.running.values().any(|one| *one == slot)
+    }
+
+    /// Return its copies of a slot's volume: id and content.
+    pub(super) fn copies(&self, slot: u32) -> impl Iterator<Item = (u64, Content)> {
+        let staged = self.staged.range((slot, 0)..=(slot, u64::MAX));
+        let staged = staged.map(|((_, id), content)| (*id, *content));
+        self.disk.get(&slot).map(|data| (data.id, data.content)).into_iter().chain(staged)
+    }
+
+    pub(super) fn activate(&mut self, slot: u32, id: u64) {
+        if let Some(content) = self.staged.remove(&(slot, id)) {
+            self.disk.insert(slot, Data::new(id, content));
+        }
+    }
+
+    /// Carry out what is assigned, let the replicas write, and report.
+    pub(super) fn step(
+        &mut self,
+        state: &State,
+        truth: &mut Truth,
+        bug: Option<VolumeBug>,
+    ) -> Checked<NodeReport> {
+        let assigned = state.assignments(self.node);
+        let items = || assigned.iter().flat_map(|assigned| assigned.items());
+        self.running.retain(|fence, _| items().any(|one| one.fence == *fence && !one.stopping));
+        let revision = assigned.map_or(0, |assigned| assigned.revision());
+        let mut report = NodeReport { revision, ..NodeReport::default() };
+        for item in items() {
+            let (fence, slot) = (item.fence, item.slot);
+            let own = state.volumes().of_slot(SERVICE, slot);
+            let mut cause = None;
+            if let Some(own) = own.filter(|_| !item.stopping && !self.running.contains_key(&fence))
+            {
+                match self.claim(slot, own, bug) {
+                    Ok(content) => {
+                        truth.check_start(slot, content)?;
+                        self.running.insert(fence, slot);
+                    }
+                    Err(why) => cause = Some(why),
+                }
+            }
+            let state = match self.disk.get_mut(&slot) {
+                Some(data) if self.running.contains_key(&fence) => {
+                    data.content = truth.write(slot);
+                    ReplicaState::Healthy
+                }
+                _ if item.stopping => ReplicaState::Ended,
+                _ => ReplicaState::Starting,
+            };
+            let detail = cause.map_or("", |_| "waiting").to_owned();
+            report.replicas.push(ReplicaStatus {
+                fence,
+                state,
+                restarts: 0,
+                detail,
+                cause,
+                successor: None,
+            });
+        }
+        let copy = |slot: u32, id, superseded_at, is_staged| {
+            let (service, name) = (SERVICE.to_owned(), VOLUME.to_owned());
+            DiskVolume { service, slot, name, id, superseded_at, is_staged }
+        };
+        let folders =
+            self.disk.iter().map(|(slot, one)| copy(*slot, one.id, one.superseded_at, false));
+        let staged = self.staged.keys().map(|(slot, id)| copy(*slot, *id, None, true));
+        report.volumes = folders.chain(staged).collect();
+        Ok(report)
+    }
+
+    /// Return the content that a replica may start on.
+    fn claim(
+        &mut self,
+        slot: u32,
+        own: &SlotVolumes,
+        bug: Option<VolumeBug>,
+    ) -> Result<Content, ReplicaCause> {
+        let identity = own.identities.get(VOLUME).ok_or(ReplicaCause::Node)?;
+        self.activate(slot, identity.id);
+        if !identity.made || bug == Some(VolumeBug::MissingMade) {
+            self.disk.entry(slot).or_insert(Data::new(identity.id, EMPTY));
+        }
+        let data = self.disk.get_mut(&slot);
+        let data = data.filter(|data| data.id == identity.id && !data.is_stale(own));
+        let data = data.ok_or(ReplicaCause::Node)?;
+        data.superseded_at = None;
+        if identity.made { Ok(data.content) } else { Err(ReplicaCause::Version) }
+    }
+}

@@ -1,0 +1,210 @@
+//! What happens to the cluster: faults of machines, and an operator's verbs.
+
+use zlayer_core::command::{Command, Outcome};
+use zlayer_core::record::{Liveness, NodeId};
+use zlayer_core::scheduling::Wanted;
+use zlayer_core::state::State;
+use zlayer_core::time::MonoMs;
+use zlayer_core::verdict::{HealthState, ServiceFacts};
+
+use super::bug::VolumeBug;
+use super::cluster::Cluster;
+use super::machine::{SERVICE, VOLUME};
+use super::transfer::Operation;
+use super::truth::Checked;
+
+/// Most slots.
+const SLOTS: u32 = 3;
+/// Things that happen in one world.
+const EVENTS: u32 = 60;
+/// Steps in which a cluster without faults comes to rest: a hold ends, and a failed node is tried again.
+const REST_TICKS: u32 = 200;
+
+pub(super) fn run(cluster: &mut Cluster) -> Checked {
+    cluster.declare(1)?;
+    let mut backup = None;
+    for _ in 0..EVENTS {
+        for _ in 0..cluster.rng.between(1, 8) {
+            cluster.step()?;
+        }
+        strike(cluster, &mut backup)?;
+    }
+    recover(cluster)
+}
+
+fn strike(cluster: &mut Cluster, backup: &mut Option<State>) -> Checked {
+    let at = cluster.rng.below(cluster.machines.len() as u64) as usize;
+    let (slot, node) = (cluster.rng.below(SLOTS.into()) as u32, cluster.machines[at].node);
+    match cluster.rng.below(26) {
+        0 | 1 => drop(cluster.declare(slot + 1)?),
+        2 => cluster.elect(),
+        3 | 4 => {
+            let loses_disk = cluster.rng.once_in(3);
+            let machine = &mut cluster.machines[at];
+            machine.is_up = false;
+            machine.running.clear();
+            if loses_disk {
+                machine.disk.clear();
+                machine.staged.clear();
+            }
+            cluster.note(format!("machine {at} stops; its disk is lost: {loses_disk}"));
+        }
+        5..=8 => start_machines(cluster),
+        9 => cluster.enrol(at),
+        10 => prune(cluster)?,
+        11 => {
+            cluster.journal.apply(cluster.now, Command::RemoveNode { node_id: node, force: true });
+            cluster.note(format!("node {node} is removed by force"));
+        }
+        12 | 13 => *backup = Some(cluster.journal.state().clone()),
+        14 | 15 => {
+            if let Some(backup) = backup {
+                restore(cluster, backup.clone());
+            }
+        }
+        16..=20 => Operation::new(cluster, slot, true).move_to(node)?,
+        21 => {
+            // Another node only for data that is lost.
+            let own = cluster.record(slot).filter(|_| cluster.has_last(slot));
+            if own.is_some() || !cluster.has_last(slot) {
+                Operation::new(cluster, slot, true).import(own.map_or(node, |own| own.node))?;
+            }
+        }
+        22 if !cluster.has_last(slot) => Operation::new(cluster, slot, false).give_up()?,
+        _ => adopt_all(cluster)?,
+    }
+    Ok(())
+}
+
+fn start_machines(cluster: &mut Cluster) {
+    for at in 0..cluster.machines.len() {
+        let machine = &mut cluster.machines[at];
+        if !std::mem::replace(&mut machine.is_up, true) {
+            machine.heard = None;
+        }
+        if cluster.journal.state().node(machine.node).is_none() {
+            cluster.enrol(at);
+        }
+    }
+    cluster.note("all machines are up".to_owned());
+}
+
+fn prune(cluster: &mut Cluster) -> Checked {
+    let gone = cluster.journal.state().nodes().filter(|node| node.liveness != Liveness::Ready);
+    for node_id in gone.map(|node| node.id).collect::<Vec<_>>() {
+        let has_volumes =
+            cluster.journal.state().volumes().slots().any(|(.., own)| own.node == node_id);
+        let force = cluster.bug == Some(VolumeBug::PruneForced);
+        let outcome = cluster.journal.apply(cluster.now, Command::RemoveNode { node_id, force });
+        if has_volumes && outcome == Outcome::Done {
+            return Err(("removal", format!("node {node_id} was pruned with its volumes")));
+        }
+        cluster.summary.refused += u64::from(has_volumes);
+    }
+    Ok(())
+}
+
+fn restore(cluster: &mut Cluster, backup: State) {
+    let (stamp, is_new) = (cluster.journal.state().stamp(), cluster.rng.once_in(3));
+    let restored = if is_new {
+        Ok(backup.restored(format!("zl-sim-{}", cluster.now), stamp))
+    } else {
+        backup.resumed(1, stamp)
+    };
+    let Ok(restored) = restored else { return };
+    cluster.journal.begin_with(restored);
+    cluster.summary.restores += 1;
+    cluster.note(format!("a backup is restored; as a new cluster: {is_new}"));
+    cluster.elect();
+    for at in 0..cluster.machines.len() {
+        if is_new || cluster.journal.state().node(cluster.machines[at].node).is_none() {
+            cluster.enrol(at);
+        }
+    }
+}
+
+/// As `operations/volume_adoption.py`: only a copy about which the leader's view leaves no doubt.
+fn adopt_all(cluster: &mut Cluster) -> Checked {
+    cluster.step()?;
+    for slot in 0..SLOTS {
+        let fleet = cluster.planner.fleet();
+        let mut found = fleet.found_of(SERVICE);
+        found.retain(|(_, one)| one.slot == slot && one.superseded_at.is_none() && !one.is_staged);
+        let [(node, copy)] = found[..] else { continue };
+        let (id, has_data) = (copy.id, fleet.has_data(SERVICE, slot, VOLUME));
+        let may_return = cluster.record(slot).is_some_and(|own| {
+            has_data.is_none()
+                && cluster.journal.state().node(own.node).is_some()
+                && own.id_of(VOLUME) != id
+        });
+        let is_there = |cluster: &mut Cluster| {
+            cluster.reach(node).is_some_and(|one| one.copies(slot).any(|(own, _)| own == id))
+        };
+        if has_data != Some(true) && !may_return && is_there(cluster) {
+            Operation::new(cluster, slot, false).adopt(node, id)?;
+        }
+    }
+    Ok(())
+}
+
+/// End the faults, and do what the reasons say until every slot runs.
+fn recover(cluster: &mut Cluster) -> Checked {
+    start_machines(cluster);
+    for _ in 0..REST_TICKS {
+        if cluster.declare(SLOTS)? {
+            break;
+        }
+    }
+    rest(cluster)?;
+    if !waiting(cluster).is_empty() {
+        check_told(cluster)?;
+    }
+    for slot in waiting(cluster) {
+        let last = cluster.truth.last(slot);
+        let copies = cluster.machines.iter().flat_map(|machine| {
+            machine.copies(slot).map(|(id, content)| (machine.node, id, content))
+        });
+        let copies: Vec<(NodeId, u64, u64)> = copies.collect();
+        match copies.into_iter().find(|(.., content)| Some(*content) == last) {
+            Some((node, id, _)) => Operation::new(cluster, slot, false).adopt(node, id)?,
+            None => Operation::new(cluster, slot, false).give_up()?,
+        }
+    }
+    rest(cluster)?;
+    match waiting(cluster)[..] {
+        [] => Ok(()),
+        ref slots => Err(("progress", format!("the slots {slots:?} do not run"))),
+    }
+}
+
+fn rest(cluster: &mut Cluster) -> Checked {
+    for _ in 0..REST_TICKS {
+        cluster.step()?;
+        if waiting(cluster).is_empty() {
+            break;
+        }
+    }
+    Ok(())
+}
+
+fn waiting(cluster: &Cluster) -> Vec<u32> {
+    (0..SLOTS).filter(|slot| !cluster.machines.iter().any(|one| one.runs(*slot))).collect()
+}
+
+fn check_told(cluster: &Cluster) -> Checked {
+    let (planner, now) = (&cluster.planner, MonoMs(cluster.now));
+    let missing = || ("progress", "the service is gone".to_owned());
+    let service = cluster.journal.state().service(SERVICE).ok_or_else(missing)?;
+    let spec = service.spec(service.rollout.target()).map_err(|_| missing())?;
+    let slots = planner.memory(SERVICE).map_or(&[][..], |memory| &memory.pending_slots);
+    let wanted = Wanted { service, spec, slots, run: None, avoid: &[].into() };
+    let reason = planner.fleet().volume_trouble(service).map(|why| why.to_string());
+    let reason = reason.or_else(|| Some(planner.fleet().shortage(&wanted)?.to_string()));
+    let health = ServiceFacts::of(planner, service, now).verdict().health;
+    let is_told = reason.as_ref().is_some_and(|reason| reason.contains("`zlayerd volume"));
+    if cluster.bug.is_none() && (health == HealthState::Ok || !is_told) {
+        let slots = waiting(cluster);
+        return Err(("told", format!("the slots {slots:?} wait; it is {health:?}: {reason:?}")));
+    }
+    Ok(())
+}

@@ -1,0 +1,217 @@
+//! What a server does for `volume move`, `import`, `adopt` and `rm`. The cluster goes on between the steps.
+
+use zlayer_core::command::Command;
+use zlayer_core::record::NodeId;
+use zlayer_core::service::{HOLD_MS, VolumeChange};
+use zlayer_core::state::VolumeUse;
+
+use super::bug::VolumeBug;
+use super::cluster::{Cluster, TICK_MS};
+use super::machine::{SERVICE, VOLUME};
+use super::truth::{Checked, Content};
+
+/// Steps for which the end of a replica is waited for.
+const STOP_TICKS: u32 = 20;
+
+/// Why an operation does not go on.
+enum End {
+    /// It has failed, and tidies up.
+    Failed,
+    /// Its server has died.
+    Killed,
+    Broken((&'static str, String)),
+}
+
+/// An operation on one slot.
+pub(super) struct Operation<'a> {
+    cluster: &'a mut Cluster,
+    slot: u32,
+    token: u64,
+    /// Id of the copy that it makes.
+    id: u64,
+    has_faults: bool,
+}
+
+impl<'a> Operation<'a> {
+    pub(super) fn new(cluster: &'a mut Cluster, slot: u32, has_faults: bool) -> Self {
+        let id = 1 + cluster.rng.below(1 << 52);
+        let token = if cluster.record(slot).is_some() { id } else { 0 };
+        Self { cluster, slot, token, id, has_faults }
+    }
+
+    /// Let time pass before the next step. The server may die meanwhile, or stall until its hold has ended.
+    fn pause(&mut self) -> Result<(), End> {
+        let fault = if self.has_faults { self.cluster.rng.below(25) } else { u64::MAX };
+        let ticks = match fault {
+            0 => return Err(End::Killed),
+            1 => return Err(End::Failed),
+            2 | 3 => HOLD_MS / TICK_MS + 10,
+            _ => 1,
+        };
+        if fault == 4 {
+            self.cluster.elect();
+        }
+        (0..ticks).try_for_each(|_| self.cluster.step().map_err(End::Broken))
+    }
+
+    fn change(&mut self, change: VolumeChange) -> Result<(), End> {
+        self.cluster.change(self.slot, self.token, change).then_some(()).ok_or(End::Failed)
+    }
+
+    fn hold(&mut self) -> Result<(), End> {
+        if self.token == 0 {
+            return Ok(());
+        }
+        self.change(VolumeChange::Hold)?;
+        for _ in 0..STOP_TICKS {
+            let state = self.cluster.journal.state();
+            if state.volume_use(SERVICE, self.slot, VOLUME) != VolumeUse::InUse {
+                return Ok(());
+            }
+            self.pause()?;
+            self.change(VolumeChange::Renew)?;
+        }
+        Err(End::Failed)
+    }
+
+    fn switch(&mut self, node_id: NodeId, id: u64) -> Result<(), End> {
+        self.change(VolumeChange::Switch { node_id, ids: [(VOLUME.to_owned(), id)].into() })
+    }
+
+    /// Stage a copy, unless it would replace data that the command does not name.
+    fn stage(&mut self, target: NodeId, content: Content) -> Result<(), End> {
+        let own = self.cluster.record(self.slot).filter(|own| own.node == target);
+        let machine = self.cluster.reach(target).ok_or(End::Failed)?;
+        let there = machine.disk.get(&self.slot).filter(|data| data.superseded_at.is_none());
+        if there.is_some_and(|data| own.is_none_or(|own| own.id_of(VOLUME) != data.id)) {
+            return Err(End::Failed);
+        }
+        machine.staged.insert((self.slot, self.id), content);
+        Ok(())
+    }
+
+    /// Release the hold, and put the staged copy to use or drop it. Return whether the server has lived, and whether it switched.
+    fn finish(&mut self, end: Result<(), End>, target: NodeId) -> Checked<(bool, bool)> {
+        let has_switched =
+            self.cluster.record(self.slot).is_some_and(|own| own.id_of(VOLUME) == self.id);
+        match end {
+            Err(End::Broken(broken)) => return Err(broken),
+            Err(End::Killed) => return Ok((false, has_switched)),
+            Ok(()) | Err(End::Failed) => {}
+        }
+        self.cluster.change(self.slot, self.token, VolumeChange::Release);
+        if let Some(machine) = self.cluster.reach(target) {
+            if has_switched {
+                machine.activate(self.slot, self.id);
+            }
+            machine.staged.remove(&(self.slot, self.id));
+        }
+        Ok((true, has_switched))
+    }
+
+    fn count(&mut self, has_switched: bool) {
+        self.cluster.summary.switched += u64::from(has_switched);
+        self.cluster.summary.cut += u64::from(!has_switched);
+    }
+
+    pub(super) fn move_to(mut self, target: NodeId) -> Checked {
+        let Some(source) = self.cluster.record(self.slot).map(|own| own.node) else {
+            return Ok(());
+        };
+        if source == target || self.cluster.reach(source).is_none() {
+            return Ok(());
+        }
+        let had_last = self.cluster.has_last(self.slot);
+        let end = self.copy_and_switch(source, target);
+        let (has_lived, has_switched) = self.finish(end, target)?;
+        self.count(has_switched);
+        let is_careless = self.cluster.bug == Some(VolumeBug::RefusalIgnored);
+        if has_lived
+            && (has_switched || is_careless)
+            && let Some(machine) = self.cluster.reach(source)
+            && !machine.runs(self.slot)
+        {
+            machine.disk.remove(&self.slot);
+        }
+        if had_last && !self.cluster.has_last(self.slot) {
+            return Err((
+                "last_copy",
+                format!("a move has deleted the data of slot {}", self.slot),
+            ));
+        }
+        Ok(())
+    }
+
+    fn copy_and_switch(&mut self, source: NodeId, target: NodeId) -> Result<(), End> {
+        let (slot, bug) = (self.slot, self.cluster.bug);
+        self.hold()?;
+        let own = self.cluster.record(slot).ok_or(End::Failed)?;
+        self.pause()?;
+        let machine =
+            self.cluster.reach(source).filter(|one| !one.runs(slot)).ok_or(End::Failed)?;
+        let data = machine.disk.get(&slot).copied();
+        let data = data.filter(|data| data.id == own.id_of(VOLUME) && !data.is_stale(&own));
+        self.stage(target, data.ok_or(End::Failed)?.content)?;
+        self.pause()?;
+        if bug == Some(VolumeBug::HoldTakenAgain) {
+            self.hold()?;
+        }
+        self.change(VolumeChange::HandOver)?;
+        self.pause()?;
+        let machine =
+            self.cluster.reach(source).filter(|one| !one.runs(slot)).ok_or(End::Failed)?;
+        if bug != Some(VolumeBug::SourceUnmarked) {
+            machine.disk.get_mut(&slot).ok_or(End::Failed)?.superseded_at = Some(own.failed_moves);
+        }
+        self.pause()?;
+        self.switch(target, self.id)?;
+        self.pause()
+    }
+
+    pub(super) fn import(mut self, target: NodeId) -> Checked {
+        let content = self.cluster.truth.fresh();
+        let mut steps = || {
+            self.stage(target, content)?;
+            self.pause()?;
+            self.hold()?;
+            self.pause()?;
+            self.switch(target, self.id)?;
+            self.cluster.truth.offer(self.slot, content);
+            self.pause()
+        };
+        let end = steps();
+        let (_, has_switched) = self.finish(end, target)?;
+        self.count(has_switched);
+        Ok(())
+    }
+
+    pub(super) fn adopt(mut self, node: NodeId, id: u64) -> Checked {
+        let end = self.hold().and_then(|()| self.switch(node, id));
+        if end.is_ok()
+            && let Some(machine) = self.cluster.reach(node)
+        {
+            machine.activate(self.slot, id);
+            machine.disk.entry(self.slot).and_modify(|data| data.superseded_at = None);
+            self.cluster.summary.adopted += 1;
+        }
+        self.finish(end, node).map(drop)
+    }
+
+    /// Remove the volume by force, and whatever else the disks have of it.
+    pub(super) fn give_up(mut self) -> Checked {
+        let (slot, end) = (self.slot, self.hold());
+        if end.is_ok() {
+            let (service, name) = (SERVICE.to_owned(), VOLUME.to_owned());
+            self.cluster
+                .journal
+                .apply(self.cluster.now, Command::RemoveVolume { service, slot, name });
+            self.cluster.truth.offer(slot, super::truth::EMPTY);
+            for machine in &mut self.cluster.machines {
+                machine.disk.remove(&slot);
+                machine.staged.retain(|(of, _), _| *of != slot);
+            }
+            self.cluster.note(format!("volume rm --force of slot {slot}"));
+        }
+        self.finish(end, 0).map(drop)
+    }
+}

@@ -1,0 +1,55 @@
+//! What each slot has really written.
+
+use std::collections::BTreeMap;
+
+/// A value, or a broken invariant: its name, and what was seen.
+pub(super) type Checked<T = ()> = Result<T, (&'static str, String)>;
+
+/// The state of a volume's files. Each write gives a new one.
+pub(super) type Content = u64;
+
+/// The content of a new volume.
+pub(super) const EMPTY: Content = 0;
+
+#[derive(Debug, Default)]
+pub(super) struct Truth {
+    /// What each slot has written last, unless a command has given that up.
+    last: BTreeMap<u32, Content>,
+    /// What commands have put in its place since.
+    offered: BTreeMap<u32, Vec<Content>>,
+    contents: Content,
+}
+
+impl Truth {
+    pub(super) fn last(&self, slot: u32) -> Option<Content> {
+        self.last.get(&slot).copied()
+    }
+
+    /// Return a content that nothing has had.
+    pub(super) fn fresh(&mut self) -> Content {
+        self.contents += 1;
+        self.contents
+    }
+
+    pub(super) fn write(&mut self, slot: u32) -> Content {
+        let content = self.fresh();
+        self.last.insert(slot, content);
+        self.offered.remove(&slot);
+        content
+    }
+
+    /// Note that a command has named the volume, and chosen this content for it.
+    pub(super) fn offer(&mut self, slot: u32, content: Content) {
+        self.offered.entry(slot).or_default().push(content);
+    }
+
+    pub(super) fn check_start(&self, slot: u32, content: Content) -> Checked {
+        let is_offered = self.offered.get(&slot).is_some_and(|all| all.contains(&content));
+        match self.last(slot) {
+            Some(last) if last != content && !is_offered => {
+                Err(("own_data", format!("slot {slot} starts on content {content}, not on {last}")))
+            }
+            _ => Ok(()),
+        }
+    }
+}

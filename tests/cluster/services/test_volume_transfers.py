@@ -1,0 +1,141 @@
+"""Export, import and move of volumes between real workers: docs/volumes.md."""
+
+from __future__ import annotations
+
+import io
+import os
+import subprocess
+import tarfile
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from tests.cluster.services.test_volumes import KEYS, started
+from tests.cluster.support.operating import Operator
+from tests.harness import ZLAYERD, eventually
+from tests.patience import PATIENCE
+from zlayer_native import blocking
+from zlayer_native.errors import ApiError, InvalidRequest, NodeNotFound, Refused, VolumeNotFound
+
+OTHER = {"worker-1": "worker-2", "worker-2": "worker-1"}
+
+
+def connect(operator: Operator, **options: Any) -> Any:
+    token = {} if "token" in options else {"token_file": operator.env["ZLAYER_TOKEN_FILE"]}
+    return blocking.connect(operator.env["ZLAYER_ADDR"], **token, **options)
+
+
+@pytest.fixture(scope="module")
+def api(operator: Operator) -> Iterator[Any]:
+    with connect(operator) as connection:
+        yield connection
+
+
+def folders(operator: Operator, slot: str) -> list[Path]:
+    """Returns all that the workers have of a slot's data."""
+    found = operator.folder.glob(f"*/worker/services/work/volumes/{slot}/*")
+    return [one for one in found if one.is_dir()]
+
+
+def test_a_volume_is_exported_moved_and_imported(
+    operator: Operator, api: Any, tmp_path: Path
+) -> None:
+    operator.deploy("db", **KEYS | {"volumes": {"data": {}, "wal": {}}})
+    before = started(operator, "db", 1)
+    Path(before["path"], "rows").write_bytes(rows := os.urandom(3 << 20))
+    Path(before["path"]).with_name("wal").joinpath("log").write_text("log")
+
+    operator.zlayerd("volume", "export", "db.0.data", "--stop", "--file", str(tmp_path / "db.tar"))
+    started(operator, "db", 2)
+    seen: list[tuple[int, int | None]] = []
+    done = api.volumes.move("db.0.data", on_progress=lambda *figures: seen.append(figures))
+    assert (done.names, done.node) == (("db.0.data", "db.0.wal"), OTHER[before["node"]])
+    assert 0 < seen[-1][0] <= seen[-1][1]
+    path = Path(started(operator, "db", 3)["path"])
+    assert sorted(folders(operator, "db.0")) == [path, path.with_name("wal")]
+    assert ((path / "rows").read_bytes(), (path.with_name("wal") / "log").read_text()) == (
+        rows,
+        "log",
+    )
+    assert path.stat().st_mode & 0o777 == 0o700  # PostgreSQL insists on it.
+
+    (path / "rows").write_text("spoilt")
+    (path / "newer").touch()
+    operator.zlayerd("volume", "import", "db.0.data", "--yes", "--file", str(tmp_path / "db.tar"))
+    started(operator, "db", 2)
+    assert ((path / "rows").read_bytes(), (path / "newer").exists()) == (rows, False)
+    assert sorted(folders(operator, "db.0")) == [path, path.with_name("wal")]
+
+
+def test_bad_input_changes_nothing_and_stops_nothing(operator: Operator, api: Any) -> None:
+    operator.zlayerd("node", "label", "worker-1", "disk=ssd")
+    fence = operator.deploy("firm", **KEYS, select="disk=ssd").replicas[0].fence
+    path = Path(started(operator, "firm", 1)["path"])
+    api.volumes.export("firm.0.data", archive := io.BytesIO())
+    for bad, why in ((archive.getvalue()[:-1024], "is cut"), (b"text\n" * 999_999, "no tar")):
+        with pytest.raises(InvalidRequest, match=why):
+            api.volumes.import_("firm.0.data", io.BytesIO(bad))
+    with (huge := operator.folder / "huge").open("wb") as file:
+        room = os.statvfs(path)
+        file.truncate(2 * room.f_bavail * room.f_frsize)
+    with pytest.raises(Refused, match="no room in"):
+        api.volumes.import_("firm.0.data", huge)
+    with pytest.raises(Refused, match="could not run there: node worker-2"):
+        api.volumes.move("firm.0.data", "worker-2")
+    with pytest.raises(Refused, match="on one node"):
+        api.volumes.import_("firm.0.data", io.BytesIO(archive.getvalue()), node="worker-2")
+    with pytest.raises(NodeNotFound):
+        api.volumes.move("firm.0.data", "nobody")
+    for name in ("firm.1.data", "firm", "lab..firm.0.data"):
+        with pytest.raises(VolumeNotFound):
+            api.volumes.export(name, io.BytesIO())
+    assert operator.service("firm").replicas[0].fence == fence
+    assert folders(operator, "firm.0") == [path]
+    api.services.remove("firm")
+    eventually(
+        lambda: operator.call("DELETE", "volumes/firm.0.data").is_success,
+        within=PATIENCE,
+        what="rm",
+    )
+
+
+def test_a_replica_starts_again_when_the_caller_of_an_export_dies(operator: Operator) -> None:
+    operator.deploy("cut", **KEYS)
+    with Path(started(operator, "cut", 1)["path"], "rows").open("wb") as file:
+        file.truncate(1 << 30)
+    words = [*ZLAYERD, "volume", "export", "cut.0.data", "--stop"]
+    with subprocess.Popen(words, env=os.environ | operator.env, stdout=subprocess.PIPE) as caller:
+        assert caller.stdout.read(1)
+        assert "is being copied" in operator.call("DELETE", "volumes/cut.0.data?force=true").text
+        assert "another command" in operator.call("POST", "volumes/cut.0.data/move", json={}).text
+        caller.kill()
+    Path(started(operator, "cut", 2)["path"], "rows").unlink()
+
+
+def test_a_project_reaches_only_its_own_volumes_and_a_drain_moves_all(
+    operator: Operator, api: Any
+) -> None:
+    token = operator.new_project("lab").strip()
+    operator.deploy("mine", **KEYS)
+    node = started(operator, "mine", 1)["node"]
+    with tarfile.open(fileobj=(archive := io.BytesIO()), mode="w") as tar:
+        tar.addfile(tarfile.TarInfo("seed"))
+    with connect(operator, token=token) as lab:
+        with pytest.raises(VolumeNotFound):
+            lab.volumes.export("mine.0.data", io.BytesIO())
+        with pytest.raises(ApiError, match="limited to the project lab"):
+            lab.volumes.adopt_all()
+        lab.volumes.import_("mine.0.data", io.BytesIO(archive.getvalue()), node=node)
+        assert operator.call(
+            "PUT", "services/mine", token, json={"name": "mine", **KEYS}
+        ).is_success
+        assert [(one.project, one.node) for one in lab.volumes.list()] == [("lab", node)]
+    started(operator, "mine", 1, token)
+    assert "lab/mine.0.data" in operator.refused("node", "remove", node, "--yes")
+    operator.zlayerd("node", "drain", node, "--move-volumes")
+    assert {one.node for one in api.volumes.list() if one.state != "found"} == {OTHER[node]}
+    assert Path(started(operator, "mine", 2, token)["path"], "seed").exists()
+    assert not Path(started(operator, "mine", 2)["path"], "seed").exists()
+    operator.zlayerd("node", "undrain", node)

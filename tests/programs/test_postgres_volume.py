@@ -1,0 +1,211 @@
+"""PostgreSQL under writes, through all that can happen to its volume: no row is lost."""
+
+from __future__ import annotations
+
+import contextlib
+import itertools
+import os
+import shutil
+import subprocess
+import threading
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from tests.harness import Cluster, cluster, end_guards, eventually
+from tests.patience import LONG_PATIENCE, PATIENCE
+from tests.programs.programs import Postgres
+from tests.requirements import require
+
+pytestmark = [pytest.mark.cluster, pytest.mark.timeout(900)]
+
+START = """
+test -e $VOLUME_DATA/PG_VERSION || initdb --no-sync --auth=trust -D $VOLUME_DATA
+exec postgres -D $VOLUME_DATA -h '' -k $SOCKETS
+"""
+
+
+class Database:
+    """The service `db` on the workers a and b, with a client that keeps inserting rows."""
+
+    def __init__(self, running: Cluster) -> None:
+        self.cluster, self.committed = running, set[int]()
+        self._sockets = running.root / "sockets"
+        self._sockets.mkdir()
+        shutil.chown(self._sockets, Postgres.user)
+        self._numbers = itertools.count()
+        self._workers = {name: running.start_worker(name, running.token()) for name in "ab"}
+        running.wait_placeable("a", "b", within=PATIENCE)
+        service = {
+            "name": "db",
+            "user": Postgres.user,
+            "exec": ["sh", "-ec", START],
+            "env": {
+                "SOCKETS": str(self._sockets),
+                "PATH": f"{Path(shutil.which('postgres')).resolve().parent}:/usr/bin:/bin",
+            },
+            "volumes": {"data": {}},
+            "stop": {"signal": "SIGINT", "timeout": "5m"},
+        }
+        answer = running.client.put("/api/v1/services/db", json=service)
+        assert answer.is_success, answer.text
+        self._query("create table if not exists rows (number int); select 1")
+
+    def _psql(self) -> subprocess.Popen[str]:
+        command = ["psql", "-XAtq", "-v", "ON_ERROR_STOP=1", "-h", str(self._sockets)]
+        pipes: Any = {
+            "stdin": subprocess.PIPE,
+            "stdout": subprocess.PIPE,
+            "stderr": subprocess.DEVNULL,
+        }
+        return subprocess.Popen(command, user=Postgres.user, cwd="/", text=True, **pipes)
+
+    def _query(self, text: str) -> str:
+        def ask() -> str:
+            if not any(self._sockets.iterdir()):
+                return ""
+            with self._psql() as psql:
+                return psql.communicate(text)[0]
+
+        return eventually(ask, within=LONG_PATIENCE, what=self.reason)
+
+    def reason(self) -> str:
+        return self.cluster.get("/api/v1/services/db")["verdict"]["reason"]
+
+    def rows(self) -> set[int]:
+        return {*map(int, self._query("select -1 union select number from rows").split())} - {-1}
+
+    def check(self) -> None:
+        committed = {*self.committed}
+        assert committed <= self.rows()
+
+    @contextlib.contextmanager
+    def writing(self) -> Iterator[None]:
+        """Inserts rows from before the block until one has been committed after it."""
+        is_over = threading.Event()
+
+        def write() -> None:
+            while not is_over.wait(0.3):
+                with contextlib.suppress(OSError), self._psql() as psql:
+                    while not is_over.wait(0.02):
+                        number = next(self._numbers)
+                        psql.stdin.write(f"insert into rows values ({number}) returning number;\n")
+                        psql.stdin.flush()
+                        if psql.stdout.readline() != f"{number}\n":
+                            break
+                        self.committed.add(number)
+
+        def one_more() -> None:
+            count = len(self.committed)
+            eventually(lambda: len(self.committed) > count, within=LONG_PATIENCE, what=self.reason)
+
+        (writer := threading.Thread(target=write)).start()
+        try:
+            one_more()
+            yield
+            one_more()
+        finally:
+            is_over.set()
+            writer.join()
+        self.check()
+
+    def node(self) -> str:
+        return str(self.cluster.get("/api/v1/volumes")["items"][0]["node"])
+
+    def enrol_again(self, name: str) -> None:
+        self._workers[name].kill()
+        shutil.rmtree(self.cluster.root / name / "worker/identity")
+        self._workers[name] = self.cluster.start_worker(name, self.cluster.token())
+
+    def lose(self, name: str) -> None:
+        self._workers[name].kill()
+        end_guards(self.cluster.root / name)
+        for socket in self._sockets.iterdir():
+            socket.unlink()
+
+    def adopt(self) -> None:
+        eventually(
+            lambda: "volume adopt db.0.data" in self.reason(), within=PATIENCE, what=self.reason
+        )
+        assert "db.0.data: adopted" in self.cluster.cli("volume", "adopt", "--all")
+
+    def restore(self, backup: Path, *options: str) -> None:
+        self.cluster.server.kill()
+        shutil.rmtree(self.cluster.data / "control" if options else self.cluster.data)
+        self.cluster.cli(
+            "raft",
+            "snapshot",
+            "restore",
+            str(backup),
+            "--data-dir",
+            str(self.cluster.data),
+            *options,
+        )
+        self.cluster.forget_client()
+        self.cluster.start_server()
+
+
+@pytest.fixture
+def database(root: Path, public_programs: None) -> Iterator[Database]:
+    if os.geteuid() != 0:
+        pytest.skip("only root can run a replica as postgres")
+    require(by="test-programs-setup", **Postgres.commands)
+    with cluster(root, heartbeat_min_ttl=2, heartbeat_grace=20) as running:
+        yield Database(running)
+
+
+def move(database: Database) -> None:
+    database.cluster.cli("volume", "move", "db.0.data", "--yes")
+
+
+def test_rows_survive_a_move_and_the_restore_of_an_older_backup(
+    database: Database, root: Path
+) -> None:
+    cli, first = database.cluster.cli, database.node()
+    with database.writing():
+        cli("raft", "snapshot", "save", str(root / "backup"))
+        move(database)
+    assert database.node() != first
+    with database.writing():
+        database.restore(root / "backup", "--same-cluster", "--even-if-reachable")
+        database.adopt()
+    exported = database.rows()
+    cli("volume", "export", "db.0.data", "--stop", "--file", str(root / "db.tar"))
+    with database.writing():
+        pass
+    cli("volume", "import", "db.0.data", "--yes", "--file", str(root / "db.tar"))
+    assert database.rows() == exported
+
+
+@pytest.mark.slow
+def test_rows_survive_new_enrolments_a_new_cluster_and_a_lost_disk(
+    database: Database, root: Path
+) -> None:
+    cli = database.cluster.cli
+    with database.writing():
+        database.enrol_again(database.node())
+        database.adopt()
+    cli("node", "remove", "--state", "Unreachable", "--yes")
+    with database.writing():
+        cli("raft", "snapshot", "save", str(root / "backup"))
+        database.restore(root / "backup")
+        for name in "ab":
+            database.enrol_again(name)
+        database.adopt()
+    cli("node", "remove", "--state", "Unreachable", "--yes")
+    with database.writing():
+        exported = {*database.committed}
+        cli("volume", "export", "db.0.data", "--stop", "--file", str(root / "db.tar"))
+
+    lost = database.node()
+    database.lose(lost)
+    eventually(
+        lambda: "volume import db.0.data" in database.reason(),
+        within=PATIENCE,
+        what=database.reason,
+    )
+    other = "a" if lost == "b" else "b"
+    cli("volume", "import", "db.0.data", "--node", other, "--yes", "--file", str(root / "db.tar"))
+    assert exported <= database.rows()

@@ -1,0 +1,154 @@
+"""Archives of volumes: what they keep, what `tar` makes of them, and what is refused."""
+
+from __future__ import annotations
+
+import gzip
+import io
+import os
+import socket
+import stat
+import subprocess
+import tarfile
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from zlayer_native.errors import Refused
+from zlayer_native.replicas.volume_archive import END, pack, unpack
+
+MIB = 1 << 20
+
+
+def packed(folder: Path) -> bytes:
+    return b"".join(pack(folder)) + END
+
+
+def unpacked(archive: bytes, folder: Path, owner: tuple[int, int] | None = None) -> Path:
+    folder.mkdir(0o700)
+    source = io.BytesIO(archive)
+    unpack(lambda: source.read(70_001), folder, owner)
+    return folder
+
+
+def described(folder: Path) -> dict[str, Any]:
+    found = {}
+    for path in (folder, *folder.rglob("*")):
+        one = path.lstat()
+        content = path.readlink() if path.is_symlink() else path.is_file() and path.read_bytes()
+        facts = (one.st_mode, one.st_uid, one.st_gid, one.st_nlink, int(one.st_mtime), content)
+        found[str(path.relative_to(folder))] = facts
+    return found
+
+
+@pytest.fixture
+def source(tmp_path: Path) -> Path:
+    (folder := tmp_path / "source").mkdir(0o750)
+    (deep := folder / ("long" * 40) / "deep").mkdir(parents=True)
+    (deep / os.fsdecode(b"not \xff UTF-8\n")).write_bytes(os.urandom(MIB + 3))
+    (folder / "empty").touch(0o400)
+    (folder / "rows").write_text("rows")
+    (folder / "same").hardlink_to(folder / "rows")
+    (folder / "outside").symlink_to(tmp_path)
+    (folder / "nowhere").symlink_to("nowhere")
+    os.mkfifo(folder / "pipe")
+    with (folder / "holes").open("wb") as file:
+        file.seek(4 * MIB)
+        file.write(b"x")
+        file.truncate(8 * MIB)
+    if os.geteuid() == 0:
+        os.chown(folder / "rows", 70, 3_000_000)
+    os.utime(folder / "rows", (1, 1_000))
+    deep.chmod(0o2550)
+    return folder
+
+
+def test_a_copy_is_the_same_as_its_source(source: Path, tmp_path: Path) -> None:
+    copy = unpacked(packed(source), tmp_path / "copy")
+    assert described(copy) == described(source)
+    assert (copy / "holes").stat().st_blocks * 512 < 2 * MIB
+
+
+def test_tar_reads_an_export_and_writes_what_can_be_imported(source: Path, tmp_path: Path) -> None:
+    (by_tar := tmp_path / "by tar").mkdir()
+    subprocess.run(
+        ["tar", "-C", by_tar, "-xp", "--numeric-owner"], input=packed(source), check=True
+    )
+    assert described(by_tar) == described(source)
+    for form in ("gnu", "pax"):
+        archive = subprocess.check_output(["tar", "-C", source, "-cS", f"--format={form}", "."])
+        assert described(unpacked(archive, tmp_path / form)) == described(source)
+
+
+def test_sockets_are_left_out_and_files_may_change(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (folder := tmp_path / "live").mkdir()
+    for name in ("a", "b"):
+        (folder / name).write_bytes(b"x" * 2 * MIB)
+    monkeypatch.chdir(folder)
+    with socket.socket(socket.AF_UNIX) as listener:
+        listener.bind("socket")
+    chunks = pack(folder)
+    first = next(chunks)
+    os.truncate(folder / "a", 1)
+    (folder / "b").unlink()
+    copy = unpacked(first + b"".join(chunks) + END, tmp_path / "copy")
+    assert [(one.name, one.stat().st_size) for one in copy.iterdir()] == [("a", 2 * MIB)]
+
+
+def test_an_archive_that_is_cut_anywhere_is_refused(tmp_path: Path) -> None:
+    (folder := tmp_path / "small").mkdir()
+    for name in ("a", "b" * 120):
+        (folder / name).write_bytes(b"x" * 700)
+    whole = packed(folder)
+    for size in (1, 600, *range(0, len(whole) - len(END) + 1, 256)):
+        with pytest.raises(Refused, match="is cut"):
+            unpacked(whole[:size], tmp_path / f"cut-{size}")
+
+
+def entry(name: str, kind: bytes = tarfile.REGTYPE, **more: Any) -> bytes:
+    member = tarfile.TarInfo(name)
+    for key, value in {"type": kind, **more}.items():
+        setattr(member, key, value)
+    return member.tobuf(tarfile.PAX_FORMAT)
+
+
+@pytest.mark.parametrize(
+    ("archive", "why"),
+    [
+        (gzip.compress(bytes(range(256)) * 9, 0, mtime=0), "no tar archive"),
+        (bytes(10_240), "has no entries"),
+        (entry("a") + b"?" * 512, "damaged"),
+        (entry("a") + bytes(512) + entry("b"), "damaged"),
+        (entry("../beside"), "outside the volume"),
+        (entry("/absolute"), "outside the volume"),
+        (entry("a", tarfile.LNKTYPE, linkname="../beside"), "outside the volume"),
+        (entry("a", tarfile.SYMTYPE, linkname="..") + entry("a/beside"), "can't be made"),
+        (
+            entry("a", tarfile.SYMTYPE, linkname="..")
+            + entry("b", tarfile.LNKTYPE, linkname="a/beside"),
+            "can't be made",
+        ),
+        (entry("a", tarfile.DIRTYPE) + entry("a"), "as a folder and as a file"),
+        (entry("null", tarfile.CHRTYPE, devmajor=1, devminor=3), "is a device"),
+        (entry("a", pax_headers={"comment": "x" * 2 * MIB}), "a header of more than"),
+    ],
+    ids=lambda one: one if isinstance(one, str) else "",
+)
+def test_a_foreign_archive_is_refused_and_writes_nothing_outside(
+    tmp_path: Path, archive: bytes, why: str
+) -> None:
+    (beside := tmp_path / "beside").write_text("kept")
+    with pytest.raises(Refused, match=why):
+        unpacked(archive + END, tmp_path / "copy")
+    assert (beside.read_text(), beside.stat().st_nlink) == ("kept", 1)
+    assert sorted(one.name for one in tmp_path.iterdir()) == ["beside", "copy"]
+
+
+def test_no_file_becomes_setuid_and_an_account_owns_all(tmp_path: Path) -> None:
+    owner = (70, 71) if os.geteuid() == 0 else (os.geteuid(), os.getegid())
+    copy = unpacked(entry("bin/su", mode=0o6755) + END, tmp_path / "copy", owner)
+    assert stat.S_IMODE((copy / "bin/su").stat().st_mode) == 0o755
+    assert {facts[1:3] for facts in described(copy).values()} == {owner}
+    assert stat.S_IMODE(copy.stat().st_mode) == 0o700
