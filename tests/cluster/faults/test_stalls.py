@@ -23,6 +23,7 @@ def signal_all(running: Servers, number: signal.Signals, order: random.Random) -
         server.process.signal(number)
 
 
+@pytest.mark.timing
 @pytest.mark.parametrize(
     ("count", "longest"), [(5, 1.5), pytest.param(50, 5.0, marks=pytest.mark.slow)]
 )
