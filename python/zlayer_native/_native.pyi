@@ -18,6 +18,7 @@ __all__ = [
     "Selector",
     "ServerNode",
     "WorkerSession",
+    "backup_header",
     "backup_secrets",
     "backup_trust",
     "backup_work",
@@ -372,6 +373,9 @@ def inherited_sockets() -> list[int]:
 
 def inspect_backup(path: str) -> bytes:
     """Read and check a whole backup file; return its header as JSON."""
+
+def backup_header(path: str) -> bytes:
+    """Check only the checksum of a backup file of any version; return its header as JSON."""
 
 def restore_backup(
     path: str, control_dir: str, cluster_id: str, node_id: int, secrets_json: bytes | None = None

@@ -169,7 +169,8 @@ def test_a_backup_is_restored(opened: Opened) -> None:
     folder = str(running.root / "restored")
     has_jobs = "jobs shards name" in written["state"]
     more = ("--keys", "first/cluster", "--artifacts", "first/artifacts") if has_jobs else ()
-    opened.zlayerd("raft", "snapshot", "restore", "backup", "--data-dir", folder, *more)
+    made = opened.zlayerd("raft", "snapshot", "restore", "backup", "--data-dir", folder, *more)
+    assert made["volumes"] == (["db.0.data", "lab..db.0.data"] if "team" in opened.written else [])
     running.start_server("restored")
     # A restored cluster has other servers, and none of the old one's join tokens.
     kept = ("cluster/nodes 10", "cluster/api-tokens", "services", "jobs", "secrets")

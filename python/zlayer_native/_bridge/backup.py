@@ -24,6 +24,15 @@ def inspect_backup(path: Path) -> BackupHeader:
     return cast("BackupHeader", json.loads(_native.inspect_backup(str(path))))
 
 
+def read_header(path: Path) -> BackupHeader:
+    """Return the header of a backup of any version, after checking only its checksum.
+
+    Raises:
+        CoreError: as `inspect_backup`.
+    """
+    return cast("BackupHeader", json.loads(_native.backup_header(str(path))))
+
+
 def restore_backup(
     path: Path,
     control_dir: Path,

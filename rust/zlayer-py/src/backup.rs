@@ -16,6 +16,14 @@ pub(crate) fn inspect_backup(py: Python<'_>, path: &str) -> PyResult<Vec<u8>> {
     serde_json::to_vec(&header).map_err(|error| CoreError::new_err(error.to_string()))
 }
 
+/// Check only the checksum of a backup file of any version; return its header as JSON.
+#[pyfunction]
+pub(crate) fn backup_header(py: Python<'_>, path: &str) -> PyResult<Vec<u8>> {
+    let read = py.detach(|| backup::read_header(Path::new(path)));
+    let header = read.map_err(|error| CoreError::new_err(error.to_string()))?;
+    serde_json::to_vec(&header).map_err(|error| CoreError::new_err(error.to_string()))
+}
+
 /// Make the control directory of a new cluster's first server out of a backup.
 #[pyfunction]
 #[pyo3(signature = (path, control_dir, cluster_id, node_id, secrets_json = None))]

@@ -36,8 +36,8 @@ mod _native {
     use crate::advice::advice_in;
     #[pymodule_export]
     use crate::backup::{
-        backup_secrets, backup_trust, backup_work, inspect_backup, recover_alone, restore_backup,
-        resume_backup, stopped_members,
+        backup_header, backup_secrets, backup_trust, backup_work, inspect_backup, recover_alone,
+        restore_backup, resume_backup, stopped_members,
     };
     #[pymodule_export]
     use crate::client::ClusterClient;

@@ -4,6 +4,8 @@
 //! "ZLBACK\r" version | u32 length | header, JSON | body, as a snapshot's | crc32c of all before it
 //! ```
 //!
+//! Every version keeps this frame, so that an older command line can check and store what a newer server saved.
+//!
 //! A backup holds no key and no token's secret. What is restored is another cluster, which trusts nobody of the old one; with
 //! the old one's keys it goes on as the same.
 //! Nothing in it is signed: the checksum finds damage, not changes. So the contents are held to the rules of commands, and
@@ -176,6 +178,19 @@ fn write_new(path: &Path, bytes: &[u8]) -> Result<(), BackupError> {
 /// # Errors
 /// [`BackupError::Io`]; [`BackupError::Unreadable`] for any damage, and for contents that no server would have written.
 pub fn read(path: &Path) -> Result<(BackupHeader, State), BackupError> {
+    decode(&read_bytes(path)?).map_err(|why| BackupError::unreadable(path, why))
+}
+
+/// Returns the header of a backup of any version whose checksum is right. Its contents are not read.
+///
+/// # Errors
+/// [`BackupError::Io`]; [`BackupError::Unreadable`] for any damage.
+pub fn read_header(path: &Path) -> Result<BackupHeader, BackupError> {
+    let header = unframe(&read_bytes(path)?).map(|(header, _)| header);
+    header.map_err(|why| BackupError::unreadable(path, why))
+}
+
+fn read_bytes(path: &Path) -> Result<Vec<u8>, BackupError> {
     let mut bytes = Vec::new();
     File::open(path)
         .and_then(|mut file| {
@@ -184,17 +199,19 @@ pub fn read(path: &Path) -> Result<(BackupHeader, State), BackupError> {
             if bytes == MAGIC { file.read_to_end(&mut bytes) } else { Ok(0) }
         })
         .map_err(|error| BackupError::io("read", path, error))?;
-    decode(&bytes).map_err(|why| BackupError::unreadable(path, why))
+    Ok(bytes)
 }
 
-fn decode(bytes: &[u8]) -> Result<(BackupHeader, State), String> {
+/// Returns the version, and all that follows it.
+fn split_version(bytes: &[u8]) -> Result<(u8, &[u8]), &'static str> {
+    let split = bytes.strip_prefix(&MAGIC).and_then(<[u8]>::split_first);
+    split.map(|(version, rest)| (*version, rest)).ok_or("it is not a backup of a control state")
+}
+
+/// Checks the checksum; returns the header and the body.
+fn unframe(bytes: &[u8]) -> Result<(BackupHeader, &[u8]), String> {
     let cut_short = || "it is cut short".to_owned();
-    let is_other = "it is not a backup of a control state";
-    let (&version, rest) =
-        bytes.strip_prefix(&MAGIC).and_then(<[u8]>::split_first).ok_or(is_other)?;
-    if !(VERSION_OF_HISTORY_HASH..=VERSION).contains(&version) {
-        return Err(format!("it has format version {version}; this version reads up to {VERSION}"));
-    }
+    let (_, rest) = split_version(bytes)?;
     let (content, crc) = bytes.split_at(bytes.len().saturating_sub(CRC_LEN));
     let crc = u32::from_le_bytes(crc.try_into().map_err(|_| cut_short())?);
     if crc32c::crc32c(content) != crc {
@@ -207,8 +224,15 @@ fn decode(bytes: &[u8]) -> Result<(BackupHeader, State), String> {
     }
     let (head, rest) = rest.split_at_checked(length as usize).ok_or_else(cut_short)?;
     let body = rest.strip_suffix(&crc.to_le_bytes()).ok_or_else(cut_short)?;
-    let mut header: BackupHeader =
-        serde_json::from_slice(head).map_err(|error| error.to_string())?;
+    Ok((serde_json::from_slice(head).map_err(|error| error.to_string())?, body))
+}
+
+fn decode(bytes: &[u8]) -> Result<(BackupHeader, State), String> {
+    let (version, _) = split_version(bytes)?;
+    if !(VERSION_OF_HISTORY_HASH..=VERSION).contains(&version) {
+        return Err(format!("it has format version {version}; this version reads up to {VERSION}"));
+    }
+    let (mut header, body) = unframe(bytes)?;
     let state = decode_snapshot(body)?.state;
     state.check_contents().map_err(|error| {
         format!("{error}; no server writes this: the backup was changed or made by hand")

@@ -19,6 +19,8 @@ pub struct BackupWork {
     unfinished: Vec<String>,
     /// Jobs whose schedule has been due since, each with the first such time.
     due: BTreeMap<String, UnixMs>,
+    /// Named volumes of all projects, by qualified name. The backup has their records, and none of their data.
+    volumes: Vec<String>,
 }
 
 impl BackupWork {
@@ -35,6 +37,9 @@ impl BackupWork {
             found.unfinished.extend(job.unfinished().next().map(|_| service.name.clone()));
             let due = missed_until(service, now).and(job.next_run_ms);
             found.due.extend(due.map(|at| (service.name.clone(), at)));
+        }
+        for (service, slot, own) in state.volumes().slots() {
+            found.volumes.extend(own.names.keys().map(|name| format!("{service}.{slot}.{name}")));
         }
         found
     }

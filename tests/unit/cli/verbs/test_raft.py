@@ -23,7 +23,7 @@ from zlayer_native.identity.authority import Authority
 @pytest.fixture(autouse=True)
 def work(monkeypatch: pytest.MonkeyPatch) -> dict[str, Any]:
     """The services and jobs of any backup."""
-    found: dict[str, Any] = {"artifacts": {}, "unfinished": [], "due": {}}
+    found: dict[str, Any] = {"artifacts": {}, "unfinished": [], "due": {}, "volumes": []}
     monkeypatch.setattr("zlayer_native._bridge.backup.read_work", lambda _: found)
     return found
 
@@ -163,6 +163,45 @@ def test_a_backup_goes_to_standard_output_alone(
     done = zlayerd("raft", "snapshot", "save", name)
     assert done.out.encode() == cluster.state.backup
     assert "1 nodes at index 7 of zl-old" in done.err
+
+
+def framed(version: int, body: bytes) -> bytes:
+    """A backup with a right checksum, whatever its contents."""
+    fields = {**HEADER, "stamp_ms": 0, "created_ms": 0, "hash": "0" * 16, "later": True}
+    header = json.dumps(fields).encode()
+    content = b"ZLBACK\r" + bytes([version]) + len(header).to_bytes(4, "little") + header + body
+    crc = 0xFFFFFFFF
+    for byte in content:
+        crc ^= byte
+        for _ in range(8):
+            crc = crc >> 1 ^ 0x82F63B78 * (crc & 1)
+    return content + (crc ^ 0xFFFFFFFF).to_bytes(4, "little")
+
+
+@pytest.mark.parametrize("version", [2, 9], ids=["new fields", "a new format"])
+def test_a_backup_of_a_newer_server_is_saved_unless_it_is_damaged(
+    zlayerd: Zlayerd, cluster: FakeCluster, tmp_path: Path, version: int
+) -> None:
+    cluster.state.backup = framed(version, b"contents that this version can't read")
+    done = zlayerd("raft", "snapshot", "save", tmp_path / "whole")
+    assert (tmp_path / "whole").read_bytes() == cluster.state.backup
+    assert "arrived whole" in done.err
+    zlayerd("raft", "snapshot", "inspect", tmp_path / "whole", code=1)
+    cluster.state.backup = cluster.state.backup.replace(b"contents", b"Contents")
+    done = zlayerd("raft", "snapshot", "save", "-", code=1)
+    assert (done.out, "damaged" in done.err) == ("", True)
+
+
+@pytest.mark.usefixtures("_any_backup")
+def test_a_backup_and_its_restore_name_the_volumes_of_all_projects(
+    zlayerd: Zlayerd, tmp_path: Path, work: dict[str, Any]
+) -> None:
+    work["volumes"] = ["db.0.data", "lab..db.0.data"]
+    named = "2 volumes (db.0.data, lab/db.0.data)"
+    assert named in zlayerd("raft", "snapshot", "save", tmp_path / "b").err
+    done = zlayerd("raft", "snapshot", "restore", tmp_path / "b", "--data-dir", tmp_path / "new")
+    assert named in done.err
+    assert "zlayerd volume adopt --all" in done.err
 
 
 @pytest.mark.usefixtures("_any_backup")

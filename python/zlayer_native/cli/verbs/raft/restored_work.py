@@ -6,6 +6,7 @@ from collections.abc import Collection, Sequence
 from pathlib import Path
 
 from zlayer_native.cli import output
+from zlayer_native.config.projects import shown
 from zlayer_native.errors import ConfigError
 from zlayer_native.process import text
 
@@ -25,6 +26,8 @@ class RestoredWork:
         from zlayer_native._bridge.backup import read_work  # Other `raft` verbs need no core.
 
         self._work = read_work(backup)
+        #: Qualified names of the volumes, whose data no backup holds.
+        self.volumes = self._work["volumes"]
         present = {file.name for file in artifacts}
         self._missing = {
             sha256: users
@@ -47,9 +50,10 @@ class RestoredWork:
             "missing_artifacts": [*self._missing],
             "unfinished_jobs": self._work["unfinished"],
             "missed_schedules": [*self._work["due"]],
+            "volumes": self.volumes,
         }
 
-    def print_notes(self) -> None:
+    def print_notes(self, *, is_same_cluster: bool) -> None:
         """Say what the operator has to do or to expect."""
         if self._missing:
             output.note(
@@ -57,6 +61,16 @@ class RestoredWork:
                 " start them: apply their files again, or copy the folder of `save --artifacts`"
                 " to artifacts/ in the data directory. Outputs do not come back by applying files:"
                 " `zlayerd job trigger NAME` makes those of a job again"
+            )
+        if self.volumes:
+            cause = (
+                "One that was made or moved since the backup waits"
+                if is_same_cluster
+                else "Their services wait. Enrol the workers again with their data folders kept"
+            )
+            output.note(
+                f"the data of {volumes_of(self.volumes)} is on the nodes, not in the backup. {cause};"
+                " once the nodes are connected, `zlayerd volume adopt --all` takes what they have"
             )
         if unfinished := self._work["unfinished"]:
             output.note(
@@ -76,6 +90,11 @@ class RestoredWork:
         return f"{count} artifact{'s' * (count != 1)} of {_some(users)}"
 
 
+def volumes_of(names: Collection[str]) -> str:
+    """Count volumes, and name some."""
+    return f"{len(names)} volume{'s' * (len(names) != 1)} ({_some(names)})"
+
+
 def _some(names: Collection[str]) -> str:
     more = f" and {len(names) - _NAMED_MAX} more" if len(names) > _NAMED_MAX else ""
-    return ", ".join([*names][:_NAMED_MAX]) + more
+    return ", ".join([*map(shown, names)][:_NAMED_MAX]) + more

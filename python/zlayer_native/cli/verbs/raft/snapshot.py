@@ -17,8 +17,8 @@ from zlayer_native.api_client.connection import Remote
 from zlayer_native.cli import options, output
 from zlayer_native.cli.connection_options import DefaultTimeout
 from zlayer_native.cli.output import Cell, Format
-from zlayer_native.cli.verbs.raft import backup_artifacts
-from zlayer_native.cli.verbs.raft.restored_work import RestoredWork
+from zlayer_native.cli.verbs.raft import backup_artifacts, saved_backup
+from zlayer_native.cli.verbs.raft.restored_work import RestoredWork, volumes_of
 from zlayer_native.cli.verbs.raft.stopped_server import StoppedServer
 from zlayer_native.errors import ConfigError, ZLayerError
 from zlayer_native.process import text
@@ -65,7 +65,8 @@ def save(
     The backup contains no token secrets and no private keys. The exception is a backup taken during
     a CA rotation: it contains the new CA's key, encrypted for the current CA.
 
-    The artifacts of services are not in FILE: save them with --artifacts.
+    FILE covers all projects. Artifacts and outputs are not in it: save them with --artifacts. Nor
+    is the data in volumes: save that with `zlayerd volume export`.
 
     FILE is created with mode 0600. If FILE is a pipe or standard output, only the backup is written
     to it.
@@ -80,9 +81,9 @@ def save(
         raise ConfigError(f"{file}: already exists; a backup never overwrites a file")
     with remote.connect() as api:
         size = _download(api, file, artifacts)
-    header = _inspect(file)
-    told = f"{file}: {text.size(size)}, {_summary(header)}"
-    output.outcome(form, {"file": str(file), "bytes": size, **header}, file, told)
+    header = saved_backup.checked(file)
+    summary = f"{file}: {text.size(size)}, {_summary(header)}"
+    output.outcome(form, {"file": str(file), "bytes": size, **header}, file, summary)
 
 
 def _download(api: Api, file: Path, artifacts: Path | None) -> int:
@@ -111,7 +112,7 @@ def _save_to_stream(file: Path, remote: Remote, artifacts: Path | None) -> None:
     ):
         copy = Path(folder) / "backup"
         size = _download(api, copy, artifacts)
-        summary = _summary(_inspect(copy))
+        summary = _summary(saved_backup.checked(copy))
         with (
             copy.open("rb") as content,
             contextlib.nullcontext(sys.stdout.buffer) if is_output else file.open("wb") as target,
@@ -157,7 +158,7 @@ def inspect(file: _File, form: options.Output = Format.TABLE) -> None:
         zlayerd raft snapshot inspect backup.zlb
     """
     with _plain_file(file) as plain:
-        header = _inspect(plain)
+        header, work = _inspect(plain), RestoredWork(plain, [])
     facts = [
         ("cluster", Cell(header["cluster_id"])),
         ("index", Cell(header["applied_index"])),
@@ -166,9 +167,16 @@ def inspect(file: _File, form: options.Output = Format.TABLE) -> None:
         ("state hash", Cell(header["hash"])),
         ("artifacts", Cell("not in this file; see `save --artifacts`")),
     ]
+    if work.volumes:
+        facts.append(("volumes", Cell(f"without the data of {volumes_of(work.volumes)}")))
     if "saved_hash" in header:
         facts.append(("hash when saved", Cell(header["saved_hash"])))
-    output.show(form, header, [header["cluster_id"]], lambda _: output.facts(facts))
+    output.show(
+        form,
+        {**header, "volumes": work.volumes},
+        [header["cluster_id"]],
+        lambda _: output.facts(facts),
+    )
 
 
 @app.command()
@@ -266,7 +274,7 @@ def restore(
         else:
             _restore(plain, server, cluster_id, form, keys, work, without_secrets=without_secrets)
     backup_artifacts.restore(saved, server.data_dir)
-    work.print_notes()
+    work.print_notes(is_same_cluster=same_cluster)
 
 
 def _resume(
