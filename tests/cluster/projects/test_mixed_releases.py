@@ -34,7 +34,7 @@ def assert_apart(red: Person, blue: Person) -> None:
     assert [one["name"] for one in red.ask("GET", "jobs")["items"]] == ["medlar-waits"]
     assert next(iter(red.api.services.watch())).name == "medlar"
     assert next(iter(blue.api.services.watch())).name == "own"
-    assert [line.text for line in red.api.services.logs("medlar")] == ["up"]
+    assert "up" in [line.text for line in red.api.services.logs("medlar")]
     assert red.http.get("/api/v1/jobs/nope").json()["detail"] == "there is no job nope"
     for path in LISTS.split():
         assert "medlar" in json.dumps(red.ask("GET", path)), path

@@ -91,6 +91,7 @@ def declare(red, text: Texts) -> None:
         "ports": {"http": "auto"},
         "route": {"host": "red.example", "path": f"/{text('web.spec.route', is_word=True)}"},
         "update": {"healthy_for": "0s"},
+        "stop": {"unready_first": "0s"},
     }
     put("services", "web", web | shared_keys(text, "web"))
     folder = f"/tmp/{text('idle.spec.folder', is_word=True)}"
