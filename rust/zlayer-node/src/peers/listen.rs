@@ -140,6 +140,11 @@ impl PeerListener {
             .and_then(|()| accept::register(socket, &self.threads.raft))
             .map_err(|_| HandshakeError::Failed("socket"))?;
         handshake.first_byte(&socket).await?;
+        // A follower whose leader is overdue connects and leaves without a byte, to see whether the port is open.
+        let peeked = async { socket.peek(&mut [0_u8]).await.map_err(failed("closed")) };
+        if handshake.step(peeked).await? == 0 {
+            return Ok(None);
+        }
         if let Some(path) = &self.api_socket {
             let name = tls::server_name(&self.cluster_id);
             if handshake.step(api_handover::is_for_api(&socket, &name)).await? {
