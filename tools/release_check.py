@@ -37,7 +37,7 @@ def _below(folder: str, *names: str) -> tuple[str, ...]:
 
 _APPLICATION = "test-application-setup"
 SLOW_TESTS = {
-    "slow-releases": SlowTests(("tests/compat",)),
+    "slow-releases": SlowTests(("tests/compat", "tests/cluster/projects/test_mixed_releases.py")),
     "slow-tutorial": SlowTests(_below("programs", "test_application.py"), _APPLICATION),
     "slow-programs": SlowTests(("tests/programs",), _APPLICATION),
     "slow-engines": SlowTests(_below("programs", "test_engines.py"), "test-engines-setup"),
@@ -46,6 +46,7 @@ SLOW_TESTS = {
     "slow-services": SlowTests(_below("cluster", "services", "artifacts", "containers")),
     "slow-jobs": SlowTests(_below("cluster", "jobs", "inside")),
     "slow-faults": SlowTests(("tests/cluster/faults",)),
+    "slow-volumes": SlowTests(_below("cluster", "faults/test_volume_kills.py")),
     "slow-other": SlowTests(("tests",)),
     "slow-failover": SlowTests(
         _below("cluster/faults", "test_failover.py", "test_exactly_once.py"), needs_speed=True

@@ -50,6 +50,7 @@ jobs:
           - slow-services
           - slow-jobs
           - slow-faults
+          - slow-volumes
           - slow-other
           - slow-failover
           - slow-fleets
