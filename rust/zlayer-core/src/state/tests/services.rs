@@ -334,6 +334,7 @@ fn wild_change() -> impl Strategy<Value = (bool, Option<ServiceVerb>, ServiceSte
     let step = (fences(), fences(), starts).prop_map(|(forget, stop, start)| ServiceStep {
         job: None,
         needs: Vec::new(),
+        volumes: Vec::new(),
         lost: BTreeMap::new(),
         leave: Vec::new(),
         forget,

@@ -84,7 +84,9 @@ impl ReportRelay {
             }
         }
         if level < RESULTS_LEVEL {
-            reports.iter_mut().for_each(|(_, report)| report.drop_results());
+            for (_, report) in &mut reports {
+                report.drop_results();
+            }
         }
         if level < HISTORY_LEVEL {
             for outcome in reports.iter_mut().flat_map(|(_, report)| &mut report.outcomes) {

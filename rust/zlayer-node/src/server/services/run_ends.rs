@@ -4,7 +4,6 @@ use std::borrow::Cow;
 
 use zlayer_core::advice::{Advice, AdviceVerb};
 use zlayer_core::job::{FailureGroup, Halt, IndexSet, RunRecord, RunState};
-use zlayer_core::qualified_name::local_name;
 use zlayer_core::scheduling::ServiceRequest;
 use zlayer_core::service::{ServiceRecord, ServiceVerb};
 use zlayer_core::state::State;
@@ -80,8 +79,7 @@ pub(super) fn cancelled_runs(
     if !matches!(request.verb, ServiceVerb::Apply { .. }) {
         return (replaced.map(|(number, _)| number).collect(), Vec::new());
     }
-    let (name, did) =
-        (local_name(&service.name), if request.dry_run { "would cancel" } else { "cancelled" });
+    let did = if request.dry_run { "would cancel" } else { "cancelled" };
     let note = |(number, run): (u64, &RunRecord)| {
         let by = match (run.scheduled_ms, run.by.as_str()) {
             (Some(_), _) => " by the schedule".to_owned(),
