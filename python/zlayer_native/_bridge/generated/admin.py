@@ -55,6 +55,11 @@ class BackupWork(TypedDict):
     """Jobs with a run that had not ended."""
     due: dict[str, int]
     """Jobs whose schedule has been due since, each with the first such time."""
+    volumes: list[str]
+    """
+    Named volumes of all projects, by qualified name. The backup has their records, and none
+    of their data.
+    """
 
 
 class SecretRecord(TypedDict):

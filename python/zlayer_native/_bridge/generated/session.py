@@ -73,6 +73,8 @@ class LeftFiles(TypedDict):
     """The largest files in that folder; may be empty."""
     deleted: bool
     """The worker has deleted files of the lane to make room."""
+
+
 class DiskVolume(TypedDict):
     """A copy of a volume on a worker's disk."""
 
