@@ -15,7 +15,7 @@ import httpx
 import pytest
 
 from tests.cluster.containers.registry import busybox
-from tests.cluster.containers.rig import MARKS, Rig
+from tests.cluster.containers.rig import AS_USER, MARKS, Rig
 from zlayer_native.replicas.account import Ids
 from zlayer_native.replicas.containers import oci
 from zlayer_native.replicas.containers.devices import add_gpus
@@ -87,6 +87,16 @@ def test_a_full_disk_is_the_nodes_fault(rig: Rig) -> None:
     rig.declare("services", "large", "true", image=rig.pinned(image), **rig.on("full"))
     assert "node fault" in str(rig.wait_for("large", "the disk is full"))
     rig.end("large")
+
+
+def test_a_worker_that_becomes_root_pulls_its_images_again(rig: Rig) -> None:
+    image = rig.registry.push("owned:1", busybox() | {"/home/app/file": b""}, User="app")
+    rig.start("rising", prefix=AS_USER)
+    keys = {"image": rig.pinned(image), **rig.on("rising")}
+    assert rig.output("before", "stat -c %u /bin/busybox /home/app", **keys) == "1234\n1234"
+    rig.workers["rising"].terminate()
+    rig.start("rising")
+    assert rig.output("after", "stat -c %u /bin/busybox /home/app", **keys) == "0\n1234"
 
 
 def test_gpus_come_from_the_cdi_file_as_it_is_now(tmp_path: Path) -> None:
