@@ -10,7 +10,7 @@ import ctypes
 import os
 import random
 import shutil
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
@@ -43,8 +43,8 @@ def member(admin: Person, project: str, **settings: Any) -> Person:
 
 
 @contextlib.contextmanager
-def watched(closed: Path) -> Iterator[Path]:
-    """A folder that only its closed parent protects. Nothing may open or change it meanwhile."""
+def watched(closed: Path) -> Iterator[tuple[Path, Callable[[], None]]]:
+    """A folder that only its closed parent protects. With it comes a check that nothing used it."""
     files = {"secret": MARK, "cur/secret": MARK, "run/secret": MARK, "site-packages/a.pth": MARK}
     outside = write_tree(closed / "outside", files)
     closed.chmod(0o700)
@@ -54,16 +54,22 @@ def watched(closed: Path) -> Iterator[Path]:
     with os.fdopen(libc.inotify_init1(os.O_NONBLOCK | os.O_CLOEXEC), "rb", buffering=0) as events:
         for path in paths:
             assert libc.inotify_add_watch(events.fileno(), bytes(path), _ALL_EVENTS) > 0
-        yield outside
-        touched = events.read(4096)
-    assert tree(outside) == files, f"seed {SEED}"
-    assert not touched, f"seed {SEED}: something outside was opened, changed or given away"
+
+        def check() -> None:
+            assert not events.read(4096), f"seed {SEED}: something outside was opened or changed"
+
+        yield outside, check
+        check()
+    assert tree(outside) == files
 
 
 class Team:
     """A project's member, whose replicas are of one kind and put links to `outside` everywhere."""
 
-    def __init__(self, rig: Rig, admin: Person, kind: str, outside: Path) -> None:
+    def __init__(
+        self, rig: Rig, admin: Person, kind: str, outside: Path, check: Callable[[], None]
+    ) -> None:
+        self.check = check
         self.folder, self.outside, self.kind = rig.cluster.root / f"team-{kind}", outside, kind
         settings = {"user": "nobody"} if kind == "plain" else {"sandbox": True}
         self.person = member(admin, kind, allow_paths=[str(self.folder)], **settings)
@@ -107,6 +113,7 @@ class Team:
         """Waits until a run has ended, or a description has one of these texts."""
 
         def is_over() -> bool:
+            self.check()
             found = self.person.ask("GET", path)
             return (found.get("run") or {}).get("ended_ms") or any(map(str(found).count, texts))
 
@@ -117,8 +124,8 @@ class Team:
 def test_no_link_of_a_replica_leads_the_worker_outside(
     rig: Rig, admin: Person, kind: str, tmp_path: Path
 ) -> None:
-    with watched(rig.cluster.root / f"closed-{kind}") as outside:
-        team = Team(rig, admin, kind, outside)
+    with watched(rig.cluster.root / f"closed-{kind}") as (outside, check):
+        team = Team(rig, admin, kind, outside, check)
         api, swapped = team.person.api, []
 
         # Between two tasks, and between a task and the packing of its outputs.
