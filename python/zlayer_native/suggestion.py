@@ -7,7 +7,7 @@ import shlex
 from collections.abc import Mapping
 
 #: A command in backticks, up to the place for further options.
-_COMMAND = r"(?<=`)zlayerd [^`\n]*?(?= -- [^`\n]*`|`)"
+_COMMAND = r"(?<=`)zlayerd (?:(?:elect|exec|lock|run)\b[^`\n]*?(?= -- [^`\n]*`)|[^`\n]*(?=`))"
 #: The commands that ask no server, and so take no connection options.
 _LOCAL = (
     r"zlayerd (?:bench|completion|config|context|dev|init|man|server|systemd|worker"
@@ -18,7 +18,7 @@ _IN_PROJECT = (
     r"zlayerd (?:apply|cp|events|exec|job|port-forward|queue|run|secret|service|top|usage|volume)"
     r"(?: |$)"
 )
-_NAMES_PROJECT = r" (?:--project|--all-projects|-A)(?: |$)"
+_NAMES_PROJECT = r" (?:--project|--all-projects|--all|-A)(?: |$)"
 
 
 def with_project(message: str, project: str) -> str:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import shutil
 from pathlib import Path
 
@@ -92,6 +93,7 @@ def test_of_two_servers_the_one_that_is_left_goes_on_alone(tmp_path: Path) -> No
 
         growing.run(first)
         growing.wait_voters(first, [1])
+        assert json.loads(first.cli("raft", "peers", "-o", "json").stdout)["retired"] == [2]
         # The worker's identity is good still: the cluster and its CA are the same.
         eventually(lambda: nodes(first) == {"kept": "Ready"}, within=PATIENCE, what="Ready again")
         growing.join(1)

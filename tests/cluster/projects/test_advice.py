@@ -67,6 +67,8 @@ VALUES = {
     "RESOURCE=AMOUNT": ["gpu=8"],
     "SCOPE": ["read"],
     "PROJECT": ["lab"],
+    "--project {project}": ["--project lab"],
+    "--project {slot.project}": ["--project lab"],
     "HOST:PORT": ["127.0.0.1:1"],
 }
 #: Messages that only name a command or an option, as in "use `zlayerd job apply` for it".
@@ -282,6 +284,15 @@ def test_each_front_end_words_the_advice_for_its_reader(site):
     assert f"`zlayerd job ls --project default --addr {admin.url}`" in said
 
 
+def test_a_run_that_takes_a_colleagues_run_says_so_once(site):
+    _, admin, ada = site
+    ada.run("prep", "true")
+    ada.run("report", "true", needs=["prep"])
+    admin.invite("bob", "lab").run("prep", "echo other")
+    code, said = ada.cli("job", "trigger", "report", "--wait")
+    assert (code, said.count("it takes run 2 of prep, which belongs to bob")) == (0, 1), said
+
+
 def test_a_verdict_has_its_advice_as_data(site):
     _, admin, ada = site
     ada.serve("store", volumes={"data": {}})
@@ -305,3 +316,5 @@ def test_options_go_before_the_command_of_a_task_and_only_where_they_are_taken()
     message = "`zlayerd run -- ls --project x` or `zlayerd init --keys FILE`, not zlayerd job ls"
     done = suggestion.with_connection(suggestion.with_project(message, "lab"), {"--ca": "a b"})
     assert done == message.replace("run --", "run --project lab --ca 'a b' --")
+    copy = "`zlayerd cp 'train.0:a -- b' ."
+    assert suggestion.with_project(f"{copy}`", "lab") == f"{copy} --project lab`"

@@ -139,18 +139,19 @@ def _wait(api: Api, done: list[dict[str, Any]], limit: float | None) -> None:
             if one["kind"] == "service":
                 wait_until_done(api, one, _SERVICE_SECS if limit is None else limit, "apply")
             elif one["run"] is not None:
-                _wait_for_run(api, one["name"], one["run"], math.inf if limit is None else limit)
+                _wait_for_run(api, one, math.inf if limit is None else limit)
         except typer.Exit:
             if left := ", ".join(other["name"] for other in done[at:]):
                 output.note(f"not waited for: {left}; nothing new starts that needs {one['name']}")
             raise
 
 
-def _wait_for_run(api: Api, name: str, run: int, limit: float) -> None:
+def _wait_for_run(api: Api, applied: dict[str, Any], limit: float) -> None:
     """Wait until a run has succeeded; otherwise show the last lines of a failed task, and exit."""
     from zlayer_native.cli.verbs.job.waiting import report, wait_for_end
 
-    job = wait_for_end(api, name, run, limit)
+    name, run = applied["name"], applied["run"]
+    job = wait_for_end(api, name, run, limit, applied["notes"])
     if job["failures"] and job["run"]["state"] != "succeeded":
         with contextlib.suppress(ZLayerError):  # The failure is reported without them.
             _show_last_lines(api, name, run, job["failures"][0]["example"]["task"])

@@ -91,7 +91,7 @@ def apply(
                     f"{job.name}: unchanged; `zlayerd job trigger {job.name}` runs it again"
                 )
         if wait and job.schedule is None:
-            waiting.wait_for_success(api, job.name, answer["run"], limit)
+            waiting.wait_for_success(api, job.name, answer["run"], limit, answer["notes"])
 
     with remote.connect() as api:
         _check_schedules(api, read, force)
@@ -173,7 +173,7 @@ def trigger(
         answer = api.post(f"{path_of(name)}/trigger", {})
         display.change(form, answer, f"{name}: run {answer['run']} added")
         if wait:
-            waiting.wait_for_success(api, name, answer["run"], limit)
+            waiting.wait_for_success(api, name, answer["run"], limit, answer["notes"])
 
 
 def retry(
@@ -194,7 +194,7 @@ def retry(
         answer = api.post(f"{path_of(name)}/retry", given(run=run))
         display.change(form, answer, f"{name}: run {answer['run']} continues")
         if wait:
-            waiting.wait_for_success(api, name, answer["run"], limit)
+            waiting.wait_for_success(api, name, answer["run"], limit, answer["notes"])
 
 
 def cancel(

@@ -6,7 +6,7 @@ import contextlib
 import os
 import sys
 import time
-from collections.abc import Callable, Generator, Iterator, Mapping
+from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
 from typing import Any
 
 import typer
@@ -23,26 +23,32 @@ from zlayer_native.process import exits, text
 _LINE_SECS = 10.0
 
 
-def wait_for_success(api: Api, name: str, run: int | None, timeout: float) -> dict[str, Any]:
+def wait_for_success(
+    api: Api, name: str, run: int | None, timeout: float, known: Iterable[str] = ()
+) -> dict[str, Any]:
     """Wait until a run has ended, say how on standard error, and return the job.
 
     Raises:
         typer.Exit: with code 3, the run failed or was cancelled.
         ApiError: as `wait_for_end`.
     """
-    job = wait_for_end(api, name, run, timeout)
+    job = wait_for_end(api, name, run, timeout, known)
     if not report(job):
         raise typer.Exit(exits.DEGRADED)
     return job
 
 
-def wait_for_end(api: Api, name: str, run: int | None, timeout: float) -> dict[str, Any]:
+def wait_for_end(
+    api: Api, name: str, run: int | None, timeout: float, known: Iterable[str] = ()
+) -> dict[str, Any]:
     """Wait until a run, by default the newest, has ended; return the job.
+
+    It prints the notes of the run, but for those that are `known` to the user.
 
     Raises:
         ApiError: it takes longer than `timeout` seconds, or the job has had no run.
     """
-    noted: set[str] = set()
+    noted = {*known}
     with _progress(name) as show, contextlib.closing(states(api, name, run, timeout)) as jobs:
         while True:
             if (job := next(jobs))["run"] is None:

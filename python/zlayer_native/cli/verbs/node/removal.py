@@ -126,7 +126,7 @@ def prune(
         if awaited := [node for node in found.nodes if _is_lost_with_replicas(node)]:
             output.note(
                 f"kept {named(awaited)}: replicas may still run there; once the machine is off, use"
-                " `zlayerd node remove`"
+                " `zlayerd node remove NODE`"
             )
             found.nodes = [node for node in found.nodes if not _is_lost_with_replicas(node)]
         for node, volumes in _with_volumes(api, found.nodes):

@@ -33,6 +33,6 @@ def checked(file: Path) -> BackupHeader:
     if volumes := backup.read_work(file)["volumes"]:
         output.note(
             f"the backup does not contain the data of {volumes_of(volumes)}. Save each with"
-            " `zlayerd volume export NAME --stop`"
+            " `zlayerd volume export NAME --stop --project PROJECT`"
         )
     return header
