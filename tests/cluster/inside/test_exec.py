@@ -285,14 +285,14 @@ def test_run_takes_a_services_variables_a_node_and_hard_limits(caller: Caller) -
     assert (spec["resources"]["limit"], spec["place"]["node"]) == ("hard", closed)
 
 
-def test_run_says_on_a_terminal_which_files_it_leaves(caller: Caller) -> None:
+def test_run_says_which_files_it_leaves_on_a_terminal_or_not(caller: Caller) -> None:
     words = ("--", "touch", "model.pt")
     for options in ((), ("-it",)):
         with caller.terminal("run", *options, *words) as screen:
             assert screen.end() == 0
-            assert "left files that are not kept: model.pt; --fetch" in screen.text
+            assert "left model.pt (0B) on node" in screen.text
     code, _, err = caller.cli("run", *words)
-    assert (code, "model.pt" in err) == (0, False)
+    assert (code, "left model.pt (0B) on node" in err) == (0, True)
 
 
 def test_a_command_is_stopped_after_its_timeout(caller: Caller) -> None:
