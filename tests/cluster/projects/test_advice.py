@@ -39,7 +39,7 @@ SUBJECTS = {
     "job": "train",
     "job retry": "broken",
     "job cancel": "queued",
-    "job trigger": "queued",
+    "job trigger": "again",
     "job rm": "old",
     "volume": "db.0.data",
     "secret": "key",
@@ -191,6 +191,7 @@ def furnish(person: Person) -> None:
         {"name": "train", "exec": ["touch", "model"], "outputs": ["model"]},
         {"name": "broken", "exec": ["false"]},
         {"name": "old", "exec": ["true"]},
+        {"name": "again", "exec": ["true"]},
     ):
         with contextlib.suppress(JobFailed):
             person.api.jobs.wait(person.api.jobs.apply(keys), LONG_PATIENCE)
