@@ -139,7 +139,7 @@ impl Cluster {
         self.step()?;
         let mut spec = Spec::new(Run::Exec(vec!["database".into()]));
         spec.volumes.insert(VOLUME.to_owned(), Volume::default());
-        (spec.update.healthy_for_ms, spec.update.parallel) = (0, replicas.max(1));
+        (spec.update.healthy_for_ms, spec.update.parallel) = (0, 3);
         let request = ServiceRequest {
             name: SERVICE.to_owned(),
             verb: ServiceVerb::Apply { replicas: Some(replicas), spec: Box::new(spec) },

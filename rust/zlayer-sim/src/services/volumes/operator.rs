@@ -116,10 +116,11 @@ fn restore(cluster: &mut Cluster, backup: State) {
     cluster.summary.restores += 1;
     cluster.note(format!("a backup is restored; as a new cluster: {is_new}"));
     cluster.elect();
-    for at in 0..cluster.machines.len() {
-        if is_new || cluster.journal.state().node(cluster.machines[at].node).is_none() {
-            cluster.enrol(at);
-        }
+    // Decided first: an id that is unknown now may be given to another machine in a moment.
+    let is_stranger =
+        |at: &usize| is_new || cluster.journal.state().node(cluster.machines[*at].node).is_none();
+    for at in (0..cluster.machines.len()).filter(is_stranger).collect::<Vec<_>>() {
+        cluster.enrol(at);
     }
 }
 
@@ -170,6 +171,8 @@ fn recover(cluster: &mut Cluster) -> Checked {
             None => Operation::new(cluster, slot, false).give_up()?,
         }
     }
+    // What was found on a node that never returns counts until that is removed.
+    prune(cluster)?;
     rest(cluster)?;
     match waiting(cluster)[..] {
         [] => Ok(()),

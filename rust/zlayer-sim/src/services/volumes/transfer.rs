@@ -82,6 +82,9 @@ impl<'a> Operation<'a> {
     fn stage(&mut self, target: NodeId, content: Content) -> Result<(), End> {
         let own = self.cluster.record(self.slot).filter(|own| own.node == target);
         let machine = self.cluster.reach(target).ok_or(End::Failed)?;
+        if let Some(own) = &own {
+            machine.activate(self.slot, own.id_of(VOLUME));
+        }
         let there = machine.disk.get(&self.slot).filter(|data| data.superseded_at.is_none());
         if there.is_some_and(|data| own.is_none_or(|own| own.id_of(VOLUME) != data.id)) {
             return Err(End::Failed);
@@ -177,6 +180,7 @@ impl<'a> Operation<'a> {
             self.pause()?;
             self.switch(target, self.id)?;
             self.cluster.truth.offer(self.slot, content);
+            self.delete_copies(Some(target));
             self.pause()
         };
         let end = steps();
@@ -197,6 +201,15 @@ impl<'a> Operation<'a> {
         self.finish(end, node).map(drop)
     }
 
+    /// Delete the data that a command has given up, as the manual asks: an older backup would start the slot on it.
+    fn delete_copies(&mut self, but_on: Option<NodeId>) {
+        let slot = self.slot;
+        for machine in self.cluster.machines.iter_mut().filter(|one| Some(one.node) != but_on) {
+            machine.disk.remove(&slot);
+            machine.staged.retain(|(of, _), _| *of != slot);
+        }
+    }
+
     /// Remove the volume by force, and whatever else the disks have of it.
     pub(super) fn give_up(mut self) -> Checked {
         let (slot, end) = (self.slot, self.hold());
@@ -206,10 +219,7 @@ impl<'a> Operation<'a> {
                 .journal
                 .apply(self.cluster.now, Command::RemoveVolume { service, slot, name });
             self.cluster.truth.offer(slot, super::truth::EMPTY);
-            for machine in &mut self.cluster.machines {
-                machine.disk.remove(&slot);
-                machine.staged.retain(|(of, _), _| *of != slot);
-            }
+            self.delete_copies(None);
             self.cluster.note(format!("volume rm --force of slot {slot}"));
         }
         self.finish(end, 0).map(drop)
