@@ -61,6 +61,16 @@ def found_copies(slot: Slot, node: int | str | None) -> list[FoundCopy]:
     ]
 
 
+def check_reachable(slot: Slot, found: FoundCopy) -> None:
+    """Refuse a copy that is known only from a worker's last report."""
+    if not slot.is_connected(node := found["node_id"]):
+        raise Refused(
+            f"that data of volume {slot.name} is on {slot.label(node)}, which is not connected:"
+            f" start it, or if it is gone for good, run `zlayerd node remove {node}`",
+            code="refused",
+        )
+
+
 def _is_leftover(found: FoundCopy) -> bool:
     return "superseded_at" in found["copy"] or found["copy"].get("is_staged", False)
 
@@ -115,7 +125,7 @@ async def adopt(
             return {"name": name, "project": project, "node_id": own["id"], "node": own["name"]}
     if node is not None and not found_copies(slot, node):
         await _look_again(slot, node)
-    found = _chosen(slot, node)
+    check_reachable(slot, found := _chosen(slot, node))
     target, copy = found["node_id"], found["copy"]
     if record is not None:
         where = slot.label(record["node_id"])

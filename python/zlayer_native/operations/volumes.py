@@ -262,6 +262,7 @@ class VolumeOperations:
         if len(ids := sorted({str(one["node_id"]) for one in copies})) > 1:
             raise Refused(f"the nodes {', '.join(ids)} are named {node}: give the id")
         for one in copies:
+            volume_adoption.check_reachable(slot, one)
             copy = {"id": one["copy"]["id"], "staged": one["copy"].get("is_staged", False)}
             await slot.ask(one["node_id"], {"remove": slot.qualified(slot.volume), **copy})
         return {"name": name, "data_deleted": True}

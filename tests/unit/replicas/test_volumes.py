@@ -10,6 +10,7 @@ import pytest
 
 from zlayer_native.replicas import volume_store, volumes
 from zlayer_native.replicas.driver import CannotStart
+from zlayer_native.replicas.streams.volumes import _check_target
 from zlayer_native.replicas.volume_store import Identity, StoredVolume
 
 REPLICA: Any = {"service": "db", "slot": 0, "spec": {"volumes": {"data": {}}}}
@@ -120,3 +121,12 @@ def test_a_volume_of_the_image_is_covered_by_one_at_above_or_below_it(
     assert (
         "VOLUME /var/db," in volumes.uncovered(replica, {"Volumes": {"/var/db/": {}}})
     ) != is_covered
+
+
+def test_an_import_leaves_no_earlier_one_staged_for_a_backup_to_bring_back(
+    tmp_path: Path, volume: StoredVolume
+) -> None:
+    volume.copy("staged", 9).mkdir()
+    (volume.copy("staged", 9) / "rows").write_text("imported, and never started")
+    _check_target(volume, {"replaces": 9, "bytes": 0, "user": None})
+    assert volume_store.scan(tmp_path) == [{"service": "db", "slot": 0, "name": "data", "id": 9}]

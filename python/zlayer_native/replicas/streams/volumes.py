@@ -207,6 +207,8 @@ def _check_target(volume: StoredVolume, request: Head) -> tuple[int, int] | None
     _check_unmounted(volume)
     if volume.path.is_symlink():
         raise Refused(f"{volume.path} is a link, which a copy would replace", code="refused")
+    # An earlier import may have been cut after its switch. A backup must not bring that back later.
+    volume.activate(request["replaces"] or 0)
     there = volume.identity()
     if there and there.superseded_at is None and request["replaces"] not in (0, there.id):
         why = f"{volume.path} has other data of that name: adopt or remove it"
