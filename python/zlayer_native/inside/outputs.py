@@ -10,8 +10,8 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-from zlayer_native.errors import ArtifactError, Refused, ZLayerError
-from zlayer_native.following.backend import Backend, Document
+from zlayer_native.errors import ApiError, ArtifactError, Refused, ZLayerError
+from zlayer_native.following.backend import Backend, Document, code_of
 from zlayer_native.inside import archives, listing, packing
 from zlayer_native.inside.left_out import LeftOut, describe
 from zlayer_native.jobs import runs
@@ -108,7 +108,16 @@ async def fetch(
     async def download() -> None:
         for index in waiting:
             folder = to if task is not None else to / str(index)
-            await _fetch_one(backend, stored[index]["sha256"], folder, remarks)
+            try:
+                await _fetch_one(backend, stored[index]["sha256"], folder, remarks)
+            except ZLayerError as error:
+                if (
+                    code_of(error) == "artifact_missing"
+                    or getattr(error, "reason", "") == "missing"
+                ):
+                    error.args = (f"no server has the outputs of {name}.{index} any more",)
+                    _advise(error, f"`zlayerd job trigger {name}` makes them again")
+                raise
 
     await all_of(*(download() for _ in range(_DOWNLOADS_MAX)))
     warnings = [f"{name}: {one}" for one in remarks.texts()]
@@ -119,6 +128,14 @@ async def fetch(
         with contextlib.suppress(ZLayerError):
             await backend.note_fetched(name, job["run"]["run"])
     return Fetched(job, wanted, warnings)
+
+
+def _advise(error: ZLayerError, advice: str) -> None:
+    """Replace a server's hint, which is meant for the artifact of a service."""
+    if isinstance(error, ApiError):
+        error.hint = advice
+    else:
+        error.add_note(advice)
 
 
 def _stale_folders(job: Document, to: Path) -> list[Path]:

@@ -316,6 +316,8 @@ def test_a_step_whose_needed_outputs_are_gone_is_not_well_and_its_advice_works(
 ) -> None:
     job = caller.job("prep", "echo $JOB_RUN >out", outputs=["out"])
     (running[1].data / "artifacts" / job["stored"]["0"]["sha256"]).unlink()
+    code, _, err = caller.cli("job", "get", "prep", "--to", tmp_path / "gone")
+    assert (code, "outputs of prep.0" in err, "`zlayerd job trigger prep" in err) == (4, True, True)
     caller.declare("jobs", "report", "cp $TASK_NEEDS/prep/0/out .", needs=["prep"], outputs=["out"])
 
     def verdict() -> dict[str, Any]:
