@@ -1,7 +1,7 @@
 """Tells the links of an administrator from those that a replica could have made.
 
-A link's owner says nothing: replicas may run as root, and can move links of others. What counts is
-whether replicas can write in the folder that holds it, or in one above that.
+A link of root is not safe as such: replicas may run as root, and can move the links of others. What
+counts is whether replicas can write in the folder that holds it, or in one above that.
 """
 
 from __future__ import annotations
@@ -24,15 +24,16 @@ class Reach:
         folders: that replicas are given, each with whether those have the worker's own rights
             there. Others can write only where the permissions let them.
         ids: of the replica that is about to start; None for the worker's own.
-        is_complete: whether `folders` has those of all projects. If not, a link is also refused
-            if it belongs to the replica's account.
+        is_complete: whether `folders` has those of all projects. If not, a link is refused if it
+            belongs to the replica's account, even where that is the worker's.
     """
 
     def __init__(
         self, folders: Iterable[tuple[str, bool]], ids: Ids | None, *, is_complete: bool = True
     ) -> None:
         self._ids = None if ids is None or ids.uid == os.geteuid() else ids
-        self._suspect = None if is_complete else os.geteuid() if ids is None else ids.uid
+        #: The owner whose links are refused wherever they are.
+        self._suspect = self._ids.uid if self._ids else None if is_complete else os.geteuid()
         #: By device and inode, since a folder may have several paths.
         self._folders: dict[tuple[int, int], bool] = {}
         for folder, has_all_rights in folders:

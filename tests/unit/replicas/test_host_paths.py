@@ -58,6 +58,13 @@ def test_a_link_of_root_counts_by_the_folders_above_it(
             reach.resolve(path)
 
 
+@AS_ROOT
+def test_a_link_of_the_replicas_account_is_refused_in_any_folder(top: Path) -> None:
+    os.lchown(top / "team/sub/link", USER.uid, USER.gid)
+    with pytest.raises(LinkRefused, match="belongs to the replica's account"):
+        Reach([], USER).resolve(f"{top}/team/sub/link")
+
+
 def test_a_link_directly_in_a_sticky_folder_and_a_circle_are_refused(top: Path) -> None:
     (top / "team/sub").chmod(0o1777)
     (top / "circle").symlink_to("circle")
