@@ -188,7 +188,9 @@ def test_no_websocket_reaches_what_others_have(site):
     routes = create_app(Mock(), Mock(), Mock(), ApiOptions()).routes
     for path in (filled(site, one.path) for one in routes if isinstance(one, WebSocketRoute)):
         assert first_message(site.blue, f"{path}?project=red") == 403, path
-        assert NAMED not in str(first_message(site.blue, path)), path
+        # The refusal to export a volume repeats the name that was asked for.
+        refusal = f"there is no volume {NAMED}.0.data in project blue"
+        assert NAMED not in str(first_message(site.blue, path)).replace(refusal, ""), path
     node, fence = site.replica["node_id"], site.replica["fence"]
     for kind in _KINDS:
         refusal = 400 if kind == "volumes" else 403  # No token may open that one.
