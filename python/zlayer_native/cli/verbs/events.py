@@ -78,9 +78,9 @@ class Kind(enum.StrEnum):
     RUN_CANCELLED = "run_cancelled"
     RUN_MISSED = "run_missed"
     REPLICA_ENTERED = "replica_entered"
-    FILES_DELETED = "files_deleted"
     PROJECT_CHANGED = "project_changed"
     RUN_PREEMPTED = "run_preempted"
+    FILES_DELETED = "files_deleted"
 
 
 class Class(enum.StrEnum):
