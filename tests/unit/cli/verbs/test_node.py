@@ -422,7 +422,7 @@ def test_a_drain_waits_until_nothing_is_left(zlayerd: Zlayerd, cluster: FakeClus
     done = zlayerd("node", "drain", 1000, 1001, "--deadline", "0s", code=3)
     assert done.out.splitlines() == ["draining 1000 (w00)", "draining 1001 (w01)"]
     assert "replicas left: 2 on 1001 (w01)" in done.err
-    assert "`zlayerd job ls`" in done.err  # `service ls` does not list the lanes of jobs.
+    assert "`zlayerd job ls -A`" in done.err  # `service ls` does not list the lanes of jobs.
     assert zlayerd("node", "drain", 1001, "--detach").err == ""
     cluster.state.nodes[1001]["replicas"] = 0
     assert zlayerd("node", "drain", 1001).err == ""
