@@ -113,6 +113,7 @@ TEAM_ROUTES = [
     ("GET", "/api/v1/projects/{name}", Scope.READ),
     ("PUT", "/api/v1/projects/{name}", Scope.ADMIN),
     ("DELETE", "/api/v1/projects/{name}", Scope.ADMIN),
+    ("POST", "/api/v1/jobs/{name}/fetched", Scope.OPERATE),
     ("GET", "/api/v1/queue", Scope.READ),
     ("GET", "/api/v1/accounting", Scope.READ),
     ("GET", "/api/v1/volumes", Scope.READ),
