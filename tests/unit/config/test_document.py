@@ -57,6 +57,7 @@ def test_every_key_has_a_default(monkeypatch: pytest.MonkeyPatch, tmp_path: Path
         "max_unpacked_files": 200_000,
         "cache_size": 5 << 30,
         "image_cache_size": 50 << 30,
+        "kept_files_size": 50 << 30,
         "refuse": (),
     }
     assert config == Config()
