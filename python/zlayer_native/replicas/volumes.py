@@ -11,7 +11,7 @@ from zlayer_native.replicas.account import Ids
 from zlayer_native.replicas.assigned import slot_of
 from zlayer_native.replicas.cause import Unsupported
 from zlayer_native.replicas.driver import CannotStart
-from zlayer_native.replicas.volume_store import Identity, StoredVolume, changing
+from zlayer_native.replicas.volume_store import Identity, StoredVolume, changing, scan
 from zlayer_native.replicas.workdir import give_tree, volumes_folder
 from zlayer_native.services.variables import volume_variable
 
@@ -87,6 +87,8 @@ def _claim_named(replica: NewReplica, folder: Path, ids: Ids | None) -> None:
         if not declared.get("host"):
             volume = StoredVolume(folder, f"{slot_of(replica)}.{name}")
             assigned = replica.get("volumes", {}).get(name)
+            if assigned and not assigned["made"] and replica["spec"].get("kind") == "per_node":
+                _check_no_former_slot(replica, folder, volume)
             with changing:
                 _claim(volume, assigned)
             is_new |= assigned is not None and not assigned["made"]
@@ -96,6 +98,15 @@ def _claim_named(replica: NewReplica, folder: Path, ids: Ids | None) -> None:
     if is_new:
         # Until then, a disk that is lost would be taken for one that never had the volume.
         raise CannotStart("waiting for the cluster to record its new volume", is_early=True)
+
+
+def _check_no_former_slot(replica: NewReplica, folder: Path, volume: StoredVolume) -> None:
+    """A machine that enrols again gets another slot, maybe before it has reported its disk."""
+    for one in scan(folder):
+        is_same = (one["service"], one["name"]) == (replica["service"], volume.path.name)
+        if is_same and one["slot"] != replica["slot"] and volume.identity() is None:
+            why = f"has data from when this machine was node {one['slot']}, so it does not make"
+            raise _waits(volume, why)
 
 
 def _claim(volume: StoredVolume, assigned: AssignedVolume | None) -> None:

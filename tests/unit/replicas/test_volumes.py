@@ -130,3 +130,14 @@ def test_an_import_leaves_no_earlier_one_staged_for_a_backup_to_bring_back(
     (volume.copy("staged", 9) / "rows").write_text("imported, and never started")
     _check_target(volume, {"replaces": 9, "bytes": 0, "user": None})
     assert volume_store.scan(tmp_path) == [{"service": "db", "slot": 0, "name": "data", "id": 9}]
+
+
+def test_the_new_slot_of_a_machine_that_enrols_again_does_not_start_empty(
+    tmp_path: Path, volume: StoredVolume
+) -> None:
+    assigned = {"data": {"id": 8, "made": False, "failed_moves": 0}}
+    spec = {**REPLICA["spec"], "kind": "per_node"}
+    replica: Any = {**REPLICA, "slot": 1001, "spec": spec, "volumes": assigned}
+    with pytest.raises(CannotStart, match="when this machine was node 0"):
+        volumes.prepare_volumes(replica, tmp_path, None)
+    assert [one["slot"] for one in volume_store.scan(tmp_path)] == [0]
