@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use super::Advice;
+use super::piece::Advice;
 
 /// A text for people, together with the advice that it gives.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

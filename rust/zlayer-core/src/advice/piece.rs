@@ -1,0 +1,152 @@
+//! One piece of advice, and its words.
+
+use std::borrow::Cow;
+use std::fmt;
+
+use serde::Serialize;
+
+use super::verbs::{About, AdviceVerb, Who};
+use crate::qualified_name::{QualifiedName, qualify};
+
+const PROGRAM: &str = "zlayerd ";
+const PROJECT_OPTION: &str = " --project ";
+const SUBJECT: &str = "{subject}";
+const ARGUMENT: &str = "{argument}";
+
+/// A command that may help. It is a suggestion for a person: some, such as `volume_discard`, lose data.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct Advice {
+    /// What to do.
+    pub verb: AdviceVerb,
+    /// What to do it to, by its name within the project; empty if the verb takes none.
+    pub subject: String,
+    /// A further value that the verb takes, such as the number of a run; may be empty.
+    pub argument: String,
+    /// The project that it acts in; null if it concerns the cluster.
+    pub project: Option<String>,
+    /// Whether it takes a token without a project.
+    pub needs_admin: bool,
+    /// The command line. Words in upper case are for the reader to fill in.
+    pub command: String,
+}
+
+impl Advice {
+    /// Make a piece of advice. The subject of a verb within a project is a qualified name; a verb that lists things takes only
+    /// the project from it.
+    pub fn new(verb: AdviceVerb, subject: impl fmt::Display) -> Self {
+        let ((about, who, words), subject) = (verb.row(), subject.to_string());
+        let (project, name) = match about {
+            About::Cluster => (None, &*subject),
+            About::Project => (Some(&*subject), &*subject),
+            About::Service | About::Job | About::Volume | About::Secret => {
+                let QualifiedName { project, name } = QualifiedName::of(&subject);
+                (Some(project), name)
+            }
+        };
+        let advice = Self {
+            verb,
+            subject: if words.contains(SUBJECT) { name.to_owned() } else { String::new() },
+            argument: String::new(),
+            project: project.map(str::to_owned),
+            needs_admin: who == Who::Admin,
+            command: String::new(),
+        };
+        advice.with("")
+    }
+
+    /// Give it the further value that its verb takes.
+    #[must_use]
+    pub fn with(mut self, argument: impl fmt::Display) -> Self {
+        let (about, _, words) = self.verb.row();
+        self.argument = argument.to_string();
+        let fill = |part: &str| part.replace(ARGUMENT, &quoted(&self.argument));
+        let parts: Vec<String> = words.split(SUBJECT).map(fill).collect();
+        self.command = format!("{PROGRAM}{}", parts.join(&quoted(&self.subject)));
+        if let Some(project) = self.project.as_ref().filter(|_| about != About::Project) {
+            self.command = format!("{}{PROJECT_OPTION}{}", self.command, quoted(project));
+        }
+        self
+    }
+
+    /// Word it as the releases below feature level 6 do, which leave the project to the reader.
+    pub(crate) fn without_project(&self) -> String {
+        format!("`{}`", self.command.split(PROJECT_OPTION).next().unwrap_or_default())
+    }
+
+    /// Return the advice that an error message has, in order. Errors pass between servers, also those of earlier releases, as
+    /// text. This is not for texts that may quote a program's output, which could then pose as advice.
+    pub fn quoted_in(message: &str) -> Vec<Self> {
+        // What follows the last backtick is no command, or one that was cut off.
+        let closed = message.rsplit_once('`').map_or("", |(before, _)| before);
+        let commands = closed.split('`').filter(|part| part.starts_with(PROGRAM));
+        let read = |command| AdviceVerb::ALL.iter().find_map(|verb| Self::read(*verb, command));
+        commands.filter_map(read).collect()
+    }
+
+    /// Return the advice with this verb that is worded as `command`, if there is one.
+    fn read(verb: AdviceVerb, command: &str) -> Option<Self> {
+        let given = command.strip_prefix(PROGRAM)?;
+        let (given, project) = given.rsplit_once(PROJECT_OPTION).unwrap_or((given, ""));
+        let value = |place: &str| {
+            let mut pairs = verb.row().2.split(' ').zip(given.split(' '));
+            pairs.find(|(word, _)| *word == place).map_or("", |(_, value)| value)
+        };
+        let name = value(SUBJECT);
+        let subject = if project.is_empty() { name.to_owned() } else { qualify(project, name) };
+        Some(Self::new(verb, subject).with(value(ARGUMENT))).filter(|one| one.command == command)
+    }
+}
+
+/// The command in backticks, as messages have it.
+impl fmt::Display for Advice {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "`{}`", self.command)
+    }
+}
+
+/// Return a word so that a shell reads it as one.
+fn quoted(word: &str) -> Cow<'_, str> {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"@%+=:,./_-".contains(&byte);
+    if !word.is_empty() && word.bytes().all(is_plain) {
+        return Cow::Borrowed(word);
+    }
+    Cow::Owned(format!("'{}'", word.replace('\'', r"'\''")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn advice_within_a_project_names_it_even_if_it_is_the_default() {
+        for (volume, project) in [("lab..db.0.data", "lab"), ("db.0.data", "default")] {
+            let advice = Advice::new(AdviceVerb::VolumeDiscard, volume);
+            let words = format!("`zlayerd volume rm --force db.0.data --project {project}`");
+            assert_eq!(advice.to_string(), words);
+            assert_eq!((&*advice.subject, advice.project.as_deref()), ("db.0.data", Some(project)));
+        }
+        let list = Advice::new(AdviceVerb::VolumeLs, "lab..db");
+        assert_eq!((&*list.subject, &*list.command), ("", "zlayerd volume ls --project lab"));
+    }
+
+    #[test]
+    fn a_shell_reads_a_value_as_one_word() {
+        let advice = Advice::new(AdviceVerb::NodeGrant, 7).with("kv:r:it's; {subject}");
+        assert_eq!(advice.command, r"zlayerd node grant 7 'kv:r:it'\''s; {subject}'");
+        assert_eq!((advice.project, advice.needs_admin), (None, true));
+    }
+
+    #[test]
+    fn all_advice_is_found_again_in_a_message() {
+        for &verb in AdviceVerb::ALL {
+            let (about, _, words) = verb.row();
+            let is_local = !matches!(about, About::Project | About::Cluster);
+            let advice = Advice::new(verb, if is_local { "lab..db" } else { "lab" });
+            let advice = advice.with(if words.contains(ARGUMENT) { "3" } else { "" });
+            assert_eq!(Advice::quoted_in(&format!("`needs`: run {advice}")), [advice]);
+        }
+        assert_eq!(Advice::quoted_in("run `zlayerd job rm train`, in some project"), []);
+        assert_eq!(Advice::quoted_in("cut off: `zlayerd job rm train --project la"), []);
+    }
+}
