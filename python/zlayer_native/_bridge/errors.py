@@ -41,8 +41,8 @@ def error_of(document: ErrorDocument) -> Exception:
     code, message = str(document.get("code", "")), str(document.get("message", "unknown error"))
     if code in REFUSALS:
         refusal = REFUSALS[code](message, code=code, **_refusal_fields(code, document))
-        if "`" in message:
-            refusal.advice = advice_of(advice_in(message))
+        if "`" in message and (advice := advice_in(message)):
+            refusal.advice = advice_of(advice)
         return refusal
     match code:
         case "not_leader":

@@ -49,7 +49,8 @@ def _translated(error: errors.ApiError) -> errors.ZLayerError:
         return errors.ArtifactError(str(error), reason=code.removeprefix("artifact_"))
     if code in errors.REFUSALS or error.status == 409:
         refusal = errors.REFUSALS.get(code, errors.Refused)(str(error), code=code)
-        refusal.advice = error.advice
+        if error.advice:
+            refusal.advice = error.advice
         return refusal
     return _ERRORS[code](str(error)) if code in _ERRORS else error
 
