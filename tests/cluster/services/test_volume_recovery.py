@@ -13,7 +13,7 @@ from tests.cluster.inside.test_modes import SingleNode
 from tests.cluster.services.test_volumes import KEYS
 from tests.cluster.support.servers import OneServer, Servers
 from tests.cluster.support.static_nodes import StaticNodes
-from tests.harness import end_guards, eventually
+from tests.harness import end_guards, eventually, placeable
 from tests.patience import LONG_PATIENCE, PATIENCE
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(600)]
@@ -79,6 +79,12 @@ def test_a_volume_moves_is_lost_and_is_found_on_two_nodes(mode: str, tmp_path: P
     with closing(nodes):
         nodes.form()
         first, second = nodes.all[:2]
+
+        def can_all_run_replicas() -> bool:
+            views = (one.get("/api/v1/cluster/nodes")["items"] for one in nodes.all)
+            return all(len(placeable(view)) == len(nodes.all) for view in views)
+
+        eventually(can_all_run_replicas, within=PATIENCE, what="all nodes know all inventories")
         assert ask(second, "PUT", "/api/v1/services/db", json=SERVICE).is_success
         here = eventually(
             lambda: second.client.get(VOLUME).json().get("node_id"),
