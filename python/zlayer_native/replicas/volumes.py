@@ -63,9 +63,8 @@ def prepare_volumes(replica: NewReplica, folder: Path, ids: Ids | None) -> dict[
 
 def uncovered(replica: NewReplica, image: Mapping[str, Any]) -> str:
     """Return the warning for an image's `VOLUME` paths that no volume covers; empty for none."""
-    places = [
-        Path(one["at"]) for one in replica["spec"].get("volumes", {}).values() if one.get("at")
-    ]
+    declared = replica["spec"].get("volumes", {}).values()
+    places = [Path(at) for one in declared if (at := one.get("at"))]
     paths = [
         path
         for path in map(Path, sorted(image.get("Volumes") or ()))

@@ -69,8 +69,9 @@ class RestoredWork:
                 else "Their services wait. Enrol the workers again with their data folders kept"
             )
             output.note(
-                f"the data of {volumes_of(self.volumes)} is on the nodes, not in the backup. {cause};"
-                " once the nodes are connected, `zlayerd volume adopt --all` takes what they have"
+                f"the data of {volumes_of(self.volumes)} is on the nodes, not in the backup."
+                f" {cause}; once the nodes are connected, `zlayerd volume adopt --all` takes what"
+                " they have"
             )
         if unfinished := self._work["unfinished"]:
             output.note(
