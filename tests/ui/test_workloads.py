@@ -163,7 +163,9 @@ def test_volumes_are_listed_with_their_nodes_and_sizes(fleet, tab):
     fleet.wait_rolled_out("kept")
     tab.sign_in(sign_in_link(fleet.leader))
     tab.show("volumes")
-    expect(tab.row("Volumes", "kept.0.data")).to_contain_text(re.compile(r"w\d.*in use.*\d K?i?B"))
+    (replica,) = fleet.get("services/kept")["replicas"]
+    shown = re.compile(rf"{replica['node_name']}in use\d+ K?i?B")
+    expect(tab.row("Volumes", "kept.0.data")).to_contain_text(shown)
     assert (tab.violations(), tab.overflow()) == ([], 0)
 
 
