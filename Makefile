@@ -12,7 +12,8 @@ DEV_SECONDS ?=
 # Processes for the Python tests, and threads for the Rust tests: most tests wait more than they compute.
 TEST_PROCESSES ?= 3
 CLUSTER_TEST_PROCESSES ?= 4
-TIMING_TEST_PROCESSES ?= 4
+# Few, because these tests have the product's own timeouts, and must not starve each other.
+TIMING_TEST_PROCESSES ?= 2
 TEST_THREADS ?= 4
 PIP_INSTALL := $(BIN)/python -m pip install --quiet --disable-pip-version-check
 # Runs all of its arguments as commands, also after one has failed.

@@ -9,6 +9,7 @@ import pytest
 from playwright.sync_api import expect
 
 from tests.fake_gpus import fake_two_gpus
+from tests.patience import LONG_PATIENCE
 from tests.ui.browser import Tab, chromium, sign_in_link
 from tests.ui.scene import scene
 
@@ -82,7 +83,8 @@ def test_a_log_keeps_the_end_of_a_flood_that_began_during_a_pause(fleet, tab, tm
         append(file, "".join(f"{number}\n" for number in range(500_000)))
     expect(lines).to_have_text(["one"])
     tab.page.keyboard.press("p")
-    expect(lines.last).to_have_text("499999")
+    # Half a million lines pass through four processes, which takes minutes on a busy machine.
+    expect(lines.last).to_have_text("499999", timeout=2 * LONG_PATIENCE * 1000)
     assert lines.all_text_contents() == [str(number) for number in range(498_000, 500_000)]
 
 
