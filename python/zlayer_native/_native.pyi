@@ -18,6 +18,7 @@ __all__ = [
     "Selector",
     "ServerNode",
     "WorkerSession",
+    "advice_in",
     "backup_header",
     "backup_secrets",
     "backup_trust",
