@@ -79,9 +79,14 @@ class _FailuresAtOnce:
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """Sets signals, umask and environment before any test module is imported."""
+    """Prepares the process before any test module is imported."""
     if config.getoption("--failures-at-once") and not hasattr(config, "workerinput"):
         config.pluginmanager.register(_FailuresAtOnce(config))
+    reset_process()
+
+
+def reset_process() -> None:
+    """Sets the signals, the umask and the environment that tests expect."""
     for number in _SIGNALS:
         if signal.getsignal(number) is signal.SIG_IGN:
             signal.signal(number, signal.SIG_DFL)

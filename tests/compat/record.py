@@ -13,7 +13,7 @@ from tests.compat.stored.write import write
 from tests.compat.surface import facts
 from tests.compat.surface.python_names import PACKAGE, PUBLIC
 from tests.compat.surface.survey import survey
-from tests.conftest import pytest_configure
+from tests.conftest import reset_process
 
 SURFACE, STORED = "surface.txt.xz", "stored.tar.xz"
 
@@ -46,5 +46,5 @@ def record(commit: str) -> None:
 if __name__ == "__main__":
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("commit", help="the commit of the release, as its short hash")
-    pytest_configure()  # The environment of the tests.
+    reset_process()
     record(parser.parse_args().commit)
