@@ -1,10 +1,28 @@
 """What tests read of folders."""
 
+import contextlib
+import os
+import stat
+from collections.abc import Iterator
 from pathlib import Path
 
 
 def names_in(folder: Path) -> list[str]:
     return sorted(one.name for one in folder.iterdir())
+
+
+def paths_below(folder: Path) -> Iterator[Path]:
+    """Everything below a folder that a daemon is using. `rglob` fails if a folder disappears."""
+    for parent, folders, files in os.walk(folder):
+        yield from (Path(parent, name) for name in (*folders, *files))
+
+
+def files_below(folder: Path) -> Iterator[tuple[Path, bytes]]:
+    """The regular files among `paths_below` with their contents, unless they disappear first."""
+    for path in paths_below(folder):
+        with contextlib.suppress(FileNotFoundError):
+            if stat.S_ISREG(path.lstat().st_mode):
+                yield path, path.read_bytes()
 
 
 def tree(folder: Path) -> dict[str, str]:

@@ -12,6 +12,7 @@ import pytest
 
 from tests.cluster.life.manual import Section
 from tests.cluster.support.namespaces import Network, address, why_not
+from tests.folders import paths_below
 from tests.harness import eventually
 from tests.patience import LONG_PATIENCE
 from tests.programs.shop import DOWNLOADS, FILES, PAGE, Shop, commands
@@ -175,7 +176,7 @@ def _remove_and_apply(shop: Shop) -> None:
 
 def _remove_all(shop: Shop) -> None:
     def databases() -> int:
-        return len([*shop.main.data.glob("**/postgres/PG_VERSION")])
+        return sum(one.match("postgres/PG_VERSION") for one in paths_below(shop.main.data))
 
     shop.follow("Remove it")
     assert databases() == 2

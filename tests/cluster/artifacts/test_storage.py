@@ -14,6 +14,7 @@ import pytest
 
 from tests.cluster.artifacts.shipping import apply, copy_on, program, wait_copies
 from tests.cluster.support.servers import OneServer, Servers
+from tests.folders import files_below
 from tests.harness import eventually
 from tests.patience import PATIENCE
 from zlayer_native._bridge.session import Session
@@ -98,7 +99,7 @@ def declare(server: OneServer, name: str, artifact: dict[str, Any]) -> Any:
 def test_the_bytes_are_not_in_the_control_log(three: Servers, assigned: Packed) -> None:
     sample = (assigned.source / "data").read_bytes()[:32]
     control = three.leader().data / "control"  # A follower may not have the entry yet.
-    logs = [path.read_bytes() for path in control.rglob("*") if path.is_file()]
+    logs = [content for _, content in files_below(control)]
     assert any(assigned.sha256.encode() in log for log in logs)
     assert not any(sample in log for log in logs)
 

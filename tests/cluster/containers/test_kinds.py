@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import os
 import shutil
 import signal
@@ -15,6 +14,7 @@ import pytest
 
 from tests.cluster.containers.rig import AS_USER, MARKS, Rig, processes
 from tests.cluster.inside.caller import tree, write_tree
+from tests.folders import files_below
 from tests.harness import eventually
 from tests.patience import PATIENCE
 from zlayer_native.errors import Refused
@@ -63,11 +63,8 @@ def test_secrets_variables_and_logs(rig: Rig, web: str) -> None:
     assert said == "swordfish swordfish 0 0027\n"
     lines = {(one.stream, one.text) for one in rig.api.services.logs(web)}
     assert {("stdout", "out"), ("stderr", "err")} <= lines
-    # Files of probes, and those that earlier tasks have left, disappear meanwhile.
-    for folder, _, names in os.walk(rig.folder(web.partition("-")[2])):
-        for file in filter(Path.is_file, (Path(folder, name) for name in names)):
-            with contextlib.suppress(FileNotFoundError):
-                assert b"swordfish" not in file.read_bytes(), file
+    for file, content in files_below(rig.folder(web.partition("-")[2])):
+        assert b"swordfish" not in content, file
 
 
 def test_exec(rig: Rig, web: str) -> None:

@@ -19,6 +19,7 @@ import pytest
 from tests.cluster.containers.rig import MARKS, Rig
 from tests.cluster.inside.caller import tree, write_tree
 from tests.cluster.projects.team import Person
+from tests.folders import files_below
 from tests.harness import eventually
 from tests.patience import LONG_PATIENCE, PATIENCE
 
@@ -237,7 +238,7 @@ def test_another_account_gets_neither_stored_files_nor_the_workers_variables(
     script = "cat $TASK_NEEDS/prep/0/out"
     assert blue.run("report", script, needs=["prep"], each=inputs, **keys) == [MARK]
 
-    files = [one for one in work.rglob("*") if one.is_file() and MARK.encode() in one.read_bytes()]
+    files = [one for one, content in files_below(work) if MARK.encode() in content]
     assert {one.name for one in files} >= {"file", "out", "inputs"}
     script = "".join(f"cat {one} || true;" for one in files)
     assert red.run("look", f"{script} id -un", **keys) == ["daemon"]

@@ -23,6 +23,7 @@ from tests.cluster.inside.caller import (
     write_tree,
 )
 from tests.cluster.support.servers import Servers
+from tests.folders import paths_below
 from tests.harness import Cluster, eventually
 from tests.patience import PATIENCE
 from zlayer_native.errors import Refused
@@ -347,10 +348,9 @@ def test_only_the_removed_job_leaves_nothing_on_any_disk(
 
     def left() -> list[str]:
         on_worker = [
-            os.path.join(folder, name)  # noqa: PTH118 - `rglob` fails if a folder disappears
-            for folder, folders, files in os.walk(running.root / "a")
-            for name in (*folders, *files)
-            if name.startswith("removed") or folder.endswith("/tasks")
+            str(one)
+            for one in paths_below(running.root / "a")
+            if one.name.startswith("removed") or one.parent.name == "tasks"
         ]
         return on_worker + [str(one) for one in copies if one.exists()]
 

@@ -12,6 +12,7 @@ from typing import Any
 import pytest
 
 from tests.cluster.support.servers import OneServer
+from tests.folders import files_below
 from tests.harness import ZLAYERD, Folder, Process, event_kinds, eventually
 from tests.patience import ELECTION_TIMEOUT, PATIENCE
 from zlayer_native.bench.local_daemons import LocalWorker
@@ -85,10 +86,9 @@ def no_key_but_in_its_folder(growing: Growing) -> None:
     scalar = der[der.index(b"\x04\x20") + 2 :][:32]
     found = []
     for server in growing.servers:
-        files = [path for path in server.root.rglob("*") if path.is_file()]
+        files = dict(files_below(server.root))
         assert server.data / "cluster" / "ca.key" in files
-        for path in files:
-            content = path.read_bytes()
+        for path, content in files.items():
             if scalar in content or inner[64:] in content.replace(b"\n", b""):
                 found.append(path.name)
     assert set(found) == {"ca.key"}

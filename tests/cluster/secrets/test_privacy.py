@@ -10,12 +10,12 @@ import os
 import secrets
 import stat
 import tarfile
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from tests.cluster.secrets.using import App, put, remove
+from tests.folders import files_below
 from tests.harness import Cluster, cluster, eventually
 from tests.patience import PATIENCE
 from zlayer_native._bridge.client import Client
@@ -38,14 +38,6 @@ def leaks(places: dict[str, bytes], *values: bytes) -> list[str]:
     return [name for name, content in places.items() if any(one in content for one in wanted)]
 
 
-def files_below(root: Path) -> Iterator[tuple[str, bytes]]:
-    for folder, _, names in os.walk(root):
-        for path in (Path(folder, name) for name in names):
-            with contextlib.suppress(FileNotFoundError):
-                if stat.S_ISREG(path.lstat().st_mode):
-                    yield str(path), path.read_bytes()
-
-
 def everything(running: Cluster) -> dict[str, bytes]:
     """The answer of each plain GET route, a backup, a bundle's members, and every file."""
     paths = running.get("/api/v1/openapi.json")["paths"]
@@ -61,7 +53,7 @@ def everything(running: Cluster) -> dict[str, bytes]:
         members = ((one.name, archive.extractfile(one)) for one in archive if one.isfile())
         packed = {f"bundle:{name}": file.read() for name, file in members if file}
     assert not any(b"rate = 7" in content for content in packed.values()), "nor a plain file"
-    return found | packed | dict(files_below(running.root))
+    return found | packed | {str(path): content for path, content in files_below(running.root)}
 
 
 async def ask(running: Cluster, worker: str, fence: int, secret: str) -> bytes:
