@@ -30,7 +30,7 @@ sys.path.insert(0, str(ROOT))
 
 from benches.peers.waiting import wait  # noqa: E402 - after the path is set
 from benches.service_logs import worker_events  # noqa: E402
-from zlayer_native.bench.local_cluster import LocalCluster  # noqa: E402
+from zlayer_native.node.temporary.local_cluster import LocalCluster  # noqa: E402
 
 RATIO_MAX, GROWTH_MIB_MAX = 1.5, 64
 #: Seconds for one transfer to all workers.

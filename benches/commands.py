@@ -20,9 +20,9 @@ from subprocess import DEVNULL
 
 from zlayer_native import blocking
 from zlayer_native._bridge import build
-from zlayer_native.bench.local_cluster import LocalCluster
-from zlayer_native.bench.settling import wait_settled
-from zlayer_native.process.child_process import plain_environment
+from zlayer_native.node.temporary.local_cluster import LocalCluster
+from zlayer_native.node.temporary.settling import wait_settled
+from zlayer_native.system.processes.child_process import plain_environment
 
 ROOT = Path(__file__).resolve().parents[1]
 WAIT_SECS = 120.0

@@ -25,7 +25,7 @@ from playwright.sync_api import Browser, Page, sync_playwright
 
 from zlayer_native._bridge.build import UNOPTIMISED, is_optimised
 from zlayer_native._bridge.load import run_load
-from zlayer_native.bench.local_cluster import LocalCluster
+from zlayer_native.node.temporary.local_cluster import LocalCluster
 
 #: What the tabs show, in turn.
 ROUTES = (

@@ -10,7 +10,7 @@ import json
 import statistics
 
 from zlayer_native._bridge.load import run_load
-from zlayer_native.bench.local_cluster import LocalCluster
+from zlayer_native.node.temporary.local_cluster import LocalCluster
 
 
 def measure(workers: int) -> float:

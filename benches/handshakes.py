@@ -23,7 +23,7 @@ from pathlib import Path
 from typing import Any
 
 from zlayer_native._bridge.load import run_load
-from zlayer_native.bench.local_cluster import LocalCluster
+from zlayer_native.node.temporary.local_cluster import LocalCluster
 
 ROUNDS = 3
 WORKERS = 200

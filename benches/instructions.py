@@ -20,7 +20,7 @@ sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 
 from benches.instruction_loads import BATCH
 from tests import builds
-from zlayer_native.text_table import aligned
+from zlayer_native.model.text.text_table import aligned
 
 _LOADS_FILE = Path(__file__).with_name("instruction_loads.py")
 

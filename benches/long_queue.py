@@ -17,7 +17,7 @@ from statistics import median
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 
 from benches.commands import timed
-from zlayer_native.bench.local_cluster import LocalCluster
+from zlayer_native.node.temporary.local_cluster import LocalCluster
 
 PROJECTS, RUNS, ROUNDS = 100, 10_000, 15
 JOB = {"exec": ["sleep", "3600"], "resources": {"cpu": 0.6 * len(os.sched_getaffinity(0))}}

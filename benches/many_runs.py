@@ -24,7 +24,7 @@ import psutil
 ROOT = Path(__file__).resolve().parents[1]
 sys.path.insert(0, str(ROOT))
 
-from zlayer_native.bench.local_cluster import LocalCluster  # noqa: E402 - after the path is set
+from zlayer_native.node.temporary.local_cluster import LocalCluster  # noqa: E402 - after the path is set
 
 WORKER = "worker-1"
 JOB = {"exec": ["sh", "-c", "echo result >out; echo done"], "temporary": True, "keep_for": "1d"}

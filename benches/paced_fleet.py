@@ -24,7 +24,7 @@ _DEBUG_TEXT = b"unsafe precondition(s) violated: slice::from_raw_parts"
 
 
 def local_cluster() -> Any:
-    """Return a cluster of one server, which release 274068e has in another module."""
+    """Return a cluster of one server, by names that earlier releases know, too."""
     try:
         module = importlib.import_module("zlayer_native.bench.local_cluster")
     except ModuleNotFoundError:

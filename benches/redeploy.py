@@ -22,7 +22,7 @@ sys.path.insert(0, str(ROOT))
 
 from benches.peers.waiting import wait  # noqa: E402 - after the path is set
 from tests.packages import wheel  # noqa: E402
-from zlayer_native.bench.local_cluster import LocalCluster  # noqa: E402
+from zlayer_native.node.temporary.local_cluster import LocalCluster  # noqa: E402
 
 SECONDS_MAX = 1.0
 PROGRAM = "import pathlib, time, greeter\npathlib.Path({mark!r}).touch()\ntime.sleep(3600)\n"

@@ -20,7 +20,7 @@ ROOT = Path(__file__).resolve().parents[1]
 sys.path.insert(0, str(ROOT))
 
 from benches.peers.waiting import wait  # noqa: E402 - after the path is set
-from zlayer_native.bench.local_cluster import LocalCluster  # noqa: E402
+from zlayer_native.node.temporary.local_cluster import LocalCluster  # noqa: E402
 
 WORKER, SERVICE = "worker-1", "talk"
 #: Bytes of a line's number, and of its end.

@@ -32,8 +32,8 @@ from pathlib import Path
 from typing import Any
 
 from zlayer_native import Cluster
-from zlayer_native.config import Config
-from zlayer_native.identity.authority import Authority
+from zlayer_native.node.config import Config
+from zlayer_native.node.identity.authority import Authority
 
 #: Numbers of nodes. One alone is what a node costs without the others.
 COUNTS = (1, 10, 30, 100)

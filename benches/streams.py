@@ -40,13 +40,13 @@ from tests.harness import guards  # noqa: E402
 from tests.ports import free_port  # noqa: E402
 from zlayer_native import blocking  # noqa: E402
 from zlayer_native._bridge import build  # noqa: E402
-from zlayer_native.api_client.backend import HttpBackend  # noqa: E402
-from zlayer_native.api_client.connection import Remote  # noqa: E402
-from zlayer_native.bench.local_cluster import LocalCluster  # noqa: E402
-from zlayer_native.bench.settling import wait_leader, wait_settled  # noqa: E402
-from zlayer_native.inside import targets  # noqa: E402
-from zlayer_native.inside.commands import Command, inputs_of  # noqa: E402
-from zlayer_native.process.child_process import ZLAYERD, plain_environment  # noqa: E402
+from zlayer_native.client.http.backend import HttpBackend  # noqa: E402
+from zlayer_native.client.http.connection import Remote  # noqa: E402
+from zlayer_native.client.inside import targets  # noqa: E402
+from zlayer_native.client.inside.commands import Command, inputs_of  # noqa: E402
+from zlayer_native.node.temporary.local_cluster import LocalCluster  # noqa: E402
+from zlayer_native.node.temporary.settling import wait_leader, wait_settled  # noqa: E402
+from zlayer_native.system.processes.child_process import ZLAYERD, plain_environment  # noqa: E402
 
 T = TypeVar("T")
 Report = dict[str, Any]

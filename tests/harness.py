@@ -24,10 +24,10 @@ import psutil
 
 from tests.patience import LONG_PATIENCE, PATIENCE, patient
 from tests.ports import free_port
-from zlayer_native.bench.local_daemons import Daemon, LocalServer, LocalWorker
-from zlayer_native.bench.settling import LEVEL_MAX, wait_settled
-from zlayer_native.bench.waiting import polls
-from zlayer_native.process.child_process import LoggedProcess
+from zlayer_native.node.temporary.local_daemons import Daemon, LocalServer, LocalWorker
+from zlayer_native.node.temporary.settling import LEVEL_MAX, wait_settled
+from zlayer_native.node.temporary.waiting import polls
+from zlayer_native.system.processes.child_process import LoggedProcess
 
 T = TypeVar("T")
 

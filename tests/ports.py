@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 
-from zlayer_native.process.reserved_ports import ReservedPorts
+from zlayer_native.node.temporary.reserved_ports import ReservedPorts
 
 _ports, _blocks = ReservedPorts(), ReservedPorts()
 

@@ -13,7 +13,7 @@ from typing import Self
 
 import psutil
 
-from zlayer_native.process.child_process import LoggedProcess
+from zlayer_native.system.processes.child_process import LoggedProcess
 
 
 class UserProject:

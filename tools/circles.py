@@ -14,6 +14,7 @@ file that has the uses of all files below it. In Rust, `name.rs` belongs to the 
 from __future__ import annotations
 
 import sys
+import tomllib
 from collections.abc import Callable, Iterable
 from pathlib import Path
 
@@ -21,9 +22,19 @@ sys.path.insert(0, str(Path(__file__).parent))
 
 from arrows import Arrows, python_arrows, rust_arrows
 
-#: The one use that may close a circle of folders. Two public names fix both directions:
-#: `blocking.Client` wraps `worker`'s client, and `worker.Worker` returns `blocking`'s locks.
-_ALLOWED = ("zlayer_native/blocking/access.py", "zlayer_native/worker/client.py")
+
+def _allowed() -> set[tuple[str, ...]]:
+    """Return the imports that may close a circle of folders: the exceptions to the layers."""
+    project = tomllib.loads((Path(__file__).parent.parent / "pyproject.toml").read_text())
+    contracts = project["tool"]["importlinter"]["contracts"]
+    (layers,) = (one for one in contracts if one["type"] == "layers")
+    return {tuple(one.split(" -> ")) for one in layers["ignore_imports"]}
+
+
+def _module(file: Path) -> str:
+    """Return the dotted name of a file of the package."""
+    below = file.with_suffix("").as_posix().rpartition("/python/")[2]
+    return below.removesuffix("/__init__").replace("/", ".")
 
 
 def circles(arrows: Arrows) -> list[list[Path]]:
@@ -68,9 +79,10 @@ def source_folders(root: Path) -> Iterable[tuple[Path, Callable[[Path], Arrows]]
 def between_folders(arrows: Arrows) -> Arrows:
     """Return each arrow as one between the two entries of the folder that holds both its ends."""
     lifted: Arrows = {}
+    allowed = _allowed()
     for file, uses in arrows.items():
         for used in uses:
-            if file.match(_ALLOWED[0]) and used.match(_ALLOWED[1]):
+            if (_module(file), _module(used)) in allowed:
                 continue
             pairs = zip(_entries(file), _entries(used), strict=False)
             start, end = next((pair for pair in pairs if pair[0] != pair[1]), (file, used))

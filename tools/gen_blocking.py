@@ -11,13 +11,13 @@ import sys
 from pathlib import Path
 
 PACKAGE = Path(__file__).parent.parent / "python/zlayer_native"
-#: Each class with its module below `cluster`, and the attribute of a cluster that has it.
+#: Each class with its module below `client`, and the attribute of a cluster that has it.
 CLASSES = {
-    "KV": ("kv", "values"),
-    "ClusterServices": ("services", "services"),
-    "ClusterJobs": ("jobs/access", "jobs"),
-    "ClusterSecrets": ("secrets", "secrets"),
-    "ClusterVolumes": ("volumes", "volumes"),
+    "KV": ("coordination/kv", "values"),
+    "ClusterServices": ("library/services", "services"),
+    "ClusterJobs": ("library/jobs", "jobs"),
+    "ClusterSecrets": ("library/secrets", "secrets"),
+    "ClusterVolumes": ("library/volumes", "volumes"),
 }
 HEAD = """\"\"\"Written by tools/gen_blocking.py from the asynchronous classes. Do not edit.\"\"\"
 
@@ -48,13 +48,13 @@ def _method(node: ast.FunctionDef | ast.AsyncFunctionDef) -> str:
 
 
 def _module(name: str, source: str, attribute: str | None) -> str:
-    tree = ast.parse((PACKAGE / f"cluster/{source}.py").read_text())
+    tree = ast.parse((PACKAGE / f"client/{source}.py").read_text())
     classes = {one.name: one for one in tree.body if isinstance(one, ast.ClassDef)}
     imports = [
         ast.unparse(one) for one in tree.body if isinstance(one, ast.Import | ast.ImportFrom)
     ]
     imports = [one for one in imports if "__future__" not in one and one.split()[-1] not in CLASSES]
-    home = f"zlayer_native.cluster.{source.replace('/', '.')}"
+    home = f"zlayer_native.client.{source.replace('/', '.')}"
     imports += [f"from {home} import {one}" for one in classes if one != name]
     imports.append(f"import {home} as original")
     parts = ""
@@ -94,8 +94,11 @@ def _tidied(text: str, path: Path) -> str:
 
 def main() -> int:
     """Write the modules; with `--check`, fail if one of them differs."""
-    for name, (source, attribute) in {**CLASSES, "Connection": ("connection", None)}.items():
-        path = PACKAGE / f"blocking/generated/{attribute or source}.py"
+    for name, (source, attribute) in {
+        **CLASSES,
+        "Connection": ("library/connection", None),
+    }.items():
+        path = PACKAGE / f"blocking/generated/{attribute or 'connection'}.py"
         text = _tidied(_module(name, source, attribute), path)
         if "--check" not in sys.argv:
             path.write_text(text)

@@ -1,4 +1,4 @@
-"""Generates `_bridge/generated/` from the Rust types; `--check` fails if what is committed differs.
+"""Generates `model/generated/` from the Rust types; `--check` fails if what is committed differs.
 
 A development build of the core has the JSON schemas (`rust/zlayer-node/src/schema.rs`), and
 datamodel-code-generator makes `TypedDict`s of them.
@@ -27,7 +27,7 @@ from datamodel_code_generator import (
 from zlayer_native import _native  # noqa: TID251
 
 ROOT = Path(__file__).resolve().parent.parent
-PACKAGE = "zlayer_native._bridge.generated"
+PACKAGE = "zlayer_native.model.generated"
 OUT = ROOT / "python" / PACKAGE.replace(".", "/")
 
 _NOTICE = "Generated from the Rust types by `make bridge`; never edited."

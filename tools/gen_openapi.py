@@ -18,15 +18,15 @@ from openapi_schemas import Schemas, prose
 # isort: split
 from zlayer_native._bridge.limits import KEY_BYTES_MAX
 from zlayer_native.api import ApiOptions, Scope, create_app
-from zlayer_native.api.access import Reach
-from zlayer_native.api.consistency import HEADER, Consistency
 from zlayer_native.api.document import PATH
+from zlayer_native.api.messages.consistency import HEADER, Consistency
+from zlayer_native.api.messages.parsing import Parameters
+from zlayer_native.api.messages.problem import ProblemDocument, ProblemResponse
 from zlayer_native.api.middleware import OPEN_PATHS
-from zlayer_native.api.parsing import Parameters
-from zlayer_native.api.problem import ProblemDocument, ProblemResponse
 from zlayer_native.api.routing import ApiRoute
-from zlayer_native.config.labels import NAME_PATTERN
-from zlayer_native.config.projects import PROJECT_PATTERN
+from zlayer_native.api.security.access import Reach
+from zlayer_native.model.scalars.labels import NAME_PATTERN
+from zlayer_native.model.scalars.projects import PROJECT_PATTERN
 
 _INFO = {
     "title": "zlayer-native",

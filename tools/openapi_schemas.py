@@ -23,9 +23,9 @@ from pydantic.json_schema import GenerateJsonSchema, JsonSchemaValue
 # that module, so the package's types are made with it here only.
 typing.TypedDict = typing_extensions.TypedDict
 
-from zlayer_native.api.compat import DEPRECATED  # noqa: E402
-from zlayer_native.api.fields import Expected  # noqa: E402
-from zlayer_native.config.display.docstrings import attributes  # noqa: E402
+from zlayer_native.api.messages.compat import DEPRECATED  # noqa: E402
+from zlayer_native.api.messages.fields import Expected  # noqa: E402
+from zlayer_native.node.config.display.docstrings import attributes  # noqa: E402
 
 _PREFIX = "#/components/schemas/"
 

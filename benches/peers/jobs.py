@@ -38,7 +38,7 @@ sys.path.insert(0, str(ROOT))
 from benches.peers.provenance import commit, machine, require_optimised_core  # noqa: E402
 from benches.peers.turns import in_turns, ratios, spread  # noqa: E402 - after the path is set
 from benches.peers.waiting import wait, wait_quiet  # noqa: E402
-from zlayer_native.bench.local_cluster import LocalCluster  # noqa: E402
+from zlayer_native.node.temporary.local_cluster import LocalCluster  # noqa: E402
 
 TRUE = "/bin/true"
 #: More than any worker has.

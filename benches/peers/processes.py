@@ -34,7 +34,7 @@ sys.path.insert(0, str(ROOT))
 from benches.peers.provenance import require_optimised_core  # noqa: E402 - after the path is set
 from benches.peers.waiting import wait, wait_quiet  # noqa: E402
 from zlayer_native.bench.first_bytes import FirstBytes  # noqa: E402
-from zlayer_native.process.free_ports import free_ports  # noqa: E402
+from zlayer_native.node.temporary.free_ports import free_ports  # noqa: E402
 from zlayer_native.replicas.guard import GuardClient, end_guard  # noqa: E402
 
 _SUPERVISORD = """

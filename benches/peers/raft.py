@@ -44,7 +44,7 @@ from benches.peers.turns import in_turns, spread  # noqa: E402
 from benches.peers.waiting import wait_quiet  # noqa: E402
 from zlayer_native.bench.raft import failover_figures  # noqa: E402
 from zlayer_native.bench.stats import fdatasync_us, quantile  # noqa: E402
-from zlayer_native.process.free_ports import free_ports  # noqa: E402
+from zlayer_native.node.temporary.free_ports import free_ports  # noqa: E402
 
 #: What an acknowledged commit survives, by the first word of a store's name.
 DURABILITY = {

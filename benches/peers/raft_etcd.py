@@ -21,7 +21,7 @@ import httpx
 from benches.peers.certs import PeerCerts
 from benches.peers.peer_load import run_peer_load
 from benches.peers.waiting import WAIT_SECS, wait
-from zlayer_native.process.free_ports import free_ports
+from zlayer_native.node.temporary.free_ports import free_ports
 
 #: Number of commits that shows that writes succeed before a kill.
 FLOWING = 50

@@ -35,7 +35,7 @@ import zlayer_native as zl  # noqa: E402 - after the path is set
 from benches.peers import jobs, provenance, sandboxed  # noqa: E402
 from benches.peers.turns import in_turns, ratios, spread  # noqa: E402
 from benches.peers.waiting import wait  # noqa: E402
-from zlayer_native.bench.local_cluster import LocalCluster  # noqa: E402
+from zlayer_native.node.temporary.local_cluster import LocalCluster  # noqa: E402
 
 AT_ONCE, ARRAY_TASKS = 4, 4_000
 

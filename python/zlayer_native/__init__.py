@@ -6,6 +6,7 @@ grpc, nor pydantic, nor rich.
 PYTEST_DONT_REWRITE: otherwise pytest warns a program that imports this package and then calls it.
 """
 
+from zlayer_native import _moved
 from zlayer_native._lazy_exports import LazyExports
 
 # Not from `typing`, which takes longer to import than all the rest. Type checkers know the name.
@@ -21,79 +22,8 @@ if TYPE_CHECKING:
     from zlayer_native._bridge.logs import enable_core_logging as enable_core_logging
     from zlayer_native._bridge.version import VERSION as __version__  # noqa: F401, N811
     from zlayer_native.advice import Advice as Advice
-    from zlayer_native.cluster import KV as KV
-    from zlayer_native.cluster import Applied as Applied
-    from zlayer_native.cluster import Cluster as Cluster
-    from zlayer_native.cluster import ClusterAccess as ClusterAccess
-    from zlayer_native.cluster import ClusterHealth as ClusterHealth
-    from zlayer_native.cluster import ClusterJobs as ClusterJobs
-    from zlayer_native.cluster import ClusterSecrets as ClusterSecrets
-    from zlayer_native.cluster import ClusterServices as ClusterServices
-    from zlayer_native.cluster import ClusterVolumes as ClusterVolumes
-    from zlayer_native.cluster import Connection as Connection
-    from zlayer_native.cluster import Endpoint as Endpoint
-    from zlayer_native.cluster import Event as Event
-    from zlayer_native.cluster import EventsCompacted as EventsCompacted
-    from zlayer_native.cluster import ExecResult as ExecResult
-    from zlayer_native.cluster import Finding as Finding
-    from zlayer_native.cluster import JobChange as JobChange
-    from zlayer_native.cluster import JobRun as JobRun
-    from zlayer_native.cluster import JobSummary as JobSummary
-    from zlayer_native.cluster import JobView as JobView
-    from zlayer_native.cluster import KeyValue as KeyValue
-    from zlayer_native.cluster import LeaderInfo as LeaderInfo
-    from zlayer_native.cluster import Leadership as Leadership
-    from zlayer_native.cluster import Lock as Lock
-    from zlayer_native.cluster import Node as Node
-    from zlayer_native.cluster import NodeChanged as NodeChanged
-    from zlayer_native.cluster import NodeEvent as NodeEvent
-    from zlayer_native.cluster import NodeJoined as NodeJoined
-    from zlayer_native.cluster import NodeLeft as NodeLeft
-    from zlayer_native.cluster import NodeRecovered as NodeRecovered
-    from zlayer_native.cluster import NodeRemoved as NodeRemoved
-    from zlayer_native.cluster import NodeSuspect as NodeSuspect
-    from zlayer_native.cluster import NodeUnreachable as NodeUnreachable
-    from zlayer_native.cluster import OutputLine as OutputLine
-    from zlayer_native.cluster import OwnerUsage as OwnerUsage
-    from zlayer_native.cluster import PlacementReason as PlacementReason
-    from zlayer_native.cluster import QueueEntry as QueueEntry
-    from zlayer_native.cluster import Replica as Replica
-    from zlayer_native.cluster import Secret as Secret
-    from zlayer_native.cluster import SecretChange as SecretChange
-    from zlayer_native.cluster import ServiceChange as ServiceChange
-    from zlayer_native.cluster import ServiceState as ServiceState
-    from zlayer_native.cluster import ServiceSummary as ServiceSummary
-    from zlayer_native.cluster import ServiceVersion as ServiceVersion
-    from zlayer_native.cluster import ServiceView as ServiceView
-    from zlayer_native.cluster import TaskFailure as TaskFailure
-    from zlayer_native.cluster import Usage as Usage
-    from zlayer_native.cluster import ValueChange as ValueChange
-    from zlayer_native.cluster import Verdict as Verdict
-    from zlayer_native.cluster import Volume as Volume
-    from zlayer_native.cluster import VolumeAdoption as VolumeAdoption
-    from zlayer_native.cluster import VolumeCopy as VolumeCopy
-    from zlayer_native.cluster.compat import Entry as Entry
-    from zlayer_native.cluster.compat import EventsLost as EventsLost
-    from zlayer_native.cluster.compat import Term as Term
-    from zlayer_native.config import CaConfig as CaConfig
-    from zlayer_native.config import ClusterMode as ClusterMode
-    from zlayer_native.config import Config as Config
-    from zlayer_native.config import DnsConfig as DnsConfig
-    from zlayer_native.config import HttpConfig as HttpConfig
-    from zlayer_native.config import LogConfig as LogConfig
-    from zlayer_native.config import Raft as Raft
-    from zlayer_native.config import RaftPeer as RaftPeer
-    from zlayer_native.config import ServicesConfig as ServicesConfig
-    from zlayer_native.config import SingleNode as SingleNode
-    from zlayer_native.config import Static as Static
-    from zlayer_native.config import StaticPeer as StaticPeer
-    from zlayer_native.config import WorkerLimits as WorkerLimits
-    from zlayer_native.config import WorkerTier as WorkerTier
-    from zlayer_native.config import WorkerTierRole as WorkerTierRole
-    from zlayer_native.config import WorkerTierServer as WorkerTierServer
-    from zlayer_native.config import WorkerTierWorker as WorkerTierWorker
-    from zlayer_native.config import load_config as load_config
-    from zlayer_native.config.compat import ClusterConfig as ClusterConfig
+    from zlayer_native.client.inside.ports import PortForward as PortForward
+    from zlayer_native.client.remote.connection import connect as connect
     from zlayer_native.errors import ApiError as ApiError
     from zlayer_native.errors import ArtifactError as ArtifactError
     from zlayer_native.errors import BindingEnded as BindingEnded
@@ -163,16 +93,88 @@ if TYPE_CHECKING:
     from zlayer_native.errors import WatchCompacted as WatchCompacted
     from zlayer_native.errors import WorkerRemoved as WorkerRemoved
     from zlayer_native.errors import ZLayerError as ZLayerError
-    from zlayer_native.inside.ports import PortForward as PortForward
-    from zlayer_native.jobs.declaration import Job as Job
-    from zlayer_native.jobs.reading import read_jobs as read_jobs
-    from zlayer_native.remote.connection import connect as connect
-    from zlayer_native.replicas.assignment import Assignment as Assignment
-    from zlayer_native.services import Service as Service
-    from zlayer_native.services import read_services as read_services
+    from zlayer_native.model.jobs.declaration import Job as Job
+    from zlayer_native.model.jobs.reading import read_jobs as read_jobs
+    from zlayer_native.model.services import Service as Service
+    from zlayer_native.model.services import read_services as read_services
+    from zlayer_native.node.cluster import KV as KV
+    from zlayer_native.node.cluster import Applied as Applied
+    from zlayer_native.node.cluster import Cluster as Cluster
+    from zlayer_native.node.cluster import ClusterAccess as ClusterAccess
+    from zlayer_native.node.cluster import ClusterHealth as ClusterHealth
+    from zlayer_native.node.cluster import ClusterJobs as ClusterJobs
+    from zlayer_native.node.cluster import ClusterSecrets as ClusterSecrets
+    from zlayer_native.node.cluster import ClusterServices as ClusterServices
+    from zlayer_native.node.cluster import ClusterVolumes as ClusterVolumes
+    from zlayer_native.node.cluster import Connection as Connection
+    from zlayer_native.node.cluster import Endpoint as Endpoint
+    from zlayer_native.node.cluster import Event as Event
+    from zlayer_native.node.cluster import EventsCompacted as EventsCompacted
+    from zlayer_native.node.cluster import ExecResult as ExecResult
+    from zlayer_native.node.cluster import Finding as Finding
+    from zlayer_native.node.cluster import JobChange as JobChange
+    from zlayer_native.node.cluster import JobRun as JobRun
+    from zlayer_native.node.cluster import JobSummary as JobSummary
+    from zlayer_native.node.cluster import JobView as JobView
+    from zlayer_native.node.cluster import KeyValue as KeyValue
+    from zlayer_native.node.cluster import LeaderInfo as LeaderInfo
+    from zlayer_native.node.cluster import Leadership as Leadership
+    from zlayer_native.node.cluster import Lock as Lock
+    from zlayer_native.node.cluster import Node as Node
+    from zlayer_native.node.cluster import NodeChanged as NodeChanged
+    from zlayer_native.node.cluster import NodeEvent as NodeEvent
+    from zlayer_native.node.cluster import NodeJoined as NodeJoined
+    from zlayer_native.node.cluster import NodeLeft as NodeLeft
+    from zlayer_native.node.cluster import NodeRecovered as NodeRecovered
+    from zlayer_native.node.cluster import NodeRemoved as NodeRemoved
+    from zlayer_native.node.cluster import NodeSuspect as NodeSuspect
+    from zlayer_native.node.cluster import NodeUnreachable as NodeUnreachable
+    from zlayer_native.node.cluster import OutputLine as OutputLine
+    from zlayer_native.node.cluster import OwnerUsage as OwnerUsage
+    from zlayer_native.node.cluster import PlacementReason as PlacementReason
+    from zlayer_native.node.cluster import QueueEntry as QueueEntry
+    from zlayer_native.node.cluster import Replica as Replica
+    from zlayer_native.node.cluster import Secret as Secret
+    from zlayer_native.node.cluster import SecretChange as SecretChange
+    from zlayer_native.node.cluster import ServiceChange as ServiceChange
+    from zlayer_native.node.cluster import ServiceState as ServiceState
+    from zlayer_native.node.cluster import ServiceSummary as ServiceSummary
+    from zlayer_native.node.cluster import ServiceVersion as ServiceVersion
+    from zlayer_native.node.cluster import ServiceView as ServiceView
+    from zlayer_native.node.cluster import TaskFailure as TaskFailure
+    from zlayer_native.node.cluster import Usage as Usage
+    from zlayer_native.node.cluster import ValueChange as ValueChange
+    from zlayer_native.node.cluster import Verdict as Verdict
+    from zlayer_native.node.cluster import Volume as Volume
+    from zlayer_native.node.cluster import VolumeAdoption as VolumeAdoption
+    from zlayer_native.node.cluster import VolumeCopy as VolumeCopy
+    from zlayer_native.node.cluster.compat import Entry as Entry
+    from zlayer_native.node.cluster.compat import EventsLost as EventsLost
+    from zlayer_native.node.cluster.compat import Term as Term
+    from zlayer_native.node.config import CaConfig as CaConfig
+    from zlayer_native.node.config import ClusterMode as ClusterMode
+    from zlayer_native.node.config import Config as Config
+    from zlayer_native.node.config import DnsConfig as DnsConfig
+    from zlayer_native.node.config import HttpConfig as HttpConfig
+    from zlayer_native.node.config import LogConfig as LogConfig
+    from zlayer_native.node.config import Raft as Raft
+    from zlayer_native.node.config import RaftPeer as RaftPeer
+    from zlayer_native.node.config import ServicesConfig as ServicesConfig
+    from zlayer_native.node.config import SingleNode as SingleNode
+    from zlayer_native.node.config import Static as Static
+    from zlayer_native.node.config import StaticPeer as StaticPeer
+    from zlayer_native.node.config import WorkerLimits as WorkerLimits
+    from zlayer_native.node.config import WorkerTier as WorkerTier
+    from zlayer_native.node.config import WorkerTierRole as WorkerTierRole
+    from zlayer_native.node.config import WorkerTierServer as WorkerTierServer
+    from zlayer_native.node.config import WorkerTierWorker as WorkerTierWorker
+    from zlayer_native.node.config import load_config as load_config
+    from zlayer_native.node.config.compat import ClusterConfig as ClusterConfig
+    from zlayer_native.node.worker.client import Client as Client
+    from zlayer_native.node.worker.state import WorkerState as WorkerState
+    from zlayer_native.node.worker.worker import Worker as Worker
+    from zlayer_native.replicas.attached.assignment import Assignment as Assignment
     from zlayer_native.testing import ManualClock as ManualClock
-    from zlayer_native.worker.client import Client as Client
-    from zlayer_native.worker.state import WorkerState as WorkerState
-    from zlayer_native.worker.worker import Worker as Worker
 
+_moved.install()
 _EXPORTS = LazyExports(globals())

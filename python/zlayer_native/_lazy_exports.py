@@ -3,7 +3,7 @@
 A package lists each name once, as an import that type checkers and editors follow:
 
     if TYPE_CHECKING:
-        from zlayer_native.cluster.lock import Lock as Lock
+        from zlayer_native.client.coordination.lock import Lock as Lock
 
     LazyExports(globals())
 

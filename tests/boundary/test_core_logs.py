@@ -99,7 +99,7 @@ asyncio.run(busy())
 
 def test_what_is_left_is_written_at_the_end() -> None:
     body = """
-from zlayer_native.daemon import logs
+from zlayer_native.node.daemon import logs
 logs.configure("info", "json")
 for number in range(100):
     log_test_event("last words", number)

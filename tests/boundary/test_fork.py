@@ -114,7 +114,7 @@ def test_s26_a_child_that_destroys_its_handles_ends_and_harms_nobody(
         from pathlib import Path
         from tests.boundary.real_core import real_core, server_options
         from zlayer_native._native import ServerNode, WorkerSession
-        from zlayer_native.identity.authority import Authority
+        from zlayer_native.node.identity.authority import Authority
 
         root = Path(sys.argv[1])
 
@@ -201,7 +201,7 @@ def test_a_child_keeps_neither_the_log_nor_the_port_of_a_killed_parent(tmp_path:
         from tests.boundary.real_core import server_options
         import zlayer_native._bridge
         from zlayer_native._native import ServerNode
-        from zlayer_native.identity.authority import Authority
+        from zlayer_native.node.identity.authority import Authority
 
         root = Path(sys.argv[1])
         authority = Authority.open_or_create(root / "cluster")

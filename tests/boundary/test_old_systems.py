@@ -12,8 +12,8 @@ import pytest
 
 from tests.boundary.live_server import live_server
 from tests.boundary.test_worker_daemon import Daemon
-from zlayer_native.machine.kernel import why_no_pidfd
 from zlayer_native.replicas.settings import ServiceSettings, runnable
+from zlayer_native.system.machine.kernel import why_no_pidfd
 
 #: Runs Python with the other arguments, under a seccomp filter that fails the call with an errno.
 REFUSING = """

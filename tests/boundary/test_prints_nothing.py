@@ -8,8 +8,8 @@ import subprocess
 import sys
 from pathlib import Path
 
-from zlayer_native.identity.authority import Authority
-from zlayer_native.identity.claims import SignedClaims
+from zlayer_native.node.identity.authority import Authority
+from zlayer_native.node.identity.claims import SignedClaims
 
 CLUSTER = """
 import sys

@@ -9,14 +9,14 @@ from pathlib import Path
 
 import httpx
 
-from zlayer_native.process.addresses import Addresses
+from zlayer_native.node.daemon.addresses import Addresses
 
 WITHIN = 60
 #: Libraries that a server on loopback does without until somebody asks for them.
 UNUSED = {"grpc_reflection.v1alpha", "prometheus_client", "psutil", "uvicorn.main"}
 #: What only a deferred module or a join would import.
 UNUSED |= {"google.protobuf.text_format", "html.entities", "logging.handlers", "email.parser"}
-UNUSED |= {"zlayer_native.enroll.client"}
+UNUSED |= {"zlayer_native.node.enroll.client"}
 
 
 def imported(log: Path) -> set[str]:
@@ -51,7 +51,7 @@ def test_a_library_is_imported_at_its_first_use_and_no_own_module_is(tmp_path: P
             later = imported(log) - at_start
         finally:
             server.kill()
-    assert "zlayer_native.enroll.serve" in at_start
+    assert "zlayer_native.node.enroll.serve" in at_start
     assert not at_start & UNUSED
     assert "prometheus_client" in later
     assert not {name for name in later if name.startswith("zlayer_native")}

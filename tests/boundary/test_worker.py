@@ -22,8 +22,8 @@ from tests.boundary.scripts import run_script
 from tests.harness import eventually
 from tests.patience import PATIENCE
 from zlayer_native.errors import EnrollmentError, IdentityError, WorkerRemoved, ZLayerError
-from zlayer_native.identity.store import IdentityStore
-from zlayer_native.worker.state import Phase
+from zlayer_native.node.identity.store import IdentityStore
+from zlayer_native.node.worker.state import Phase
 
 READY_SECS = 60
 #: Frequent heartbeats, and a lease that outlasts a stall of the machine.
@@ -73,7 +73,7 @@ def test_it_enrols_stays_and_leaves(server: LiveServer, options: dict[str, Any])
 def test_it_reports_the_machine_s_use(
     server: LiveServer, options: dict[str, Any], monkeypatch: pytest.MonkeyPatch
 ):
-    monkeypatch.setattr("zlayer_native.worker.resources._FIRST_SECS", PATIENCE)
+    monkeypatch.setattr("zlayer_native.node.worker.resources._FIRST_SECS", PATIENCE)
     with zl.Worker(**options) as worker:
         worker.wait_ready(READY_SECS)
         node = server.nodes()["w1"]  # Its first report has them.

@@ -15,7 +15,7 @@ import pytest
 
 from tests.boundary.live_server import LiveServer, live_server
 from tests.ports import free_port
-from zlayer_native.process import exits
+from zlayer_native.system.processes import exits
 
 #: Frequent heartbeats, and a lease that outlasts a stall of the machine.
 TTL = {"min_ttl_secs": 2, "grace_secs": 60}
@@ -116,7 +116,7 @@ def test_a_signal_is_a_farewell(server: LiveServer, start, number: signal.Signal
 #: Runs the module after `-m`, with a goodbye that waits for a server as long as any test lasts.
 PATIENT = """
 import runpy, sys
-from zlayer_native.worker import agent
+from zlayer_native.node.worker import agent
 agent._LEAVE_DISCONNECTED_SECS *= 3600
 del sys.argv[:2]
 runpy.run_module(sys.argv[0], run_name="__main__")
@@ -231,7 +231,7 @@ def test_a_running_worker_has_not_loaded_what_only_its_start_needs(server: LiveS
     assert code == 0, output
     lines = [line.split("|") for line in output.splitlines() if line.startswith("import time:")]
     modules = {line[-1].strip() for line in lines}
-    assert "zlayer_native.worker.agent" in modules
+    assert "zlayer_native.node.worker.agent" in modules
     assert not modules & START_ONLY
     assert "libssl" not in loaded
 

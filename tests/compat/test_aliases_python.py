@@ -15,7 +15,7 @@ import zlayer_native as zl
 from tests.clusters import configs
 from tests.patience import PATIENCE
 from zlayer_native import blocking
-from zlayer_native.worker.state import Phase
+from zlayer_native.node.worker.state import Phase
 
 #: Module below the package, old name, and what it stands for.
 NAMES = [
@@ -64,9 +64,9 @@ def test_help_lists_no_old_name():
 def test_current_names_and_a_worker_load_no_old_ones():
     code = (
         "import sys, zlayer_native as zl\n"
-        "from zlayer_native.worker import agent\n"
-        "from zlayer_native.daemon import worker\n"
-        "assert 'zlayer_native.worker.worker' not in sys.modules\n"
+        "from zlayer_native.node.worker import agent\n"
+        "from zlayer_native.node.daemon import worker\n"
+        "assert 'zlayer_native.node.worker.worker' not in sys.modules\n"
         "zl.Worker, zl.Cluster, zl.Raft, zl.blocking.KV, hasattr(zl, 'no_such_name')\n"
         "print([n for n in sys.modules if n.startswith('zlayer') and n.endswith('.compat')])"
     )

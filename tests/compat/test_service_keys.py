@@ -16,8 +16,8 @@ from pydantic import BaseModel
 from tests.builds import RECORDED, RELEASES, ROOT
 from tests.compat.record import SURFACE
 from tests.compat.surface import facts
-from zlayer_native.services import declaration_of
-from zlayer_native.services.declaration import Service
+from zlayer_native.model.services import declaration_of
+from zlayer_native.model.services.declaration import Service
 
 LEVELS = ROOT / "rust/zlayer-core/src/feature_level"
 

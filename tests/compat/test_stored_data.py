@@ -23,7 +23,7 @@ from tests.compat.stored.write import unpack
 from tests.harness import eventually
 from tests.patience import LONG_PATIENCE
 from tests.requirements import require
-from zlayer_native.config import load_config, render
+from zlayer_native.node.config import load_config, render
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300)]
 

@@ -85,8 +85,8 @@ with blocking.Cluster.open(config) as cluster:
 def test_ctrl_c_while_it_opens_leaves_nothing(tmp_path: Path, seconds: float) -> None:
     # Loaded first: an interrupt in the middle of pydantic's work comes out as an error of its own.
     body = f"""
-import zlayer_native.blocking.cluster, zlayer_native.cluster.modes.open
-import zlayer_native.cluster.modes.peer_node
+import zlayer_native.blocking.cluster, zlayer_native.node.cluster.modes.open
+import zlayer_native.node.cluster.modes.peer_node
 def interrupt(*_):
     raise KeyboardInterrupt
 signal.signal(signal.SIGALRM, interrupt)

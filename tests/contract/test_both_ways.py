@@ -24,8 +24,8 @@ from tests.harness import Folder, Server
 from tests.patience import PATIENCE, patient
 from tests.ports import free_port
 from zlayer_native import blocking, errors
-from zlayer_native.api_client import context_file
-from zlayer_native.bench.settling import wait_settled
+from zlayer_native.client.http import context_file
+from zlayer_native.node.temporary.settling import wait_settled
 
 pytestmark = [pytest.mark.cluster, pytest.mark.asyncio(loop_scope="module")]
 

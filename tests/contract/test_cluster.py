@@ -21,7 +21,7 @@ from zlayer_native.errors import (
     NotSupported,
     RevisionMismatch,
 )
-from zlayer_native.services import parse_service
+from zlayer_native.model.services import parse_service
 
 
 @pytest.fixture(params=MODES)

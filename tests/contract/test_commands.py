@@ -16,16 +16,16 @@ from cryptography import x509
 from tests.boundary.real_core import RealCore, create_token, real_core
 from tests.contract.golden import filled, load, mismatch
 from tests.unit.api.api import NODES, TOKENS, running_api
-from tests.unit.enroll.in_memory_state import InMemoryState
-from zlayer_native.enroll.admission import Admission, WorkerJoinRequest
-from zlayer_native.enroll.control_state import CoreControlState
-from zlayer_native.enroll.node_proof import NodeProofs
-from zlayer_native.enroll.renewal import CertificateRenewer, RenewalRequest
-from zlayer_native.enroll.token_validator import TokenValidator
+from tests.unit.node.enroll.in_memory_state import InMemoryState
 from zlayer_native.errors import REFUSALS, LimitReached, Refused
-from zlayer_native.identity import proof
-from zlayer_native.identity.csr import new_csr
-from zlayer_native.identity.keys import new_key
+from zlayer_native.node.enroll.admission import Admission, WorkerJoinRequest
+from zlayer_native.node.enroll.control_state import CoreControlState
+from zlayer_native.node.enroll.node_proof import NodeProofs
+from zlayer_native.node.enroll.renewal import CertificateRenewer, RenewalRequest
+from zlayer_native.node.enroll.token_validator import TokenValidator
+from zlayer_native.node.identity import proof
+from zlayer_native.node.identity.csr import new_csr
+from zlayer_native.node.identity.keys import new_key
 
 STORY = load("commands")
 Propose = Callable[[dict[str, Any]], Awaitable[dict[str, Any]]]

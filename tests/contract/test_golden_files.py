@@ -8,14 +8,14 @@ from pathlib import Path
 import pytest
 
 from tests.contract import golden_files as golden
-from zlayer_native.api.auth import ApiTokens, Scope
-from zlayer_native.api_client.token_lookup import read_offline
-from zlayer_native.config import load_config
+from zlayer_native.api.security.auth import ApiTokens, Scope
+from zlayer_native.cli.token_lookup import read_offline
 from zlayer_native.errors import ConfigError, IdentityError
-from zlayer_native.identity import files
-from zlayer_native.identity.authority import Authority
-from zlayer_native.identity.store import IdentityStore
-from zlayer_native.identity.token import decode, has_first_format
+from zlayer_native.node.config import load_config
+from zlayer_native.node.identity.authority import Authority
+from zlayer_native.node.identity.store import IdentityStore
+from zlayer_native.node.identity.token import decode, has_first_format
+from zlayer_native.system.files import private_files as files
 
 
 @pytest.mark.parametrize("kept", golden.sets(), ids=lambda path: path.name)

@@ -12,8 +12,8 @@ from tests.boundary.real_core import RealCore, create_token, real_core
 from tests.contract.golden import load
 from tests.unit.api.api import NODES, TOKENS, running_api
 from zlayer_native.api.routes.tokens import TTL_MAX, USES_MAX
-from zlayer_native.config.labels import LABELS_MAX, is_label_key, is_label_value, is_name
 from zlayer_native.errors import InvalidRequest, LabelNotPermitted
+from zlayer_native.model.scalars.labels import LABELS_MAX, is_label_key, is_label_value, is_name
 
 #: What both languages hold their rule to.
 TABLE = load("labels")

@@ -8,9 +8,9 @@ import pytest
 from tests.contract.golden import load, rust_names
 from zlayer_native._bridge.errors import error_of
 from zlayer_native.api.dashboard import node_index
-from zlayer_native.api.problem import problem_of
-from zlayer_native.enroll.rpc_status import status_for
+from zlayer_native.api.messages.problem import problem_of
 from zlayer_native.errors import REFUSALS, CoreStopped, Overloaded, Refused
+from zlayer_native.node.enroll.rpc_status import status_for
 
 NAMES = load("names")
 COMMAND, RECORD = "zlayer-core/src/command.rs", "zlayer-core/src/record.rs"

@@ -11,16 +11,16 @@ import pytest
 
 from tests.contract.test_reasons import REFUSAL, statuses
 from zlayer_native._bridge.limits import REQUEST_BYTES_MAX, TRANSACTION_BYTES_MAX
-from zlayer_native.config.labels import LABELS_MAX
-from zlayer_native.config.worker_limits import WorkerLimits
-from zlayer_native.enroll import node_proof, serve
-from zlayer_native.enroll.reasons import PASSING, Reason
-from zlayer_native.enroll.service import MESSAGE_BYTES_MAX, EnrollmentPolicy
-from zlayer_native.identity import proof
-from zlayer_native.identity.certificate import CERTIFICATE_BYTES_MAX
-from zlayer_native.identity.csr import CSR_BYTES_MAX
-from zlayer_native.identity.token import TOKEN_CHARACTERS_MAX
-from zlayer_native.identity.validity import BACKDATE
+from zlayer_native.model.scalars.labels import LABELS_MAX
+from zlayer_native.node.config.worker_limits import WorkerLimits
+from zlayer_native.node.enroll import node_proof, serve
+from zlayer_native.node.enroll.reasons import PASSING, Reason
+from zlayer_native.node.enroll.service import MESSAGE_BYTES_MAX, EnrollmentPolicy
+from zlayer_native.node.identity import proof
+from zlayer_native.node.identity.certificate import CERTIFICATE_BYTES_MAX
+from zlayer_native.node.identity.csr import CSR_BYTES_MAX
+from zlayer_native.node.identity.token import TOKEN_CHARACTERS_MAX
+from zlayer_native.node.identity.validity import BACKDATE
 
 ROOT = Path(__file__).parents[2]
 DOC = ROOT / "docs" / "protocol.md"

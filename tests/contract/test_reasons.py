@@ -12,9 +12,9 @@ from google.rpc.status_pb2 import Status
 
 from zlayer_native import errors
 from zlayer_native._proto.zlayer.cluster.v1 import reason_pb2
-from zlayer_native.enroll.reasons import PASSING, Reason
-from zlayer_native.enroll.retry import ClockSkew
-from zlayer_native.enroll.rpc_status import IdentityCopied, RateLimited, RpcStatus, status_for
+from zlayer_native.node.enroll.reasons import PASSING, Reason
+from zlayer_native.node.enroll.retry import ClockSkew
+from zlayer_native.node.enroll.rpc_status import IdentityCopied, RateLimited, RpcStatus, status_for
 
 REFUSAL = Path(__file__).parents[2] / "rust" / "zlayer-node" / "src" / "refusal.rs"
 

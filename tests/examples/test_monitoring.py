@@ -13,7 +13,7 @@ import yaml
 
 from tests.harness import Cluster
 from tests.requirements import require
-from zlayer_native.api.compat import DEPRECATED
+from zlayer_native.api.messages.compat import DEPRECATED
 
 pytestmark = pytest.mark.cluster
 

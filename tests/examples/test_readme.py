@@ -68,8 +68,8 @@ def _here(source: str, running: Cluster, token: Path) -> str:
 def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
     """The folder that the code runs in, with an identity of its own."""
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr("zlayer_native.worker.options.default_data_dir", lambda: tmp_path)
-    monkeypatch.setattr("zlayer_native.worker.client.default_data_dir", lambda: tmp_path)
+    monkeypatch.setattr("zlayer_native.node.worker.options.default_data_dir", lambda: tmp_path)
+    monkeypatch.setattr("zlayer_native.node.worker.client.default_data_dir", lambda: tmp_path)
     yield tmp_path
     end_guards(tmp_path)
 

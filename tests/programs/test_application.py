@@ -17,7 +17,7 @@ from tests.harness import eventually
 from tests.patience import LONG_PATIENCE
 from tests.programs.shop import DOWNLOADS, FILES, PAGE, Shop, commands
 from tests.requirements import require
-from zlayer_native.api_client.paths import NODES
+from zlayer_native.client.http.paths import NODES
 
 _SET_UP = "test-application-setup"
 _MIGRATION = """

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.unit.enroll.cluster import RunningCluster, running_cluster
+from tests.unit.node.enroll.cluster import RunningCluster, running_cluster
 
 
 @pytest.fixture

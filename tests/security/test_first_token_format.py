@@ -15,9 +15,9 @@ from cryptography.hazmat.primitives.asymmetric import ed25519
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
 from tests.boundary.real_core import RealCore, create_token, real_core
-from zlayer_native.enroll.control_state import CoreControlState
-from zlayer_native.enroll.token_validator import TokenValidator
 from zlayer_native.errors import TokenInvalid
+from zlayer_native.node.enroll.control_state import CoreControlState
+from zlayer_native.node.enroll.token_validator import TokenValidator
 
 NOT_GENUINE = r"\Athe token is not valid\Z"
 

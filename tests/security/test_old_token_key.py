@@ -10,13 +10,13 @@ from typing import Any
 
 import pytest
 
-from tests.unit.enroll.cluster import RunningCluster
-from zlayer_native.cluster.ca_rotation import take_stage
-from zlayer_native.enroll.token_validator import TokenValidator
+from tests.unit.node.enroll.cluster import RunningCluster
 from zlayer_native.errors import TokenInvalid
-from zlayer_native.identity import token as token_module
-from zlayer_native.identity.authority import Authority
-from zlayer_native.identity.token import decode
+from zlayer_native.node.cluster.ca_rotation import take_stage
+from zlayer_native.node.enroll.token_validator import TokenValidator
+from zlayer_native.node.identity import token as token_module
+from zlayer_native.node.identity.authority import Authority
+from zlayer_native.node.identity.token import decode
 
 
 class Rotation:

@@ -12,16 +12,16 @@ from typing import Any
 import pytest
 
 from tests.security.calls import Refusal, nonce, register, renew, renewal
-from tests.unit.enroll.cluster import QUICK_RETRY, RunningCluster, running_cluster
-from zlayer_native.enroll import client
-from zlayer_native.enroll.service import EnrollmentPolicy
+from tests.unit.node.enroll.cluster import QUICK_RETRY, RunningCluster, running_cluster
 from zlayer_native.errors import EnrollmentError, IdentityError, NotLeader, ProofRefused
-from zlayer_native.identity import profiles, proof
-from zlayer_native.identity.authority import Authority
-from zlayer_native.identity.certificate import check_worker, parse_pem
-from zlayer_native.identity.csr import new_csr
-from zlayer_native.identity.keys import key_pem, load_key, new_key
-from zlayer_native.identity.store import Identity, IdentityStore
+from zlayer_native.node.enroll import client
+from zlayer_native.node.enroll.service import EnrollmentPolicy
+from zlayer_native.node.identity import profiles, proof
+from zlayer_native.node.identity.authority import Authority
+from zlayer_native.node.identity.certificate import check_worker, parse_pem
+from zlayer_native.node.identity.csr import new_csr
+from zlayer_native.node.identity.keys import key_pem, load_key, new_key
+from zlayer_native.node.identity.store import Identity, IdentityStore
 
 
 @pytest.fixture

@@ -11,15 +11,15 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from tests.security.calls import Refusal, raw, register
-from tests.unit.enroll.cluster import QUICK_RETRY, RunningCluster
+from tests.unit.node.enroll.cluster import QUICK_RETRY, RunningCluster
 from zlayer_native._proto.zlayer.cluster.v1 import enrollment_pb2 as pb
-from zlayer_native.enroll.admission import check_description, check_labels
-from zlayer_native.enroll.client import Machine, enroll
-from zlayer_native.enroll.rpc_status import printable
 from zlayer_native.errors import EnrollmentError, InvalidRequest, LabelNotPermitted
-from zlayer_native.identity.csr import new_csr
-from zlayer_native.identity.keys import new_key
-from zlayer_native.identity.store import IdentityStore
+from zlayer_native.node.enroll.admission import check_description, check_labels
+from zlayer_native.node.enroll.client import Machine, enroll
+from zlayer_native.node.enroll.rpc_status import printable
+from zlayer_native.node.identity.csr import new_csr
+from zlayer_native.node.identity.keys import new_key
+from zlayer_native.node.identity.store import IdentityStore
 
 BOUNDS: dict[str, Any] = {"labels": {"zone": "a"}, "labels_allowed": ["disk"]}
 

@@ -24,12 +24,12 @@ from tests.security.http2 import (
     request_headers,
     until_over,
 )
-from tests.unit.enroll.cluster import RunningCluster
+from tests.unit.node.enroll.cluster import RunningCluster
 from zlayer_native._proto.zlayer.cluster.v1 import enrollment_pb2 as pb
-from zlayer_native.enroll.service import MESSAGE_BYTES_MAX, _parse
 from zlayer_native.errors import InvalidRequest
-from zlayer_native.identity.csr import new_csr
-from zlayer_native.identity.keys import new_key
+from zlayer_native.node.enroll.service import MESSAGE_BYTES_MAX, _parse
+from zlayer_native.node.identity.csr import new_csr
+from zlayer_native.node.identity.keys import new_key
 
 
 @pytest.mark.parametrize("length", [MESSAGE_BYTES_MAX + 1, 60_000])

@@ -11,14 +11,14 @@ import pytest
 
 from tests.boundary.real_core import real_core
 from tests.security.calls import Refusal, nonce, register
-from tests.unit.enroll.cluster import QUICK_RETRY, RunningCluster, running_cluster
-from zlayer_native.enroll import admission
-from zlayer_native.enroll.client import enroll
-from zlayer_native.enroll.service import EnrollmentPolicy
+from tests.unit.node.enroll.cluster import QUICK_RETRY, RunningCluster, running_cluster
 from zlayer_native.errors import CoreStopped, EnrollmentError, LimitReached, NoLeader, Overloaded
-from zlayer_native.identity.csr import new_csr
-from zlayer_native.identity.keys import new_key
-from zlayer_native.identity.store import IdentityStore
+from zlayer_native.node.enroll import admission
+from zlayer_native.node.enroll.client import enroll
+from zlayer_native.node.enroll.service import EnrollmentPolicy
+from zlayer_native.node.identity.csr import new_csr
+from zlayer_native.node.identity.keys import new_key
+from zlayer_native.node.identity.store import IdentityStore
 
 
 async def test_s21_junk_makes_no_log_entry(cluster: RunningCluster) -> None:

@@ -9,14 +9,14 @@ from typing import Any
 import pytest
 
 from tests.security.calls import Refusal, register
-from tests.unit.enroll.cluster import QUICK_RETRY, RunningCluster, both_ways, listening
-from zlayer_native.enroll.client import enroll
-from zlayer_native.enroll.retry import RetryPolicy
+from tests.unit.node.enroll.cluster import QUICK_RETRY, RunningCluster, both_ways, listening
 from zlayer_native.errors import EnrollmentError
-from zlayer_native.identity.certificate import check_worker
-from zlayer_native.identity.csr import new_csr
-from zlayer_native.identity.keys import new_key
-from zlayer_native.identity.store import IdentityStore
+from zlayer_native.node.enroll.client import enroll
+from zlayer_native.node.enroll.retry import RetryPolicy
+from zlayer_native.node.identity.certificate import check_worker
+from zlayer_native.node.identity.csr import new_csr
+from zlayer_native.node.identity.keys import new_key
+from zlayer_native.node.identity.store import IdentityStore
 
 
 async def test_s2_the_same_key_gets_the_same_id_and_a_fresh_certificate(

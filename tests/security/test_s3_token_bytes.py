@@ -14,14 +14,14 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from tests.security.calls import Refusal, register
-from tests.unit.enroll.cluster import RunningCluster
-from tests.unit.identity.test_token import claims
+from tests.unit.node.enroll.cluster import RunningCluster
+from tests.unit.node.identity.test_token import claims
 from zlayer_native.errors import TokenInvalid
-from zlayer_native.identity import profiles
-from zlayer_native.identity import token as token_module
-from zlayer_native.identity.authority import Authority
-from zlayer_native.identity.certificate import parse_pem
-from zlayer_native.identity.token import decode, encode
+from zlayer_native.node.identity import profiles
+from zlayer_native.node.identity import token as token_module
+from zlayer_native.node.identity.authority import Authority
+from zlayer_native.node.identity.certificate import parse_pem
+from zlayer_native.node.identity.token import decode, encode
 
 NOW = int(time.time())
 ALPHABET = string.ascii_letters + string.digits + "-_"

@@ -12,15 +12,15 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric import ed25519
 
 from tests.security.calls import Refusal, register
-from tests.unit.enroll.cluster import RunningCluster
+from tests.unit.node.enroll.cluster import RunningCluster
 from zlayer_native.api import ApiOptions
-from zlayer_native.config import WorkerTierServer
 from zlayer_native.errors import TokenInvalid
-from zlayer_native.identity import claims as claims_module
-from zlayer_native.identity import token as token_module
-from zlayer_native.identity.authority import Authority
-from zlayer_native.identity.claims import SignedClaims
-from zlayer_native.identity.token import decode, encode
+from zlayer_native.node.config import WorkerTierServer
+from zlayer_native.node.identity import claims as claims_module
+from zlayer_native.node.identity import token as token_module
+from zlayer_native.node.identity.authority import Authority
+from zlayer_native.node.identity.claims import SignedClaims
+from zlayer_native.node.identity.token import decode, encode
 
 NOW = int(time.time())
 GOOD = {

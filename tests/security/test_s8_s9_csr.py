@@ -19,11 +19,11 @@ from hypothesis import strategies as st
 
 from tests.security import forge
 from tests.security.calls import Refusal, register
-from tests.unit.enroll.cluster import RunningCluster
+from tests.unit.node.enroll.cluster import RunningCluster
 from zlayer_native.errors import InvalidRequest
-from zlayer_native.identity.certificate import check_worker, parse
-from zlayer_native.identity.csr import CSR_BYTES_MAX, check_csr, new_csr
-from zlayer_native.identity.keys import key_hash, load_key, new_key
+from zlayer_native.node.identity.certificate import check_worker, parse
+from zlayer_native.node.identity.csr import CSR_BYTES_MAX, check_csr, new_csr
+from zlayer_native.node.identity.keys import key_hash, load_key, new_key
 
 KEY = new_key()
 GOOD = forge.csr(KEY)

@@ -14,8 +14,8 @@ import sys
 from typing import Any
 
 from zlayer_native import Cluster, Verdict
-from zlayer_native.cluster.core import CoreCluster
 from zlayer_native.errors import ZLayerError
+from zlayer_native.node.cluster.core import CoreCluster
 
 
 async def verdicts(cluster: Cluster, kind: str) -> dict[str, Verdict]:

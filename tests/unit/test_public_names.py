@@ -17,7 +17,7 @@ from zlayer_native import errors
 HEAVY = ("grpc", "pydantic", "rich", "typer", "cryptography", "starlette", "uvicorn", "yaml")
 
 #: Packages whose code runs in the programs that embed the library.
-IN_PROGRAMS = ("blocking", "cluster", "worker")
+IN_PROGRAMS = ("blocking", "client.coordination", "client.library", "node.cluster", "node.worker")
 
 #: Names of earlier releases, and the current ones.
 RENAMED = {
@@ -89,7 +89,9 @@ def test_every_public_class_names_the_package():
     subprocess.run([sys.executable, "-c", code], check=True)
 
 
-@pytest.mark.parametrize("below", ["", ".blocking", ".cluster", ".config", ".services", ".worker"])
+@pytest.mark.parametrize(
+    "below", ["", ".blocking", ".node.cluster", ".node.config", ".model.services", ".node.worker"]
+)
 def test_a_package_exports_what_type_checkers_see(below):
     package = importlib.import_module(f"zlayer_native{below}")
     (block,) = (one for one in ast.parse(inspect.getsource(package)).body if type(one) is ast.If)

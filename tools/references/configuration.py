@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 
 from references.markdown import table
-from zlayer_native.config.display.reference import Key, reference
+from zlayer_native.node.config.display.reference import Key, reference
 
 _HEADERS = ("key", "takes", "default", "in mode", "since", "meaning")
 

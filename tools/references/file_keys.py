@@ -8,10 +8,10 @@ from collections.abc import Iterator
 from pydantic import BaseModel
 
 from references.markdown import table
-from zlayer_native.config.display.docstrings import attributes
-from zlayer_native.config.reporting.registry import model_at
-from zlayer_native.jobs.declaration import Job
-from zlayer_native.services import Service
+from zlayer_native.model.jobs.declaration import Job
+from zlayer_native.model.reporting.registry import model_at
+from zlayer_native.model.services import Service
+from zlayer_native.node.config.display.docstrings import attributes
 
 
 def page() -> str:

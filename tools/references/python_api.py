@@ -13,9 +13,9 @@ from zlayer_native.pytest_plugin import TemporaryCluster
 
 #: Headings, each with the packages that define what stands below it.
 _GROUPS = {
-    "Cluster, clients and workers": ("cluster", "remote", "inside", "worker"),
-    "Services and jobs": ("services", "jobs"),
-    "Configuration": ("config",),
+    "Cluster, clients and workers": ("client.", "node.cluster", "node.worker"),
+    "Services and jobs": ("model.services", "model.jobs"),
+    "Configuration": ("node.config",),
     "Leases and logging": ("_bridge",),
     "Errors": ("errors",),
 }
@@ -40,7 +40,7 @@ def page() -> str:
     for title, packages in _GROUPS.items():
         parts.append(f"## {title}\n\n")
         for name in names:
-            if homes[name][0].split(".")[1] in packages:
+            if homes[name][0].removeprefix("zlayer_native.").startswith(packages):
                 parts += _of(name, getattr(zlayer_native, name))
     parts.append(f"## Without asyncio\n\n{docstring(inspect.getdoc(zlayer_native.blocking) or '')}")
     for name in dir(zlayer_native.blocking):

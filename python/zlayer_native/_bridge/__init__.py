@@ -1,8 +1,8 @@
 """The only importer of the Rust core. Private: use `zlayer_native`'s public names.
 
-The modules here wrap the classes and functions of `rust/zlayer-py`. `generated/` has the types of
-what crosses as JSON; `make bridge` makes them from the Rust types. Import each module by its own
-name: a worker needs few of them.
+The modules here wrap the classes and functions of `rust/zlayer-py`. `model/generated/` has the
+types of what crosses as JSON; `make bridge` makes them from the Rust types. Import each module by
+its own name: a worker needs few of them.
 """
 
 import zlayer_native._bridge.interpreter  # Refuses any but the main interpreter.

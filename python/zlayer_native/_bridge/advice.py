@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from zlayer_native import _native
 
 if TYPE_CHECKING:
-    from zlayer_native._bridge.generated.services import Advice
+    from zlayer_native.model.generated.services import Advice
 
 
 def advice_in(message: str) -> list[Advice]:

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import cast
 
 from zlayer_native import _native
-from zlayer_native._bridge.generated.admin import (
+from zlayer_native.model.generated.admin import (
     BackupHeader,
     BackupTrust,
     BackupWork,

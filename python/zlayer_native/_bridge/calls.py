@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Protocol, overload
 
-from zlayer_native._bridge.generated import admin, commands, jobs, queue, services, views
+from zlayer_native.model.generated import admin, commands, jobs, queue, services, views
 
 
 class Proposes(Protocol):

@@ -13,7 +13,7 @@ from zlayer_native.errors import NodeNotFound, NoLeader, RevisionMismatch, Worke
 
 if TYPE_CHECKING:
     from zlayer_native._bridge.coordination import LockLease
-    from zlayer_native._bridge.generated.client import (
+    from zlayer_native.model.generated.client import (
         ClientOptions,
         ClientRequest,
         ClientRequestListNodesFields,
@@ -23,8 +23,8 @@ if TYPE_CHECKING:
         WantedMaterial,
         Watched,
     )
-    from zlayer_native._bridge.generated.coordination import LockRequest
-    from zlayer_native._bridge.generated.services import ServicesNews
+    from zlayer_native.model.generated.coordination import LockRequest
+    from zlayer_native.model.generated.services import ServicesNews
 
 #: The only node that a call can miss is its caller.
 _REMOVED = (

@@ -10,8 +10,8 @@ from collections.abc import Iterable
 from typing import Any
 
 from zlayer_native._bridge.errors import error_of
-from zlayer_native._process_bound import check_process
 from zlayer_native.errors import Closed, CoreStopped, ZLayerError
+from zlayer_native.system.process_bound import check_process
 
 #: `json.loads` of bytes looks for their encoding first; it is always UTF-8.
 _decode = json.JSONDecoder().decode

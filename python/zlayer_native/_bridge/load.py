@@ -6,11 +6,11 @@ import json
 from typing import Any, cast
 
 from zlayer_native._bridge.documents import Document, parse
-from zlayer_native._bridge.generated.load import CommitLoad
-from zlayer_native._bridge.generated.server_options import ServerOptions
-from zlayer_native._bridge.generated.views import Status
 from zlayer_native._native import ServerNode
 from zlayer_native._native import run_load as _run_load
+from zlayer_native.model.generated.load import CommitLoad
+from zlayer_native.model.generated.server_options import ServerOptions
+from zlayer_native.model.generated.views import Status
 
 
 def run_load(options: dict[str, Any]) -> dict[str, Any]:

@@ -12,8 +12,8 @@ import select
 import threading
 
 from zlayer_native._native import drain_logs, start_logs
-from zlayer_native.log import get_logger, write_record
-from zlayer_native.log_level import LogLevel
+from zlayer_native.system.log import get_logger, write_record
+from zlayer_native.system.log_level import LogLevel
 
 #: Parent of the loggers of the core's modules.
 LOGGER = "zlayer_native.core"

@@ -11,15 +11,22 @@ from dataclasses import dataclass, field
 from typing import cast, overload
 
 from zlayer_native._bridge.documents import Document, Metrics, T, parse
-from zlayer_native._bridge.generated import admin, commands, jobs, queue, services, views
-from zlayer_native._bridge.generated.coordination import (
+from zlayer_native._bridge.limits import TRANSACTION_BYTES_MAX
+from zlayer_native._bridge.requests import DRAIN_MAX, Requests
+from zlayer_native._bridge.settling import once_settled
+from zlayer_native._bridge.threads import in_thread
+from zlayer_native._bridge.values import KeyCondition, KeyWrite, StoredValue, WatchPart
+from zlayer_native._native import ServerNode
+from zlayer_native.errors import CoreStopped, InvalidRequest, RemovedFromCluster
+from zlayer_native.model.generated import admin, commands, jobs, queue, services, views
+from zlayer_native.model.generated.coordination import (
     Claim,
     LockTurn,
     ValuesNews,
 )
-from zlayer_native._bridge.generated.server_options import ServerOptions
-from zlayer_native._bridge.generated.spec import Spec
-from zlayer_native._bridge.generated.views import (
+from zlayer_native.model.generated.server_options import ServerOptions
+from zlayer_native.model.generated.spec import Spec
+from zlayer_native.model.generated.views import (
     ApiTokensPage,
     CaView,
     CaWaiting,
@@ -40,14 +47,7 @@ from zlayer_native._bridge.generated.views import (
     Value,
     ValuesPage,
 )
-from zlayer_native._bridge.limits import TRANSACTION_BYTES_MAX
-from zlayer_native._bridge.requests import DRAIN_MAX, Requests
-from zlayer_native._bridge.settling import once_settled
-from zlayer_native._bridge.threads import in_thread
-from zlayer_native._bridge.values import KeyCondition, KeyWrite, StoredValue, WatchPart
-from zlayer_native._native import ServerNode
-from zlayer_native.errors import CoreStopped, InvalidRequest, RemovedFromCluster
-from zlayer_native.time_limits import time_limit_at
+from zlayer_native.system.time_limits import time_limit_at
 
 #: Most values on one page; the core bounds its bytes, too. Chosen: some milliseconds to read.
 _VALUES_PAGE = 500

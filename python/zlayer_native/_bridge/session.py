@@ -9,7 +9,11 @@ from collections import deque
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, cast
 
-from zlayer_native._bridge.generated.session import (
+from zlayer_native._bridge.threads import in_thread
+from zlayer_native._bridge.wakeup import Wakeup
+from zlayer_native._native import ArtifactFetch, WorkerSession
+from zlayer_native.errors import ArtifactError, CoreStopped
+from zlayer_native.model.generated.session import (
     LogsAnswer,
     NodeReport,
     Plan,
@@ -18,10 +22,6 @@ from zlayer_native._bridge.generated.session import (
     SessionState,
     StreamAsked,
 )
-from zlayer_native._bridge.threads import in_thread
-from zlayer_native._bridge.wakeup import Wakeup
-from zlayer_native._native import ArtifactFetch, WorkerSession
-from zlayer_native.errors import ArtifactError, CoreStopped
 
 if TYPE_CHECKING:
     from pathlib import Path

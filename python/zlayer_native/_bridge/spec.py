@@ -6,8 +6,8 @@ import functools
 import json
 from typing import Any, NamedTuple
 
-from zlayer_native._bridge.generated.spec import Spec
 from zlayer_native._native import fencing_deadlines, guard_fields, spec_keys
+from zlayer_native.model.generated.spec import Spec
 
 
 class Fencing(NamedTuple):

@@ -12,7 +12,7 @@ import os
 import select
 from collections.abc import Callable
 
-from zlayer_native._process_bound import check_process
+from zlayer_native.system.process_bound import check_process
 
 
 class Wakeup:

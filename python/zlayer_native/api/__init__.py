@@ -1,22 +1,22 @@
 """The HTTP API: bearer tokens, JSON, events as a resumable stream, Prometheus metrics.
 
 Uses the core through the protocols in `protocol`, and of the bridge its types and pure functions.
+Its names load when they are first used, because `Cluster` needs `operations` without Starlette.
 """
 
-from zlayer_native._bridge.server import Server as Core
-from zlayer_native.api.auth import ApiTokens, Scope, TokenFile, new_secret
-from zlayer_native.api.caller import Callers
-from zlayer_native.api.protocol import ApiOptions, TokenIssuer
-from zlayer_native.api.routes.app import create_app
+from typing import TYPE_CHECKING
 
-__all__ = [
-    "ApiOptions",
-    "ApiTokens",
-    "Callers",
-    "Core",
-    "Scope",
-    "TokenFile",
-    "TokenIssuer",
-    "create_app",
-    "new_secret",
-]
+from zlayer_native._lazy_exports import LazyExports
+
+if TYPE_CHECKING:
+    from zlayer_native._bridge.server import Server as Core  # noqa: F401
+    from zlayer_native.api.protocol import ApiOptions as ApiOptions
+    from zlayer_native.api.protocol import TokenIssuer as TokenIssuer
+    from zlayer_native.api.routes.app import create_app as create_app
+    from zlayer_native.api.security.auth import ApiTokens as ApiTokens
+    from zlayer_native.api.security.auth import Scope as Scope
+    from zlayer_native.api.security.auth import TokenFile as TokenFile
+    from zlayer_native.api.security.auth import new_secret as new_secret
+    from zlayer_native.api.security.caller import Callers as Callers
+
+LazyExports(globals())

@@ -7,7 +7,7 @@ import contextlib
 from collections.abc import Awaitable, Callable
 
 from zlayer_native.errors import ZLayerError
-from zlayer_native.time_limits import time_limit
+from zlayer_native.system.time_limits import time_limit
 
 #: Seconds that a refusal is held back at most, as while there is no leader. Chosen.
 WAIT_SECS = 2.0

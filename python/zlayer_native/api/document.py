@@ -11,10 +11,10 @@ from starlette.requests import Request
 from starlette.responses import PlainTextResponse
 
 from zlayer_native._bridge.documents import Document
-from zlayer_native.api.answers import Json
-from zlayer_native.api.auth import Scope
+from zlayer_native.api.messages.answers import Json
 from zlayer_native.api.routing import ApiRoute
-from zlayer_native.text_table import aligned
+from zlayer_native.api.security.auth import Scope
+from zlayer_native.model.text.text_table import aligned
 
 PATH = Path(__file__).with_name("openapi.json")
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from starlette.requests import Request
 
-from zlayer_native._bridge.generated.commands import Command
 from zlayer_native._bridge.server import Server
-from zlayer_native.api import actor
 from zlayer_native.api.protocol import ApiOptions
+from zlayer_native.api.security import actor
+from zlayer_native.model.generated.commands import Command
 
 
 class Handlers:

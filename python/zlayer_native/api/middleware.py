@@ -22,11 +22,11 @@ from starlette.types import ASGIApp, Message, Receive, Send
 from starlette.types import Scope as AsgiScope
 
 from zlayer_native._bridge.limits import REQUEST_BYTES_MAX
-from zlayer_native.api.audit import Audit
-from zlayer_native.api.auth import PREFIX, SESSION_PREFIX, ApiToken, Authenticator
-from zlayer_native.api.problem import Problem
-from zlayer_native.config.readers.builder import SOURCE_BYTES_MAX
-from zlayer_native.identity.token_file import bare_token
+from zlayer_native.api.messages.problem import Problem
+from zlayer_native.api.security.audit import Audit
+from zlayer_native.api.security.auth import PREFIX, SESSION_PREFIX, ApiToken, Authenticator
+from zlayer_native.model.readers.builder import SOURCE_BYTES_MAX
+from zlayer_native.system.files.token_file import bare_token
 
 #: Paths that need no token. They say nothing about the cluster but that the server is there.
 OPEN_PATHS = frozenset({"/", "/health", "/readyz"})

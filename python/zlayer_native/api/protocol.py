@@ -8,11 +8,11 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Protocol
 
-from zlayer_native._bridge.generated.admin import MembersView
+from zlayer_native.api.operations.secret_key import SecretKey
 from zlayer_native.api.stale_proxies import StaleProxies
-from zlayer_native.cluster.certificates import ShownCertificate
-from zlayer_native.identity.authority import Authority
-from zlayer_native.identity.secret_key import SecretKey
+from zlayer_native.model.generated.admin import MembersView
+from zlayer_native.node.cluster.certificates import ShownCertificate
+from zlayer_native.node.identity.authority import Authority
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -12,17 +12,17 @@ from starlette.requests import ClientDisconnect, Request
 from starlette.responses import Response
 from starlette.routing import Route
 
-from zlayer_native.api import access
-from zlayer_native.api.access import Reach
-from zlayer_native.api.answers import Json
-from zlayer_native.api.auth import Scope
-from zlayer_native.api.etag import unless_known
+from zlayer_native.api.messages.answers import Json
+from zlayer_native.api.messages.etag import unless_known
+from zlayer_native.api.messages.parsing import Body, Parameters, read_body, read_object, read_query
+from zlayer_native.api.messages.problem import Problem, problem_of, unexpected_problem
 from zlayer_native.api.middleware import OPEN_PATHS, SIGN_IN_PATH
-from zlayer_native.api.needed_grants import NeededGrant
-from zlayer_native.api.parsing import Body, Parameters, read_body, read_object, read_query
-from zlayer_native.api.problem import Problem, problem_of, unexpected_problem
+from zlayer_native.api.security import access
+from zlayer_native.api.security.access import Reach
+from zlayer_native.api.security.auth import Scope
+from zlayer_native.api.security.needed_grants import NeededGrant
 from zlayer_native.errors import ZLayerError
-from zlayer_native.log import get_logger
+from zlayer_native.system.log import get_logger
 
 _log = get_logger("zlayer.api")
 

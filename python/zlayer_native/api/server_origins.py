@@ -5,8 +5,8 @@ from __future__ import annotations
 import re
 from collections.abc import Callable
 
-from zlayer_native._bridge.generated.admin import Member, MembersView
-from zlayer_native.config.addresses import is_loopback, is_wildcard, split
+from zlayer_native.model.generated.admin import Member, MembersView
+from zlayer_native.model.scalars.addresses import is_loopback, is_wildcard, split
 
 #: Other servers that a page is told of. Chosen: all of a large Raft cluster.
 _OTHERS_MAX = 8

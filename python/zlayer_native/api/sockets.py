@@ -16,17 +16,17 @@ from starlette.requests import Request
 from starlette.routing import WebSocketRoute
 from starlette.websockets import WebSocket, WebSocketDisconnect, WebSocketState
 
-from zlayer_native.api import access
-from zlayer_native.api.auth import Scope
-from zlayer_native.api.needed_grants import NeededGrant
-from zlayer_native.api.parsing import read_query
-from zlayer_native.api.problem import Problem, problem_of
-from zlayer_native.api.stream_limits import OpenStreams, watch_token
+from zlayer_native.api.messages.parsing import read_query
+from zlayer_native.api.messages.problem import Problem, problem_of
+from zlayer_native.api.security import access
+from zlayer_native.api.security.auth import Scope
+from zlayer_native.api.security.needed_grants import NeededGrant
+from zlayer_native.api.security.stream_limits import OpenStreams, watch_token
 from zlayer_native.errors import InvalidRequest, Unreachable, ZLayerError
-from zlayer_native.streams import frames
-from zlayer_native.streams.stream import Stream
-from zlayer_native.supervision import first_of
-from zlayer_native.time_limits import time_limit
+from zlayer_native.model.streams import frames
+from zlayer_native.model.streams.stream import Stream
+from zlayer_native.system.supervision import first_of
+from zlayer_native.system.time_limits import time_limit
 
 #: WebSockets of one token at one server. Each is a connection, and up to 4 MiB of buffers.
 SOCKETS_MAX = 256

@@ -10,7 +10,7 @@ import time
 
 from starlette.types import Scope as AsgiScope
 
-from zlayer_native._bridge.generated.admin import ClusterHealth
+from zlayer_native.model.generated.admin import ClusterHealth
 
 ROUTES_PATH = "/api/v1/discovery/traefik"
 #: Seconds for which a refusal counts. Traefik waits up to 90 s, and asks up to 7 servers in turn.

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from zlayer_native._bridge.documents import parse
-from zlayer_native._bridge.generated.views import Status, WorkerCounts
 from zlayer_native._bridge.server import Server
+from zlayer_native.model.generated.views import Status, WorkerCounts
 
 
 def shown_status(core: Server) -> Status:

@@ -8,7 +8,7 @@ from typing import Any
 
 from zlayer_native.bench.dispatch_fleet import measure_fleet
 from zlayer_native.bench.dispatch_processes import measure_processes
-from zlayer_native.text_table import aligned
+from zlayer_native.model.text.text_table import aligned
 
 
 def measure(*, workers: int, assignments: int, scales: int, replicas: int) -> dict[str, Any]:

@@ -9,8 +9,8 @@ from typing import Any
 import psutil
 
 from zlayer_native._bridge.load import run_load
-from zlayer_native.bench.local_cluster import LocalCluster
-from zlayer_native.bench.waiting import wait_until
+from zlayer_native.node.temporary.local_cluster import LocalCluster
+from zlayer_native.node.temporary.waiting import wait_until
 
 _SERVICE = "/api/v1/services/bench"
 #: Seconds for all workers to be there, and for all to acknowledge. Chosen: far beyond both.

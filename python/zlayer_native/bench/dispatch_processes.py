@@ -11,9 +11,9 @@ from typing import Any
 import psutil
 
 from zlayer_native.bench.first_bytes import FirstBytes
-from zlayer_native.bench.local_cluster import LocalCluster
 from zlayer_native.bench.stats import quantile
 from zlayer_native.errors import CoreError
+from zlayer_native.node.temporary.local_cluster import LocalCluster
 from zlayer_native.replicas.guard import GuardClient
 
 _SERVERS = 3

@@ -9,10 +9,10 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, Final, Literal
 
-from zlayer_native._bridge.generated.views import CommitStages
 from zlayer_native.bench.raft_cluster import RaftCluster
 from zlayer_native.bench.stats import fdatasync_us, quantile
-from zlayer_native.text_table import aligned
+from zlayer_native.model.generated.views import CommitStages
+from zlayer_native.model.text.text_table import aligned
 
 #: Stages of a commit in their order, and the sum of each in the leader's status.
 _STAGES: Final[

@@ -11,10 +11,10 @@ from pathlib import Path
 from typing import Any, Self
 
 from zlayer_native.bench.server_options import server_options
-from zlayer_native.bench.waiting import wait_until
 from zlayer_native.errors import LoadError
-from zlayer_native.process.child_process import ChildProcess
-from zlayer_native.process.free_ports import free_ports
+from zlayer_native.node.temporary.free_ports import free_ports
+from zlayer_native.node.temporary.waiting import wait_until
+from zlayer_native.system.processes.child_process import ChildProcess
 
 #: Seconds for the servers to agree on something. Chosen: far beyond every election.
 _AGREE_SECS = 60.0

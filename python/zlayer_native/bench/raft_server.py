@@ -8,9 +8,9 @@ import threading
 from pathlib import Path
 from typing import Any, TextIO, cast
 
-from zlayer_native._bridge.generated.load import CommitLoad
 from zlayer_native._bridge.load import LoadedServer
 from zlayer_native.errors import LoadError, ZLayerError
+from zlayer_native.model.generated.load import CommitLoad
 
 
 def run(options: Path) -> None:

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from pathlib import Path
 
-from zlayer_native._bridge.generated.server_options import MemberOptions, ServerOptions, TtlOptions
-from zlayer_native.identity.authority import Authority
+from zlayer_native.model.generated.server_options import MemberOptions, ServerOptions, TtlOptions
+from zlayer_native.node.identity.authority import Authority
 
 #: Defaults of a worker tier; no worker connects here.
 _TTL: TtlOptions = {

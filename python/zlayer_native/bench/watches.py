@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Any
 
 from zlayer_native._bridge.load import run_load
-from zlayer_native.bench.local_cluster import LocalCluster
-from zlayer_native.text_table import aligned
+from zlayer_native.model.text.text_table import aligned
+from zlayer_native.node.temporary.local_cluster import LocalCluster
 
 _SERVERS = 3
 _GRANTS = ["nodes:read", "kv:rw:bench/"]

@@ -8,16 +8,16 @@ import threading
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from zlayer_native._process_bound import ProcessBound, check_process
 from zlayer_native._public import public_blocking
 from zlayer_native.blocking.generated.values import KV
 from zlayer_native.blocking.locks import Locks
 from zlayer_native.blocking.loop import EventLoopThread
-from zlayer_native.cluster.access import ClusterAccess as AsyncAccess
-from zlayer_native.cluster.endpoints import Endpoint
-from zlayer_native.cluster.events import EventsCompacted, NodeEvent
-from zlayer_native.cluster.model import Node
-from zlayer_native.cluster.service_watch import ServiceState
+from zlayer_native.client.library.endpoints import Endpoint
+from zlayer_native.client.library.events import EventsCompacted, NodeEvent
+from zlayer_native.client.library.service_watch import ServiceState
+from zlayer_native.model.views.nodes import Node
+from zlayer_native.node.cluster.access import ClusterAccess as AsyncAccess
+from zlayer_native.system.process_bound import ProcessBound, check_process
 
 
 @public_blocking
@@ -72,7 +72,7 @@ class Client(ProcessBound):
 
     def __init__(self, **options: Any) -> None:
         """Take the arguments of `zlayer_native.Client`."""
-        from zlayer_native.worker.client import Client as AsyncClient
+        from zlayer_native.node.worker.client import Client as AsyncClient
 
         self._client = AsyncClient(**options)
         self._exits = contextlib.ExitStack()

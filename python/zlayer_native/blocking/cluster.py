@@ -6,18 +6,18 @@ import asyncio
 from types import TracebackType
 from typing import TYPE_CHECKING
 
-from zlayer_native._process_bound import ProcessBound
 from zlayer_native._public import public_blocking
 from zlayer_native.blocking.generated.connection import Connection
 from zlayer_native.blocking.locks import Locks
 from zlayer_native.blocking.loop import EventLoopThread
-from zlayer_native.cluster.model import LeaderInfo
-from zlayer_native.cluster.modes.open import Cluster as AsyncCluster
 from zlayer_native.errors import CoreStopped, ZLayerError
-from zlayer_native.supervision import start
+from zlayer_native.model.views.nodes import LeaderInfo
+from zlayer_native.node.cluster.modes.open import Cluster as AsyncCluster
+from zlayer_native.system.process_bound import ProcessBound
+from zlayer_native.system.supervision import start
 
 if TYPE_CHECKING:
-    from zlayer_native.cluster.base import Configured
+    from zlayer_native.node.cluster.base import Configured
 
 
 async def _keep(

@@ -9,15 +9,15 @@ from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
 from types import TracebackType
 from typing import Any, Protocol, Self, TypeAlias
 
-from zlayer_native._bridge.generated.coordination import HeldLock
-from zlayer_native._process_bound import ProcessBound
 from zlayer_native._public import public_blocking
 from zlayer_native.blocking.loop import EventLoopThread
-from zlayer_native.cluster.election import Leadership, win
-from zlayer_native.cluster.lock import Duration
-from zlayer_native.cluster.lock import Lock as AsyncLock
+from zlayer_native.client.coordination.election import Leadership, win
+from zlayer_native.client.coordination.lock import Duration
+from zlayer_native.client.coordination.lock import Lock as AsyncLock
 from zlayer_native.errors import LockLost, ZLayerError
-from zlayer_native.supervision import spawn
+from zlayer_native.model.generated.coordination import HeldLock
+from zlayer_native.system.process_bound import ProcessBound
+from zlayer_native.system.supervision import spawn
 
 #: Acquires a lock, or raises.
 Acquire: TypeAlias = Callable[[AsyncLock], Coroutine[Any, Any, None]]

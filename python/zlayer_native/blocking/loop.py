@@ -11,9 +11,9 @@ import threading
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
 from typing import Any, Generic, TypeVar
 
-from zlayer_native._process_bound import check_process, short_traceback
 from zlayer_native.errors import Closed, ZLayerError
-from zlayer_native.supervision import start
+from zlayer_native.system.process_bound import check_process, short_traceback
+from zlayer_native.system.supervision import start
 
 #: Seconds for what still runs when the interpreter ends. Chosen.
 _EXIT_SECS = 2.0

@@ -5,10 +5,10 @@ from __future__ import annotations
 import os
 from typing import Self
 
-from zlayer_native.api_client.connection import SERVICE_CHANGE_SECS
 from zlayer_native.blocking.generated.connection import Connection
 from zlayer_native.blocking.loop import EventLoopThread
-from zlayer_native.remote import connection
+from zlayer_native.client.http.connection import SERVICE_CHANGE_SECS
+from zlayer_native.client.remote import connection
 
 
 class RemoteConnection(Connection):

@@ -8,7 +8,7 @@ from __future__ import annotations
 import signal
 import sys
 
-from zlayer_native.process import collector
+from zlayer_native.system.processes import collector
 
 
 def main() -> None:

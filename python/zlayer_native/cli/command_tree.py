@@ -13,13 +13,13 @@ import typer
 from typer.core import TyperCommand, TyperGroup, TyperOption
 
 from zlayer_native.cli.app import App
-from zlayer_native.process.option_variables import (
+from zlayer_native.node.config.option_variables import (
     UNKNOWN,
     has_variable,
     unknown_variable,
     variable_of,
 )
-from zlayer_native.process.repeated_options import warn_of_repeats
+from zlayer_native.node.config.repeated_options import warn_of_repeats
 
 Command = TyperCommand | TyperGroup
 

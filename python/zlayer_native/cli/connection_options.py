@@ -15,12 +15,12 @@ from typing import Annotated, Any
 
 import typer
 
-from zlayer_native.api_client import context_file
-from zlayer_native.api_client.connection import SERVICE_CHANGE_SECS, TIMEOUT_SECS, Remote
-from zlayer_native.api_client.context_file import LOCAL_ADDR
 from zlayer_native.cli import projects
 from zlayer_native.cli.options import seconds
-from zlayer_native.process import suggested
+from zlayer_native.client.http import context_file
+from zlayer_native.client.http.connection import SERVICE_CHANGE_SECS, TIMEOUT_SECS, Remote
+from zlayer_native.client.http.context_file import LOCAL_ADDR
+from zlayer_native.model.text import suggested
 
 #: Seconds; the shortest --timeout. No answer comes faster over a network.
 _TIMEOUT_MIN = 0.1

@@ -20,7 +20,7 @@ import typer
 
 from zlayer_native.cli.app import App, Function
 from zlayer_native.cli.verb_table import VERBS
-from zlayer_native.process.option_variables import PREFIX
+from zlayer_native.node.config.option_variables import PREFIX
 
 #: Keywords of `typer.Option` and `typer.Argument` that are understood here, or only concern help.
 _KNOWN = frozenset(

@@ -14,9 +14,9 @@ from collections.abc import AsyncGenerator, Awaitable, Coroutine, Generator, Ite
 from types import FrameType
 from typing import Any, TypeVar
 
-from zlayer_native.api_client.backend import HttpBackend
-from zlayer_native.api_client.client import Api
-from zlayer_native.process import text
+from zlayer_native.client.http.backend import HttpBackend
+from zlayer_native.client.http.client import Api
+from zlayer_native.model.text import text
 
 _T = TypeVar("_T")
 

@@ -11,7 +11,7 @@ from typer.core import TyperCommand, TyperGroup
 
 from zlayer_native.cli.command_tree import KEEP_LINES, check_repeats, load, name_variables
 from zlayer_native.cli.verb_table import HELP_OPTIONS, PROGRAM, SUMMARY, VERBS, exit_codes
-from zlayer_native.process import exits
+from zlayer_native.system.processes import exits
 
 #: Set by completion scripts that ask for words instead of running a verb.
 COMPLETE_VARIABLE = "_ZLAYERD_COMPLETE"

@@ -96,7 +96,7 @@ def seconds(value: str, option: str) -> int:
     Raises:
         typer.BadParameter: it is none.
     """
-    from zlayer_native.config.durations import EXPECTED, parse_duration
+    from zlayer_native.model.scalars.durations import EXPECTED, parse_duration
 
     try:
         return parse_duration(value)

@@ -9,12 +9,12 @@ from typing import TYPE_CHECKING, Annotated, Any, TypeVar
 import typer
 
 from zlayer_native.cli import output
-from zlayer_native.config.projects import DEFAULT, typed
+from zlayer_native.model.scalars.projects import DEFAULT, typed
 
 if TYPE_CHECKING:  # Verbs that ask no server load this too, for their completions.
-    from zlayer_native.api_client.client import Api
-    from zlayer_native.api_client.connection import Remote
     from zlayer_native.cli.output.listing import Listing
+    from zlayer_native.client.http.client import Api
+    from zlayer_native.client.http.connection import Remote
 
 AllProjects = Annotated[
     bool,

@@ -11,7 +11,8 @@ import sys
 from typing import Any, NoReturn
 
 from zlayer_native.errors import NotSupported, ZLayerError
-from zlayer_native.process import exits, suggested, text
+from zlayer_native.model.text import suggested, text
+from zlayer_native.system.processes import exits
 
 #: Modules that other verbs need, and that an installation for workers alone lacks.
 _NOT_OF_WORKERS = frozenset(
@@ -86,17 +87,17 @@ def _run_verb() -> Any:
 
         print(overview())
         return exits.OK
-    from zlayer_native.process.lean_imports import defer_init, without
+    from zlayer_native.system.processes.lean_imports import defer_init, without
 
     if "ZLAYER_PARENT_PID" in os.environ:
-        from zlayer_native.process.child_process import die_with_parent
+        from zlayer_native.system.processes.child_process import die_with_parent
 
         die_with_parent()
     verb = sys.argv[1] if len(sys.argv) > 1 else ""
     if verb == "worker":
         with without("ssl"):  # The core has the connections; 3 MB.
             import asyncio  # noqa: F401
-        from zlayer_native.daemon.worker import run_worker
+        from zlayer_native.node.daemon.worker import run_worker
 
         return run_worker(sys.argv[2:])
     for module in _SELDOM_USED + (() if verb == "server" else _SELDOM_USED_BY_CLIENTS):

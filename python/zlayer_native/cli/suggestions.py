@@ -11,7 +11,8 @@ from typing import Any
 
 import typer
 
-from zlayer_native.api_client.paths import (
+from zlayer_native.cli.projects import in_project
+from zlayer_native.client.http.paths import (
     API_TOKENS,
     JOBS,
     PROJECTS,
@@ -20,7 +21,6 @@ from zlayer_native.api_client.paths import (
     VALUES,
     VOLUMES,
 )
-from zlayer_native.cli.projects import in_project
 from zlayer_native.errors import ZLayerError
 
 #: A word, and what is said beside it by shells that can.
@@ -34,14 +34,14 @@ _WORDS_MAX = 1000
 
 def nodes(ctx: typer.Context, incomplete: str) -> list[_Word]:
     """Suggest the nodes: by name, or by id where digits were typed."""
-    from zlayer_native.api_client.paths import NODES
+    from zlayer_native.client.http.paths import NODES
 
     return _identities(_items(ctx, NODES, {"limit": _WORDS_MAX}), incomplete)
 
 
 def states(incomplete: str) -> list[str]:
     """Suggest the states of nodes, in small letters where these were typed."""
-    from zlayer_native.api_client.node_lookup import State
+    from zlayer_native.client.http.node_lookup import State
 
     before, last = _list_end(incomplete)
     return [f"{before}{one.lower() if last.islower() else one.value}" for one in State]
@@ -49,7 +49,7 @@ def states(incomplete: str) -> list[str]:
 
 def clients(ctx: typer.Context, incomplete: str) -> list[_Word]:
     """Suggest the clients, as `nodes`."""
-    from zlayer_native.api_client.node_lookup import CLIENTS
+    from zlayer_native.client.http.node_lookup import CLIENTS
 
     return _identities(_items(ctx, CLIENTS, {"limit": _WORDS_MAX}), incomplete)
 
@@ -61,7 +61,7 @@ def nodes_and_clients(ctx: typer.Context, incomplete: str) -> list[_Word]:
 
 def tokens(ctx: typer.Context, incomplete: str) -> list[_Word]:
     """Suggest the ids of tokens."""
-    from zlayer_native.api_client.token_lookup import TOKENS
+    from zlayer_native.cli.token_lookup import TOKENS
 
     items = _items(ctx, TOKENS, {"limit": _WORDS_MAX})
     return [(item["jti"], item["name"]) for item in items]
@@ -122,7 +122,7 @@ def servers(ctx: typer.Context, incomplete: str) -> list[_Word]:
 
 def configuration_keys() -> list[str]:
     """Suggest the keys of the configuration."""
-    from zlayer_native.config.since import SINCE
+    from zlayer_native.node.config.since import SINCE
 
     return [*SINCE]
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from zlayer_native.process import exits
+from zlayer_native.system.processes import exits
 
 PROGRAM = "zlayerd"
 SUMMARY = "A cluster manager for Linux: membership, services, jobs, locks and a key-value store."

@@ -15,7 +15,7 @@ from distributed.deploy import Cluster, SpecCluster
 from zlayer_native.dask.jobs import DaskJobs, SchedulerJob, WorkerJob
 from zlayer_native.dask.packages import like_here
 from zlayer_native.errors import ConfigError
-from zlayer_native.supervision import spawn, start
+from zlayer_native.system.supervision import spawn, start
 
 #: Keys of the job file that the manager sets itself.
 _OWN_KEYS = {

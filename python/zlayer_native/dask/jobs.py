@@ -17,16 +17,16 @@ from distributed.comm import connect as dial
 from distributed.core import rpc
 from distributed.deploy.spec import ProcessInterface
 
-from zlayer_native.cluster.jobs.model import JobView
+from zlayer_native.client.inside.ports import PortForward
+from zlayer_native.client.remote import reaper
+from zlayer_native.client.remote.connection import connect
 from zlayer_native.dask import program
 from zlayer_native.errors import JobFailed, JobNotFound, Refused, ZLayerError
-from zlayer_native.inside.ports import PortForward
-from zlayer_native.jobs.declaration import Job
-from zlayer_native.log import get_logger
-from zlayer_native.remote import reaper
-from zlayer_native.remote.connection import connect
+from zlayer_native.model.jobs.declaration import Job
+from zlayer_native.model.views.jobs import JobView
 from zlayer_native.replicas.status import NODE_FAULT
-from zlayer_native.supervision import spawn
+from zlayer_native.system.log import get_logger
+from zlayer_native.system.supervision import spawn
 
 _NAME = re.compile(r"zlayer-dask-[0-9a-f]{8}")
 #: Age from which a key without jobs counts as left behind: longer than an upload.

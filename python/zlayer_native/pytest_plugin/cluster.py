@@ -11,20 +11,20 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self
 
-from zlayer_native.api_client.paths import LOCKS, SERVICES, lock_path
-from zlayer_native.bench.leftovers import end_guards
-from zlayer_native.bench.local_cluster import LocalCluster
-from zlayer_native.bench.settling import wait_leader, wait_settled
-from zlayer_native.config.labels import NAME_EXPECTED, is_name
+from zlayer_native.client.http.paths import LOCKS, SERVICES, lock_path
 from zlayer_native.errors import ApiError, Closed, ConfigError
-from zlayer_native.process.child_process import ZLAYERD, plain_environment
+from zlayer_native.model.scalars.labels import NAME_EXPECTED, is_name
+from zlayer_native.node.temporary.leftovers import end_guards
+from zlayer_native.node.temporary.local_cluster import LocalCluster
+from zlayer_native.node.temporary.settling import wait_leader, wait_settled
 from zlayer_native.pytest_plugin.daemons import FRESH, Daemons
+from zlayer_native.system.processes.child_process import ZLAYERD, plain_environment
 
 if TYPE_CHECKING:
     from zlayer_native import blocking
-    from zlayer_native.cluster.service_model import ServiceView
-    from zlayer_native.services import Service
-    from zlayer_native.worker.client import Client
+    from zlayer_native.model.services import Service
+    from zlayer_native.model.views.services import ServiceView
+    from zlayer_native.node.worker.client import Client
 
 SERVERS_MAX, WORKERS_MAX = 7, 50
 #: A lost worker is Unreachable within seconds, also after an election, but a busy one is not.
@@ -158,7 +158,7 @@ class TemporaryCluster:
 
     def async_client(self, *, grants: Sequence[str] = _ALL_GRANTS) -> Client:
         """Return a new client for `async with`; otherwise as `client`."""
-        from zlayer_native.worker.client import Client
+        from zlayer_native.node.worker.client import Client
 
         return Client(**self.client_options(grants=grants))
 

@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, TypeVar
 
-from zlayer_native.api_client.client import Api
-from zlayer_native.api_client.paging import read_list
-from zlayer_native.api_client.target import Secret, parse_address
-from zlayer_native.bench.local_cluster import LocalCluster
-from zlayer_native.bench.local_daemons import Daemon, LocalServer
-from zlayer_native.bench.waiting import WaitTimeout, polls
+from zlayer_native.client.following.backend import is_passing
+from zlayer_native.client.http.client import Api
+from zlayer_native.client.http.paging import read_list
+from zlayer_native.client.http.target import Secret, parse_address
 from zlayer_native.errors import ApiError, ConfigError, CoreError, Unreachable
-from zlayer_native.following.backend import is_passing
+from zlayer_native.node.temporary.local_cluster import LocalCluster
+from zlayer_native.node.temporary.local_daemons import Daemon, LocalServer
+from zlayer_native.node.temporary.waiting import WaitTimeout, polls
 
 _Found = TypeVar("_Found")
 

@@ -7,16 +7,16 @@ import os
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from zlayer_native.api_client.client import Api
-from zlayer_native.applications.sources import Sources
 from zlayer_native.blocking.remote import RemoteConnection
-from zlayer_native.cluster.application import Applied
-from zlayer_native.cluster.jobs.model import JobView
-from zlayer_native.cluster.service_model import ServiceChange, ServiceView
+from zlayer_native.client.http.client import Api
+from zlayer_native.client.library.application import Applied
+from zlayer_native.client.remote import connection
 from zlayer_native.errors import ApiError, ConfigError, RolloutTimeout, ZLayerError
+from zlayer_native.model.applications.sources import Sources
+from zlayer_native.model.services import Service, read_services
+from zlayer_native.model.views.jobs import JobView
+from zlayer_native.model.views.services import ServiceChange, ServiceView
 from zlayer_native.pytest_plugin.daemons import Daemons
-from zlayer_native.remote import connection
-from zlayer_native.services import Service, read_services
 
 
 def connected(api: Api) -> RemoteConnection:

@@ -7,7 +7,7 @@ from collections.abc import Set as AbstractSet
 from pathlib import Path
 from typing import NamedTuple, Protocol
 
-from zlayer_native._bridge.generated.session import NewReplica
+from zlayer_native.model.generated.session import NewReplica
 from zlayer_native.replicas.account import Account, Ids
 
 

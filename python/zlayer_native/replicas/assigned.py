@@ -5,18 +5,18 @@ from __future__ import annotations
 import os
 from collections.abc import Iterable, Mapping
 
-from zlayer_native._bridge.generated.session import NewReplica
-from zlayer_native.config.projects import PROJECT_VARIABLE, local_name
-from zlayer_native.machine.gpus import Gpus
-from zlayer_native.replicas.lanes import task_variables
-from zlayer_native.replicas.visible_gpus import visible_gpus
-from zlayer_native.services.variables import (
+from zlayer_native.model.generated.session import NewReplica
+from zlayer_native.model.scalars.projects import PROJECT_VARIABLE, local_name
+from zlayer_native.model.workload.variables import (
     ADDRESS,
     GPU_INDICES,
     device_variable,
     fill,
     port_variable,
 )
+from zlayer_native.replicas.lanes import task_variables
+from zlayer_native.replicas.visible_gpus import visible_gpus
+from zlayer_native.system.machine.gpus import Gpus
 
 _VISIBLE = "CUDA_VISIBLE_DEVICES"
 

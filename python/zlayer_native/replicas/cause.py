@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 from zlayer_native.errors import ZLayerError
 
 if TYPE_CHECKING:
-    from zlayer_native._bridge.generated.session import ReplicaCause
+    from zlayer_native.model.generated.session import ReplicaCause
 
 
 class Unsupported(ZLayerError):

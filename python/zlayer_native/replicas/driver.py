@@ -7,12 +7,12 @@ import time
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Protocol
 
-from zlayer_native._bridge.generated.session import LogsAnswer, LogsAsked, NewReplica, ReplicaStatus
 from zlayer_native.errors import ZLayerError
+from zlayer_native.model.generated.session import LogsAnswer, LogsAsked, NewReplica, ReplicaStatus
 from zlayer_native.replicas.additions import NOTHING, Additions
 
 if TYPE_CHECKING:
-    from zlayer_native._bridge.generated.session import (
+    from zlayer_native.model.generated.session import (
         AssignedLane,
         LeftFiles,
         ReplicaCause,

@@ -13,10 +13,10 @@ from pathlib import Path
 from typing import Any
 
 from zlayer_native.errors import ZLayerError
+from zlayer_native.model.streams import frames
+from zlayer_native.model.streams.socket_stream import SocketStream
 from zlayer_native.replicas.guard_program import start_guard
-from zlayer_native.streams import frames
-from zlayer_native.streams.socket_stream import SocketStream
-from zlayer_native.supervision import spawn
+from zlayer_native.system.supervision import spawn
 
 #: Version of the protocol.
 VERSION = 1

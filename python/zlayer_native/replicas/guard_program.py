@@ -7,8 +7,8 @@ import os
 from pathlib import Path
 
 from zlayer_native.errors import ZLayerError
-from zlayer_native.machine import soft_limits
-from zlayer_native.supervision import end_process, start_process
+from zlayer_native.system.processes import soft_limits
+from zlayer_native.system.supervision import end_process, start_process
 
 #: Names another program, for packagers that keep programs elsewhere. Replicas find their guard's
 #: own name in ZLAYER_GUARD.

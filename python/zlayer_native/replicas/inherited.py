@@ -7,7 +7,7 @@ import site
 import sys
 from pathlib import Path
 
-from zlayer_native.machine.interpreter import find_interpreter
+from zlayer_native.system.processes.interpreter import find_interpreter
 
 #: Variables of the worker that every replica gets, beside those of the locale (`LC_…`).
 _NAMES = ("CUDA_DEVICE_ORDER", "CUDA_VISIBLE_DEVICES", "LANG", "LANGUAGE", "PATH", "TZ")

@@ -9,11 +9,11 @@ import asyncio
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
-from zlayer_native.config.projects import local_name
-from zlayer_native.services.variables import fill, script_positions
+from zlayer_native.model.scalars.projects import local_name
+from zlayer_native.model.workload.variables import fill, script_positions
 
 if TYPE_CHECKING:
-    from zlayer_native._bridge.generated.session import AssignedLane, NewReplica, TaskOutcome
+    from zlayer_native.model.generated.session import AssignedLane, NewReplica, TaskOutcome
     from zlayer_native.replicas.guard import GuardClient
 
 #: What the guard replaces for each task. Users' texts have no NUL byte, so they can't clash.

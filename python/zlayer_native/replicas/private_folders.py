@@ -18,9 +18,9 @@ import threading
 from collections.abc import Mapping, Set
 from pathlib import Path
 
-from zlayer_native.log import get_logger
 from zlayer_native.replicas.account import Ids
 from zlayer_native.replicas.workdir import delete_tree, let_users_through, private_link
+from zlayer_native.system.log import get_logger
 
 _PREFIX = "zlayer-"
 _MEMORY_TYPES = ("tmpfs", "ramfs")

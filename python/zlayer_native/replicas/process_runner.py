@@ -6,17 +6,17 @@ import functools
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from zlayer_native.machine.gpus import Gpus
 from zlayer_native.replicas.additions import Provider
-from zlayer_native.replicas.guard_driver import GuardDriver
-from zlayer_native.replicas.host_paths import HostPaths
-from zlayer_native.replicas.identities import IdentityProvider
-from zlayer_native.replicas.needs import NeedsProvider
-from zlayer_native.replicas.preparer import Preparer
-from zlayer_native.replicas.roots import Roots
+from zlayer_native.replicas.guarded.guard_driver import GuardDriver
 from zlayer_native.replicas.runner import ServiceRunner
-from zlayer_native.replicas.secrets import SecretsProvider
 from zlayer_native.replicas.settings import CacheSettings, ServiceSettings
+from zlayer_native.replicas.storage.host_paths import HostPaths
+from zlayer_native.replicas.supplying.identities import IdentityProvider
+from zlayer_native.replicas.supplying.needs import NeedsProvider
+from zlayer_native.replicas.supplying.preparer import Preparer
+from zlayer_native.replicas.supplying.roots import Roots
+from zlayer_native.replicas.supplying.secrets import SecretsProvider
+from zlayer_native.system.machine.gpus import Gpus
 
 if TYPE_CHECKING:
     from zlayer_native.replicas.preparing.programs import Programs

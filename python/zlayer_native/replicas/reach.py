@@ -13,8 +13,8 @@ import stat
 from collections.abc import Iterable
 from pathlib import Path
 
-from zlayer_native.machine.folders import LINKS_MAX, LinkRefused
 from zlayer_native.replicas.account import Ids
+from zlayer_native.system.files.folders import LINKS_MAX, LinkRefused
 
 
 class Reach:

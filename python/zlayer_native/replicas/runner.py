@@ -15,7 +15,8 @@ import contextlib
 from collections.abc import Collection
 from typing import TYPE_CHECKING, Protocol
 
-from zlayer_native._bridge.generated.session import (
+from zlayer_native.errors import ZLayerError
+from zlayer_native.model.generated.session import (
     LogsAnswer,
     LogsAsked,
     NewReplica,
@@ -26,20 +27,19 @@ from zlayer_native._bridge.generated.session import (
     SessionState,
     StreamAsked,
 )
-from zlayer_native.errors import ZLayerError
-from zlayer_native.log import get_logger
 from zlayer_native.replicas.additions import NOTHING, Additions
 from zlayer_native.replicas.assigned import name_of
 from zlayer_native.replicas.driver import CannotStart, Driver, boot_ms
 from zlayer_native.replicas.lanes import is_any_awaited
-from zlayer_native.time_limits import time_limit
+from zlayer_native.system.log import get_logger
+from zlayer_native.system.time_limits import time_limit
 
 if TYPE_CHECKING:
-    from zlayer_native.replicas.preparer import Preparer
-    from zlayer_native.replicas.volume_disk import VolumeDisk
+    from zlayer_native.replicas.storage.volume_disk import VolumeDisk
+    from zlayer_native.replicas.supplying.preparer import Preparer
 from zlayer_native.replicas.stop_delays import StopDelays
 from zlayer_native.replicas.streams.serving import StreamServer
-from zlayer_native.supervision import start
+from zlayer_native.system.supervision import start
 
 #: Seconds between two steps while something is to be tried again, or the driver has to know of the
 #: lease. Chosen: a tenth of the shortest default TTL.

@@ -7,14 +7,14 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from zlayer_native.errors import ZLayerError
-from zlayer_native.log import get_logger
-from zlayer_native.machine.kernel import why_no_pidfd
 from zlayer_native.replicas.account import account_of
-from zlayer_native.replicas.assignment import Handler
+from zlayer_native.replicas.attached.assignment import Handler
 from zlayer_native.replicas.guard_program import find_guard
+from zlayer_native.system.log import get_logger
+from zlayer_native.system.machine.kernel import why_no_pidfd
 
 if TYPE_CHECKING:
-    from zlayer_native.config import ServicesConfig
+    from zlayer_native.node.config import ServicesConfig
 
 _log = get_logger(__name__)
 

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 from zlayer_native.replicas.cause import cause_of
 
 if TYPE_CHECKING:
-    from zlayer_native._bridge.generated.session import ReplicaStatus
+    from zlayer_native.model.generated.session import ReplicaStatus
 
 #: Begins the detail of a replica that does not run because of its machine; only people read it.
 NODE_FAULT = "node fault: "

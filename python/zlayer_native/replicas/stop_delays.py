@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Mapping
 
-from zlayer_native._bridge.generated.session import Plan, ReplicaStatus
+from zlayer_native.model.generated.session import Plan, ReplicaStatus
 
 
 class StopDelays:

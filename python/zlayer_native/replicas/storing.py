@@ -9,15 +9,15 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from zlayer_native.errors import ArtifactError, ZLayerError
+from zlayer_native.model.output.lines import OUTPUTS_WAIT
 from zlayer_native.replicas.preparing.failure import Failure
 from zlayer_native.replicas.preparing.helper import run_step
-from zlayer_native.services.lines import OUTPUTS_WAIT
-from zlayer_native.supervision import first_of
-from zlayer_native.time_limits import time_limit
+from zlayer_native.system.supervision import first_of
+from zlayer_native.system.time_limits import time_limit
 
 if TYPE_CHECKING:
-    from zlayer_native._bridge.generated.session import TaskOutcome
     from zlayer_native._bridge.session import Session
+    from zlayer_native.model.generated.session import TaskOutcome
 
 #: Seconds that packing may take, and all of storing; then the task fails.
 PACK_SECS, STORE_SECS = 3600, 86_400

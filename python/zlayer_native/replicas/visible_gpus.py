@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import re
 
-from zlayer_native._bridge.generated.session import NewReplica
-from zlayer_native.machine.gpus import Gpus
+from zlayer_native.model.generated.session import NewReplica
+from zlayer_native.system.machine.gpus import Gpus
 
 #: Programs that start ranks, and give those a `LOCAL_RANK` of their own, from 0.
 _LAUNCHER = re.compile(

@@ -11,11 +11,11 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from zlayer_native.log import get_logger
 from zlayer_native.replicas.account import Ids
+from zlayer_native.system.log import get_logger
 
 if TYPE_CHECKING:
-    from zlayer_native.machine.folders import Folder
+    from zlayer_native.system.files.folders import Folder
 
 _WORK = "work"
 #: Lets others pass through a folder, but not list it.
@@ -79,7 +79,7 @@ def without_own_links(path: str | Path) -> str:
 
 
 def _open(path: Path) -> Folder:
-    from zlayer_native.machine.folders import Folder  # An idle worker does without it.
+    from zlayer_native.system.files.folders import Folder  # An idle worker does without it.
 
     return Folder.own(path)
 

@@ -11,8 +11,8 @@ from typing import Any
 from tests.cluster.support.servers import OneServer
 from tests.harness import eventually
 from tests.patience import PATIENCE
-from zlayer_native.process.exits import OUTCOME_UNKNOWN, UNREACHABLE
-from zlayer_native.services.packing import Packed, pack
+from zlayer_native.model.packing.packing import Packed, pack
+from zlayer_native.system.processes.exits import OUTCOME_UNKNOWN, UNREACHABLE
 
 PROGRAM = "import pathlib, signal, sys; pathlib.Path(sys.argv[1]).touch(); signal.pause()"
 

@@ -19,9 +19,9 @@ from tests.cluster.support.servers import OneServer, Servers, servers
 from tests.cluster.support.static_nodes import StaticNodes
 from tests.harness import end_guards, eventually
 from tests.patience import PATIENCE
-from zlayer_native.api_client.artifacts import upload
-from zlayer_native.api_client.client import Api
-from zlayer_native.api_client.target import Secret, parse_address
+from zlayer_native.client.http.artifacts import upload
+from zlayer_native.client.http.client import Api
+from zlayer_native.client.http.target import Secret, parse_address
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300)]
 

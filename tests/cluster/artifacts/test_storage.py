@@ -19,7 +19,7 @@ from tests.harness import eventually
 from tests.patience import PATIENCE
 from zlayer_native._bridge.session import Session
 from zlayer_native.errors import ArtifactError
-from zlayer_native.services.packing import Packed
+from zlayer_native.model.packing.packing import Packed
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300)]
 

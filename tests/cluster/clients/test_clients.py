@@ -21,7 +21,7 @@ from tests.boundary.scripts import run_script
 from tests.harness import Cluster, Process, cluster, eventually
 from tests.patience import PATIENCE
 from zlayer_native import blocking
-from zlayer_native.identity import files
+from zlayer_native.system.files import private_files as files
 
 pytestmark = pytest.mark.cluster
 
@@ -98,7 +98,7 @@ async def test_a_client_keeps_the_servers_that_it_was_told_of(
 async def test_a_client_leaves_the_renewal_of_another_process_alone(
     client: Callable[..., Options], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("zlayer_native.worker.client._FOLLOW_SECS", 0.01)
+    monkeypatch.setattr("zlayer_native.node.worker.client._FOLLOW_SECS", 0.01)
     options = client()
     folder = Path(str(options["data_dir"])) / "client" / "identity"
     async with zl.Client(**options):

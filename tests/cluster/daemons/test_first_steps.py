@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.harness import Cluster, cluster, eventually
-from zlayer_native.identity.authority import Authority
+from zlayer_native.node.identity.authority import Authority
 
 pytestmark = pytest.mark.cluster
 

@@ -17,7 +17,7 @@ from tests.patience import PATIENCE
 from tests.ports import free_port
 from tests.unit.cli.certificates import self_signed
 from zlayer_native.api import ApiTokens, Scope, new_secret
-from zlayer_native.api.auth import ApiToken
+from zlayer_native.api.security.auth import ApiToken
 
 pytestmark = pytest.mark.cluster
 

@@ -11,7 +11,7 @@ import pytest
 from tests.cluster.support.servers import servers
 from tests.harness import eventually
 from tests.patience import PATIENCE
-from zlayer_native.worker.server_list import ServerList
+from zlayer_native.node.worker.server_list import ServerList
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300), pytest.mark.timing]
 

@@ -20,8 +20,8 @@ from tests.folders import names_in
 from tests.harness import ZLAYERD, cluster, eventually
 from tests.patience import PATIENCE
 from zlayer_native import connect
+from zlayer_native.client.inside import copying
 from zlayer_native.errors import InvalidRequest, Refused
-from zlayer_native.inside import copying
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300)]
 

@@ -17,9 +17,9 @@ from tests.cluster.membership.test_joining import Growing
 from tests.cluster.support.servers import PORTS, OneServer, Servers
 from tests.harness import eventually
 from tests.patience import PATIENCE
-from zlayer_native.enroll.client import enroll
-from zlayer_native.enroll.retry import RetryPolicy
-from zlayer_native.identity.store import IdentityStore
+from zlayer_native.node.enroll.client import enroll
+from zlayer_native.node.enroll.retry import RetryPolicy
+from zlayer_native.node.identity.store import IdentityStore
 
 pytestmark = [pytest.mark.cluster, pytest.mark.slow, pytest.mark.timeout(900)]
 

@@ -15,8 +15,8 @@ from tests.cluster.support.servers import OneServer
 from tests.folders import files_below
 from tests.harness import ZLAYERD, Folder, Process, event_kinds, eventually
 from tests.patience import ELECTION_TIMEOUT, PATIENCE
-from zlayer_native.bench.local_daemons import LocalWorker
-from zlayer_native.bench.settling import wait_settled
+from zlayer_native.node.temporary.local_daemons import LocalWorker
+from zlayer_native.node.temporary.settling import wait_settled
 
 
 class Growing(Folder):

@@ -12,8 +12,8 @@ from tests.cluster.membership.test_joining import Growing, nodes
 from tests.cluster.support.servers import OneServer
 from tests.harness import eventually
 from tests.patience import PATIENCE
-from zlayer_native.enroll import client
-from zlayer_native.identity.store import IdentityStore
+from zlayer_native.node.enroll import client
+from zlayer_native.node.identity.store import IdentityStore
 
 USAGE_OF_CONFIG, REFUSED = 1, 5
 

@@ -19,13 +19,13 @@ from tests.cluster.projects.suggestions import core_rows, python_texts, rust_tex
 from tests.cluster.projects.team import Person, team
 from tests.harness import eventually
 from tests.patience import LONG_PATIENCE, PATIENCE
-from zlayer_native import InvalidRequest, JobFailed, blocking, suggestion
+from zlayer_native import InvalidRequest, JobFailed, blocking
 from zlayer_native._bridge.advice import advice_in
-from zlayer_native._bridge.generated.services import AdviceVerb
 from zlayer_native.cli import command_tree
 from zlayer_native.cli.main import command
 from zlayer_native.cli.verb_table import VERBS
-from zlayer_native.process import suggested
+from zlayer_native.model.generated.services import AdviceVerb
+from zlayer_native.model.text import suggested, suggestion
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(900)]
 

@@ -25,8 +25,8 @@ from zlayer_native.api import ApiOptions, create_app
 from zlayer_native.api.document import PATH
 from zlayer_native.cli import command_tree
 from zlayer_native.cli.verb_table import VERBS
+from zlayer_native.model.streams import frames
 from zlayer_native.replicas.streams.serving import _KINDS
-from zlayer_native.streams import frames
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(600)]
 

@@ -19,7 +19,7 @@ from tests.cluster.support.servers import OneServer, Servers
 from tests.cluster.support.static_nodes import StaticNodes
 from tests.harness import end_guards, eventually
 from tests.patience import PATIENCE
-from zlayer_native.services.packing import pack
+from zlayer_native.model.packing.packing import pack
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(600)]
 

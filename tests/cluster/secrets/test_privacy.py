@@ -20,7 +20,7 @@ from tests.harness import Cluster, cluster, eventually
 from tests.patience import PATIENCE
 from zlayer_native._bridge.client import Client
 from zlayer_native.errors import NotAssigned
-from zlayer_native.identity.store import IdentityStore
+from zlayer_native.node.identity.store import IdentityStore
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300)]
 

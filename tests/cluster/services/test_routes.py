@@ -10,8 +10,8 @@ from tests.cluster.support.routed import site
 from tests.harness import eventually
 from tests.patience import PATIENCE
 from zlayer_native.errors import ApiError
-from zlayer_native.services import Service
-from zlayer_native.services.advice import advise
+from zlayer_native.model.services import Service
+from zlayer_native.model.services.advice import advise
 
 
 def routes(operator: Operator, token: str = "") -> dict[str, list[str]]:

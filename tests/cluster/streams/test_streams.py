@@ -25,8 +25,8 @@ from tests.patience import PATIENCE
 from zlayer_native import blocking
 from zlayer_native.api.sockets import SOCKETS_MAX
 from zlayer_native.errors import ApiError
-from zlayer_native.services import units
-from zlayer_native.streams import frames
+from zlayer_native.model.scalars import units
+from zlayer_native.model.streams import frames
 
 pytestmark = pytest.mark.cluster
 

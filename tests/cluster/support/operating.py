@@ -11,7 +11,7 @@ import httpx
 import pytest
 
 from tests.patience import LONG_PATIENCE
-from zlayer_native.cluster.service_model import ServiceView
+from zlayer_native.model.views.services import ServiceView
 from zlayer_native.pytest_plugin.cluster import TemporaryCluster
 
 

@@ -17,8 +17,8 @@ from tests.clusters import copy_authority, share_authority
 from tests.harness import ZLAYERD, Folder, Process, Server, eventually
 from tests.patience import PATIENCE
 from tests.ports import free_port
-from zlayer_native.bench.local_daemons import LocalWorker
-from zlayer_native.bench.settling import LEVEL_MAX, wait_leader, wait_settled
+from zlayer_native.node.temporary.local_daemons import LocalWorker
+from zlayer_native.node.temporary.settling import LEVEL_MAX, wait_leader, wait_settled
 
 #: The attributes of a server that are addresses.
 PORTS = ("http", "workers", "raft")

@@ -15,9 +15,9 @@ import httpx
 from tests.unit.api.documented import Documented
 from tests.unit.api.fake_core import FakeCore
 from zlayer_native.api import ApiOptions, ApiTokens, Scope, create_app, new_secret
-from zlayer_native.api.auth import ApiToken
 from zlayer_native.api.protocol import TokenClaims
-from zlayer_native.identity.authority import Authority
+from zlayer_native.api.security.auth import ApiToken
+from zlayer_native.node.identity.authority import Authority
 
 BASE = "http://127.0.0.1:3669"
 NODES, EVENTS, TOKENS = (f"/api/v1/cluster/{name}" for name in ("nodes", "events", "tokens"))

@@ -17,7 +17,7 @@ from starlette.types import Message, Receive, Scope, Send
 
 from zlayer_native import ServiceState
 from zlayer_native.api.document import PATH
-from zlayer_native.api.problem import ProblemResponse
+from zlayer_native.api.messages.problem import ProblemResponse
 
 DOCUMENT: dict[str, Any] = json.loads(PATH.read_text())
 #: Parameters that may hold a slash, which the document can't say.

@@ -11,8 +11,8 @@ from typing import Any
 
 from tests.unit.api.fake_values import FakeValues
 from tests.unit.core_views import event_view, health_view, status_view
-from tests.unit.jobs.fake_jobs import is_about_jobs, job_answer
-from tests.unit.services.fake_services import FakeServices
+from tests.unit.model.jobs.fake_jobs import is_about_jobs, job_answer
+from tests.unit.model.services.fake_services import FakeServices
 from zlayer_native.errors import CoreStopped, Refused
 
 

@@ -16,8 +16,8 @@ from tests.patience import PATIENCE
 from tests.unit.api.documented import Documented
 from tests.unit.api.live import served
 from zlayer_native.api import ApiOptions, ApiTokens, Scope, create_app, new_secret
-from zlayer_native.api.auth import ApiToken
 from zlayer_native.api.dashboard.history import History
+from zlayer_native.api.security.auth import ApiToken
 
 
 class Known:

@@ -5,8 +5,9 @@ from __future__ import annotations
 import pytest
 from starlette.requests import Request
 
-from zlayer_native.api import Scope, actor
-from zlayer_native.api.auth import ApiToken
+from zlayer_native.api import Scope
+from zlayer_native.api.security import actor
+from zlayer_native.api.security.auth import ApiToken
 
 
 @pytest.mark.parametrize(

@@ -15,10 +15,10 @@ from starlette.types import Scope as AsgiScope
 from tests.unit.api.api import Api
 from tests.unit.api.over_core import Running, api_over_core
 from zlayer_native._bridge.documents import Document
-from zlayer_native._bridge.generated.views import SecretHolder
 from zlayer_native.api import ApiTokens, Callers, Scope, TokenFile, middleware, new_secret
-from zlayer_native.api.auth import ApiToken
-from zlayer_native.api.problem import Problem
+from zlayer_native.api.messages.problem import Problem
+from zlayer_native.api.security.auth import ApiToken
+from zlayer_native.model.generated.views import SecretHolder
 
 PATH = "/api/v1/cluster/api-tokens"
 

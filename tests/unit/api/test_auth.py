@@ -11,8 +11,8 @@ import pytest
 from tests.unit.api.api import EVENTS, JTI, NODES, RAFT, TOKENS, Api, problem
 from tests.unit.core_views import node_view, token_view
 from zlayer_native.api import ApiTokens, Scope
-from zlayer_native.api.auth import PREFIX, ApiToken, new_secret
-from zlayer_native.services import Service, to_spec
+from zlayer_native.api.security.auth import PREFIX, ApiToken, new_secret
+from zlayer_native.model.services import Service, to_spec
 
 SERVICES, JOBS = "/api/v1/services", "/api/v1/jobs"
 

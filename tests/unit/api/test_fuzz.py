@@ -15,7 +15,7 @@ from tests.captured_logs import capture_logs
 from tests.patience import PATIENCE
 from tests.unit.api.api import EVENTS, JTI, NODES, TOKENS, Api, running_api
 from zlayer_native.api import Scope
-from zlayer_native.identity.authority import Authority
+from zlayer_native.node.identity.authority import Authority
 
 METHODS = st.sampled_from(
     ["GET", "HEAD", "POST", "PUT", "DELETE", "OPTIONS", "PATCH", "\x00", "get"]

@@ -6,7 +6,7 @@ import pytest
 
 from tests.unit.api.api import problem, running_api
 from zlayer_native.api import Scope
-from zlayer_native.log_level import LogLevel
+from zlayer_native.system.log_level import LogLevel
 
 PATH = "/api/v1/log-level"
 

@@ -316,7 +316,7 @@ async def test_a_reader_of_output_leaves_one_line_a_minute(
         for cursors in ("", "17:1", "17:2"):
             await api.call("GET", f"{SERVICES}/web/logs", Scope.READ, params={"cursors": cursors})
         await api.call("GET", f"{SERVICES}/web/logs", Scope.OPERATE)
-        monkeypatch.setattr("zlayer_native.api.audit._SAME_READ_SECS", 0.0)
+        monkeypatch.setattr("zlayer_native.api.security.audit._SAME_READ_SECS", 0.0)
         await api.call("GET", f"{SERVICES}/web/logs", Scope.READ)
     audited = [each["actor"] for each in lines if each["event"] == "read"]
     assert audited == ["read", "operate", "read"]
@@ -334,7 +334,7 @@ async def test_a_read_without_a_valid_token_leaves_a_line(api: Api) -> None:
 async def test_a_flood_without_a_token_is_counted_not_written(
     api: Api, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("zlayer_native.api.audit._SUMMARY_SECS", 0.05)
+    monkeypatch.setattr("zlayer_native.api.security.audit._SUMMARY_SECS", 0.05)
     with capture_logs() as lines:
         for _ in range(300):
             await api.call("POST", TOKENS, None, json={})

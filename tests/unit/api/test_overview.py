@@ -8,7 +8,7 @@ import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 from tests.unit.api.api import Api, problem, running_api
-from zlayer_native.api.auth import Scope
+from zlayer_native.api.security.auth import Scope
 from zlayer_native.errors import CoreStopped, NoLeader
 
 

@@ -16,7 +16,7 @@ from tests.unit.api.over_core import Running, api_over_core
 from tests.unit.api.test_overview import duplicates
 from zlayer_native._bridge.session import Session
 from zlayer_native.errors import TokenInvalid
-from zlayer_native.identity.token import decode
+from zlayer_native.node.identity.token import decode
 
 
 @pytest.fixture

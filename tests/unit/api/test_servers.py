@@ -10,7 +10,7 @@ import pytest
 
 from tests.unit.api.api import EVENTS, JTI, NODES, RAFT, TOKENS, Api, problem
 from tests.unit.core_views import node_view, server_view, token_view
-from zlayer_native.api.consistency import HEADER
+from zlayer_native.api.messages.consistency import HEADER
 from zlayer_native.api.routes.servers import remove_backups
 from zlayer_native.errors import MembershipChangeRefused, NoLeader, OutcomeUnknown
 

@@ -9,7 +9,7 @@ import pytest
 from tests.unit.api.api import Api, problem
 from zlayer_native import errors
 from zlayer_native.api import Scope
-from zlayer_native.services import parse_service, to_spec
+from zlayer_native.model.services import parse_service, to_spec
 
 SERVICES = "/api/v1/services"
 WEB = f"{SERVICES}/web"

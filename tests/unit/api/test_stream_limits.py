@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import contextlib
 
-from zlayer_native.api.auth import ApiToken, Scope
-from zlayer_native.api.problem import Problem
-from zlayer_native.api.stream_limits import OpenStreams
+from zlayer_native.api.messages.problem import Problem
+from zlayer_native.api.security.auth import ApiToken, Scope
+from zlayer_native.api.security.stream_limits import OpenStreams
 
 
 def test_no_token_and_no_project_takes_all_room_and_an_administrator_always_has_some() -> None:

@@ -11,9 +11,9 @@ import pytest
 from tests.captured_logs import capture_logs
 from tests.unit.api.api import NODES, problem, running_api
 from zlayer_native.api import ApiTokens, Scope, TokenFile, new_secret
-from zlayer_native.api.auth import ApiToken
+from zlayer_native.api.security.auth import ApiToken
 from zlayer_native.errors import IdentityError
-from zlayer_native.identity import files
+from zlayer_native.system.files import private_files as files
 
 SECRET = new_secret()
 GOOD = ApiToken.of_secret(SECRET, name="ci", scope=Scope.OPERATE, expires_s=2_000)

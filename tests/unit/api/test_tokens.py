@@ -12,7 +12,7 @@ from tests.unit.api.api import JTI, TOKENS, Api, problem, running_api
 from tests.unit.core_views import token_view
 from zlayer_native.api.routes.tokens import TTL_DEFAULT, TTL_MAX, TTL_MIN, USES_MAX
 from zlayer_native.errors import InvalidRequest, LimitReached, TokenNotFound
-from zlayer_native.identity import claims
+from zlayer_native.node.identity import claims
 
 
 def test_its_limits_are_those_of_a_token_line() -> None:

@@ -16,8 +16,8 @@ from tests.ports import free_port
 from tests.unit.api.documented import Documented
 from tests.unit.cli.fake_state import FakeState
 from zlayer_native.api import ApiOptions, ApiTokens, Scope, create_app, new_secret
-from zlayer_native.api.auth import ApiToken
 from zlayer_native.api.protocol import TokenIssuer
+from zlayer_native.api.security.auth import ApiToken
 from zlayer_native.errors import CoreStopped, Refused
 
 JOIN_ADDRESS = "10.0.0.1:3670"

@@ -15,8 +15,8 @@ from tests.unit.core_views import (
     status_view,
     token_view,
 )
-from tests.unit.jobs.fake_jobs import is_about_jobs, job_answer
-from tests.unit.services.fake_services import FakeServices
+from tests.unit.model.jobs.fake_jobs import is_about_jobs, job_answer
+from tests.unit.model.services.fake_services import FakeServices
 from zlayer_native._bridge.selector import Selector
 from zlayer_native.errors import InvalidRequest, NodeNotFound, TokenNotFound
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from pathlib import Path
 
 from tests.unit.cli.running import Zlayerd
-from zlayer_native.process import exits
-from zlayer_native.process.exits import MEANINGS
+from zlayer_native.system.processes import exits
+from zlayer_native.system.processes.exits import MEANINGS
 
 DOCUMENT = Path(__file__).parents[3] / "docs" / "operations.md"
 

@@ -14,7 +14,7 @@ from tests.unit.cli.running import ZLAYERD, Zlayerd, start
 from tests.unit.cli.scripted import SILENCE, answer, problem, said, scripted
 from tests.unit.core_views import health_view
 from zlayer_native._bridge.limits import ANSWER_BYTES_MAX
-from zlayer_native.api_client import client
+from zlayer_native.client.http import client
 from zlayer_native.errors import (
     ApiError,
     CoreStopped,
@@ -25,7 +25,7 @@ from zlayer_native.errors import (
     Unreachable,
     ZLayerError,
 )
-from zlayer_native.process import exits
+from zlayer_native.system.processes import exits
 
 SECRET = "zlat_a-secret-of-this-test"
 ESCAPE = "\x1b]0;owned\x07\x1b[2J\u202e\n"
@@ -183,7 +183,7 @@ def test_hostile_events_and_tokens_neither(zlayerd: Zlayerd) -> None:
 
 
 def test_pages_that_do_not_advance_end(zlayerd: Zlayerd, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("zlayer_native.api_client.paging.PAGE_MAX", 1)
+    monkeypatch.setattr("zlayer_native.client.http.paging.PAGE_MAX", 1)
     page = said({"items": [node_view(7, "w07")], "revision": 1})
     with scripted([page, page]) as server:
         done = zlayerd("node", "ls", "--addr", _at(server.port), code=1)
@@ -202,7 +202,7 @@ def test_an_interrupted_start_of_a_worker_says_nothing(alone: Zlayerd) -> None:
     def interrupted(*_: object, **__: object) -> None:
         raise KeyboardInterrupt
 
-    alone.monkeypatch.setattr("zlayer_native.daemon.worker.read_in_subprocess", interrupted)
+    alone.monkeypatch.setattr("zlayer_native.node.daemon.worker.read_in_subprocess", interrupted)
     assert alone("worker", code=130).err == ""
 
 

@@ -10,7 +10,7 @@ import pytest
 
 from tests.installations import LEFT_OUT, path_without
 from tests.unit.cli.running import ZLAYERD
-from zlayer_native.process import exits
+from zlayer_native.system.processes import exits
 
 OF_SERVERS = LEFT_OUT - {"httpx", "rich", "typer"}
 

@@ -9,10 +9,10 @@ import pytest
 
 from tests.unit.cli.fake_cluster import FakeCluster
 from tests.unit.cli.running import Zlayerd
-from zlayer_native.api_client.token_lookup import read_line
-from zlayer_native.daemon.settings import resolved
-from zlayer_native.daemon.worker_options import parse_options
-from zlayer_native.worker.token_source import TokenSource
+from zlayer_native.cli.token_lookup import read_line
+from zlayer_native.node.daemon.settings import resolved
+from zlayer_native.node.daemon.worker_options import parse_options
+from zlayer_native.node.worker.token_source import TokenSource
 
 BOM = "\ufeff"
 

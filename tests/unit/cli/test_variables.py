@@ -9,10 +9,10 @@ from tests.unit.cli.fake_cluster import FakeCluster
 from tests.unit.cli.running import Zlayerd
 from zlayer_native.cli.command_tree import leaves, load, name_variables
 from zlayer_native.cli.verb_table import VERBS
-from zlayer_native.config.environment import OTHER_VARIABLES, read_environment
-from zlayer_native.config.keys import kinds
-from zlayer_native.daemon.worker_options import parse_options
-from zlayer_native.process.option_variables import PREFIX
+from zlayer_native.node.config.environment import OTHER_VARIABLES, read_environment
+from zlayer_native.node.config.keys import kinds
+from zlayer_native.node.config.option_variables import PREFIX
+from zlayer_native.node.daemon.worker_options import parse_options
 
 #: Options that confirm what is dangerous.
 CONFIRMING = {

@@ -66,7 +66,7 @@ def test_other_lists_are_asked_for_again(zlayerd: Zlayerd, ticks: list[str], ver
         asked.append(path)
         return {"items": [], "left_out": 0, "next": None}
 
-    zlayerd.monkeypatch.setattr("zlayer_native.api_client.client.Api.get", get)
+    zlayerd.monkeypatch.setattr("zlayer_native.client.http.client.Api.get", get)
     once = zlayerd(verb, "ls").out
     asked.clear()
     ticks += ["Ready", "Ready"]

@@ -7,8 +7,8 @@ from collections.abc import Callable
 from typing import Any
 
 from tests.patience import PATIENCE
-from zlayer_native._bridge.generated.session import LogsAnswer, NodeReport, Plan
-from zlayer_native.services import Service, to_spec
+from zlayer_native.model.generated.session import LogsAnswer, NodeReport, Plan
+from zlayer_native.model.services import Service, to_spec
 
 
 def replica(fence: int, *, service: str = "web", **keys: Any) -> Any:

@@ -9,11 +9,11 @@ import pytest
 
 from tests.patience import PATIENCE
 from tests.unit.replicas.fake_session import Session, replica
-from zlayer_native.replicas.assignment import Assignment, Handler, StopRequest
-from zlayer_native.replicas.attached_driver import AttachedDriver
-from zlayer_native.replicas.backoff import Backoff
+from zlayer_native.model.services import Service, to_spec
+from zlayer_native.replicas.attached.assignment import Assignment, Handler, StopRequest
+from zlayer_native.replicas.attached.attached_driver import AttachedDriver
+from zlayer_native.replicas.attached.backoff import Backoff
 from zlayer_native.replicas.runner import ServiceRunner
-from zlayer_native.services import Service, to_spec
 
 
 def attached(fence: int, **keys: Any) -> Any:

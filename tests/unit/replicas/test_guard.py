@@ -16,7 +16,7 @@ from zlayer_native.errors import ZLayerError
 from zlayer_native.replicas.driver import boot_ms
 from zlayer_native.replicas.guard import GuardClient, GuardGone, GuardRefused, empty_guard
 from zlayer_native.replicas.guard_program import VARIABLE, find_guard, start_guard
-from zlayer_native.replicas.guard_spec import SPEC_VERSION
+from zlayer_native.replicas.guarded.guard_spec import SPEC_VERSION
 
 #: The core's tests require that these specs use every key.
 GOLDEN = ROOT / "rust/zlayer-core/src/feature_level/golden"

@@ -15,11 +15,11 @@ import pytest
 from tests.harness import eventually
 from tests.patience import PATIENCE
 from tests.unit.replicas.fake_session import Session, replica
-from zlayer_native.jobs.declaration import Job
-from zlayer_native.jobs.spec import job_to_spec
+from zlayer_native.model.jobs.declaration import Job
+from zlayer_native.model.jobs.spec import job_to_spec
 from zlayer_native.replicas.guard import GuardClient, end_guard
-from zlayer_native.replicas.guard_driver import GuardDriver
 from zlayer_native.replicas.guard_program import find_guard
+from zlayer_native.replicas.guarded.guard_driver import GuardDriver
 from zlayer_native.replicas.lanes import Lanes
 from zlayer_native.replicas.runner import ServiceRunner
 

@@ -13,13 +13,13 @@ import pytest
 
 from tests.patience import PATIENCE
 from tests.unit.replicas.fake_session import Session, replica
-from zlayer_native.replicas import leftovers
+from zlayer_native.model.output.missing_logs import DELETED
 from zlayer_native.replicas.compat import find_leftovers
 from zlayer_native.replicas.guard import end_guard
-from zlayer_native.replicas.guard_driver import GuardDriver
+from zlayer_native.replicas.guarded import leftovers
+from zlayer_native.replicas.guarded.guard_driver import GuardDriver
 from zlayer_native.replicas.runner import ServiceRunner
 from zlayer_native.replicas.workdir import delete_tree
-from zlayer_native.services.missing_logs import DELETED
 
 WRITES = "ls >>../seen; echo data >file; mkdir -p closed/inner; chmod 500 closed"
 

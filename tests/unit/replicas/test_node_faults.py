@@ -13,10 +13,10 @@ from tests.ports import free_port
 from tests.unit.replicas import fake_session
 from tests.unit.replicas.fake_session import Session
 from tests.unit.replicas.test_runner import Run, replica
-from zlayer_native.machine import soft_limits
 from zlayer_native.replicas.guard import GuardClient, end_guard
 from zlayer_native.replicas.guard_program import VARIABLE, find_guard, is_run_by
 from zlayer_native.replicas.settings import ServiceSettings, runnable
+from zlayer_native.system.processes import soft_limits
 
 _TLS_SERVER = """
 import http.server, os, ssl

@@ -17,14 +17,14 @@ from tests.harness import command_of, eventually
 from tests.patience import PATIENCE
 from tests.unit.replicas import fake_session
 from tests.unit.replicas.fake_session import Session
-from zlayer_native._bridge.generated.session import LogsAsked
 from zlayer_native.errors import ZLayerError
+from zlayer_native.model.generated.session import LogsAsked
+from zlayer_native.model.streams.socket_stream import SocketStream
 from zlayer_native.replicas.driver import boot_ms
 from zlayer_native.replicas.guard import GuardClient
-from zlayer_native.replicas.guard_driver import GuardDriver
-from zlayer_native.replicas.guard_spec import guard_spec
+from zlayer_native.replicas.guarded.guard_driver import GuardDriver
+from zlayer_native.replicas.guarded.guard_spec import guard_spec
 from zlayer_native.replicas.runner import ServiceRunner
-from zlayer_native.streams.socket_stream import SocketStream
 
 
 def replica(fence: int, script: str, **keys: Any) -> dict[str, Any]:

@@ -11,13 +11,13 @@ import pytest
 from tests.unit.replicas.fake_session import replica
 from tests.vanishing import vanishing
 from zlayer_native.errors import ConfigError, ZLayerError
-from zlayer_native.identity import files
+from zlayer_native.model.services import Service, normalized
+from zlayer_native.model.workload.variables import variable_warnings
 from zlayer_native.replicas.account import Ids, account_of
 from zlayer_native.replicas.cause import Unsupported
-from zlayer_native.replicas.guard_spec import guard_spec
+from zlayer_native.replicas.guarded.guard_spec import guard_spec
 from zlayer_native.replicas.workdir import let_users_through, make_workdir
-from zlayer_native.services import Service, normalized
-from zlayer_native.services.variables import variable_warnings
+from zlayer_native.system.files import private_files as files
 
 needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="only root can give files away")
 

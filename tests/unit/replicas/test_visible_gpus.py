@@ -8,9 +8,9 @@ from typing import Any
 import pytest
 
 from tests.unit.replicas.fake_session import replica
-from zlayer_native.jobs.declaration import Job
+from zlayer_native.model.jobs.declaration import Job
+from zlayer_native.model.services.advice import advise
 from zlayer_native.replicas.assigned import variables_of
-from zlayer_native.services.advice import advise
 
 _GPUS = {name: index for index, name in enumerate("abcdefgh")}
 

@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 
 from zlayer_native.errors import Refused
-from zlayer_native.replicas.volume_archive import END, pack, unpack
+from zlayer_native.replicas.storage.volume_archive import END, pack, unpack
 
 MIB = 1 << 20
 

@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 
-from zlayer_native.replicas import volume_store, volumes
 from zlayer_native.replicas.driver import CannotStart
+from zlayer_native.replicas.storage import volume_store, volumes
+from zlayer_native.replicas.storage.volume_store import Identity, StoredVolume
 from zlayer_native.replicas.streams.volumes import _check_target
-from zlayer_native.replicas.volume_store import Identity, StoredVolume
 
 REPLICA: Any = {"service": "db", "slot": 0, "spec": {"volumes": {"data": {}}}}
 

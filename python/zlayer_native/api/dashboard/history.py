@@ -10,10 +10,10 @@ from typing import TypedDict, cast
 from zlayer_native._bridge.server import Server
 from zlayer_native.api.dashboard.leader_list import LIST_SECS, pages_of
 from zlayer_native.api.status import shown_status
-from zlayer_native.config.projects import project_of
 from zlayer_native.errors import ZLayerError
-from zlayer_native.supervision import restarted
-from zlayer_native.time_limits import time_limit
+from zlayer_native.model.scalars.projects import project_of
+from zlayer_native.system.supervision import restarted
+from zlayer_native.system.time_limits import time_limit
 
 STEP_SECS, POINTS_MAX = 10, 360
 

@@ -9,16 +9,16 @@ from collections.abc import AsyncIterator, Iterable
 from typing import Any, ClassVar, Generic, Literal, TypeVar, cast
 
 from zlayer_native._bridge.documents import parse
-from zlayer_native._bridge.generated.jobs import JobSummary
-from zlayer_native._bridge.generated.services import ServiceSummary
 from zlayer_native._bridge.server import Server
 from zlayer_native.api.dashboard.service_health import ServiceCounts, counts_of
-from zlayer_native.api.problem import Problem
+from zlayer_native.api.messages.problem import Problem
+from zlayer_native.api.operations.listing import page_of
 from zlayer_native.errors import PASSING, ZLayerError
-from zlayer_native.operations.listing import page_of
-from zlayer_native.supervision import restarted
-from zlayer_native.time_limits import time_limit
-from zlayer_native.verdicts import unknown
+from zlayer_native.model.generated.jobs import JobSummary
+from zlayer_native.model.generated.services import ServiceSummary
+from zlayer_native.model.views.verdicts import unknown
+from zlayer_native.system.supervision import restarted
+from zlayer_native.system.time_limits import time_limit
 
 #: Seconds that the leader has for a listing before the last one counts as stale.
 LIST_SECS = 5.0

@@ -10,22 +10,22 @@ from collections.abc import AsyncGenerator
 from pydantic_core import to_json
 from starlette.requests import Request
 
-from zlayer_native._bridge.generated.admin import ClusterHealth
 from zlayer_native._bridge.server import Server
-from zlayer_native.api import access
 from zlayer_native.api.dashboard.history import History
 from zlayer_native.api.dashboard.leader_list import JobList, ServiceList, wait_for
 from zlayer_native.api.dashboard.node_index import NodeIndex
 from zlayer_native.api.dashboard.replica_index import ReplicaIndex
 from zlayer_native.api.dashboard.shared_reads import SharedReads
 from zlayer_native.api.dashboard.updates import Changes, DashboardUpdate, FleetSummary, is_news
-from zlayer_native.api.parsing import AcrossProjects
+from zlayer_native.api.messages.parsing import AcrossProjects
 from zlayer_native.api.protocol import ApiOptions
+from zlayer_native.api.security import access
 from zlayer_native.api.server_origins import ServerOrigins
 from zlayer_native.api.status import shown_status
 from zlayer_native.errors import CoreStopped, ZLayerError
-from zlayer_native.supervision import background_tasks, restarted, spawn
-from zlayer_native.time_limits import time_limit
+from zlayer_native.model.generated.admin import ClusterHealth
+from zlayer_native.system.supervision import background_tasks, restarted, spawn
+from zlayer_native.system.time_limits import time_limit
 
 #: Seconds between two updates: at least, and at most.
 _TICK_SECS, _QUIET_SECS = 0.5, 1.5

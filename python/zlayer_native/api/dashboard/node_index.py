@@ -11,9 +11,9 @@ from operator import attrgetter
 from typing import Literal, NamedTuple, TypeAlias, TypedDict, get_args
 
 from zlayer_native._bridge.documents import parse
-from zlayer_native._bridge.generated.views import Node, NodeState
 from zlayer_native._bridge.selector import Selector
 from zlayer_native._bridge.server import Server
+from zlayer_native.model.generated.views import Node, NodeState
 
 NodeSort: TypeAlias = Literal["id", "name", "state", "since", "replicas", "version"]
 STATES: tuple[NodeState, ...] = get_args(NodeState)

@@ -8,7 +8,7 @@ from typing import Annotated, Generic, TypedDict, TypeVar
 from pydantic import Field
 from pydantic_core import to_json
 
-from zlayer_native.api import fields, parsing
+from zlayer_native.api.messages import fields, parsing
 
 #: Items of one page: default and most.
 LIMIT_DEFAULT, LIMIT_MAX = 50, 200

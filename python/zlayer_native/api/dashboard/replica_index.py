@@ -5,11 +5,11 @@ from __future__ import annotations
 import asyncio
 from typing import NamedTuple, TypedDict, cast
 
-from zlayer_native._bridge.generated.services import ItemChange, ItemOfServiceReplica, ReplicaState
 from zlayer_native._bridge.server import Server
 from zlayer_native.api.dashboard.leader_list import LIST_SECS, ServiceList, not_listed, wait_for
-from zlayer_native.cluster.service_watch import services_of_core
-from zlayer_native.supervision import restarted
+from zlayer_native.client.library.service_watch import services_of_core
+from zlayer_native.model.generated.services import ItemChange, ItemOfServiceReplica, ReplicaState
+from zlayer_native.system.supervision import restarted
 
 #: Seconds between two parts of the feed. Changes that come meanwhile share one part.
 _GAP_SECS = 0.25

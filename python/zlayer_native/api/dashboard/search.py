@@ -14,18 +14,18 @@ from pydantic import Field
 from starlette.requests import Request
 
 from zlayer_native._bridge.documents import parse
-from zlayer_native._bridge.generated.jobs import JobSummary
-from zlayer_native._bridge.generated.services import HealthState, ServiceSummary
-from zlayer_native._bridge.generated.views import NodesPage, NodeState
-from zlayer_native.api import fields, parsing
 from zlayer_native.api.dashboard import paging
 from zlayer_native.api.dashboard.leader_list import LIST_SECS, LeaderList, Row, not_listed, wait_for
 from zlayer_native.api.dashboard.live_view import LiveView, lists_of, view_of
 from zlayer_native.api.dashboard.node_index import STATES, NodeSort
 from zlayer_native.api.dashboard.service_health import HEALTHS, health_of
-from zlayer_native.api.links import next_page
-from zlayer_native.config.projects import SEPARATOR
-from zlayer_native.operations.observing import observe
+from zlayer_native.api.messages import fields, parsing
+from zlayer_native.api.messages.links import next_page
+from zlayer_native.api.operations.observing import observe
+from zlayer_native.model.generated.jobs import JobSummary
+from zlayer_native.model.generated.services import HealthState, ServiceSummary
+from zlayer_native.model.generated.views import NodesPage, NodeState
+from zlayer_native.model.scalars.projects import SEPARATOR
 
 T = TypeVar("T")
 

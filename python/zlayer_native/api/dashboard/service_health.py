@@ -6,8 +6,8 @@ from collections import Counter
 from collections.abc import Collection
 from typing import TypedDict, cast, get_args
 
-from zlayer_native._bridge.generated.services import HealthState, ServiceSummary
-from zlayer_native.verdicts import verdict_of
+from zlayer_native.model.generated.services import HealthState, ServiceSummary
+from zlayer_native.model.views.verdicts import verdict_of
 
 #: Worst first.
 HEALTHS: tuple[HealthState, ...] = get_args(HealthState)

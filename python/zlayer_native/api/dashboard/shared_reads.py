@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Callable, Coroutine, Hashable
 from typing import Any, TypeVar
 
-from zlayer_native.supervision import start
+from zlayer_native.system.supervision import start
 
 #: Seconds that a result is used again. Chosen: pages fetch right after the same update.
 _KEEP_SECS = 1.0

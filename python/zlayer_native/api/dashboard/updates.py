@@ -5,12 +5,12 @@ from __future__ import annotations
 from typing import TypedDict
 
 from zlayer_native._bridge.documents import parse
-from zlayer_native._bridge.generated.admin import ClusterHealth
-from zlayer_native._bridge.generated.views import Event, Status
 from zlayer_native._bridge.server import Server
 from zlayer_native.api.dashboard.leader_list import ServiceList
 from zlayer_native.api.dashboard.node_index import FleetMap, NodeIndex, fleet_map
 from zlayer_native.api.dashboard.service_health import ServiceCounts
+from zlayer_native.model.generated.admin import ClusterHealth
+from zlayer_native.model.generated.views import Event, Status
 
 #: Most nodes, services and events that an update names. Chosen: some 10 kB each.
 NODES_MAX, SERVICES_MAX, EVENTS_MAX = 500, 200, 25

@@ -9,17 +9,17 @@ from pydantic import Field
 from starlette.requests import Request
 
 from zlayer_native._bridge.documents import parse
-from zlayer_native._bridge.generated.commands import ApiScope, ApiSecret, Command, CreateApiToken
-from zlayer_native._bridge.generated.views import ApiTokensPage, OwnedWork
 from zlayer_native._bridge.server import Server
-from zlayer_native.api import fields, parsing
-from zlayer_native.api.answers import Created, Json
-from zlayer_native.api.auth import new_secret, secret_hash
-from zlayer_native.api.consistency import Consistency, wait_until_fresh
 from zlayer_native.api.handlers import Handlers
-from zlayer_native.api.problem import Problem
+from zlayer_native.api.messages import fields, parsing
+from zlayer_native.api.messages.answers import Created, Json
+from zlayer_native.api.messages.consistency import Consistency, wait_until_fresh
+from zlayer_native.api.messages.problem import Problem
 from zlayer_native.api.protocol import ApiOptions
+from zlayer_native.api.security.auth import new_secret, secret_hash
 from zlayer_native.errors import PASSING, TokenNotFound
+from zlayer_native.model.generated.commands import ApiScope, ApiSecret, Command, CreateApiToken
+from zlayer_native.model.generated.views import ApiTokensPage, OwnedWork
 
 #: Longest life of a secret, and longest time that the one before stays good. Chosen.
 _TTL_MAX, _KEEP_MAX = 10 * 365 * 24 * 3600, 30 * 24 * 3600

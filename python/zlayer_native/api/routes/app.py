@@ -13,13 +13,11 @@ from starlette.responses import Response
 from starlette.routing import Route
 
 from zlayer_native._bridge.server import Server
-from zlayer_native.api import document, needed_grants
-from zlayer_native.api.access import Reach
-from zlayer_native.api.auth import Authenticator, Scope
+from zlayer_native.api import document
 from zlayer_native.api.catching_up import CatchUp
 from zlayer_native.api.dashboard.live_view import Dashboard
+from zlayer_native.api.messages.problem import Problem
 from zlayer_native.api.middleware import SIGN_IN_PATH, SecurityMiddleware
-from zlayer_native.api.problem import Problem
 from zlayer_native.api.protocol import ApiOptions, TokenIssuer
 from zlayer_native.api.routes import dashboard_jobs, dashboard_nodes, dashboard_services
 from zlayer_native.api.routes.api_tokens import ApiTokenHandlers
@@ -49,8 +47,11 @@ from zlayer_native.api.routes.usage import Usages
 from zlayer_native.api.routes.values import Values
 from zlayer_native.api.routes.volumes import Volumes
 from zlayer_native.api.routing import ApiRoute
+from zlayer_native.api.security import needed_grants
+from zlayer_native.api.security.access import Reach
+from zlayer_native.api.security.auth import Authenticator, Scope
+from zlayer_native.api.security.sessions import Sessions
 from zlayer_native.api.server_origins import ServerOrigins
-from zlayer_native.api.sessions import Sessions
 from zlayer_native.api.stale_proxies import ROUTES_PATH
 from zlayer_native.api.ui.files import PageFiles
 

@@ -8,13 +8,14 @@ from typing import Annotated, TypedDict
 from starlette.requests import Request
 from starlette.responses import FileResponse
 
-from zlayer_native._bridge.generated.admin import ArtifactsInUse
-from zlayer_native.api import access, fields, parsing
-from zlayer_native.api.answers import Json
-from zlayer_native.api.problem import Problem
-from zlayer_native.config.projects import DEFAULT
-from zlayer_native.operations.artifacts import ArtifactOperations
-from zlayer_native.services.artifact import SHA256
+from zlayer_native.api.messages import fields, parsing
+from zlayer_native.api.messages.answers import Json
+from zlayer_native.api.messages.problem import Problem
+from zlayer_native.api.operations.artifacts import ArtifactOperations
+from zlayer_native.api.security import access
+from zlayer_native.model.generated.admin import ArtifactsInUse
+from zlayer_native.model.scalars.projects import DEFAULT
+from zlayer_native.model.workload.artifact import SHA256
 
 #: Bytes of an upload that restart the time limit for a request's body. Chosen: about 35 kbit/s.
 _PROGRESS_BYTES = 64 << 10

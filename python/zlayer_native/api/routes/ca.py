@@ -8,13 +8,13 @@ from typing import Annotated, TypedDict
 from cryptography.hazmat.primitives import hashes
 from starlette.requests import Request
 
-from zlayer_native._bridge.generated.commands import CaStage, StartCaRotation
-from zlayer_native.api import fields, parsing
-from zlayer_native.api.answers import Json, narrowed
-from zlayer_native.api.consistency import Consistency, wait_until_fresh
 from zlayer_native.api.handlers import Handlers
-from zlayer_native.api.problem import Problem
-from zlayer_native.identity.authority import Authority
+from zlayer_native.api.messages import fields, parsing
+from zlayer_native.api.messages.answers import Json, narrowed
+from zlayer_native.api.messages.consistency import Consistency, wait_until_fresh
+from zlayer_native.api.messages.problem import Problem
+from zlayer_native.model.generated.commands import CaStage, StartCaRotation
+from zlayer_native.node.identity.authority import Authority
 
 #: Ids of nodes in an answer; their number is always there.
 _NODES_SHOWN = 100

@@ -13,13 +13,13 @@ from typing import Literal, TypeAlias, TypedDict, TypeVar
 from starlette.requests import Request
 
 from zlayer_native._bridge.documents import parse
-from zlayer_native._bridge.generated.views import ClientView, Node, NodesQuery, NodeState
 from zlayer_native._bridge.server import Server
-from zlayer_native.api.answers import Json
 from zlayer_native.api.handlers import Handlers
-from zlayer_native.api.parsing import PAGE_MAX, Page
-from zlayer_native.cluster.certificates import ShownCertificate
-from zlayer_native.identity import profiles
+from zlayer_native.api.messages.answers import Json
+from zlayer_native.api.messages.parsing import PAGE_MAX, Page
+from zlayer_native.model.generated.views import ClientView, Node, NodesQuery, NodeState
+from zlayer_native.node.cluster.certificates import ShownCertificate
+from zlayer_native.node.identity import profiles
 
 _Member = TypeVar("_Member", Node, ClientView)
 

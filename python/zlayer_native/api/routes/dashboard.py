@@ -9,12 +9,12 @@ from starlette.requests import Request
 from starlette.types import Send
 
 from zlayer_native._bridge.server import Server
-from zlayer_native.api import access
-from zlayer_native.api.answers import Json
 from zlayer_native.api.dashboard.history import HistoryColumns
 from zlayer_native.api.dashboard.live_view import Dashboard, view_of
 from zlayer_native.api.dashboard.updates import DashboardUpdate, FleetSummary
+from zlayer_native.api.messages.answers import Json
 from zlayer_native.api.routes.events import Events, EventStream, accepts_stream, send_chunk
+from zlayer_native.api.security import access
 
 
 class DashboardHandlers:

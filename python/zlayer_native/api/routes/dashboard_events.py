@@ -9,13 +9,14 @@ from pydantic import Field
 from starlette.requests import Request
 
 from zlayer_native._bridge.documents import parse
-from zlayer_native._bridge.generated.views import Event, EventClass, EventKind
 from zlayer_native._bridge.server import Server
-from zlayer_native.api import access, fields, parsing
-from zlayer_native.api.answers import Json
 from zlayer_native.api.dashboard import paging
+from zlayer_native.api.messages import fields, parsing
+from zlayer_native.api.messages.answers import Json
 from zlayer_native.api.routes.events import CLASSES
-from zlayer_native.config.projects import shown
+from zlayer_native.api.security import access
+from zlayer_native.model.generated.views import Event, EventClass, EventKind
+from zlayer_native.model.scalars.projects import shown
 
 #: Events that one request searches, and that it reads at once. Chosen: some 50 ms in all.
 SEARCHED_MAX, _BATCH = 10_000, 500

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from starlette.requests import Request
 
-from zlayer_native._bridge.generated.jobs import JobSummary
-from zlayer_native.api.answers import Json, narrowed
 from zlayer_native.api.dashboard import paging
 from zlayer_native.api.dashboard.search import JobSearch, JobState, job_state
+from zlayer_native.api.messages.answers import Json, narrowed
+from zlayer_native.model.generated.jobs import JobSummary
 
 
 class JobRow(JobSummary):

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from starlette.requests import Request
 
-from zlayer_native._bridge.generated.views import Node
-from zlayer_native.api.answers import Json, narrowed
 from zlayer_native.api.dashboard import paging
 from zlayer_native.api.dashboard.live_view import view_of
 from zlayer_native.api.dashboard.node_index import FleetMap, fleet_map
 from zlayer_native.api.dashboard.replica_index import ReplicaOnNode
 from zlayer_native.api.dashboard.search import NodeSearch
+from zlayer_native.api.messages.answers import Json, narrowed
 from zlayer_native.api.routes.nodes import checked_selector, node_id_of
 from zlayer_native.errors import NodeNotFound
+from zlayer_native.model.generated.views import Node
 
 
 class SelectedNodes(NodeSearch):

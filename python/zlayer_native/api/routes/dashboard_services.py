@@ -11,14 +11,14 @@ from typing import Any, TypedDict
 from pydantic import Field
 from starlette.requests import Request
 
-from zlayer_native._bridge.generated import services
-from zlayer_native.api import fields
-from zlayer_native.api.answers import Json, narrowed
 from zlayer_native.api.dashboard import paging
 from zlayer_native.api.dashboard.live_view import view_of
 from zlayer_native.api.dashboard.search import ServiceSearch
+from zlayer_native.api.messages import fields
+from zlayer_native.api.messages.answers import Json, narrowed
 from zlayer_native.api.routes.services import service_name
-from zlayer_native.verdicts import verdict_of
+from zlayer_native.model.generated import services
+from zlayer_native.model.views.verdicts import verdict_of
 
 #: Former replicas, and waits, that an answer names.
 _LISTED_MAX = 50

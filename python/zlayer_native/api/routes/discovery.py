@@ -9,14 +9,15 @@ from typing import NotRequired, TypedDict
 from starlette.requests import Request
 from starlette.types import Send
 
-from zlayer_native.api import access, fields, parsing
-from zlayer_native.api.answers import Json, narrowed
+from zlayer_native.api.messages import fields, parsing
+from zlayer_native.api.messages.answers import Json, narrowed
 from zlayer_native.api.routes.events import Events, EventStream, accepts_stream, frame, send_chunk
 from zlayer_native.api.routes.services import service_name
-from zlayer_native.cluster import endpoints
-from zlayer_native.cluster.service_watch import services_of_core
-from zlayer_native.config.projects import DEFAULT, local_name, project_of, qualify
+from zlayer_native.api.security import access
+from zlayer_native.client.library import endpoints
+from zlayer_native.client.library.service_watch import services_of_core
 from zlayer_native.errors import InvalidRequest
+from zlayer_native.model.scalars.projects import DEFAULT, local_name, project_of, qualify
 
 
 class EndpointsParameters(parsing.Parameters):

@@ -19,18 +19,19 @@ from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
 
 from zlayer_native._bridge.documents import parse
-from zlayer_native._bridge.generated.views import EventClass, EventsPage
 from zlayer_native._bridge.server import Server
-from zlayer_native.api import access, fields, parsing
-from zlayer_native.api.answers import Json
-from zlayer_native.api.consistency import Consistency, wait_until_fresh
-from zlayer_native.api.links import next_page
-from zlayer_native.api.problem import Problem
-from zlayer_native.api.resuming import Marks, Resumption
-from zlayer_native.api.stream_limits import OpenStreams, watch_token
+from zlayer_native.api.messages import fields, parsing
+from zlayer_native.api.messages.answers import Json
+from zlayer_native.api.messages.consistency import Consistency, wait_until_fresh
+from zlayer_native.api.messages.links import next_page
+from zlayer_native.api.messages.problem import Problem
+from zlayer_native.api.messages.resuming import Marks, Resumption
+from zlayer_native.api.security import access
+from zlayer_native.api.security.stream_limits import OpenStreams, watch_token
 from zlayer_native.errors import PASSING
-from zlayer_native.supervision import first_of, start
-from zlayer_native.time_limits import time_limit
+from zlayer_native.model.generated.views import EventClass, EventsPage
+from zlayer_native.system.supervision import first_of, start
+from zlayer_native.system.time_limits import time_limit
 
 #: Events that a stream takes from the core at once: what one slow client can hold in memory.
 _BATCH = 100

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, get_args
 
-from zlayer_native._bridge.generated.admin import ClusterHealth
-from zlayer_native._bridge.generated.services import HealthState
-from zlayer_native.api import prometheus
-from zlayer_native.verdicts import verdict_of
+from zlayer_native.api.messages import prometheus
+from zlayer_native.model.generated.admin import ClusterHealth
+from zlayer_native.model.generated.services import HealthState
+from zlayer_native.model.views.verdicts import verdict_of
 
 
 def of_each(

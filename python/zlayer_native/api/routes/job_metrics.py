@@ -7,11 +7,11 @@ from collections.abc import Iterator, Sequence
 from typing import Any
 
 from zlayer_native._bridge.calls import Administers
-from zlayer_native._bridge.generated.jobs import JobSummary
-from zlayer_native.api import prometheus
+from zlayer_native.api.messages import prometheus
+from zlayer_native.api.operations.jobs import list_jobs
 from zlayer_native.api.routes import health_metrics
 from zlayer_native.errors import ZLayerError
-from zlayer_native.operations.jobs import list_jobs
+from zlayer_native.model.generated.jobs import JobSummary
 
 #: Jobs that are read for one scrape. Chosen: each has up to 17 series, and a scrape has 10 s.
 JOBS_MAX = 10_000

@@ -10,23 +10,24 @@ from typing import Annotated, Any, TypeAlias, cast
 from pydantic import Field
 from starlette.requests import Request
 
-from zlayer_native._bridge.generated.jobs import JobDetails, JobsPage
-from zlayer_native.api import access, actor, fields, parsing
-from zlayer_native.api.answers import Created, Json
 from zlayer_native.api.dashboard.search import JobSearch, SearchedCopy, next_link
-from zlayer_native.api.fields import DocumentedAs
-from zlayer_native.api.links import next_page
-from zlayer_native.api.problem import Problem
-from zlayer_native.api.workloads import NoteParameters, read_workload
-from zlayer_native.config.labels import NAME_EXPECTED, is_name
-from zlayer_native.jobs.declaration import COUNT_MAX, Job
-from zlayer_native.jobs.output import read_run_output
-from zlayer_native.jobs.output_part import Position, RunOutput
-from zlayer_native.jobs.runs import WAIT_MS_MAX
-from zlayer_native.jobs.spec import job_declaration_of
-from zlayer_native.operations.jobs import JobChanged, JobOperations, read_job
-from zlayer_native.operations.listing import page_of
-from zlayer_native.services.cursors import PATTERN
+from zlayer_native.api.messages import fields, parsing
+from zlayer_native.api.messages.answers import Created, Json
+from zlayer_native.api.messages.fields import DocumentedAs
+from zlayer_native.api.messages.links import next_page
+from zlayer_native.api.messages.problem import Problem
+from zlayer_native.api.messages.workloads import NoteParameters, read_workload
+from zlayer_native.api.operations.jobs import JobChanged, JobOperations, read_job
+from zlayer_native.api.operations.listing import page_of
+from zlayer_native.api.operations.logs.cursors import PATTERN
+from zlayer_native.api.operations.logs.run_output import read_run_output
+from zlayer_native.api.security import access, actor
+from zlayer_native.model.generated.jobs import JobDetails, JobsPage
+from zlayer_native.model.jobs.declaration import COUNT_MAX, Job
+from zlayer_native.model.jobs.runs import WAIT_MS_MAX
+from zlayer_native.model.jobs.spec import job_declaration_of
+from zlayer_native.model.output.run_part import Position, RunOutput
+from zlayer_native.model.scalars.labels import NAME_EXPECTED, is_name
 
 #: A job in the job file's form; `read_workload` checks it.
 JobDocument: TypeAlias = Annotated[dict[str, Any], DocumentedAs(Job)]

@@ -7,11 +7,11 @@ from typing import Annotated, TypedDict
 from pydantic import Field
 from starlette.requests import Request
 
-from zlayer_native.api import parsing
-from zlayer_native.api.answers import Json
-from zlayer_native.api.fields import Expected
 from zlayer_native.api.handlers import Handlers
-from zlayer_native.log_level import EXPECTED
+from zlayer_native.api.messages import parsing
+from zlayer_native.api.messages.answers import Json
+from zlayer_native.api.messages.fields import Expected
+from zlayer_native.system.log_level import EXPECTED
 
 #: Characters of a level.
 _LEVEL_MAX = 2048

@@ -7,12 +7,12 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from typing import cast, get_args
 
-from zlayer_native._bridge.generated.services import ServiceSummary
-from zlayer_native._bridge.generated.views import NodeState, Status
-from zlayer_native.api import prometheus
+from zlayer_native.api.messages import prometheus
 from zlayer_native.api.routes import health_metrics
 from zlayer_native.api.routes.events import CLASSES
 from zlayer_native.api.routes.metric_texts import text_of
+from zlayer_native.model.generated.services import ServiceSummary
+from zlayer_native.model.generated.views import NodeState, Status
 
 #: The texts of the core's numbers that it has for each class of events, as `events_kept_audit`.
 _OF_EVENTS = {

@@ -9,19 +9,20 @@ from pydantic import Field
 from starlette.requests import Request
 
 from zlayer_native._bridge.documents import parse
-from zlayer_native._bridge.generated.views import ClientsPage, Node, NodesQuery
 from zlayer_native._bridge.selector import Selector
-from zlayer_native.api import access, actor, fields, parsing
-from zlayer_native.api.answers import Json
-from zlayer_native.api.consistency import Consistency, wait_until_fresh
 from zlayer_native.api.dashboard.search import NodeSearch, NodesListed, next_link
 from zlayer_native.api.handlers import Handlers
-from zlayer_native.api.links import next_page
-from zlayer_native.api.problem import Problem
-from zlayer_native.config import labels
+from zlayer_native.api.messages import fields, parsing
+from zlayer_native.api.messages.answers import Json
+from zlayer_native.api.messages.consistency import Consistency, wait_until_fresh
+from zlayer_native.api.messages.links import next_page
+from zlayer_native.api.messages.problem import Problem
+from zlayer_native.api.operations.nodes import NodeOperations
+from zlayer_native.api.operations.observing import observe
+from zlayer_native.api.security import access, actor
 from zlayer_native.errors import ConfigError, NodeNotFound
-from zlayer_native.operations.nodes import NodeOperations
-from zlayer_native.operations.observing import observe
+from zlayer_native.model.generated.views import ClientsPage, Node, NodesQuery
+from zlayer_native.model.scalars import labels
 
 #: One spelling for one node: no sign, no leading zero.
 _ID = re.compile(r"[1-9][0-9]{0,17}")

@@ -11,23 +11,24 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from zlayer_native._bridge.documents import parse
-from zlayer_native._bridge.generated.admin import ClusterHealth
-from zlayer_native._bridge.generated.services import ServiceSummary
-from zlayer_native._bridge.generated.views import Status
 from zlayer_native._bridge.server import Server
-from zlayer_native.api import access, compat, prometheus
-from zlayer_native.api.answers import Json, Unavailable
-from zlayer_native.api.auth import Scope
-from zlayer_native.api.consistency import Consistency, wait_until_fresh
 from zlayer_native.api.dashboard.leader_list import pages_of
 from zlayer_native.api.handlers import Handlers
+from zlayer_native.api.messages import compat, prometheus
+from zlayer_native.api.messages.answers import Json, Unavailable
+from zlayer_native.api.messages.consistency import Consistency, wait_until_fresh
 from zlayer_native.api.protocol import ApiOptions
 from zlayer_native.api.routes import health_metrics, metric_families
 from zlayer_native.api.routes.certificates import NodeCertificates
 from zlayer_native.api.routes.job_metrics import read_job_metrics
 from zlayer_native.api.routes.queue_metrics import read_queue_metrics
+from zlayer_native.api.security import access
+from zlayer_native.api.security.auth import Scope
 from zlayer_native.api.status import follows_heartbeats, shown_status
 from zlayer_native.errors import ZLayerError
+from zlayer_native.model.generated.admin import ClusterHealth
+from zlayer_native.model.generated.services import ServiceSummary
+from zlayer_native.model.generated.views import Status
 
 #: Services whose replicas are counted. Chosen: each has four series, and a scrape has 10 s.
 SERVICES_MAX = 20_000

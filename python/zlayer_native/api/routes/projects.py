@@ -9,17 +9,18 @@ from pydantic import Field
 from starlette.requests import Request
 
 from zlayer_native._bridge.documents import parse
-from zlayer_native._bridge.generated.commands import ProjectRecord, Quota
-from zlayer_native._bridge.generated.views import ProjectView
-from zlayer_native.api import access, fields, parsing
-from zlayer_native.api.answers import Created, Json, narrowed
 from zlayer_native.api.handlers import Handlers
-from zlayer_native.api.problem import Problem
+from zlayer_native.api.messages import fields, parsing
+from zlayer_native.api.messages.answers import Created, Json, narrowed
+from zlayer_native.api.messages.problem import Problem
 from zlayer_native.api.routes.nodes import checked_selector
-from zlayer_native.config.labels import is_name
-from zlayer_native.config.projects import is_project_name
+from zlayer_native.api.security import access
 from zlayer_native.errors import ProjectNotFound, RevisionMismatch
-from zlayer_native.services import units
+from zlayer_native.model.generated.commands import ProjectRecord, Quota
+from zlayer_native.model.generated.views import ProjectView
+from zlayer_native.model.scalars import units
+from zlayer_native.model.scalars.labels import is_name
+from zlayer_native.model.scalars.projects import is_project_name
 
 #: Likely slips. Each would be a kind of device that nothing asks for, and so limit nothing.
 _MEANT = {"cpus": "cpu", "cores": "cpu", "gpus": "gpu", "mem": "memory", "ram": "memory"}

@@ -6,11 +6,12 @@ from typing import Annotated
 
 from starlette.requests import Request
 
-from zlayer_native._bridge.generated.queue import QueueView, UsageReport
-from zlayer_native.api import access, fields, parsing
-from zlayer_native.api.answers import Json
 from zlayer_native.api.dashboard.paging import Text
-from zlayer_native.jobs.queue import PAGE_MAX
+from zlayer_native.api.messages import fields, parsing
+from zlayer_native.api.messages.answers import Json
+from zlayer_native.api.security import access
+from zlayer_native.model.generated.queue import QueueView, UsageReport
+from zlayer_native.model.jobs.queue import PAGE_MAX
 
 
 class QueueParameters(parsing.Parameters):

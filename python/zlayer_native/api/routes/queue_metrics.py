@@ -7,9 +7,9 @@ from collections.abc import Iterator, Sequence
 from typing import Any
 
 from zlayer_native._bridge.calls import Administers
-from zlayer_native.api import prometheus
+from zlayer_native.api.messages import prometheus
 from zlayer_native.errors import ZLayerError
-from zlayer_native.jobs.queue import amounts
+from zlayer_native.model.jobs.queue import amounts
 
 _UNITS = "cores, bytes of memory or devices"
 #: Name and text of the metric for each field of a project's totals.

@@ -7,11 +7,12 @@ from typing import TypedDict
 
 from starlette.requests import Request
 
-from zlayer_native.api import access, actor, parsing
-from zlayer_native.api.answers import Json
 from zlayer_native.api.handlers import Handlers
-from zlayer_native.api.problem import Problem
-from zlayer_native.operations.secrets import SecretOperations, SecretStored, SecretSummary
+from zlayer_native.api.messages import parsing
+from zlayer_native.api.messages.answers import Json
+from zlayer_native.api.messages.problem import Problem
+from zlayer_native.api.operations.secrets import SecretOperations, SecretStored, SecretSummary
+from zlayer_native.api.security import access, actor
 
 
 class NewSecret(parsing.Body):

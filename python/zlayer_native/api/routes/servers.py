@@ -12,16 +12,17 @@ from starlette.responses import FileResponse
 from starlette.types import Receive, Scope, Send
 
 from zlayer_native._bridge.documents import parse
-from zlayer_native._bridge.generated import admin
-from zlayer_native._bridge.generated.server_options import MemberOptions
-from zlayer_native._bridge.generated.views import FeatureLevel
-from zlayer_native.api import actor, fields, parsing
-from zlayer_native.api.answers import Created, Json
-from zlayer_native.api.consistency import Consistency, wait_until_fresh
 from zlayer_native.api.handlers import Handlers
-from zlayer_native.config.fields import SERVER_ID_MAX
+from zlayer_native.api.messages import fields, parsing
+from zlayer_native.api.messages.answers import Created, Json
+from zlayer_native.api.messages.consistency import Consistency, wait_until_fresh
+from zlayer_native.api.security import actor
 from zlayer_native.errors import NoLeader, OutcomeUnknown, ZLayerError
-from zlayer_native.supervision import start
+from zlayer_native.model.generated import admin
+from zlayer_native.model.generated.server_options import MemberOptions
+from zlayer_native.model.generated.views import FeatureLevel
+from zlayer_native.model.validation.fields import SERVER_ID_MAX
+from zlayer_native.system.supervision import start
 
 #: Beginning of the names of backups on their way to a caller.
 BACKUP_PREFIX = "backup-"

@@ -7,12 +7,13 @@ from typing import Annotated
 from pydantic import Field
 from starlette.requests import Request
 
-from zlayer_native.api import access, fields, parsing
-from zlayer_native.api.answers import Json
+from zlayer_native.api.messages import fields, parsing
+from zlayer_native.api.messages.answers import Json
+from zlayer_native.api.operations.logs.cursors import PATTERN
+from zlayer_native.api.operations.logs.service_output import read_last_output, read_output
 from zlayer_native.api.routes.services import service_name
-from zlayer_native.services.cursors import PATTERN
-from zlayer_native.services.lines import Output
-from zlayer_native.services.output import read_last_output, read_output
+from zlayer_native.api.security import access
+from zlayer_native.model.output.lines import Output
 
 #: Highest number that a slot can have.
 _SLOT_MAX = (1 << 32) - 1

@@ -13,7 +13,21 @@ from starlette.requests import Request
 from starlette.types import Send
 
 from zlayer_native._bridge.documents import parse
-from zlayer_native._bridge.generated.services import (
+from zlayer_native.api.dashboard.search import SearchedCopy, ServiceSearch, next_link
+from zlayer_native.api.messages import fields, parsing
+from zlayer_native.api.messages.answers import Created, Json
+from zlayer_native.api.messages.fields import DocumentedAs
+from zlayer_native.api.messages.links import next_page
+from zlayer_native.api.messages.problem import Problem
+from zlayer_native.api.messages.workloads import NoteParameters, read_workload
+from zlayer_native.api.operations.listing import page_of
+from zlayer_native.api.operations.services import ServiceOperations
+from zlayer_native.api.routes.events import Events, EventStream, accepts_stream, frame, send_chunk
+from zlayer_native.api.security import access, actor
+from zlayer_native.api.security.auth import Scope
+from zlayer_native.client.library.service_watch import follow_services, services_of_core
+from zlayer_native.errors import VersionNotFound
+from zlayer_native.model.generated.services import (
     PlainVerb,
     ServiceChanged,
     ServiceDetails,
@@ -21,23 +35,10 @@ from zlayer_native._bridge.generated.services import (
     ServicesNews,
     ServicesPage,
 )
-from zlayer_native.api import access, actor, fields, parsing
-from zlayer_native.api.answers import Created, Json
-from zlayer_native.api.auth import Scope
-from zlayer_native.api.dashboard.search import SearchedCopy, ServiceSearch, next_link
-from zlayer_native.api.fields import DocumentedAs
-from zlayer_native.api.links import next_page
-from zlayer_native.api.problem import Problem
-from zlayer_native.api.routes.events import Events, EventStream, accepts_stream, frame, send_chunk
-from zlayer_native.api.workloads import NoteParameters, read_workload
-from zlayer_native.cluster.service_watch import follow_services, services_of_core
-from zlayer_native.config.labels import NAME_EXPECTED, is_name
-from zlayer_native.errors import VersionNotFound
-from zlayer_native.operations.listing import page_of
-from zlayer_native.operations.services import ServiceOperations
-from zlayer_native.services import Service, declaration_of
-from zlayer_native.services.fields import REPLICAS_MAX
-from zlayer_native.services.private_parts import without_private_parts
+from zlayer_native.model.scalars.labels import NAME_EXPECTED, is_name
+from zlayer_native.model.services import Service, declaration_of
+from zlayer_native.model.workload.fields import REPLICAS_MAX
+from zlayer_native.model.workload.private_parts import without_private_parts
 
 #: A service in the service file's form; `read_workload` checks it.
 ServiceDocument: TypeAlias = Annotated[dict[str, Any], DocumentedAs(Service)]

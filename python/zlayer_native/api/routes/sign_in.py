@@ -6,18 +6,18 @@ from typing import Annotated, Literal, NotRequired, TypedDict, cast
 
 from starlette.requests import Request
 
-from zlayer_native._bridge.generated.admin import KeptCode
-from zlayer_native._bridge.generated.commands import ApiScope
 from zlayer_native._bridge.server import Server
-from zlayer_native.api import fields, parsing
-from zlayer_native.api.answers import Created, Json, narrowed
-from zlayer_native.api.auth import ApiToken, Scope, secret_hash
 from zlayer_native.api.handlers import Handlers
+from zlayer_native.api.messages import fields, parsing
+from zlayer_native.api.messages.answers import Created, Json, narrowed
+from zlayer_native.api.messages.problem import Problem
 from zlayer_native.api.middleware import bearer_secret
-from zlayer_native.api.problem import Problem
 from zlayer_native.api.protocol import ApiOptions
-from zlayer_native.api.sessions import CODE_SECS, SIGN_IN_HINT, Sessions
+from zlayer_native.api.security.auth import ApiToken, Scope, secret_hash
+from zlayer_native.api.security.sessions import CODE_SECS, SIGN_IN_HINT, Sessions
 from zlayer_native.errors import NoLeader, OutcomeUnknown
+from zlayer_native.model.generated.admin import KeptCode
+from zlayer_native.model.generated.commands import ApiScope
 
 #: Life of a session in seconds: default and most. Chosen: a working day; a screen on a wall.
 _TTL, _TTL_MAX = 12 * 3600, 30 * 24 * 3600

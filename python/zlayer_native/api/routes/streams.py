@@ -11,23 +11,24 @@ from pydantic import Field
 from starlette.routing import WebSocketRoute
 
 from zlayer_native._bridge.coordination import watch_numbers
-from zlayer_native.api import access, actor, fields, needed_grants, parsing
-from zlayer_native.api.auth import Scope
 from zlayer_native.api.handlers import Handlers
+from zlayer_native.api.messages import fields, parsing
+from zlayer_native.api.operations.opening import VOLUMES_KIND, open_stream
+from zlayer_native.api.operations.output import run_parts, service_parts
 from zlayer_native.api.routes.jobs import JobLogsParameters, job_name
 from zlayer_native.api.routes.service_logs import LogsParameters
 from zlayer_native.api.routes.services import service_name
 from zlayer_native.api.routes.volumes import Volumes
+from zlayer_native.api.security import access, actor, needed_grants
+from zlayer_native.api.security.auth import Scope
 from zlayer_native.api.sockets import Socket, Sockets
-from zlayer_native.cluster.events import events_of_core
-from zlayer_native.cluster.service_watch import services_of_core
-from zlayer_native.config.projects import qualify
+from zlayer_native.client.library.events import events_of_core
+from zlayer_native.client.library.service_watch import services_of_core
 from zlayer_native.errors import InvalidRequest
-from zlayer_native.jobs.output_part import Position
-from zlayer_native.operations.output import run_parts, service_parts
-from zlayer_native.services.output_reader import TAIL_MAX
-from zlayer_native.streams.opening import VOLUMES_KIND, open_stream
-from zlayer_native.supervision import first_of
+from zlayer_native.model.output.run_part import Position
+from zlayer_native.model.output.service_reader import TAIL_MAX
+from zlayer_native.model.scalars.projects import qualify
+from zlayer_native.system.supervision import first_of
 
 #: Seconds between two checks that a watch's server still reaches a leader.
 _LEADER_SECS = 15.0

@@ -9,18 +9,18 @@ from pydantic import Field
 from starlette.requests import Request
 
 from zlayer_native._bridge.documents import parse
-from zlayer_native._bridge.generated.commands import CreateToken, Role
-from zlayer_native._bridge.generated.views import Token, TokenNodesPage, TokensPage, TokensQuery
 from zlayer_native._bridge.server import Server
-from zlayer_native.api import fields, parsing
-from zlayer_native.api.answers import Created, Json, narrowed
-from zlayer_native.api.compat import OldTokenFields
-from zlayer_native.api.consistency import Consistency, wait_until_fresh
 from zlayer_native.api.handlers import Handlers
-from zlayer_native.api.links import next_page
-from zlayer_native.api.problem import Problem
+from zlayer_native.api.messages import fields, parsing
+from zlayer_native.api.messages.answers import Created, Json, narrowed
+from zlayer_native.api.messages.compat import OldTokenFields
+from zlayer_native.api.messages.consistency import Consistency, wait_until_fresh
+from zlayer_native.api.messages.links import next_page
+from zlayer_native.api.messages.problem import Problem
 from zlayer_native.api.protocol import ApiOptions, TokenClaims, TokenIssuer
 from zlayer_native.errors import TokenNotFound
+from zlayer_native.model.generated.commands import CreateToken, Role
+from zlayer_native.model.generated.views import Token, TokenNodesPage, TokensPage, TokensQuery
 
 #: Validity of a token in seconds: default, shortest (chosen) and longest; a server allows less.
 TTL_DEFAULT, TTL_MIN, TTL_MAX = 3600, 10, 365 * 24 * 3600

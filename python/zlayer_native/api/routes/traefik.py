@@ -11,18 +11,23 @@ from typing import Any, TypedDict
 from starlette.requests import Request
 
 from zlayer_native._bridge.documents import parse
-from zlayer_native._bridge.generated.services import ServicesNews
-from zlayer_native._bridge.generated.views import RouteView
 from zlayer_native._bridge.server import Server
-from zlayer_native.api import access, fields, parsing
-from zlayer_native.api.answers import Json
+from zlayer_native.api.messages import fields, parsing
+from zlayer_native.api.messages.answers import Json
 from zlayer_native.api.protocol import ApiOptions
+from zlayer_native.api.security import access
 from zlayer_native.api.server_origins import ServerOrigins
-from zlayer_native.cluster.endpoints import endpoints_of
-from zlayer_native.cluster.service_watch import ServiceState, follow_services, services_of_core
+from zlayer_native.client.library.endpoints import endpoints_of
+from zlayer_native.client.library.service_watch import (
+    ServiceState,
+    follow_services,
+    services_of_core,
+)
 from zlayer_native.errors import CoreStopped, NoLeader
-from zlayer_native.supervision import spawn
-from zlayer_native.time_limits import time_limit
+from zlayer_native.model.generated.services import ServicesNews
+from zlayer_native.model.generated.views import RouteView
+from zlayer_native.system.supervision import spawn
+from zlayer_native.system.time_limits import time_limit
 
 #: Seconds for which services are followed after the last poll, and that a poll waits for them.
 _FOLLOW_SECS, _WAIT_SECS = 60.0, 15.0

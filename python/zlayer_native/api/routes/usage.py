@@ -9,12 +9,13 @@ from typing import Any, TypedDict
 from pydantic import Field
 from starlette.requests import Request
 
-from zlayer_native.api import access, fields, parsing, prometheus
-from zlayer_native.api.answers import Json
 from zlayer_native.api.handlers import Handlers
+from zlayer_native.api.messages import fields, parsing, prometheus
+from zlayer_native.api.messages.answers import Json
+from zlayer_native.api.operations.local_backend import LocalBackend
 from zlayer_native.api.routes.overview import Metrics
-from zlayer_native.cluster.local import LocalBackend
-from zlayer_native.inside.usage import ReplicaUsage, measure
+from zlayer_native.api.security import access
+from zlayer_native.client.inside.usage import ReplicaUsage, measure
 
 #: The field and the meaning of each metric.
 _METRICS = {

@@ -13,16 +13,17 @@ from starlette.requests import Request
 from starlette.types import Send
 
 from zlayer_native._bridge.coordination import watch_numbers
-from zlayer_native._bridge.generated.coordination import ValueDocument, ValuesNews
 from zlayer_native._bridge.limits import VALUE_BYTES_MAX
 from zlayer_native._bridge.server import Server
-from zlayer_native.api import access, compat, fields, parsing
-from zlayer_native.api.answers import Json
-from zlayer_native.api.links import next_page
-from zlayer_native.api.problem import Problem
-from zlayer_native.api.resuming import Marks, Resumption
+from zlayer_native.api.messages import compat, fields, parsing
+from zlayer_native.api.messages.answers import Json
+from zlayer_native.api.messages.links import next_page
+from zlayer_native.api.messages.problem import Problem
+from zlayer_native.api.messages.resuming import Marks, Resumption
 from zlayer_native.api.routes.events import Events, EventStream, accepts_stream, frame, send_chunk
+from zlayer_native.api.security import access
 from zlayer_native.errors import PASSING
+from zlayer_native.model.generated.coordination import ValueDocument, ValuesNews
 
 #: Most characters of a value in base64.
 _VALUE_CHARACTERS_MAX = (VALUE_BYTES_MAX + 2) // 3 * 4

@@ -8,19 +8,20 @@ from typing import Annotated, Any
 from pydantic import Field
 from starlette.requests import Request
 
-from zlayer_native.api import access, actor, fields, parsing
-from zlayer_native.api.answers import Json
 from zlayer_native.api.handlers import Handlers
-from zlayer_native.api.sockets import Socket
-from zlayer_native.operations.volume_adoption import VolumeAdopted, VolumesAdopted
-from zlayer_native.operations.volume_transfers import VolumeCopied
-from zlayer_native.operations.volumes import (
+from zlayer_native.api.messages import fields, parsing
+from zlayer_native.api.messages.answers import Json
+from zlayer_native.api.operations.volume_adoption import VolumeAdopted, VolumesAdopted
+from zlayer_native.api.operations.volume_transfers import VolumeCopied
+from zlayer_native.api.operations.volumes import (
     VolumeOperations,
     VolumeRemoved,
     VolumesAnswer,
     VolumeSummary,
 )
-from zlayer_native.supervision import first_of
+from zlayer_native.api.security import access, actor
+from zlayer_native.api.sockets import Socket
+from zlayer_native.system.supervision import first_of
 
 _Node = Annotated[
     str | None, Field(pattern=r"^[!-~]{1,253}$"), fields.Expected("the id or the name of a node")

@@ -13,9 +13,9 @@ from starlette.requests import Request
 from starlette.responses import RedirectResponse, Response
 from starlette.types import ASGIApp, Receive, Scope, Send
 
-from zlayer_native.api.etag import unless_known
+from zlayer_native.api.messages.etag import unless_known
+from zlayer_native.api.messages.problem import Problem
 from zlayer_native.api.middleware import is_page
-from zlayer_native.api.problem import Problem
 
 FOLDER = Path(__file__).with_name("static")
 

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from pytest_benchmark.fixture import BenchmarkFixture
 
-from zlayer_native.config import ClusterMode, Config, load_config, render
+from zlayer_native.node.config import ClusterMode, Config, load_config, render
 
 pytestmark = pytest.mark.benchmark(group="configuration")
 

@@ -18,13 +18,13 @@ import pytest
 from pytest_benchmark.fixture import BenchmarkFixture
 
 from zlayer_native._bridge.documents import parse
-from zlayer_native._bridge.generated.server_options import ServerOptions
 from zlayer_native._bridge.server import Server
 from zlayer_native.bench.server_options import server_options
 from zlayer_native.bench.suites.plain_log import PlainLog, PlainTrio, record, replay
 from zlayer_native.bench.suites.rounds import measure
-from zlayer_native.process.reserved_ports import ReservedPorts
-from zlayer_native.time_limits import time_limit
+from zlayer_native.model.generated.server_options import ServerOptions
+from zlayer_native.node.temporary.reserved_ports import ReservedPorts
+from zlayer_native.system.time_limits import time_limit
 
 GROUP, ENTRIES = 64, 5_000
 VALUE = base64.b64encode(bytes(100)).decode()

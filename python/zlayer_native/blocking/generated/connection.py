@@ -6,8 +6,7 @@ import os
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
-import zlayer_native.cluster.connection as original
-from zlayer_native._process_bound import ProcessBound
+import zlayer_native.client.library.connection as original
 from zlayer_native._public import public_blocking
 from zlayer_native.blocking.generated.jobs import ClusterJobs
 from zlayer_native.blocking.generated.secrets import ClusterSecrets
@@ -15,12 +14,13 @@ from zlayer_native.blocking.generated.services import ClusterServices
 from zlayer_native.blocking.generated.values import KV
 from zlayer_native.blocking.generated.volumes import ClusterVolumes
 from zlayer_native.blocking.loop import EventLoopThread
-from zlayer_native.cluster.application import Applied
-from zlayer_native.cluster.events import Event, EventsCompacted, NodeEvent
-from zlayer_native.cluster.health import ClusterHealth
-from zlayer_native.cluster.jobs.queue_model import OwnerUsage, QueueEntry
-from zlayer_native.cluster.model import ExecResult, Node, Usage
-from zlayer_native.inside.ports import PortForward
+from zlayer_native.client.inside.ports import PortForward
+from zlayer_native.client.library.application import Applied
+from zlayer_native.client.library.events import Event, EventsCompacted, NodeEvent
+from zlayer_native.model.views.health import ClusterHealth
+from zlayer_native.model.views.nodes import ExecResult, Node, Usage
+from zlayer_native.model.views.queue import OwnerUsage, QueueEntry
+from zlayer_native.system.process_bound import ProcessBound
 
 
 @public_blocking

@@ -6,14 +6,14 @@ import os
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
-import zlayer_native.cluster.jobs.access as original
-from zlayer_native._process_bound import ProcessBound
+import zlayer_native.client.library.jobs as original
 from zlayer_native._public import public_blocking
 from zlayer_native.blocking.loop import EventLoopThread
-from zlayer_native.cluster.application import Applied
-from zlayer_native.cluster.jobs.model import JobChange, JobSummary, JobView
-from zlayer_native.cluster.service_output import OutputLine
-from zlayer_native.jobs.declaration import Job
+from zlayer_native.client.library.application import Applied
+from zlayer_native.client.library.service_output import OutputLine
+from zlayer_native.model.jobs.declaration import Job
+from zlayer_native.model.views.jobs import JobChange, JobSummary, JobView
+from zlayer_native.system.process_bound import ProcessBound
 
 
 @public_blocking

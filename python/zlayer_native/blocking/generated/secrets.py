@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Any
 
-import zlayer_native.cluster.secrets as original
-from zlayer_native._process_bound import ProcessBound
+import zlayer_native.client.library.secrets as original
 from zlayer_native._public import public_blocking
 from zlayer_native.blocking.loop import EventLoopThread
-from zlayer_native.cluster.secrets import Secret, SecretChange
+from zlayer_native.client.library.secrets import Secret, SecretChange
+from zlayer_native.system.process_bound import ProcessBound
 
 
 @public_blocking

@@ -6,22 +6,22 @@ import os
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
-import zlayer_native.cluster.services as original
-from zlayer_native._process_bound import ProcessBound
+import zlayer_native.client.library.services as original
 from zlayer_native._public import public_blocking
 from zlayer_native.blocking.loop import EventLoopThread
-from zlayer_native.cluster.application import Applied
-from zlayer_native.cluster.endpoints import Endpoint
-from zlayer_native.cluster.lock import Duration
-from zlayer_native.cluster.service_model import (
+from zlayer_native.client.coordination.lock import Duration
+from zlayer_native.client.library.application import Applied
+from zlayer_native.client.library.endpoints import Endpoint
+from zlayer_native.client.library.service_output import OutputLine
+from zlayer_native.client.library.service_watch import ServiceState
+from zlayer_native.model.services import Service
+from zlayer_native.model.views.services import (
     PlacementReason,
     ServiceChange,
     ServiceSummary,
     ServiceView,
 )
-from zlayer_native.cluster.service_output import OutputLine
-from zlayer_native.cluster.service_watch import ServiceState
-from zlayer_native.services import Service
+from zlayer_native.system.process_bound import ProcessBound
 
 
 @public_blocking

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-import zlayer_native.cluster.kv as original
-from zlayer_native._process_bound import ProcessBound
+import zlayer_native.client.coordination.kv as original
 from zlayer_native._public import public_blocking
 from zlayer_native.blocking.loop import EventLoopThread
-from zlayer_native.cluster.kv import Bound, KeyValue, ValueChange
+from zlayer_native.client.coordination.kv import Bound, KeyValue, ValueChange
+from zlayer_native.system.process_bound import ProcessBound
 
 
 @public_blocking

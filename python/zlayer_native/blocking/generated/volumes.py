@@ -6,11 +6,11 @@ import os
 from collections.abc import Callable
 from typing import Any, BinaryIO
 
-import zlayer_native.cluster.volumes as original
-from zlayer_native._process_bound import ProcessBound
+import zlayer_native.client.library.volumes as original
 from zlayer_native._public import public_blocking
 from zlayer_native.blocking.loop import EventLoopThread
-from zlayer_native.cluster.volumes import Volume, VolumeAdoption, VolumeCopy
+from zlayer_native.client.library.volumes import Volume, VolumeAdoption, VolumeCopy
+from zlayer_native.system.process_bound import ProcessBound
 
 
 @public_blocking

@@ -17,8 +17,8 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from zlayer_native.process import text
-from zlayer_native.text_table import display_width
+from zlayer_native.model.text import text
+from zlayer_native.model.text.text_table import display_width
 
 _GAP = "  "
 #: The number of each style in an escape sequence; colours are from 30 on.

@@ -7,7 +7,8 @@ import sys
 import typer
 
 from zlayer_native.cli import output
-from zlayer_native.process import exits, text
+from zlayer_native.model.text import text
+from zlayer_native.system.processes import exits
 
 #: A terminal's longest line.
 _ANSWER_CHARACTERS_MAX = 4096

@@ -6,8 +6,8 @@ from collections.abc import Mapping
 from typing import Any
 
 from zlayer_native.cli.output import Cell
-from zlayer_native.process import suggested
-from zlayer_native.verdicts import verdict_of, verdict_text
+from zlayer_native.model.text import suggested
+from zlayer_native.model.views.verdicts import verdict_of, verdict_text
 
 _STYLES = {"ok": "green", "updating": "cyan", "stopped": "dim", "down": "red", "failed": "red"}
 

@@ -7,7 +7,7 @@ import sys
 from collections.abc import Hashable
 from typing import TextIO
 
-from zlayer_native.process import text as formatting
+from zlayer_native.model.text import text as formatting
 
 
 class LinePrinter:

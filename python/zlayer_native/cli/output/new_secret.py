@@ -7,7 +7,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from zlayer_native.cli import output
-from zlayer_native.process.new_file import NewFile
+from zlayer_native.system.files.new_file import NewFile
 
 
 @contextmanager

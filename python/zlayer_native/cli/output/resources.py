@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from zlayer_native.jobs.queue import amounts
-from zlayer_native.process import text
+from zlayer_native.model.jobs.queue import amounts
+from zlayer_native.model.text import text
 
 
 def _amount(name: str, count: float) -> str:

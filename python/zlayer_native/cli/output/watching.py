@@ -11,10 +11,10 @@ from collections.abc import Callable
 from time import sleep
 from typing import TypeVar
 
-from zlayer_native.api_client.client import Api
 from zlayer_native.cli import output
 from zlayer_native.cli.output import Format
-from zlayer_native.following.backend import Trouble
+from zlayer_native.client.following.backend import Trouble
+from zlayer_native.client.http.client import Api
 
 _Found = TypeVar("_Found")
 

@@ -10,7 +10,7 @@ import typer
 
 from zlayer_native.cli import options, output
 from zlayer_native.cli.output import Format
-from zlayer_native.text_table import aligned
+from zlayer_native.model.text.text_table import aligned
 
 app = options.new_app(group=True)
 
@@ -74,7 +74,7 @@ def heartbeats(
         zlayerd bench heartbeats
     """
     from zlayer_native._bridge.load import run_load
-    from zlayer_native.bench.local_cluster import LocalCluster
+    from zlayer_native.node.temporary.local_cluster import LocalCluster
 
     settings = {
         "cluster.max_heartbeats_per_second": cap,

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Any
 
-from zlayer_native.api_client.compat import OlderServer
-from zlayer_native.api_client.connection import Remote
 from zlayer_native.cli import options, output
 from zlayer_native.cli.output import Cell, Format
-from zlayer_native.process import text
+from zlayer_native.client.http.compat import OlderServer
+from zlayer_native.client.http.connection import Remote
+from zlayer_native.model.text import text
 
 app = options.new_app()
 

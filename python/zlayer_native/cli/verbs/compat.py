@@ -9,14 +9,14 @@ from collections.abc import Mapping
 from http import HTTPStatus
 from typing import Any
 
-from zlayer_native.api_client.client import Api
-from zlayer_native.api_client.compat import OlderServer
-from zlayer_native.api_client.paging import read_list
-from zlayer_native.api_client.paths import JOBS, SERVICES
 from zlayer_native.cli import output
 from zlayer_native.cli.verbs.clock import wrong_clocks
+from zlayer_native.client.following.backend import is_passing
+from zlayer_native.client.http.client import Api
+from zlayer_native.client.http.compat import OlderServer
+from zlayer_native.client.http.paging import read_list
+from zlayer_native.client.http.paths import JOBS, SERVICES
 from zlayer_native.errors import ApiError
-from zlayer_native.following.backend import is_passing
 
 #: Milliseconds after which a silent server counts as not answering.
 _SILENT_MS = 2000

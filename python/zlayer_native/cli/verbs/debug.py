@@ -8,10 +8,10 @@ from typing import Annotated
 
 import typer
 
-from zlayer_native.api_client.connection import Remote
 from zlayer_native.cli import options, output
 from zlayer_native.cli.output import Format
-from zlayer_native.process import text
+from zlayer_native.client.http.connection import Remote
+from zlayer_native.model.text import text
 
 app = options.new_app("Collect diagnostic information for a bug report.", group=True)
 
@@ -50,7 +50,7 @@ def bundle(
         journalctl -u zlayerd --since -1h | zlayerd debug bundle --log -
     """
     from zlayer_native.cli.verbs.debug_bundle import Bundle
-    from zlayer_native.process.new_file import NewFile
+    from zlayer_native.system.files.new_file import NewFile
 
     made = Bundle()
     made.add_machine(config)

@@ -19,17 +19,17 @@ from itertools import chain
 from pathlib import Path
 from typing import Any
 
-from zlayer_native.api_client.client import Api
-from zlayer_native.api_client.connection import Remote
-from zlayer_native.api_client.node_lookup import list_clients, list_nodes
-from zlayer_native.api_client.token_lookup import list_tokens
+from zlayer_native.cli.token_lookup import list_tokens
 from zlayer_native.cli.verbs.events import EventFilter, newest
 from zlayer_native.cli.verbs.service.lookup import list_services, path_of
 from zlayer_native.cli.verbs.version import versions
-from zlayer_native.config.reporting.redaction import redacted
+from zlayer_native.client.http.client import Api
+from zlayer_native.client.http.connection import Remote
+from zlayer_native.client.http.node_lookup import list_clients, list_nodes
 from zlayer_native.errors import ZLayerError
-from zlayer_native.process.limited_input import opened, too_large
-from zlayer_native.services.private_parts import HIDDEN, env_values, without_private_parts
+from zlayer_native.model.reporting.redaction import redacted
+from zlayer_native.model.workload.private_parts import HIDDEN, env_values, without_private_parts
+from zlayer_native.system.files.limited_input import opened, too_large
 
 #: Folder of all files in the archive.
 _FOLDER = "zlayerd-debug"
@@ -157,7 +157,7 @@ def _metrics(api: Api) -> str:
 
 
 def _machine() -> dict[str, Any]:
-    from zlayer_native.machine.profile import cpu_cores, memory_bytes
+    from zlayer_native.node.enroll.profile import cpu_cores, memory_bytes
 
     return {
         "host": platform.node(),
@@ -174,14 +174,14 @@ def _machine() -> dict[str, Any]:
 
 def _configuration(config: Path | None) -> str:
     from zlayer_native.cli.verbs.daemons.server import resolve_as_server
-    from zlayer_native.config import show_resolved
+    from zlayer_native.node.config import show_resolved
 
     return show_resolved(resolve_as_server(config))
 
 
 def _listing(config: Path | None) -> str:
     """List the data folder: mode, owner, size, time and name of each file."""
-    from zlayer_native.config import resolve
+    from zlayer_native.node.config import resolve
 
     folder = resolve(config).config.data_dir
     lines = [f"{folder}\n"]

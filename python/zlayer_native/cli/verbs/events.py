@@ -9,17 +9,17 @@ from typing import Annotated, Any
 
 import typer
 
-from zlayer_native.api_client.client import Api
-from zlayer_native.api_client.compat import OlderServer
-from zlayer_native.api_client.connection import Remote
-from zlayer_native.api_client.event_stream import EVENTS, LOST, follow
 from zlayer_native.cli import options, output, projects, suggestions
 from zlayer_native.cli.output import Cell, Format
 from zlayer_native.cli.output.listing import Listing
 from zlayer_native.cli.verbs.node.choice import listed
-from zlayer_native.config.projects import shown as shown_name
+from zlayer_native.client.http.client import Api
+from zlayer_native.client.http.compat import OlderServer
+from zlayer_native.client.http.connection import Remote
+from zlayer_native.client.http.event_stream import EVENTS, LOST, follow
 from zlayer_native.errors import ApiError
-from zlayer_native.process import text
+from zlayer_native.model.scalars.projects import shown as shown_name
+from zlayer_native.model.text import text
 
 app = options.new_app()
 

@@ -7,10 +7,10 @@ from typing import Annotated
 
 import typer
 
-from zlayer_native.api_client.connection import Remote
-from zlayer_native.api_client.target import check_secrecy, parse_addresses
 from zlayer_native.cli import options, output
-from zlayer_native.services.ingress import Ingress
+from zlayer_native.client.http.connection import Remote
+from zlayer_native.client.http.target import check_secrecy, parse_addresses
+from zlayer_native.model.services.ingress import Ingress
 
 app = options.new_app("Print the service file that runs Traefik for all routes.", group=True)
 
@@ -70,7 +70,7 @@ def print_command(
         zlayerd ingress print --select role=edge --acme ops@example.com
         zlayerd ingress print --cert-secret shop-cert --key-secret shop-key
     """
-    from zlayer_native.services import Service
+    from zlayer_native.model.services import Service
 
     certs, keys = cert_secret or [], key_secret or []
     if len(certs) != len(keys):

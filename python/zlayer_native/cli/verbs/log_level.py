@@ -6,9 +6,9 @@ from typing import Annotated
 
 import typer
 
-from zlayer_native.api_client.connection import Remote
 from zlayer_native.cli import options, output
 from zlayer_native.cli.output import Format
+from zlayer_native.client.http.connection import Remote
 
 app = options.new_app()
 

@@ -67,7 +67,7 @@ def pages() -> dict[Path, Callable[[], str]]:
         return verb_page(PROGRAM, name, summary, load(module), version)
 
     def configuration() -> str:
-        from zlayer_native.config.display.reference import reference
+        from zlayer_native.node.config.display.reference import reference
 
         return configuration_page(PROGRAM, reference(), version)
 

@@ -9,11 +9,11 @@ from typing import TYPE_CHECKING, Any
 from typer.core import TyperCommand
 
 from zlayer_native.cli.command_tree import KEEP_LINES, Command, leaves
-from zlayer_native.config.environment import PREFIX
-from zlayer_native.process import exits
+from zlayer_native.node.config.environment import PREFIX
+from zlayer_native.system.processes import exits
 
 if TYPE_CHECKING:
-    from zlayer_native.config.display.reference import Key
+    from zlayer_native.node.config.display.reference import Key
 
 #: Options that many verbs share; a page has them once.
 _SHARED = ("--addr", "--context", "--token-file", "--ca", "--timeout", "--output", "--help")

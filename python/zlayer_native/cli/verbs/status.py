@@ -7,18 +7,19 @@ from typing import Annotated, Any
 
 import typer
 
-from zlayer_native.api_client.client import Api
-from zlayer_native.api_client.compat import OlderServer
-from zlayer_native.api_client.connection import Remote
 from zlayer_native.cli import options, output, projects
 from zlayer_native.cli.output import Cell, Format, watching
 from zlayer_native.cli.output.health import advice_cell, verdict_cell
 from zlayer_native.cli.verbs.clock import lacks_measurements, signed_span, wrong_clocks
-from zlayer_native.config.projects import shown
+from zlayer_native.client.following.backend import is_passing
+from zlayer_native.client.http.client import Api
+from zlayer_native.client.http.compat import OlderServer
+from zlayer_native.client.http.connection import Remote
 from zlayer_native.errors import ApiError, Unreachable
-from zlayer_native.following.backend import is_passing
-from zlayer_native.process import exits, text
-from zlayer_native.verdicts import verdict_text
+from zlayer_native.model.scalars.projects import shown
+from zlayer_native.model.text import text
+from zlayer_native.model.views.verdicts import verdict_text
+from zlayer_native.system.processes import exits
 
 app = options.new_app()
 

@@ -6,15 +6,16 @@ from typing import Annotated, Any
 
 import typer
 
-from zlayer_native.api_client.connection import Remote
-from zlayer_native.api_client.paths import VOLUMES, volume_path
 from zlayer_native.cli import options, output, projects, suggestions
 from zlayer_native.cli.output import Cell, Format
 from zlayer_native.cli.output.confirm import check_can_ask, confirm
 from zlayer_native.cli.output.listing import Listing
 from zlayer_native.cli.verbs import volume_transfers
 from zlayer_native.cli.verbs.volume_transfers import Name, node_option
-from zlayer_native.process import exits, text
+from zlayer_native.client.http.connection import Remote
+from zlayer_native.client.http.paths import VOLUMES, volume_path
+from zlayer_native.model.text import text
+from zlayer_native.system.processes import exits
 
 app = options.new_app("List, copy, move and remove the named volumes of services.", group=True)
 

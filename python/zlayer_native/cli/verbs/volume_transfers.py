@@ -10,19 +10,19 @@ from typing import TYPE_CHECKING, Annotated, Any, BinaryIO
 
 import typer
 
-from zlayer_native.api_client.client import Api
-from zlayer_native.api_client.connection import Remote
-from zlayer_native.api_client.paths import volume_path
 from zlayer_native.cli import options, output, suggestions
 from zlayer_native.cli.output import Format
 from zlayer_native.cli.output.confirm import check_can_ask, confirm
 from zlayer_native.cli.output.transfer import transfer_bar
+from zlayer_native.client.http.client import Api
+from zlayer_native.client.http.connection import Remote
+from zlayer_native.client.http.paths import volume_path
 from zlayer_native.errors import Refused, ZLayerError
-from zlayer_native.process import text
+from zlayer_native.model.text import text
 
 if TYPE_CHECKING:
-    from zlayer_native.api_client.volumes import HttpVolumes
-    from zlayer_native.following.volumes import Tell
+    from zlayer_native.client.following.volumes import Tell
+    from zlayer_native.client.http.volumes import HttpVolumes
 
 Name = Annotated[
     str,
@@ -43,9 +43,9 @@ def node_option(flag: str, about: str) -> Any:
 @contextlib.contextmanager
 def _transfers(api: Api) -> Iterator[tuple[HttpVolumes, Callable[[str], Tell]]]:
     """Provide the volumes, and for a label what shows its notes and its progress."""
-    from zlayer_native.api_client.volumes import HttpVolumes
     from zlayer_native.cli.following import backend_of
     from zlayer_native.cli.verbs.inside.signals import Signals
+    from zlayer_native.client.http.volumes import HttpVolumes
 
     def tell_of(label: str) -> Tell:
         async def tell(news: Mapping[str, Any]) -> None:
@@ -94,7 +94,7 @@ def export(
         zlayerd volume export db.0.data --file db.tar
     """
     from zlayer_native.cli.following import complete
-    from zlayer_native.inside.whole_file import whole_file
+    from zlayer_native.system.files.whole_file import whole_file
 
     if file is None and sys.stdout.isatty():
         raise typer.BadParameter("an archive is not for a terminal: redirect it, or use --file")
@@ -135,7 +135,7 @@ def import_(
         zlayerd volume import db.0.data --file db.tar --node worker-2 --yes
     """
     from zlayer_native.cli.following import complete
-    from zlayer_native.following.volumes import read_chunks, size_of
+    from zlayer_native.client.following.volumes import read_chunks, size_of
 
     if file is None and sys.stdin.isatty():
         raise typer.BadParameter("expected a tar archive on standard input, or --file")
@@ -214,7 +214,7 @@ def _moved(done: Mapping[str, Any]) -> str:
 def move_all(api: Api, node_ids: list[int]) -> bool:
     """Move all volumes off these nodes, and say what happens; return whether all have moved."""
     from zlayer_native.cli.following import each
-    from zlayer_native.following.volumes import move_off
+    from zlayer_native.client.following.volumes import move_off
 
     have_moved = True
     with _transfers(api) as (volumes, tell_of):

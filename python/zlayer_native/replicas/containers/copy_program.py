@@ -20,8 +20,8 @@ from pathlib import Path
 if __name__ == "__main__":
     sys.path.insert(0, str(Path(__file__).parents[3]))
 
-from zlayer_native.inside import listing, packing
-from zlayer_native.machine.folders import Folder
+from zlayer_native.system.archives import listing, packing
+from zlayer_native.system.files.folders import Folder
 
 #: `_LINUX_CAPABILITY_VERSION_3`, and the bits of CAP_DAC_OVERRIDE and CAP_FOWNER.
 _CAPABILITIES_VERSION, _OF_ROOT = 0x20080522, 0b1010

@@ -10,8 +10,8 @@ from typing import Any
 
 import yaml
 
-from zlayer_native.machine.gpus import Gpus
 from zlayer_native.replicas.containers import oci
+from zlayer_native.system.machine.gpus import Gpus
 
 #: A later one wins.
 _FOLDERS = ("/etc/cdi", "/var/run/cdi")

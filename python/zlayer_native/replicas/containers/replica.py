@@ -11,18 +11,18 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
-from zlayer_native._bridge.generated.session import NewReplica
 from zlayer_native.errors import ZLayerError
-from zlayer_native.machine.gpus import Gpus
+from zlayer_native.model.generated.session import NewReplica
 from zlayer_native.replicas import inherited
 from zlayer_native.replicas.account import Root
 from zlayer_native.replicas.additions import Additions
 from zlayer_native.replicas.assigned import name_of, slot_of
 from zlayer_native.replicas.containers import oci, view
 from zlayer_native.replicas.lanes import keeps_changes
+from zlayer_native.replicas.storage.volumes import mounts_of
 from zlayer_native.replicas.visible_gpus import visible_gpus
-from zlayer_native.replicas.volumes import mounts_of
 from zlayer_native.replicas.workdir import container_folder, without_own_links, work_folder
+from zlayer_native.system.machine.gpus import Gpus
 
 #: The variables in which providers name a folder, each with the key that asks for it.
 _PROVIDED = {"REPLICA_FILES": "files", "REPLICA_IDENTITY": "allow", "TASK_NEEDS": "needs"}

@@ -9,14 +9,14 @@ import shutil
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from zlayer_native.log import get_logger
 from zlayer_native.replicas.account import Ids
 from zlayer_native.replicas.workdir import delete_tree
-from zlayer_native.supervision import end_process, start_process
-from zlayer_native.time_limits import time_limit
+from zlayer_native.system.log import get_logger
+from zlayer_native.system.supervision import end_process, start_process
+from zlayer_native.system.time_limits import time_limit
 
 if TYPE_CHECKING:
-    from zlayer_native._bridge.generated.inventory import ContainerSupport
+    from zlayer_native.model.generated.inventory import ContainerSupport
 
 #: Seconds that a test container may take.
 _TEST_SECS = 30

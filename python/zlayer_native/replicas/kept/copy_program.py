@@ -14,8 +14,8 @@ from pathlib import Path
 
 def _main(descriptor: int, name: str, ids: dict[str, list[int] | int], exclude: list[str]) -> int:
     sys.path.insert(0, str(Path(__file__).parents[3]))
-    from zlayer_native.inside import listing, packing
-    from zlayer_native.machine.folders import Folder
+    from zlayer_native.system.archives import listing, packing
+    from zlayer_native.system.files.folders import Folder
 
     with Folder("/") as root:
         os.dup2(descriptor, root.fd)

@@ -22,10 +22,10 @@ from zlayer_native.replicas.assigned import name_of, slot_of
 from zlayer_native.replicas.kept import scans
 from zlayer_native.replicas.kept.record import Record
 from zlayer_native.replicas.kept.store import KeptLane, Store
-from zlayer_native.supervision import spawn
+from zlayer_native.system.supervision import spawn
 
 if TYPE_CHECKING:
-    from zlayer_native._bridge.generated.session import LeftFiles, NewReplica, TaskOutcome
+    from zlayer_native.model.generated.session import LeftFiles, NewReplica, TaskOutcome
 
 #: Seconds for which an outcome waits for the count of its files. They are counted again later.
 _COUNT_SECS = 5.0

@@ -7,11 +7,11 @@ from collections.abc import Sequence
 from pathlib import Path, PurePosixPath
 from typing import Any
 
-from zlayer_native.config.projects import local_name
 from zlayer_native.errors import Refused
-from zlayer_native.machine.folders import Folder, LinkRefused
+from zlayer_native.model.scalars.projects import local_name
 from zlayer_native.replicas.kept.lanes import KeptFiles
 from zlayer_native.replicas.kept.record import Record
+from zlayer_native.system.files.folders import Folder, LinkRefused
 
 
 async def find(

@@ -10,9 +10,9 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, Literal, Self
 
-from zlayer_native.machine.folders import Entry, Folder
 from zlayer_native.replicas.kept import scans
 from zlayer_native.replicas.kept.scans import Figures
+from zlayer_native.system.files.folders import Entry, Folder
 
 
 @dataclasses.dataclass(slots=True, eq=False)
@@ -99,7 +99,7 @@ class Record:
 
     def count(self, root: Folder, records: Path, stored: Sequence[str], secs: float) -> Figures:
         """Count what is new where the tasks started, but for the patterns `stored`. Blocks."""
-        from zlayer_native.inside.listing import matches
+        from zlayer_native.system.archives.listing import matches
 
         try:
             start = root.folder(f"{self.top}/{self.start or ''}".strip("/"))

@@ -14,7 +14,7 @@ import time
 from collections.abc import Callable, Container, Sequence
 from typing import NamedTuple, TypeAlias
 
-from zlayer_native.machine.folders import Entry, Folder
+from zlayer_native.system.files.folders import Entry, Folder
 
 _HASH_BYTES = 8
 #: Most names of `Figures`, and most bytes of one; the servers have the same limits.

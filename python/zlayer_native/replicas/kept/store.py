@@ -20,13 +20,13 @@ from collections.abc import Callable, Coroutine, Iterator
 from pathlib import Path
 from typing import Any
 
-from zlayer_native.log import get_logger
-from zlayer_native.machine.folders import Folder, LinkRefused
 from zlayer_native.replicas import workdir
 from zlayer_native.replicas.kept import scans
 from zlayer_native.replicas.kept.record import Record
 from zlayer_native.replicas.kept.scans import Figures
-from zlayer_native.supervision import spawn
+from zlayer_native.system.files.folders import Folder, LinkRefused
+from zlayer_native.system.log import get_logger
+from zlayer_native.system.supervision import spawn
 
 #: Bytes that a folder counts for at least, so that their number has a bound too.
 FOLDER_BYTES_MIN = 1 << 20

@@ -11,12 +11,12 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any, NotRequired, TypedDict
 
+from zlayer_native.model.workload.private_parts import program_name
+from zlayer_native.model.workload.variables import fill
 from zlayer_native.replicas.account import Ids, Root
 from zlayer_native.replicas.containers import oci, view
 from zlayer_native.replicas.preparing import trees
 from zlayer_native.replicas.preparing.failure import Failure
-from zlayer_native.services.private_parts import program_name
-from zlayer_native.services.variables import fill
 
 _LINE_CHARACTERS_MAX = 8192
 #: Seconds to wait for the last output: a process in the background may keep the pipe open.

@@ -9,6 +9,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from pathlib import Path
 from typing import Any
 
+from zlayer_native.model.workload.variables import fill, named_in
 from zlayer_native.replicas.account import Account
 from zlayer_native.replicas.inherited import worker_variables
 from zlayer_native.replicas.preparing.cache import Cache
@@ -17,8 +18,7 @@ from zlayer_native.replicas.preparing.failure import Failure
 from zlayer_native.replicas.preparing.helper import run_step
 from zlayer_native.replicas.preparing.recipe import hash_of
 from zlayer_native.replicas.progress import Progress
-from zlayer_native.services.variables import fill, named_in
-from zlayer_native.time_limits import time_limit
+from zlayer_native.system.time_limits import time_limit
 
 #: Seconds that a build may take, as an installation.
 _BUILD_SECS = 3600

@@ -7,12 +7,12 @@ import contextlib
 from collections.abc import Set as AbstractSet
 
 from zlayer_native.errors import ZLayerError
-from zlayer_native.log import get_logger
 from zlayer_native.replicas.preparing.cache import Cache
 from zlayer_native.replicas.preparing.failure import Failure
 from zlayer_native.replicas.preparing.helper import run_step
-from zlayer_native.supervision import spawn
-from zlayer_native.time_limits import time_limit
+from zlayer_native.system.log import get_logger
+from zlayer_native.system.supervision import spawn
+from zlayer_native.system.time_limits import time_limit
 
 #: Seconds from a change until the cache is cleaned, so that a start has the disk to itself; and
 #: between two rounds without a change, while the cache is too large and otherwise.

@@ -12,10 +12,10 @@ from urllib.parse import urlsplit
 
 import urllib3
 
-from zlayer_native.machine.proxies import find_proxy
 from zlayer_native.replicas.preparing import formats
 from zlayer_native.replicas.preparing.failure import Blame, Failure
 from zlayer_native.replicas.preparing.web import cause, get, shown
+from zlayer_native.system.network.proxies import find_proxy
 
 _CHUNK_BYTES = 1 << 20
 #: Refusals that a later attempt or another node may not get.

@@ -13,7 +13,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from zlayer_native.machine.interpreter import find_interpreter
+from zlayer_native.model.workload.variables import fill
 from zlayer_native.replicas.account import Ids, is_kept_apart
 from zlayer_native.replicas.preparing.cache import Cache
 from zlayer_native.replicas.preparing.failure import Failure
@@ -21,9 +21,9 @@ from zlayer_native.replicas.preparing.helper import run_step
 from zlayer_native.replicas.preparing.index_settings import IndexSettings, without_credentials
 from zlayer_native.replicas.preparing.recipe import Recipe, hash_of
 from zlayer_native.replicas.progress import Progress
-from zlayer_native.services.variables import fill
-from zlayer_native.supervision import start
-from zlayer_native.time_limits import time_limit
+from zlayer_native.system.processes.interpreter import find_interpreter
+from zlayer_native.system.supervision import start
+from zlayer_native.system.time_limits import time_limit
 
 if TYPE_CHECKING:
     from zlayer_native.replicas.preparing.install import Installed

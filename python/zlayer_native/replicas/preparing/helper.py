@@ -11,9 +11,9 @@ import sys
 from collections.abc import Awaitable, Callable
 from typing import Any
 
-from zlayer_native.machine.interpreter import find_interpreter
 from zlayer_native.replicas.preparing.failure import Failure
-from zlayer_native.supervision import start_process
+from zlayer_native.system.processes.interpreter import find_interpreter
+from zlayer_native.system.supervision import start_process
 
 #: Program of the subprocess: imports the package from the same `sys.path` as this process.
 _BOOT = (

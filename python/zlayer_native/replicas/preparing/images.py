@@ -22,16 +22,16 @@ from collections.abc import Set as AbstractSet
 from pathlib import Path
 from typing import Any
 
-from zlayer_native.log import get_logger
+from zlayer_native.model.scalars.image_reference import for_podman
 from zlayer_native.replicas.driver import CannotStart
 from zlayer_native.replicas.preparing.failure import Failure
 from zlayer_native.replicas.preparing.helper import run_step
 from zlayer_native.replicas.preparing.podman import prepare_store
 from zlayer_native.replicas.progress import Progress
 from zlayer_native.replicas.status import NODE_FAULT
-from zlayer_native.services.image_reference import for_podman
-from zlayer_native.supervision import spawn
-from zlayer_native.time_limits import time_limit
+from zlayer_native.system.log import get_logger
+from zlayer_native.system.supervision import spawn
+from zlayer_native.system.time_limits import time_limit
 
 #: Seconds after its last use at which an image goes, and between two looks for such. Chosen.
 _UNUSED_SECS, _LOOK_SECS = 30 * 86400, 86400

@@ -11,13 +11,13 @@ from pathlib import Path
 from typing import Any, NotRequired, TypedDict
 from urllib.parse import unquote
 
+from zlayer_native.model.workload.variables import fill
 from zlayer_native.replicas.preparing import trees
 from zlayer_native.replicas.preparing.failure import Failure
 from zlayer_native.replicas.preparing.index_settings import IndexSettings
 from zlayer_native.replicas.preparing.pip_options import translate
 from zlayer_native.replicas.preparing.recipe import Recipe
 from zlayer_native.replicas.preparing.uv_command import Uv
-from zlayer_native.services.variables import fill
 
 _GIT_LOGIN = re.compile(r"git\+(https?://)([^/\s]+)@([^/\s]+)")
 _WITHOUT_URL = re.compile(r"^(?!-|.*://).*", re.MULTILINE)

@@ -10,11 +10,11 @@ from pathlib import Path
 from typing import Any, BinaryIO
 
 from zlayer_native.errors import Refused
-from zlayer_native.inside import listing, packing
-from zlayer_native.inside.left_out import SHRANK, LeftOut, describe, printable
-from zlayer_native.machine.folders import Folder, LinkRefused
 from zlayer_native.replicas.preparing.failure import Failure
 from zlayer_native.replicas.preparing.trees import as_user
+from zlayer_native.system.archives import listing, packing
+from zlayer_native.system.archives.left_out import SHRANK, LeftOut, describe, printable
+from zlayer_native.system.files.folders import Folder, LinkRefused
 
 
 def collect(

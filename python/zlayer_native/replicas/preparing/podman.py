@@ -14,7 +14,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from zlayer_native.config.sizes import size_text
+from zlayer_native.model.scalars.sizes import size_text
 from zlayer_native.replicas.containers.oci import in_memory
 from zlayer_native.replicas.preparing import trees
 from zlayer_native.replicas.preparing.failure import Failure

@@ -14,8 +14,8 @@ from collections.abc import Set as AbstractSet
 from pathlib import Path
 from typing import Any
 
-from zlayer_native._bridge.generated.session import NewReplica
 from zlayer_native.errors import ArtifactError
+from zlayer_native.model.generated.session import NewReplica
 from zlayer_native.replicas.account import Account, Ids
 from zlayer_native.replicas.additions import Additions
 from zlayer_native.replicas.driver import CannotStart
@@ -32,7 +32,7 @@ from zlayer_native.replicas.progress import Progress
 from zlayer_native.replicas.settings import CacheSettings
 from zlayer_native.replicas.status import NODE_FAULT
 from zlayer_native.replicas.workdir import cache_folder, let_users_through
-from zlayer_native.supervision import all_of
+from zlayer_native.system.supervision import all_of
 
 #: Helper processes that work on the disk at once. Chosen.
 _LOCAL_STEPS_MAX = 4

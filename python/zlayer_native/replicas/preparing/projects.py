@@ -6,12 +6,12 @@ import os
 from collections.abc import Sequence
 from pathlib import Path
 
+from zlayer_native.model.workload.requirements_file import lines_of
 from zlayer_native.replicas.preparing import trees
 from zlayer_native.replicas.preparing.failure import Failure
 from zlayer_native.replicas.preparing.installation import Installation
 from zlayer_native.replicas.preparing.recipe import table_of
 from zlayer_native.replicas.preparing.resolution import Locked, Unlocked
-from zlayer_native.services.requirements_file import lines_of
 
 _POETRY = ("--from=poetry>=2.1,<3", "--with=poetry-plugin-export>=1.9,<2")
 #: Prints a range of versions, such as `^3.12`, in the standard's words.

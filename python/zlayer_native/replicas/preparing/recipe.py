@@ -13,8 +13,8 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import unquote
 
+from zlayer_native.model.workload.requirements_file import FILE_BYTES_MAX, lines_of, text_of
 from zlayer_native.replicas.preparing.failure import Failure
-from zlayer_native.services.requirements_file import FILE_BYTES_MAX, lines_of, text_of
 
 PACKAGES = (".whl", ".tar.gz", ".zip")
 #: Names of files that stand for the project in their folder.

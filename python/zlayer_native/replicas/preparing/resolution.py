@@ -8,11 +8,11 @@ import re
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
+from zlayer_native.model.workload.requirements_file import lines_of
 from zlayer_native.replicas.preparing.failure import Failure
 from zlayer_native.replicas.preparing.index_settings import indexes_of, without_credentials
 from zlayer_native.replicas.preparing.installation import Installation
 from zlayer_native.replicas.preparing.recipe import PACKAGES, table_of
-from zlayer_native.services.requirements_file import lines_of
 
 _PLAIN = ("--no-header", "--no-annotate")
 _PIN = re.compile(r"([\w.-]+)==\S+")

@@ -12,10 +12,10 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from zlayer_native.errors import Refused
-from zlayer_native.inside import archives
+from zlayer_native.model.workload.inputs import BYTES_MAX, INPUTS_MAX
 from zlayer_native.replicas.preparing.failure import Failure
 from zlayer_native.replicas.preparing.trees import size_of
-from zlayer_native.services.inputs import BYTES_MAX, INPUTS_MAX
+from zlayer_native.system.archives import unpacking as archives
 
 
 def lay_out(target: str, files: Mapping[str, str]) -> int:

@@ -11,9 +11,9 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any, BinaryIO
 
-from zlayer_native.machine.folders import Folder, LinkRefused
 from zlayer_native.replicas.preparing.failure import Failure
 from zlayer_native.replicas.workdir import delete_tree, without_own_links
+from zlayer_native.system.files.folders import Folder, LinkRefused
 
 #: From linux/fs.h: share the blocks of another file until one of the two is written.
 _FICLONE = 0x40049409

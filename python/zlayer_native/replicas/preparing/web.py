@@ -13,8 +13,8 @@ from urllib.parse import quote, unquote, unquote_to_bytes, urljoin, urlsplit
 import urllib3
 from urllib3.contrib.socks import SOCKSProxyManager
 
-from zlayer_native.machine.proxies import find_proxy
 from zlayer_native.replicas.preparing.failure import Failure
+from zlayer_native.system.network.proxies import find_proxy
 
 #: Seconds without a byte after which a request is broken off.
 _SILENCE_SECS = 30

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, NamedTuple
 
-from zlayer_native.config.projects import local_name
 from zlayer_native.errors import Refused
+from zlayer_native.model.scalars.projects import local_name
 
 if TYPE_CHECKING:
-    from zlayer_native._bridge.generated.session import NewReplica
+    from zlayer_native.model.generated.session import NewReplica
     from zlayer_native.replicas.driver import Driver
-    from zlayer_native.replicas.guard_driver import GuardDriver
+    from zlayer_native.replicas.guarded.guard_driver import GuardDriver
 
 
 class Call(NamedTuple):
@@ -40,7 +40,7 @@ class Call(NamedTuple):
     @property
     def has_left_files(self) -> bool:
         """Whether this worker keeps files of the replica's job."""
-        from zlayer_native.replicas.guard_driver import GuardDriver
+        from zlayer_native.replicas.guarded.guard_driver import GuardDriver
 
         lanes = self.driver.kept.store.lanes if isinstance(self.driver, GuardDriver) else ()
         job = self.replica.rsplit(".", 2)[0]
@@ -54,7 +54,7 @@ class Call(NamedTuple):
     @property
     def processes(self) -> GuardDriver:
         """The driver. Raises `Refused` unless its replicas are processes."""
-        from zlayer_native.replicas.guard_driver import GuardDriver
+        from zlayer_native.replicas.guarded.guard_driver import GuardDriver
 
         if not isinstance(self.driver, GuardDriver):
             raise Refused("it is attached: it runs within its worker's program", code="invalid")

@@ -7,14 +7,14 @@ import socket
 from pathlib import Path
 
 from zlayer_native.errors import Refused, Unreachable
+from zlayer_native.model.streams import frames
+from zlayer_native.model.streams.frames import Head
+from zlayer_native.model.streams.socket_stream import SocketStream
+from zlayer_native.model.streams.stream import Stream
 from zlayer_native.replicas.guard import STREAMS_FROM, VERSION, socket_path
 from zlayer_native.replicas.streams.call import Call
 from zlayer_native.replicas.streams.stdio import Stdio
-from zlayer_native.streams import frames
-from zlayer_native.streams.frames import Head
-from zlayer_native.streams.socket_stream import SocketStream
-from zlayer_native.streams.stream import Stream
-from zlayer_native.supervision import first_of, start
+from zlayer_native.system.supervision import first_of, start
 
 #: As a shell has them: for a program that can't be started, and before the number of a signal.
 _NOT_STARTED, _SIGNALLED = 127, 128

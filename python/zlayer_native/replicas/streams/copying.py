@@ -12,16 +12,16 @@ import json
 from pathlib import Path
 
 from zlayer_native.errors import Refused
-from zlayer_native.inside.listing import Excludes
-from zlayer_native.machine.interpreter import find_interpreter
+from zlayer_native.model.streams.frames import Head
+from zlayer_native.model.streams.stream import Stream
 from zlayer_native.replicas.kept import reading
 from zlayer_native.replicas.streams.call import Call
 from zlayer_native.replicas.streams.commands import run
 from zlayer_native.replicas.streams.stdio import Stdio
 from zlayer_native.replicas.workdir import container_folder
-from zlayer_native.streams.frames import Head
-from zlayer_native.streams.stream import Stream
-from zlayer_native.supervision import first_of, start, start_process
+from zlayer_native.system.archives.listing import Excludes
+from zlayer_native.system.processes.interpreter import find_interpreter
+from zlayer_native.system.supervision import first_of, start, start_process
 
 #: GNU tar would read `\t` in a name as a tab; others ignore the variable. The caller reads its
 #: messages, so they are not translated.

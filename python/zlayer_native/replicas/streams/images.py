@@ -8,12 +8,12 @@ import os
 from pathlib import Path
 
 from zlayer_native.errors import Refused
+from zlayer_native.model.scalars.image_reference import for_podman
+from zlayer_native.model.streams.stream import Stream
 from zlayer_native.replicas.preparing.failure import Failure
 from zlayer_native.replicas.preparing.helper import run_step
 from zlayer_native.replicas.streams.call import Call
 from zlayer_native.replicas.workdir import delete_tree
-from zlayer_native.services.image_reference import for_podman
-from zlayer_native.streams.stream import Stream
 
 #: Look-ups at a time; each takes 50 MB.
 _AT_ONCE = 8

@@ -8,12 +8,12 @@ from collections import deque
 from typing import TYPE_CHECKING, Any
 
 from zlayer_native.errors import Unreachable
+from zlayer_native.model.streams.frames import CHUNK_BYTES
+from zlayer_native.model.streams.read_ahead import ReadAhead
+from zlayer_native.model.streams.stream import ALIVE_SECS, Stream
 from zlayer_native.replicas.streams.call import Call
-from zlayer_native.streams.frames import CHUNK_BYTES
-from zlayer_native.streams.read_ahead import ReadAhead
-from zlayer_native.streams.stream import ALIVE_SECS, Stream
-from zlayer_native.supervision import first_of, spawn
-from zlayer_native.time_limits import time_limit
+from zlayer_native.system.supervision import first_of, spawn
+from zlayer_native.system.time_limits import time_limit
 
 if TYPE_CHECKING:
     from zlayer_native.replicas.driver import Driver

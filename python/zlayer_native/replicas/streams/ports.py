@@ -6,12 +6,12 @@ import asyncio
 import contextlib
 
 from zlayer_native.errors import Refused
+from zlayer_native.model.streams.frames import CHUNK_BYTES
+from zlayer_native.model.streams.stream import Stream
+from zlayer_native.model.streams.tunnel import tunnel
 from zlayer_native.replicas.assigned import ports_of
 from zlayer_native.replicas.streams.call import Call
-from zlayer_native.streams.frames import CHUNK_BYTES
-from zlayer_native.streams.stream import Stream
-from zlayer_native.streams.tunnel import tunnel
-from zlayer_native.time_limits import time_limit
+from zlayer_native.system.time_limits import time_limit
 
 _CONNECT_SECS = 5.0
 

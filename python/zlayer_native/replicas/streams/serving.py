@@ -10,15 +10,15 @@ from collections.abc import Callable, Collection
 from typing import TYPE_CHECKING
 
 from zlayer_native.errors import Refused, Unreachable, ZLayerError
-from zlayer_native.log import get_logger
+from zlayer_native.model.streams.socket_stream import SocketStream
+from zlayer_native.model.streams.stream import ALIVE_SECS
 from zlayer_native.replicas.streams.call import Call
-from zlayer_native.streams.socket_stream import SocketStream
-from zlayer_native.streams.stream import ALIVE_SECS
-from zlayer_native.supervision import first_of, spawn
-from zlayer_native.time_limits import time_limit
+from zlayer_native.system.log import get_logger
+from zlayer_native.system.supervision import first_of, spawn
+from zlayer_native.system.time_limits import time_limit
 
 if TYPE_CHECKING:
-    from zlayer_native._bridge.generated.session import NewReplica
+    from zlayer_native.model.generated.session import NewReplica
     from zlayer_native.replicas.driver import Driver
 
 #: The module of each kind. It is imported at the first use: most workers never need it.

@@ -9,10 +9,10 @@ import fcntl
 import os
 import termios
 
-from zlayer_native.streams.descriptors import ready
-from zlayer_native.streams.frames import CHUNK_BYTES
-from zlayer_native.streams.stream import Stream
-from zlayer_native.supervision import all_of
+from zlayer_native.model.streams.descriptors import ready
+from zlayer_native.model.streams.frames import CHUNK_BYTES
+from zlayer_native.model.streams.stream import Stream
+from zlayer_native.system.supervision import all_of
 
 
 class Stdio:

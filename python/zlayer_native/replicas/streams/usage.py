@@ -9,8 +9,8 @@ import weakref
 from collections.abc import Mapping
 from typing import NamedTuple
 
+from zlayer_native.model.streams.stream import Stream
 from zlayer_native.replicas.streams.call import Call
-from zlayer_native.streams.stream import Stream
 
 #: Seconds between the two samples of a rate: at least, and at most.
 _SPAN_MIN, _SPAN_MAX = 0.5, 30.0

@@ -15,15 +15,15 @@ from pathlib import Path
 from typing import TypeVar
 
 from zlayer_native.errors import Refused
-from zlayer_native.replicas import volume_archive, volume_store
+from zlayer_native.model.streams.frames import Head
+from zlayer_native.model.streams.stream import Stream
 from zlayer_native.replicas.account import account_of
 from zlayer_native.replicas.preparing.failure import Failure
 from zlayer_native.replicas.preparing.helper import run_step
+from zlayer_native.replicas.storage import volume_archive, volume_store
+from zlayer_native.replicas.storage.volume_store import Identity, StoredVolume
 from zlayer_native.replicas.streams.call import Call
-from zlayer_native.replicas.volume_store import Identity, StoredVolume
-from zlayer_native.streams.frames import Head
-from zlayer_native.streams.stream import Stream
-from zlayer_native.supervision import start
+from zlayer_native.system.supervision import start
 
 _T = TypeVar("_T")
 

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.unit.cli.running import Zlayerd
-from zlayer_native.identity.authority import Authority
+from zlayer_native.node.identity.authority import Authority
 
 MADE = {"name": "ci", "secret": "zlat_new", "expires_ms": None}
 CREATE = ("api-token", "create", "ci", "--scope", "read")
@@ -17,7 +17,7 @@ CREATE = ("api-token", "create", "ci", "--scope", "read")
 
 @pytest.fixture(autouse=True)
 def made(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("zlayer_native.api_client.client.Api.post", lambda *_: MADE)
+    monkeypatch.setattr("zlayer_native.client.http.client.Api.post", lambda *_: MADE)
 
 
 def test_a_new_secret_is_printed_for_people_and_in_documents(zlayerd: Zlayerd) -> None:
@@ -36,7 +36,7 @@ def test_a_secret_in_a_file_is_nowhere_else(zlayerd: Zlayerd, tmp_path: Path) ->
 
 def test_the_name_is_an_argument_or_an_option(zlayerd: Zlayerd) -> None:
     zlayerd.monkeypatch.setattr(
-        "zlayer_native.api_client.client.Api.post", lambda _api, _path, wanted: {**MADE, **wanted}
+        "zlayer_native.client.http.client.Api.post", lambda _api, _path, wanted: {**MADE, **wanted}
     )
     create = ("api-token", "create", "--scope", "read", "-o", "name")
     assert zlayerd(*create, "--name", "a").out == zlayerd(*create, "a").out == "a\n"
@@ -50,7 +50,7 @@ def test_one_line_sets_up_a_context_with_the_ca(zlayerd: Zlayerd, tmp_path: Path
     pem = "".join(Authority.create(tmp_path / name).ca_pem for name in ("old", "next"))
     access = {"cluster_id": "abcdefghij", "urls": ["https://[fd00::1]:3669"], "ca_pem": pem}
     zlayerd.monkeypatch.setattr(
-        "zlayer_native.api_client.client.Api.post", lambda *_: {**MADE, "access": access}
+        "zlayer_native.client.http.client.Api.post", lambda *_: {**MADE, "access": access}
     )
     done = zlayerd(*CREATE)
     (line,) = done.err.splitlines()

@@ -16,8 +16,8 @@ from tests.unit.cli.fake_cluster import FakeCluster
 from tests.unit.cli.running import Done, Zlayerd, check_manners, lines_of, start
 from tests.unit.cli.scripted import answer, frame, problem, scripted, stream
 from zlayer_native.api.routes.events import KEEP_ALIVE
-from zlayer_native.api_client import client
-from zlayer_native.api_client.event_stream import Frame, frames
+from zlayer_native.client.http import client
+from zlayer_native.client.http.event_stream import Frame, frames
 from zlayer_native.errors import ApiError
 
 #: Ends a script: the client gives up, since this does not pass by waiting.

@@ -10,7 +10,7 @@ import pytest
 from zlayer_native.cli.output import Format
 from zlayer_native.cli.verbs.job.logs import print_run_blocks
 from zlayer_native.cli.verbs.service.guard_notes import readable
-from zlayer_native.services.lines import Piece
+from zlayer_native.model.output.lines import Piece
 
 
 def note(**end: Any) -> str:

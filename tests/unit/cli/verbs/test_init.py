@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from tests.unit.cli.running import Zlayerd
-from zlayer_native.identity.authority_files import read_whole
+from zlayer_native.node.identity.authority_files import read_whole
 
 
 def test_one_file_carries_the_keys(alone: Zlayerd, tmp_path: Path) -> None:

@@ -13,10 +13,10 @@ import yaml
 from tests.unit.cli.fake_cluster import FakeCluster
 from tests.unit.cli.fake_state import node_view
 from tests.unit.cli.running import Zlayerd
-from zlayer_native._bridge.generated.views import Node
-from zlayer_native.api_client import paging
-from zlayer_native.api_client.node_lookup import State
+from zlayer_native.client.http import paging
+from zlayer_native.client.http.node_lookup import State
 from zlayer_native.errors import NoLeader
+from zlayer_native.model.generated.views import Node
 
 
 @pytest.fixture(autouse=True)

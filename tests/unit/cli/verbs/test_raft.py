@@ -17,7 +17,7 @@ from tests.unit.cli.fake_state import server_view
 from tests.unit.cli.running import Zlayerd
 from zlayer_native.cli.verbs.raft.recovery import _connect
 from zlayer_native.errors import MembershipChangeRefused, NoLeader, NoQuorum
-from zlayer_native.identity.authority import Authority
+from zlayer_native.node.identity.authority import Authority
 
 
 @pytest.fixture(autouse=True)

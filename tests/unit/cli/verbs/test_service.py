@@ -13,11 +13,11 @@ from tests.unit.cli.fake_cluster import FakeCluster
 from tests.unit.cli.running import ZLAYERD, Zlayerd
 from tests.unit.cli.scripted import SILENCE, said, scripted
 from tests.unit.cli.terminal import terminal
-from tests.unit.services.fake_services import FakeServices
-from zlayer_native.api_client import backend
+from tests.unit.model.services.fake_services import FakeServices
 from zlayer_native.cli.verbs.service import file as service_file
+from zlayer_native.client.http import backend
 from zlayer_native.errors import NoLeader
-from zlayer_native.services import parse_service, rollout, to_spec
+from zlayer_native.model.services import parse_service, rollout, to_spec
 
 WEB = {"name": "web", "exec": ["web"], "ports": {"http": "auto"}}
 TWO = "name: web\nexec: [web]\n---\nname: mail\npython: shop.mail:main\nreplicas: 4\n"

@@ -9,8 +9,8 @@ import pytest
 
 from tests.unit.cli.fake_cluster import FakeCluster
 from tests.unit.cli.running import Zlayerd
-from tests.unit.services.fake_services import FakeServices
-from zlayer_native.services import parse_service, rollout, to_spec
+from tests.unit.model.services.fake_services import FakeServices
+from zlayer_native.model.services import parse_service, rollout, to_spec
 
 WEB = "name: web\nexec: [web]\n"
 APPLY = ("service", "apply", "-f", "-", "--wait")

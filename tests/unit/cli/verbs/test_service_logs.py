@@ -11,16 +11,18 @@ from unittest.mock import Mock
 import pytest
 
 from tests.unit.cli.running import Zlayerd
-from tests.unit.services.fake_services import FakeServices
-from tests.unit.services.troubled_logs import STREAMS, Log, TroubledLogs
+from tests.unit.model.services.fake_services import FakeServices
+from tests.unit.model.services.troubled_logs import STREAMS, Log, TroubledLogs
+from zlayer_native.api.operations import output as flow
+from zlayer_native.api.operations.local_backend import LocalBackend
+from zlayer_native.api.operations.logs import service_output as output
+from zlayer_native.api.operations.logs import streamed_logs
+from zlayer_native.api.operations.output import service_parts
 from zlayer_native.api.routes import streams
-from zlayer_native.cluster import service_output
-from zlayer_native.cluster.local import LocalBackend
+from zlayer_native.client.library import service_output
 from zlayer_native.errors import ServiceNotFound
-from zlayer_native.operations import output as flow
-from zlayer_native.operations.output import service_parts
-from zlayer_native.process import exits, text
-from zlayer_native.services import output, streamed_logs
+from zlayer_native.model.text import text
+from zlayer_native.system.processes import exits
 
 #: Node, stream and text.
 Line = tuple[str, str, str]

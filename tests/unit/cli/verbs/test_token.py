@@ -13,8 +13,8 @@ import yaml
 
 from tests.unit.cli.fake_cluster import JOIN_ADDRESS, FakeCluster
 from tests.unit.cli.running import Zlayerd
-from zlayer_native.identity.authority import Authority
-from zlayer_native.identity.token import TOKEN_CHARACTERS_MAX, decode
+from zlayer_native.node.identity.authority import Authority
+from zlayer_native.node.identity.token import TOKEN_CHARACTERS_MAX, decode
 
 ONE, TWO, OTHER = "ab" + "0" * 30, "ab" + "1" * 30, "cd" + "2" * 30
 NO_SERVER = ("--addr", "http://127.0.0.1:1")
@@ -62,7 +62,7 @@ def test_what_a_server_answers_is_quoted_for_the_shell(
         "expires_ms": 0, "role": "worker", "uses_max": 1, "labels": {}, "labels_allowed": [],
         "grants": [], "join_addresses": ["$(id):1", "b:2"],
     }  # fmt: skip
-    monkeypatch.setattr("zlayer_native.api_client.client.Api.post", lambda *_: made)
+    monkeypatch.setattr("zlayer_native.client.http.client.Api.post", lambda *_: made)
     out = zlayerd("token", "create").out
     assert "  zlayerd worker --server '$(id):1' --server b:2 --token-file -\n" in out
     assert "unknown to this version" in out
@@ -218,7 +218,7 @@ def test_a_token_with_very_many_uses_is_named_in_short_and_listed_by_pages(
 def test_all_pages_of_tokens_are_listed(
     zlayerd: Zlayerd, cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("zlayer_native.api_client.paging.PAGE_MAX", 2)
+    monkeypatch.setattr("zlayer_native.client.http.paging.PAGE_MAX", 2)
     wanted = [f"ab{number:030x}" for number in range(5)]
     for jti in (*wanted, OTHER):
         cluster.state.add_token(jti)

@@ -9,8 +9,8 @@ import pytest
 from zlayer_native.cli.output import Format
 from zlayer_native.cli.output.line_printer import LinePrinter
 from zlayer_native.cli.verbs.service.logs import print_blocks, print_waiting
-from zlayer_native.services import lines
-from zlayer_native.services.lines import OutputLines, Piece
+from zlayer_native.model.output import lines
+from zlayer_native.model.output.lines import OutputLines, Piece
 
 
 def follow(*parts: tuple[int, str], form: Format = Format.TABLE) -> None:

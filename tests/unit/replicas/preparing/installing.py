@@ -17,7 +17,7 @@ from tests.package_index import PASSWORD, indexes
 from tests.unit.replicas.fake_session import replica
 from zlayer_native.replicas.account import account_of
 from zlayer_native.replicas.driver import CannotStart
-from zlayer_native.replicas.guard_spec import guard_spec
+from zlayer_native.replicas.guarded.guard_spec import guard_spec
 from zlayer_native.replicas.preparing.programs import Programs
 from zlayer_native.replicas.progress import Progress
 from zlayer_native.replicas.settings import CacheSettings

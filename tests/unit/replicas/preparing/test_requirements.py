@@ -3,6 +3,8 @@
 import pytest
 
 from zlayer_native.errors import ConfigError
+from zlayer_native.model.services import Service, to_spec
+from zlayer_native.model.services.spec import normalized
 from zlayer_native.replicas.preparing import compat, index_settings
 from zlayer_native.replicas.preparing.environments import Wanted
 from zlayer_native.replicas.preparing.failure import Failure
@@ -10,8 +12,6 @@ from zlayer_native.replicas.preparing.index_settings import IndexSettings
 from zlayer_native.replicas.preparing.pip_options import translate
 from zlayer_native.replicas.preparing.recipe import Recipe
 from zlayer_native.replicas.preparing.uv_errors import failure_of
-from zlayer_native.services import Service, to_spec
-from zlayer_native.services.spec import normalized
 
 ARTIFACT = {"sha256": "a" * 64, "size": 1, "name": "folder.tar"}
 

@@ -11,16 +11,16 @@ from typing import Annotated, Any, Literal
 
 import typer
 
-from zlayer_native.api_client import ca_data
-from zlayer_native.api_client.connection import Remote
-from zlayer_native.api_client.paths import API_TOKENS, api_token_path
 from zlayer_native.cli import options, output, suggestions
 from zlayer_native.cli.output import Cell, Format, watching
 from zlayer_native.cli.output.listing import Listing
 from zlayer_native.cli.output.new_secret import secret_sink
-from zlayer_native.config.grants import GRANT_FORMS
-from zlayer_native.config.projects import DEFAULT, shown
-from zlayer_native.process import text
+from zlayer_native.client.http import ca_data
+from zlayer_native.client.http.connection import Remote
+from zlayer_native.client.http.paths import API_TOKENS, api_token_path
+from zlayer_native.model.scalars.grants import GRANT_FORMS
+from zlayer_native.model.scalars.projects import DEFAULT, shown
+from zlayer_native.model.text import text
 
 app = options.new_app("Create, list, rotate and revoke tokens for the HTTP API.", group=True)
 

@@ -8,14 +8,15 @@ from typing import Annotated, Any
 
 import typer
 
-from zlayer_native.api_client.client import Api
-from zlayer_native.api_client.connection import Remote
 from zlayer_native.cli import options, output
 from zlayer_native.cli.output import Cell, Format, watching
 from zlayer_native.cli.output.confirm import check_can_ask, confirm
+from zlayer_native.client.following.backend import Trouble
+from zlayer_native.client.http.client import Api
+from zlayer_native.client.http.connection import Remote
 from zlayer_native.errors import ApiError
-from zlayer_native.following.backend import Trouble
-from zlayer_native.process import exits, text
+from zlayer_native.model.text import text
+from zlayer_native.system.processes import exits
 
 app = options.new_app("Show and replace the CA. Nodes do not have to enrol again.", group=True)
 

@@ -6,11 +6,11 @@ import time
 from functools import partial
 from typing import Annotated, Any
 
-from zlayer_native.api_client.connection import Remote
 from zlayer_native.cli import options, output
 from zlayer_native.cli.output import Cell, Format, watching
 from zlayer_native.cli.output.listing import Listing
-from zlayer_native.process import text
+from zlayer_native.client.http.connection import Remote
+from zlayer_native.model.text import text
 
 app = options.new_app("List the certificates of the cluster.", group=True)
 

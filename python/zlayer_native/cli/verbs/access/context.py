@@ -11,12 +11,12 @@ from typing import Annotated, Any
 
 import typer
 
-from zlayer_native.api_client import context_file
-from zlayer_native.api_client.connection import CONTEXT_VARIABLE, checked_project
-from zlayer_native.api_client.context_file import LOCAL, Context, Contexts
 from zlayer_native.cli import options, output
 from zlayer_native.cli.output import Cell, Format
 from zlayer_native.cli.output.listing import Listing
+from zlayer_native.client.http import context_file
+from zlayer_native.client.http.connection import CONTEXT_VARIABLE, checked_project
+from zlayer_native.client.http.context_file import LOCAL, Context, Contexts
 from zlayer_native.errors import ConfigError
 
 app = options.new_app("Save connection settings for clusters, and switch between them.", group=True)
@@ -68,9 +68,9 @@ def add(
         zlayerd context add prod 10.0.0.1 10.0.0.2 --token-file prod.token --ca prod-ca.pem
         zlayerd context add test https://test.example.org --token-file -
     """
-    from zlayer_native.api_client.ca_data import decode
-    from zlayer_native.api_client.client import tls_context
-    from zlayer_native.api_client.target import checked_secret, parse_addresses, read_secret
+    from zlayer_native.client.http.ca_data import decode
+    from zlayer_native.client.http.client import tls_context
+    from zlayer_native.client.http.target import checked_secret, parse_addresses, read_secret
 
     if ca is not None and ca_data is not None:
         raise typer.BadParameter("expected --ca or --ca-data, but not both")

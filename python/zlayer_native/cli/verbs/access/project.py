@@ -8,12 +8,12 @@ from typing import Annotated, Any
 
 import typer
 
-from zlayer_native.api_client.connection import Remote
-from zlayer_native.api_client.paths import PROJECTS, project_path
 from zlayer_native.cli import options, output, suggestions
 from zlayer_native.cli.output import Cell, Format, watching
 from zlayer_native.cli.output.listing import Listing
-from zlayer_native.config.sizes import size_text
+from zlayer_native.client.http.connection import Remote
+from zlayer_native.client.http.paths import PROJECTS, project_path
+from zlayer_native.model.scalars.sizes import size_text
 
 app = options.new_app("Create and manage the projects that share a cluster.", group=True)
 

@@ -11,15 +11,15 @@ from typing import Annotated, Any
 
 import typer
 
-from zlayer_native.api_client.connection import Remote
-from zlayer_native.api_client.paths import SECRETS, secret_path
 from zlayer_native.cli import options, output, projects, suggestions
 from zlayer_native.cli.output import Cell, Format
 from zlayer_native.cli.output.listing import Listing
-from zlayer_native.config.projects import local_name, shown
+from zlayer_native.client.http.connection import Remote
+from zlayer_native.client.http.paths import SECRETS, secret_path
 from zlayer_native.errors import ConfigError
-from zlayer_native.process import text
-from zlayer_native.process.limited_input import read_limited
+from zlayer_native.model.scalars.projects import local_name, shown
+from zlayer_native.model.text import text
+from zlayer_native.system.files.limited_input import read_limited
 
 app = options.new_app("Store, list and remove the secrets of services.", group=True)
 

@@ -10,16 +10,15 @@ from typing import Annotated, Any, Literal
 
 import typer
 
-from zlayer_native.api_client import token_lookup
-from zlayer_native.api_client.connection import Remote
-from zlayer_native.api_client.token_lookup import TOKENS, find_token, read_line, read_offline
-from zlayer_native.cli import options, output, suggestions
+from zlayer_native.cli import options, output, suggestions, token_lookup
 from zlayer_native.cli.output import Cell, Format, watching
 from zlayer_native.cli.output.listing import Listing
 from zlayer_native.cli.output.new_secret import secret_sink
-from zlayer_native.config.grants import GRANT_FORMS
+from zlayer_native.cli.token_lookup import TOKENS, find_token, read_line, read_offline
+from zlayer_native.client.http.connection import Remote
 from zlayer_native.errors import TokenInvalid
-from zlayer_native.process import text
+from zlayer_native.model.scalars.grants import GRANT_FORMS
+from zlayer_native.model.text import text
 
 app = options.new_app("Create, list, inspect and revoke join tokens.", group=True)
 

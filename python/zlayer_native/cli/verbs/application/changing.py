@@ -6,13 +6,13 @@ import contextlib
 from collections.abc import Iterator
 from typing import Any
 
-from zlayer_native.api_client.client import Api
-from zlayer_native.applications.sources import Sources
 from zlayer_native.cli.following import each
 from zlayer_native.cli.verbs.service import uploading
-from zlayer_native.cluster.application import apply_all
-from zlayer_native.remote.backend import RemoteBackend
-from zlayer_native.services.packing import Packed
+from zlayer_native.client.http.client import Api
+from zlayer_native.client.library.application import apply_all
+from zlayer_native.client.remote.backend import RemoteBackend
+from zlayer_native.model.applications.sources import Sources
+from zlayer_native.model.packing.packing import Packed
 
 
 class _Backend(RemoteBackend):

@@ -9,15 +9,16 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from zlayer_native.api_client.client import Api
 from zlayer_native.cli import options, output
 from zlayer_native.cli.connection_options import ChangingRemote
 from zlayer_native.cli.output import Format
+from zlayer_native.client.http.client import Api
 from zlayer_native.errors import ZLayerError
-from zlayer_native.process import exits, text
+from zlayer_native.model.text import text
+from zlayer_native.system.processes import exits
 
 if TYPE_CHECKING:
-    from zlayer_native.applications.sources import Sources
+    from zlayer_native.model.applications.sources import Sources
 
 app = options.new_app()
 
@@ -84,7 +85,7 @@ def command(
         zlayerd apply -f shop/ --wait -m "Fix the cart"
         zlayerd apply -f shop/ --var-file staging.yaml --dry-run
     """
-    from zlayer_native.applications.sources import Sources
+    from zlayer_native.model.applications.sources import Sources
 
     limit = None if timeout is None else options.seconds(timeout, "--timeout")
     if dry_run and wait:
@@ -161,7 +162,7 @@ def _wait_for_run(api: Api, applied: dict[str, Any], limit: float) -> None:
 
 def _show_last_lines(api: Api, name: str, run: int, task: int) -> None:
     from zlayer_native.cli.verbs.job.logs import parts
-    from zlayer_native.jobs.output_reader import RunOutputReader
+    from zlayer_native.model.output.run_reader import RunOutputReader
 
     reader = RunOutputReader(follow=False, run=run, task=task, since_ms=0, tail=_LINES_MAX)
     for part in parts(api, name, reader, follow=False):

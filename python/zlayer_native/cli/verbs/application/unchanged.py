@@ -13,16 +13,16 @@ import re
 from pathlib import Path
 from typing import Any
 
-from zlayer_native.api_client import artifacts
-from zlayer_native.api_client.client import Api
-from zlayer_native.api_client.paths import workload_path
-from zlayer_native.applications.order import in_order
-from zlayer_native.applications.sources import Sources
-from zlayer_native.config.readers.builder import SOURCE_BYTES_MAX
-from zlayer_native.config.reporting.origins import UntypedText
+from zlayer_native.client.http import artifacts
+from zlayer_native.client.http.client import Api
+from zlayer_native.client.http.paths import workload_path
 from zlayer_native.errors import ApiError, ConfigError, Unreachable
-from zlayer_native.services.documents import Document
-from zlayer_native.services.inputs import pack_inputs, read_inputs
+from zlayer_native.model.applications.order import in_order
+from zlayer_native.model.applications.sources import Sources
+from zlayer_native.model.documents.documents import Document
+from zlayer_native.model.readers.builder import SOURCE_BYTES_MAX
+from zlayer_native.model.reporting.origins import UntypedText
+from zlayer_native.model.workload.inputs import pack_inputs, read_inputs
 
 #: Plain scalars that a key of any type reads as it reads their text.
 _TYPED = re.compile(r"true|false|0|-?[1-9][0-9]{0,14}")

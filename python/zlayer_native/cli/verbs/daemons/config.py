@@ -47,13 +47,13 @@ def validate(
     Example:
         zlayerd config validate /etc/zlayer/server.yaml
     """
-    from zlayer_native.config.reporting.redaction import shown_path
-    from zlayer_native.config.reporting.registry import mode_title
+    from zlayer_native.model.reporting.redaction import shown_path
+    from zlayer_native.model.reporting.registry import mode_title
 
     try:
         resolved = resolve_as_server(file)
         if files:
-            from zlayer_native.daemon.start_checks import check_start
+            from zlayer_native.node.daemon.start_checks import check_start
 
             check_start(resolved)
     except ConfigError as error:
@@ -98,9 +98,9 @@ def show(
     Example:
         zlayerd config show --resolved -c /etc/zlayer/server.yaml
     """
-    from zlayer_native.config import render, show_resolved
-    from zlayer_native.config.display.plain import to_data
-    from zlayer_native.config.reporting.origins import dotted, leaves
+    from zlayer_native.model.reporting.origins import dotted, leaves
+    from zlayer_native.node.config import render, show_resolved
+    from zlayer_native.node.config.display.plain import to_data
 
     found = resolve_as_server(config)
     if form == "name":
@@ -131,7 +131,7 @@ def reference(
         zlayerd config reference cluster.worker_limits
         zlayerd config reference -o json
     """
-    from zlayer_native.config.display.reference import reference as all_keys
+    from zlayer_native.node.config.display.reference import reference as all_keys
 
     wanted = [one for one in all_keys() if one.key == key or _is_below(one.key, key)]
     if not wanted:

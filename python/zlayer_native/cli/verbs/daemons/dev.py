@@ -16,7 +16,7 @@ from zlayer_native.cli import options, output
 if TYPE_CHECKING:
     from rich.table import Table
 
-    from zlayer_native.bench.local_cluster import LocalCluster
+    from zlayer_native.node.temporary.local_cluster import LocalCluster
 
 app = options.new_app()
 
@@ -45,7 +45,7 @@ def dev(
     Example:
         zlayerd dev --workers 5
     """
-    from zlayer_native.bench.local_cluster import LocalCluster
+    from zlayer_native.node.temporary.local_cluster import LocalCluster
 
     names = [f"worker-{number}" for number in range(1, workers + 1)]
     # They end it as Ctrl-C does: the block below stops what was started.

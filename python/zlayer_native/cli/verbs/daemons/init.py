@@ -9,8 +9,8 @@ from typing import Annotated, Any
 from zlayer_native.cli import options, output
 from zlayer_native.cli.output import Format
 from zlayer_native.errors import ConfigError, IdentityError
-from zlayer_native.process.limited_input import read_limited
-from zlayer_native.process.new_file import NewFile
+from zlayer_native.system.files.limited_input import read_limited
+from zlayer_native.system.files.new_file import NewFile
 
 app = options.new_app()
 
@@ -49,17 +49,17 @@ def init(
         zlayerd init -c node.yaml --save-keys cluster.keys
         zlayerd init -c node.yaml --keys cluster.keys
     """
-    from zlayer_native.api_client.target import ADMIN_FILE
     from zlayer_native.cli.verbs.daemons.server import single_server_defaults
-    from zlayer_native.daemon.admin_token import api_tokens
-    from zlayer_native.daemon.server_process import supported
-    from zlayer_native.daemon.settings import resolved
-    from zlayer_native.identity import files
-    from zlayer_native.identity.authority import Authority
-    from zlayer_native.identity.authority_files import is_there
-    from zlayer_native.identity.key_file import install_key_file, key_file_of
-    from zlayer_native.identity.passphrase import read_passphrase
-    from zlayer_native.identity.server_certificates import ServerCertificates
+    from zlayer_native.client.http.target import ADMIN_FILE
+    from zlayer_native.node.daemon.admin_token import api_tokens
+    from zlayer_native.node.daemon.server_process import supported
+    from zlayer_native.node.daemon.settings import resolved
+    from zlayer_native.node.identity.authority import Authority
+    from zlayer_native.node.identity.authority_files import is_there
+    from zlayer_native.node.identity.key_file import install_key_file, key_file_of
+    from zlayer_native.node.identity.passphrase import read_passphrase
+    from zlayer_native.node.identity.server_certificates import ServerCertificates
+    from zlayer_native.system.files import private_files as files
 
     if keys is not None and cluster_id is not None:
         raise ConfigError(
@@ -106,7 +106,7 @@ def init(
 
 
 def _read_keys(file: Path) -> bytes:
-    from zlayer_native.identity.key_file import KEY_FILE_BYTES_MAX
+    from zlayer_native.node.identity.key_file import KEY_FILE_BYTES_MAX
 
     try:
         return read_limited(file, KEY_FILE_BYTES_MAX)

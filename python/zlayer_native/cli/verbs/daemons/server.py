@@ -11,13 +11,13 @@ import typer
 
 from zlayer_native.cli import options
 from zlayer_native.errors import ConfigError, NotSupported
-from zlayer_native.process import collector
-from zlayer_native.process.lean_imports import defer_init
+from zlayer_native.system.processes import collector
+from zlayer_native.system.processes.lean_imports import defer_init
 
 if TYPE_CHECKING:
-    from zlayer_native.config import Config
-    from zlayer_native.config.load import Resolved
-    from zlayer_native.daemon.live_config import LiveConfig
+    from zlayer_native.node.config import Config
+    from zlayer_native.node.config.load import Resolved
+    from zlayer_native.node.daemon.live_config import LiveConfig
 
 app = options.new_app()
 
@@ -58,7 +58,7 @@ def single_server_defaults(raft: str | None = None) -> dict[str, Any]:
 
 def resolve_as_server(path: Path | None) -> Resolved:
     """Load a configuration with the defaults of `zlayerd server` where it names no mode."""
-    from zlayer_native.config import resolve
+    from zlayer_native.node.config import resolve
 
     return resolve(path, implied=single_server_defaults())
 
@@ -126,11 +126,11 @@ def server(
     for module in _RARELY_USED:
         defer_init(module)
 
-    from zlayer_native.config import WorkerTierServer
-    from zlayer_native.config.display.plain import to_values
-    from zlayer_native.daemon.live_config import LiveConfig
-    from zlayer_native.daemon.server_process import supported
-    from zlayer_native.daemon.settings import is_chosen, resolved
+    from zlayer_native.node.config import WorkerTierServer
+    from zlayer_native.node.config.display.plain import to_values
+    from zlayer_native.node.daemon.live_config import LiveConfig
+    from zlayer_native.node.daemon.server_process import supported
+    from zlayer_native.node.daemon.settings import is_chosen, resolved
 
     flags: dict[str, Any] = {
         "name": name,
@@ -151,7 +151,7 @@ def server(
     check_raft(found.config, raft, knows_id=is_chosen(found, "cluster", "node_id"))
     cluster = supported(found.config)
     if isinstance(cluster, WorkerTierServer):
-        from zlayer_native.daemon import join_cluster
+        from zlayer_native.node.daemon import join_cluster
 
         if join is not None:
             join_cluster.join(found, cluster, token_file=join, servers=servers or ())
@@ -184,7 +184,7 @@ def check_raft(config: Config, raft: str | None, *, knows_id: bool) -> None:
         raft: value of `--raft`, if it was given.
         knows_id: whether `cluster.node_id` is final; a server that has joined may have another.
     """
-    from zlayer_native.config.addresses import parse_bind
+    from zlayer_native.model.scalars.addresses import parse_bind
 
     if raft is None:
         return
@@ -214,8 +214,8 @@ def check_raft(config: Config, raft: str | None, *, knows_id: bool) -> None:
 
 
 def _run(config: Config, live: LiveConfig[Config]) -> None:
-    from zlayer_native.daemon import logs, loop, notify
-    from zlayer_native.daemon.server_process import ServerProcess
+    from zlayer_native.node.daemon import logs, loop, notify
+    from zlayer_native.node.daemon.server_process import ServerProcess
 
     logs.configure(config.log.level, config.log.format)
 

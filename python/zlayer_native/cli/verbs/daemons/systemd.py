@@ -85,7 +85,7 @@ def server(
         check_raft,
         single_server_defaults,
     )
-    from zlayer_native.daemon.server_process import supported
+    from zlayer_native.node.daemon.server_process import supported
 
     check_join(servers, is_joining=join is not None)
     daemon = _Daemon("server", config, data_dir, settings, {}, single_server_defaults(raft))
@@ -118,7 +118,7 @@ def worker(
     Example:
         zlayerd systemd print worker -c /etc/zlayer/worker.yaml --guard
     """
-    from zlayer_native.daemon.worker_config import WORKER_DEFAULTS, settings_of
+    from zlayer_native.node.daemon.worker_config import WORKER_DEFAULTS, settings_of
 
     flags = {"cluster.servers": servers or None}
     daemon = _Daemon("worker", config, data_dir, settings, flags, WORKER_DEFAULTS)
@@ -139,7 +139,7 @@ class _Daemon:
         flags: Mapping[str, Any],
         implied: Mapping[str, Any],
     ) -> None:
-        from zlayer_native.daemon.settings import is_chosen, resolved
+        from zlayer_native.node.daemon.settings import is_chosen, resolved
 
         self.role = role
         self.command = [*_program(), role]
@@ -173,7 +173,7 @@ class _Daemon:
 
     def _has_low_port(self) -> bool:
         """Whether the daemon is configured to listen on a port that needs a privilege."""
-        from zlayer_native.config.addresses import split
+        from zlayer_native.model.scalars.addresses import split
 
         cluster = self.config.cluster
         own = [

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from zlayer_native.cli.verbs.daemons.systemd_version import CREDENTIALS_SINCE
 from zlayer_native.errors import ConfigError
-from zlayer_native.process import exits
+from zlayer_native.system.processes import exits
 
 #: Folder that `StateDirectory=` is relative to.
 _STATE = Path("/var/lib")

@@ -11,7 +11,7 @@ from typing import Annotated, Any
 import typer
 
 from zlayer_native.cli import options
-from zlayer_native.daemon.worker_options import DETAILS, EXAMPLE, OPTIONS, SUMMARY, Option
+from zlayer_native.node.daemon.worker_options import DETAILS, EXAMPLE, OPTIONS, SUMMARY, Option
 
 
 def _worker(**_: Any) -> None:

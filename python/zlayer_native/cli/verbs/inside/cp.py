@@ -7,12 +7,12 @@ from typing import Annotated
 
 import typer
 
-from zlayer_native.api_client.connection import Remote
 from zlayer_native.cli import options, output
 from zlayer_native.cli.output.transfer import transfer_bar
 from zlayer_native.cli.verbs.inside.signals import Signals
+from zlayer_native.client.http.connection import Remote
 from zlayer_native.errors import Refused
-from zlayer_native.process import exits
+from zlayer_native.system.processes import exits
 
 app = options.new_app()
 
@@ -56,7 +56,7 @@ def command(
         zlayerd cp train.0:. results --exclude .venv --exclude '*.tmp'
     """
     from zlayer_native.cli.following import backend_of, complete
-    from zlayer_native.inside.copying import INCOMPLETE, copy
+    from zlayer_native.client.inside.copying import INCOMPLETE, copy
 
     signals = Signals()
     try:

@@ -7,12 +7,12 @@ from typing import Annotated
 
 import typer
 
-from zlayer_native.api_client.connection import Remote
 from zlayer_native.cli import options, output
 from zlayer_native.cli.verbs.inside.options import Interactive, Target, Terminal, passes_input
 from zlayer_native.cli.verbs.inside.signals import Signals
 from zlayer_native.cli.verbs.inside.unused_input import has_unused_input
-from zlayer_native.process import suggested
+from zlayer_native.client.http.connection import Remote
+from zlayer_native.model.text import suggested
 
 app = options.new_app()
 

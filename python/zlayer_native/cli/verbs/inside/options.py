@@ -9,7 +9,7 @@ from typing import Annotated
 import typer
 
 from zlayer_native.cli import suggestions
-from zlayer_native.process.text import note
+from zlayer_native.model.text.text import note
 
 Target = Annotated[
     str,

@@ -8,9 +8,9 @@ from typing import Annotated
 
 import typer
 
-from zlayer_native.api_client.connection import Remote
 from zlayer_native.cli import options, output
 from zlayer_native.cli.verbs.inside.options import Target
+from zlayer_native.client.http.connection import Remote
 
 app = options.new_app()
 
@@ -41,7 +41,7 @@ def command(
     import asyncio
 
     from zlayer_native.cli.following import backend_of, complete
-    from zlayer_native.inside.ports import forward
+    from zlayer_native.client.inside.ports import forward
 
     wanted = [*map(_parsed, ports)]
 

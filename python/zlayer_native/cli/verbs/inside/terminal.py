@@ -11,14 +11,14 @@ import tty
 from collections.abc import Iterator
 from typing import cast
 
-from zlayer_native.api_client.blocking_backend import BlockingBackend, result_of
-from zlayer_native.api_client.blocking_socket import BlockingSocket
-from zlayer_native.api_client.client import Api
 from zlayer_native.cli.verbs.inside.screen_modes import ScreenModes
+from zlayer_native.client.http.blocking_backend import BlockingBackend, result_of
+from zlayer_native.client.http.blocking_socket import BlockingSocket
+from zlayer_native.client.http.client import Api
+from zlayer_native.client.inside import targets
 from zlayer_native.errors import Refused
-from zlayer_native.inside import targets
-from zlayer_native.streams.frames import CHUNK_BYTES, Head, pack
-from zlayer_native.streams.stream import check_request, opened
+from zlayer_native.model.streams.frames import CHUNK_BYTES, Head, pack
+from zlayer_native.model.streams.stream import check_request, opened
 
 
 def converse(

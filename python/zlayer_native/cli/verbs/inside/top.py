@@ -7,12 +7,12 @@ from typing import Annotated, Any
 
 import typer
 
-from zlayer_native.api_client.client import Query
-from zlayer_native.api_client.connection import Remote
 from zlayer_native.cli import options, projects, suggestions
 from zlayer_native.cli.output import Cell, Format, watching
 from zlayer_native.cli.output.listing import Listing
-from zlayer_native.process import text
+from zlayer_native.client.http.client import Query
+from zlayer_native.client.http.connection import Remote
+from zlayer_native.model.text import text
 
 app = options.new_app()
 

@@ -10,7 +10,6 @@ import time
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Any, TextIO, cast
 
-from zlayer_native.api_client.client import Api
 from zlayer_native.cli import output
 from zlayer_native.cli.output.line_printer import LinePrinter
 from zlayer_native.cli.verbs.inside.signals import Signalled, Signals
@@ -19,13 +18,11 @@ from zlayer_native.cli.verbs.job.logs import parts
 from zlayer_native.cli.verbs.job.lookup import path_of
 from zlayer_native.cli.verbs.job.submitting import Submitted
 from zlayer_native.cli.verbs.service.logs import writer_of
+from zlayer_native.client.following.backend import RETRY_SECS
+from zlayer_native.client.http.client import Api
 from zlayer_native.errors import ApiError, ZLayerError
-from zlayer_native.following.backend import RETRY_SECS
-from zlayer_native.jobs import runs
-from zlayer_native.jobs.output_reader import RunOutputReader
-from zlayer_native.jobs.restarts import is_restart_note
-from zlayer_native.process import exits
-from zlayer_native.services.lines import (
+from zlayer_native.model.jobs import runs
+from zlayer_native.model.output.lines import (
     LEFT_FILES,
     MISSING,
     OUTPUTS_WAIT,
@@ -34,9 +31,12 @@ from zlayer_native.services.lines import (
     RawPiece,
     is_progress_bar,
 )
+from zlayer_native.model.output.restarts import is_restart_note
+from zlayer_native.model.output.run_reader import RunOutputReader
+from zlayer_native.system.processes import exits
 
 if TYPE_CHECKING:
-    from zlayer_native.jobs.output_part import RunOutput
+    from zlayer_native.model.output.run_part import RunOutput
 
 #: Seconds that a run may wait before the reason is shown. Chosen: a normal start prints nothing.
 _QUIET_SECS = 1.0
@@ -251,7 +251,7 @@ class InteractiveRun(AttachedRun):
 
     def _print_output(self) -> None:
         from zlayer_native.cli.verbs.inside.terminal import converse
-        from zlayer_native.inside.targets import Target
+        from zlayer_native.client.inside.targets import Target
 
         if self._deadline is not None:  # It was cancelled.
             return

@@ -6,8 +6,6 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from zlayer_native.api_client.client import Api
-from zlayer_native.applications.order import Cycle, in_order
 from zlayer_native.cli import options, output
 from zlayer_native.cli.connection_options import ChangingRemote
 from zlayer_native.cli.output import Format
@@ -23,12 +21,14 @@ from zlayer_native.cli.verbs.job.lookup import (
     time_limit,
 )
 from zlayer_native.cli.verbs.service.file import apply_each, unsplit
+from zlayer_native.client.http.client import Api
 from zlayer_native.errors import ApiError, ConfigError
-from zlayer_native.process import text
+from zlayer_native.model.applications.order import Cycle, in_order
+from zlayer_native.model.text import text
 
 if TYPE_CHECKING:
-    from zlayer_native.jobs.declaration import Job
-    from zlayer_native.services.reading import Declared
+    from zlayer_native.model.jobs.declaration import Job
+    from zlayer_native.model.services.reading import Declared
 
 _Force = Annotated[
     bool, typer.Option("--force", help="Also if this affects the runs of other owners.")
@@ -101,8 +101,8 @@ def apply(
 
 def _read_in_order(paths: list[str]) -> list[Declared[Job]]:
     """Read jobs, each after those that it needs."""
-    from zlayer_native.jobs.declaration import Job
-    from zlayer_native.services.reading import read_declared
+    from zlayer_native.model.jobs.declaration import Job
+    from zlayer_native.model.services.reading import read_declared
 
     read = {one.service.name: one for one in read_declared(paths, Job)}
     try:

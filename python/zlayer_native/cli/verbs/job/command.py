@@ -10,10 +10,6 @@ from typing import Annotated, Any
 
 import typer
 
-from zlayer_native.api_client.client import Query
-from zlayer_native.api_client.connection import Remote
-from zlayer_native.api_client.paging import read_list
-from zlayer_native.api_client.paths import JOBS
 from zlayer_native.cli import options, output, projects, suggestions
 from zlayer_native.cli.output import Format, watching
 from zlayer_native.cli.verbs.job import display, waiting
@@ -29,7 +25,11 @@ from zlayer_native.cli.verbs.job.lookup import (
     path_of,
     time_limit,
 )
-from zlayer_native.process import exits
+from zlayer_native.client.http.client import Query
+from zlayer_native.client.http.connection import Remote
+from zlayer_native.client.http.paging import read_list
+from zlayer_native.client.http.paths import JOBS
+from zlayer_native.system.processes import exits
 
 app = options.new_app("Run jobs: single tasks, arrays, gangs and schedules.", group=True)
 
@@ -201,7 +201,7 @@ def get(
         zlayerd job get train.0
     """
     from zlayer_native.cli.following import backend_of, complete
-    from zlayer_native.inside.outputs import fetch
+    from zlayer_native.client.inside.outputs import fetch
 
     with remote.connect() as api:
         name, task = job_and_task(api, name, task)

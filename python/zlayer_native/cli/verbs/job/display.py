@@ -17,8 +17,8 @@ from zlayer_native.cli.verbs.service.display import (
     draw_reasons,
     version_note,
 )
-from zlayer_native.jobs import runs
-from zlayer_native.process import text
+from zlayer_native.model.jobs import runs
+from zlayer_native.model.text import text
 
 _STYLES = {"succeeded": "green", "running": "cyan", "queued": "yellow", "failed": "red"}
 

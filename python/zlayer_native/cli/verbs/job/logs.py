@@ -8,20 +8,20 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from zlayer_native.api_client.client import Api
-from zlayer_native.api_client.connection import Remote
 from zlayer_native.cli import options, output
 from zlayer_native.cli.output import Format
 from zlayer_native.cli.output.line_printer import LinePrinter
 from zlayer_native.cli.verbs.job.lookup import Name, Run, Task, job_and_task
 from zlayer_native.cli.verbs.service.logs import Since, Tail, print_blocks, print_waiting, since_ms
-from zlayer_native.jobs.output_reader import RunOutputReader
-from zlayer_native.jobs.restarts import is_restart_note
-from zlayer_native.process import exits
-from zlayer_native.services.lines import MISSING, Piece
+from zlayer_native.client.http.client import Api
+from zlayer_native.client.http.connection import Remote
+from zlayer_native.model.output.lines import MISSING, Piece
+from zlayer_native.model.output.restarts import is_restart_note
+from zlayer_native.model.output.run_reader import RunOutputReader
+from zlayer_native.system.processes import exits
 
 if TYPE_CHECKING:
-    from zlayer_native.jobs.output_part import RunOutput
+    from zlayer_native.model.output.run_part import RunOutput
 
 
 def logs(
@@ -86,7 +86,7 @@ def _labelled(block: Piece, form: Format) -> Piece:
 
 def parts(api: Api, name: str, reader: RunOutputReader, *, follow: bool) -> Iterator[RunOutput]:
     """Yield each part that the reader asks for; with `follow`, also while servers are away."""
-    from zlayer_native.api_client.blocking_backend import BlockingBackend, items_of
-    from zlayer_native.following.output import run_output
+    from zlayer_native.client.following.output import run_output
+    from zlayer_native.client.http.blocking_backend import BlockingBackend, items_of
 
     return items_of(run_output(BlockingBackend(api, output.note), name, reader, follow=follow))

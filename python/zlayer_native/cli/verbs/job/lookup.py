@@ -7,9 +7,9 @@ from typing import Annotated
 
 import typer
 
-from zlayer_native.api_client.client import Api
-from zlayer_native.api_client.paths import workload_path
 from zlayer_native.cli import options, suggestions
+from zlayer_native.client.http.client import Api
+from zlayer_native.client.http.paths import workload_path
 from zlayer_native.errors import ApiError
 
 Name = Annotated[

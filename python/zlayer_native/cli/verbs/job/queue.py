@@ -8,12 +8,12 @@ from typing import Annotated, Any
 
 import typer
 
-from zlayer_native.api_client.connection import Remote
 from zlayer_native.cli import options, output, projects
 from zlayer_native.cli.output import Cell, Format, resources, watching
 from zlayer_native.cli.output.health import advice_cell
-from zlayer_native.jobs.queue import joined, page_windows
-from zlayer_native.process import text
+from zlayer_native.client.http.connection import Remote
+from zlayer_native.model.jobs.queue import joined, page_windows
+from zlayer_native.model.text import text
 
 app = options.new_app()
 

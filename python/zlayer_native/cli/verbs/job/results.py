@@ -8,11 +8,11 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from zlayer_native.api_client.client import Api
 from zlayer_native.cli import output
 from zlayer_native.cli.verbs.job.lookup import path_of
+from zlayer_native.client.http.client import Api
 from zlayer_native.errors import ApiError, ZLayerError
-from zlayer_native.process import text
+from zlayer_native.model.text import text
 
 
 def note(
@@ -56,7 +56,7 @@ def note_short_life(api: Api, name: str) -> None:
 def fetch_here(api: Api, name: str, which: tuple[int, int], *, has_failed: bool) -> None:
     """Download the outputs of a run, given by its number and its count, to the current folder."""
     from zlayer_native.cli.following import backend_of, complete
-    from zlayer_native.inside.outputs import fetch
+    from zlayer_native.client.inside.outputs import fetch
 
     run, count = which
     try:

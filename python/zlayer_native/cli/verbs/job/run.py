@@ -22,7 +22,7 @@ from zlayer_native.cli.verbs.inside.unused_input import has_unused_input
 from zlayer_native.cli.verbs.job import local_files, results, run_keys
 from zlayer_native.cli.verbs.job.attached import AttachedRun, InteractiveRun
 from zlayer_native.cli.verbs.job.submitting import submit, uploaded
-from zlayer_native.config.labels import NAME_EXPECTED, is_name
+from zlayer_native.model.scalars.labels import NAME_EXPECTED, is_name
 
 app = options.new_app()
 
@@ -277,7 +277,7 @@ def run(
             output.plain_line(f"{chosen}: would run {count} task{'s' * (count != 1)}")
             return
         if inputs is not None:
-            from zlayer_native.api_client.artifacts import upload
+            from zlayer_native.client.http.artifacts import upload
 
             upload(api, inputs, lambda _: None)
         if detach:

@@ -10,13 +10,13 @@ from typing import Any
 
 import typer
 
-from zlayer_native.api_client.client import Api
-from zlayer_native.api_client.node_lookup import Directory
-from zlayer_native.api_client.paths import workload_path
 from zlayer_native.cli import options, output
+from zlayer_native.client.http.client import Api
+from zlayer_native.client.http.node_lookup import Directory
+from zlayer_native.client.http.paths import workload_path
 from zlayer_native.errors import ApiError
-from zlayer_native.process.limited_input import read_limited
-from zlayer_native.services import requirements_file
+from zlayer_native.model.workload import requirements_file
+from zlayer_native.system.files.limited_input import read_limited
 
 #: Keys that `--like` takes from a service, beside its variables.
 _OF_SERVICE = ("artifact", "requirements", "files", "user", "workdir", "umask", "os", "arch")
@@ -64,7 +64,7 @@ def inputs_of(file: Path | None, count: int) -> tuple[dict[str, Any], Any]:
     """Return the keys that say which tasks there are, and the file to upload for `--each`."""
     if file is None:
         return {"count": count}, None
-    from zlayer_native.services.inputs import pack_inputs, read_inputs
+    from zlayer_native.model.workload.inputs import pack_inputs, read_inputs
 
     if count != 1:
         raise typer.BadParameter("--each can't be combined with --count")

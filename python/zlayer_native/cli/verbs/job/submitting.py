@@ -7,12 +7,12 @@ from typing import Any, NamedTuple
 
 import typer
 
-from zlayer_native.api_client.client import Api
 from zlayer_native.cli.verbs.job.lookup import path_of
 from zlayer_native.cli.verbs.service.display import draw_notes
+from zlayer_native.client.http.client import Api
 from zlayer_native.errors import ApiError
-from zlayer_native.process import suggested
-from zlayer_native.process.exits import UNKNOWN_CODE
+from zlayer_native.model.text import suggested
+from zlayer_native.system.processes.exits import UNKNOWN_CODE
 
 #: The option of each key whose name differs.
 _OPTIONS = {
@@ -43,9 +43,9 @@ class Submitted(NamedTuple):
 
 def uploaded(api: Api, name: str, path: Path, *, dry_run: bool) -> dict[str, Any]:
     """Pack an artifact, and upload it or list its files; return its key."""
-    from zlayer_native.api_client.artifacts import admit
     from zlayer_native.cli.verbs.service import uploading
-    from zlayer_native.services.packing import pack
+    from zlayer_native.client.http.artifacts import admit
+    from zlayer_native.model.packing.packing import pack
 
     packed = pack(path, lambda contents: admit(api, contents))
     uploading.warn(name, packed)

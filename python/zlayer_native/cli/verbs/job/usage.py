@@ -8,10 +8,10 @@ from typing import Annotated, Any
 
 import typer
 
-from zlayer_native.api_client.connection import Remote
 from zlayer_native.cli import options, output, projects
 from zlayer_native.cli.output import Cell, Format
-from zlayer_native.process import text
+from zlayer_native.client.http.connection import Remote
+from zlayer_native.model.text import text
 
 app = options.new_app()
 

@@ -11,13 +11,14 @@ from typing import Any
 
 import typer
 
-from zlayer_native.api_client.client import Api
 from zlayer_native.cli import output
 from zlayer_native.cli.verbs.job import results
 from zlayer_native.cli.verbs.job.display import duration_ms
+from zlayer_native.client.http.client import Api
 from zlayer_native.errors import ApiError
-from zlayer_native.jobs import runs
-from zlayer_native.process import exits, text
+from zlayer_native.model.jobs import runs
+from zlayer_native.model.text import text
+from zlayer_native.system.processes import exits
 
 #: Seconds between two lines of progress where there is no terminal. Chosen: a short CI log.
 _LINE_SECS = 10.0
@@ -67,7 +68,7 @@ def states(
 ) -> Generator[dict[str, Any]]:
     """Yield a job now and after each change; after `timeout`, raise `ApiError`."""
     from zlayer_native.cli.following import backend_of, each
-    from zlayer_native.following.waits import Late, job_states
+    from zlayer_native.client.following.waits import Late, job_states
 
     try:
         yield from each(job_states(backend_of(api), name, run, timeout, **query))

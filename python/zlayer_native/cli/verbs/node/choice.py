@@ -13,12 +13,12 @@ from typing import Annotated, Any
 
 import typer
 
-from zlayer_native.api_client.client import Api
-from zlayer_native.api_client.node_lookup import Directory, State, list_nodes
 from zlayer_native.cli import output, suggestions
 from zlayer_native.cli.output import Format
+from zlayer_native.client.http.client import Api
+from zlayer_native.client.http.node_lookup import Directory, State, list_nodes
 from zlayer_native.errors import ApiError
-from zlayer_native.process import exits
+from zlayer_native.system.processes import exits
 
 Node = dict[str, Any]
 #: Finds what an argument names.

@@ -7,14 +7,14 @@ from typing import Annotated, Any
 
 import typer
 
-from zlayer_native.api_client.connection import Remote
-from zlayer_native.api_client.node_lookup import Directory, list_clients
-from zlayer_native.api_client.paths import NODES
 from zlayer_native.cli import options, suggestions
 from zlayer_native.cli.output import Cell, Format, watching
 from zlayer_native.cli.output.listing import Listing
 from zlayer_native.cli.verbs.node.choice import Node, NodeChoice, change_each, id_and_name
-from zlayer_native.process import text
+from zlayer_native.client.http.connection import Remote
+from zlayer_native.client.http.node_lookup import Directory, list_clients
+from zlayer_native.client.http.paths import NODES
+from zlayer_native.model.text import text
 
 app = options.new_app(
     "List and remove clients: programs that use the cluster but are not nodes.", group=True

@@ -8,8 +8,6 @@ from dataclasses import replace
 from functools import partial
 from typing import Annotated, Any
 
-from zlayer_native.api_client.connection import Remote
-from zlayer_native.api_client.node_lookup import cluster_time_ms, list_nodes
 from zlayer_native.cli import compat, options, output
 from zlayer_native.cli.output import Cell, Format, watching
 from zlayer_native.cli.output.health import health_cell, verdict_cell
@@ -26,7 +24,9 @@ from zlayer_native.cli.verbs.node.grants import grant, ungrant
 from zlayer_native.cli.verbs.node.placement import cordon, drain, label, uncordon, undrain, unlabel
 from zlayer_native.cli.verbs.node.removal import prune, remove
 from zlayer_native.cli.verbs.node.rename import rename
-from zlayer_native.process import text
+from zlayer_native.client.http.connection import Remote
+from zlayer_native.client.http.node_lookup import cluster_time_ms, list_nodes
+from zlayer_native.model.text import text
 
 app = options.new_app("List, inspect, drain and remove nodes.", group=True)
 

@@ -6,9 +6,6 @@ from typing import Annotated, Any
 
 import typer
 
-from zlayer_native.api_client.connection import Remote
-from zlayer_native.api_client.node_lookup import Directory
-from zlayer_native.api_client.paths import NODES
 from zlayer_native.cli import options, suggestions
 from zlayer_native.cli.output import Format
 from zlayer_native.cli.verbs.node.choice import (
@@ -20,7 +17,10 @@ from zlayer_native.cli.verbs.node.choice import (
     named,
     split,
 )
-from zlayer_native.config.grants import GRANT_FORMS
+from zlayer_native.client.http.connection import Remote
+from zlayer_native.client.http.node_lookup import Directory
+from zlayer_native.client.http.paths import NODES
+from zlayer_native.model.scalars.grants import GRANT_FORMS
 
 _Words = Annotated[
     list[str],

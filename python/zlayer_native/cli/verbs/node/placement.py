@@ -7,9 +7,6 @@ from typing import Annotated, Any
 
 import typer
 
-from zlayer_native.api_client.client import Api
-from zlayer_native.api_client.connection import Remote
-from zlayer_native.api_client.paths import NODES
 from zlayer_native.cli import options, output, suggestions
 from zlayer_native.cli.output import Format
 from zlayer_native.cli.verbs.node.choice import (
@@ -23,7 +20,10 @@ from zlayer_native.cli.verbs.node.choice import (
     named,
     split,
 )
-from zlayer_native.process import exits
+from zlayer_native.client.http.client import Api
+from zlayer_native.client.http.connection import Remote
+from zlayer_native.client.http.paths import NODES
+from zlayer_native.system.processes import exits
 
 
 def drain(
@@ -91,7 +91,7 @@ def drain(
 def _wait_until_empty(api: Api, nodes: list[dict[str, Any]], limit: int | None) -> bool:
     """Wait until no replica is left on the nodes; return whether that came in time."""
     from zlayer_native.cli.following import backend_of, each
-    from zlayer_native.following.waits import Late, busy_nodes
+    from zlayer_native.client.following.waits import Late, busy_nodes
 
     told, ids = "", [int(node["id"]) for node in nodes]
     with suppress(Late), closing(each(busy_nodes(backend_of(api), ids, limit))) as looks:

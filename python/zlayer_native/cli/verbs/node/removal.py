@@ -6,10 +6,6 @@ from typing import Annotated, Any
 
 import typer
 
-from zlayer_native.api_client.client import Api
-from zlayer_native.api_client.connection import Remote
-from zlayer_native.api_client.node_lookup import FRESH, State, cluster_time_ms
-from zlayer_native.api_client.paths import NODES, VOLUMES
 from zlayer_native.cli import options, output
 from zlayer_native.cli.output import Format
 from zlayer_native.cli.output.confirm import check_can_ask, confirm
@@ -24,8 +20,12 @@ from zlayer_native.cli.verbs.node.choice import (
     id_and_name,
     named,
 )
+from zlayer_native.client.http.client import Api
+from zlayer_native.client.http.connection import Remote
+from zlayer_native.client.http.node_lookup import FRESH, State, cluster_time_ms
+from zlayer_native.client.http.paths import NODES, VOLUMES
 from zlayer_native.errors import ApiError
-from zlayer_native.process import text
+from zlayer_native.model.text import text
 
 _DryRun = Annotated[
     bool,

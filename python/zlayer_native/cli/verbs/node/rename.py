@@ -6,12 +6,12 @@ from typing import Annotated
 
 import typer
 
-from zlayer_native.api_client.connection import Remote
-from zlayer_native.api_client.node_lookup import Directory
-from zlayer_native.api_client.paths import NODES
 from zlayer_native.cli import options, output, suggestions
 from zlayer_native.cli.output import Format
 from zlayer_native.cli.verbs.node.choice import named
+from zlayer_native.client.http.connection import Remote
+from zlayer_native.client.http.node_lookup import Directory
+from zlayer_native.client.http.paths import NODES
 
 
 def rename(

@@ -7,13 +7,13 @@ import shutil
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from zlayer_native.api_client.client import Api
-from zlayer_native.api_client.paths import ARTIFACTS
 from zlayer_native.cli import output
+from zlayer_native.client.following.backend import is_passing
+from zlayer_native.client.http.client import Api
+from zlayer_native.client.http.paths import ARTIFACTS
 from zlayer_native.errors import ApiError, ConfigError
-from zlayer_native.following.backend import is_passing
-from zlayer_native.process import text
-from zlayer_native.process.new_file import NewFile
+from zlayer_native.model.text import text
+from zlayer_native.system.files.new_file import NewFile
 
 _HASH_NAME = "[0-9a-f]" * 64
 

@@ -8,7 +8,6 @@ from typing import Annotated, Any
 
 import typer
 
-from zlayer_native.api_client.connection import Remote
 from zlayer_native.cli import options, output, suggestions
 from zlayer_native.cli.connection_options import DefaultTimeout
 from zlayer_native.cli.output import Cell, Format, watching
@@ -17,7 +16,8 @@ from zlayer_native.cli.output.health import health_cell, reason_cell
 from zlayer_native.cli.verbs.raft.feature_level import app as feature_level
 from zlayer_native.cli.verbs.raft.snapshot import app as snapshot
 from zlayer_native.cli.verbs.raft.stopped_server import StoppedServer
-from zlayer_native.process import text
+from zlayer_native.client.http.connection import Remote
+from zlayer_native.model.text import text
 
 RAFT = "/api/v1/raft"
 

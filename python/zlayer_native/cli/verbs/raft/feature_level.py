@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Any
 
-from zlayer_native.api_client.connection import Remote
 from zlayer_native.cli import options, output
 from zlayer_native.cli.output import Cell, Format
+from zlayer_native.client.http.connection import Remote
 
 app = options.new_app(
     "Show, hold or release the feature level, which controls rollback after an upgrade.", group=True

@@ -9,17 +9,17 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from zlayer_native._bridge.backup import inspect_backup, read_trust, resume_backup
-from zlayer_native._bridge.generated.admin import BackupHeader
 from zlayer_native._bridge.recover import recover_alone, stopped_members
 from zlayer_native.cli.verbs.raft.stopped_server import StoppedServer
-from zlayer_native.config.addresses import is_loopback, is_wildcard, split
-from zlayer_native.enroll.address_race import first_of, ips_of
-from zlayer_native.enroll.joined_server import JoinedServer
 from zlayer_native.errors import ConfigError
-from zlayer_native.identity import files
-from zlayer_native.identity.authority_files import CA_PEM, is_there, read_cluster_id
-from zlayer_native.identity.certificate import parse_pem
-from zlayer_native.time_limits import time_limit
+from zlayer_native.model.generated.admin import BackupHeader
+from zlayer_native.model.scalars.addresses import is_loopback, is_wildcard, split
+from zlayer_native.node.enroll.joined_server import JoinedServer
+from zlayer_native.node.identity.authority_files import CA_PEM, is_there, read_cluster_id
+from zlayer_native.node.identity.certificate import parse_pem
+from zlayer_native.system.files import private_files as files
+from zlayer_native.system.network.address_race import first_of, ips_of
+from zlayer_native.system.time_limits import time_limit
 
 #: Seconds to wait for another server to accept a connection.
 _CONNECT_SECS = 3.0

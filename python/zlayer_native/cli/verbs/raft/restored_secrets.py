@@ -5,15 +5,15 @@ from __future__ import annotations
 from pathlib import Path
 
 from zlayer_native._bridge.backup import read_secrets
-from zlayer_native._bridge.generated.admin import SecretRecord
-from zlayer_native._bridge.generated.commands import SealedSecret
-from zlayer_native.config import CaConfig
+from zlayer_native.api.operations.secret_key import SecretKey
 from zlayer_native.errors import ConfigError, IdentityError
-from zlayer_native.identity.authority import Authority
-from zlayer_native.identity.key_file import KEY_FILE_BYTES_MAX, open_key_file
-from zlayer_native.identity.passphrase import read_passphrase
-from zlayer_native.identity.secret_key import SecretKey
-from zlayer_native.process.limited_input import read_limited
+from zlayer_native.model.generated.admin import SecretRecord
+from zlayer_native.model.generated.commands import SealedSecret
+from zlayer_native.node.config import CaConfig
+from zlayer_native.node.identity.authority import Authority
+from zlayer_native.node.identity.key_file import KEY_FILE_BYTES_MAX, open_key_file
+from zlayer_native.node.identity.passphrase import read_passphrase
+from zlayer_native.system.files.limited_input import read_limited
 
 
 class RestoredSecrets:

@@ -6,9 +6,9 @@ from collections.abc import Collection, Sequence
 from pathlib import Path
 
 from zlayer_native.cli import output
-from zlayer_native.config.projects import shown
 from zlayer_native.errors import ConfigError
-from zlayer_native.process import text
+from zlayer_native.model.scalars.projects import shown
+from zlayer_native.model.text import text
 
 #: Services or jobs that a message names; the others are counted.
 _NAMED_MAX = 10

@@ -10,7 +10,7 @@ from zlayer_native.cli.verbs.raft.restored_work import volumes_of
 from zlayer_native.errors import CoreError
 
 if TYPE_CHECKING:
-    from zlayer_native._bridge.generated.admin import BackupHeader
+    from zlayer_native.model.generated.admin import BackupHeader
 
 
 def checked(file: Path) -> BackupHeader:

@@ -12,20 +12,20 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from zlayer_native.api_client.client import Api
-from zlayer_native.api_client.connection import Remote
 from zlayer_native.cli import options, output
 from zlayer_native.cli.connection_options import DefaultTimeout
 from zlayer_native.cli.output import Cell, Format
 from zlayer_native.cli.verbs.raft import backup_artifacts, saved_backup
 from zlayer_native.cli.verbs.raft.restored_work import RestoredWork, volumes_of
 from zlayer_native.cli.verbs.raft.stopped_server import StoppedServer
+from zlayer_native.client.http.client import Api
+from zlayer_native.client.http.connection import Remote
 from zlayer_native.errors import ConfigError, ZLayerError
-from zlayer_native.process import text
-from zlayer_native.process.limited_input import opened
+from zlayer_native.model.text import text
+from zlayer_native.system.files.limited_input import opened
 
 if TYPE_CHECKING:
-    from zlayer_native._bridge.generated.admin import BackupHeader
+    from zlayer_native.model.generated.admin import BackupHeader
 
 app = options.new_app("Save, inspect and restore backups.", group=True)
 
@@ -311,10 +311,10 @@ def _restore(
 ) -> None:
     from zlayer_native._bridge.backup import restore_backup
     from zlayer_native.cli.verbs.raft.restored_secrets import RestoredSecrets
-    from zlayer_native.daemon.admin_token import api_tokens
-    from zlayer_native.identity import files
-    from zlayer_native.identity.authority import Authority
-    from zlayer_native.identity.names import new_cluster_id
+    from zlayer_native.node.daemon.admin_token import api_tokens
+    from zlayer_native.node.identity.authority import Authority
+    from zlayer_native.node.identity.names import new_cluster_id
+    from zlayer_native.system.files import private_files as files
 
     header, data_dir = _inspect(file), server.data_dir
     new_id = cluster_id or new_cluster_id()

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from zlayer_native.config import CaConfig
+    from zlayer_native.node.config import CaConfig
 
 
 @dataclass(frozen=True)
@@ -31,7 +31,7 @@ class StoppedServer:
             ConfigError: the configuration can't be used.
         """
         from zlayer_native.cli.verbs.daemons.server import single_server_defaults
-        from zlayer_native.daemon.settings import is_chosen, resolved
+        from zlayer_native.node.daemon.settings import is_chosen, resolved
 
         found = resolved(config, {"data_dir": str(data_dir)}, implied=single_server_defaults())
         cluster = found.config.cluster

@@ -7,7 +7,6 @@ from typing import Annotated
 
 import typer
 
-from zlayer_native.api_client.connection import Remote
 from zlayer_native.cli import options, output, suggestions
 from zlayer_native.cli.connection_options import ChangingRemote
 from zlayer_native.cli.output import Format
@@ -21,6 +20,7 @@ from zlayer_native.cli.verbs.service.lookup import (
     wait_until_done,
     wait_until_gone,
 )
+from zlayer_native.client.http.connection import Remote
 
 _SCALE = re.compile(r"(?P<name>[^=]+)=(?P<sign>[-+]?)(?P<count>[0-9]{1,6})")
 

@@ -8,7 +8,6 @@ from typing import Annotated, Any
 
 import typer
 
-from zlayer_native.api_client.connection import Remote
 from zlayer_native.cli import options, output, projects
 from zlayer_native.cli.output import Cell, Format, watching
 from zlayer_native.cli.output.health import verdict_cell
@@ -28,8 +27,9 @@ from zlayer_native.cli.verbs.service.endpoints import endpoints
 from zlayer_native.cli.verbs.service.file import apply, diff
 from zlayer_native.cli.verbs.service.logs import logs
 from zlayer_native.cli.verbs.service.lookup import Name, list_services, path_of
-from zlayer_native.config.reporting.origins import dotted, leaves
-from zlayer_native.process import text
+from zlayer_native.client.http.connection import Remote
+from zlayer_native.model.reporting.origins import dotted, leaves
+from zlayer_native.model.text import text
 
 app = options.new_app("Deploy services and manage their replicas.", group=True)
 

@@ -9,8 +9,8 @@ from zlayer_native.cli import output
 from zlayer_native.cli.output import Cell, Format
 from zlayer_native.cli.output.health import health_cell, reason_cell, verdict_cell
 from zlayer_native.cli.output.listing import Listing
-from zlayer_native.process import text
-from zlayer_native.services.rollout import reason_text
+from zlayer_native.model.services.rollout import reason_text
+from zlayer_native.model.text import text
 
 _STYLES = {
     "running": "green",

@@ -12,11 +12,11 @@ from typing import Annotated, Any
 
 import typer
 
-from zlayer_native.api_client.connection import Remote
-from zlayer_native.api_client.endpoint_stream import follow_endpoints
 from zlayer_native.cli import options, output
 from zlayer_native.cli.output import Cell, Format
 from zlayer_native.cli.verbs.service.lookup import Name, path_of
+from zlayer_native.client.http.connection import Remote
+from zlayer_native.client.http.endpoint_stream import follow_endpoints
 from zlayer_native.errors import ZLayerError
 
 #: Seconds until a command that failed is run again, first and longest. Chosen.

@@ -9,10 +9,6 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from zlayer_native.api_client import artifacts
-from zlayer_native.api_client.client import Api
-from zlayer_native.api_client.connection import Remote
-from zlayer_native.api_client.paths import SECRETS
 from zlayer_native.cli import options, output
 from zlayer_native.cli.connection_options import ChangingRemote
 from zlayer_native.cli.output import Format
@@ -24,12 +20,16 @@ from zlayer_native.cli.verbs.service.lookup import (
     path_of,
     wait_until_done,
 )
+from zlayer_native.client.http import artifacts
+from zlayer_native.client.http.client import Api
+from zlayer_native.client.http.connection import Remote
+from zlayer_native.client.http.paths import SECRETS
 from zlayer_native.errors import ApiError, ZLayerError
-from zlayer_native.process import exits
+from zlayer_native.system.processes import exits
 
 if TYPE_CHECKING:
-    from zlayer_native.services.reading import Declared
-    from zlayer_native.services.workload import W
+    from zlayer_native.model.services.reading import Declared
+    from zlayer_native.model.workload.workload import W
 
 #: Services that a message names.
 _NAMED_MAX = 10
@@ -82,8 +82,8 @@ def apply(
         zlayerd service apply -f web.yaml --wait
         zlayerd service apply -f db.yaml -f services/ --dry-run
     """
-    from zlayer_native.services import Service
-    from zlayer_native.services.reading import read_declared
+    from zlayer_native.model.services import Service
+    from zlayer_native.model.services.reading import read_declared
 
     seconds = options.seconds(timeout, "--timeout")
     if dry_run and wait:
@@ -121,7 +121,7 @@ def apply_each(
         form: the format; a document with all answers is printed at the end.
         force: a changed job may cancel the queued runs of other owners.
     """
-    from zlayer_native.services.local_files import resolve, resolve_inputs
+    from zlayer_native.model.documents.local_files import resolve, resolve_inputs
 
     resolved = [resolve(one.service, functools.partial(artifacts.admit, api)) for one in read]
     names = [one.service.name for one in read]
@@ -157,7 +157,7 @@ def apply_each(
 
 def _check_secrets(api: Api, read: list[Declared[W]]) -> None:
     """Report the secrets that the cluster lacks, with their lines, before anything is applied."""
-    from zlayer_native.services.reading import check_secrets
+    from zlayer_native.model.services.reading import check_secrets
 
     check_secrets(read, lambda: {item["name"] for item in api.get(SECRETS)["items"]})
 
@@ -186,10 +186,10 @@ def diff(remote: ChangingRemote, file: _Files) -> None:
 
 def _print_differences(files: list[str], remote: Remote) -> list[str]:
     """Print how the file and the cluster differ; return the names of the services that do."""
-    from zlayer_native.applications.diff import difference
-    from zlayer_native.services import Service, normalized
-    from zlayer_native.services.local_files import resolve
-    from zlayer_native.services.reading import read_declared
+    from zlayer_native.model.applications.diff import difference
+    from zlayer_native.model.documents.local_files import resolve
+    from zlayer_native.model.services import Service, normalized
+    from zlayer_native.model.services.reading import read_declared
 
     differing = []
     declared = read_declared(files, Service)

@@ -5,9 +5,9 @@ from __future__ import annotations
 import json
 from typing import Any
 
-from zlayer_native.process.text import size, span
+from zlayer_native.model.output.lines import ENDED
+from zlayer_native.model.text.text import size, span
 from zlayer_native.replicas.status import exit_text
-from zlayer_native.services.lines import ENDED
 
 
 def readable(lines: str) -> str:

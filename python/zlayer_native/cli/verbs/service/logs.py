@@ -10,15 +10,15 @@ from typing import Annotated
 
 import typer
 
-from zlayer_native.api_client.connection import Remote
 from zlayer_native.cli import options, output, suggestions
 from zlayer_native.cli.output import Format
 from zlayer_native.cli.output.line_printer import LinePrinter
 from zlayer_native.cli.verbs.service.guard_notes import readable
+from zlayer_native.client.http.connection import Remote
 from zlayer_native.errors import ZLayerError
-from zlayer_native.process import exits
-from zlayer_native.services.lines import MISSING, Piece, is_progress_bar, lines_of
-from zlayer_native.services.output_reader import TAIL_MAX, OutputReader
+from zlayer_native.model.output.lines import MISSING, Piece, is_progress_bar, lines_of
+from zlayer_native.model.output.service_reader import TAIL_MAX, OutputReader
+from zlayer_native.system.processes import exits
 
 Since = Annotated[
     str | None,
@@ -76,7 +76,7 @@ def logs(
         zlayerd service logs web mail --follow --tail 20
     """
     from zlayer_native.cli.following import backend_of, each
-    from zlayer_native.following.output import merged, service_output
+    from zlayer_native.client.following.output import merged, service_output
 
     which = {"since_ms": since and since_ms(since), "slot": replica, "previous": previous}
     readers = [(name, OutputReader(tail)) for name in dict.fromkeys(names)]

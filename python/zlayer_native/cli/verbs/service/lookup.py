@@ -8,14 +8,15 @@ from typing import Annotated, Any
 
 import typer
 
-from zlayer_native.api_client.client import Api
-from zlayer_native.api_client.paging import read_list
-from zlayer_native.api_client.paths import SERVICES, workload_path
 from zlayer_native.cli import output, projects, suggestions
 from zlayer_native.cli.verbs.service.replica_causes import ReplicaCauses
+from zlayer_native.client.http.client import Api
+from zlayer_native.client.http.paging import read_list
+from zlayer_native.client.http.paths import SERVICES, workload_path
 from zlayer_native.errors import ApiError
-from zlayer_native.process import exits, text
-from zlayer_native.services import rollout
+from zlayer_native.model.services import rollout
+from zlayer_native.model.text import text
+from zlayer_native.system.processes import exits
 
 Name = Annotated[
     str,
@@ -110,7 +111,7 @@ def _states(
 ) -> Generator[dict[str, Any]]:
     """Yield a service now and after each change; after `timeout`, call `on_late` and raise."""
     from zlayer_native.cli.following import backend_of, each
-    from zlayer_native.following.waits import Late, service_states
+    from zlayer_native.client.following.waits import Late, service_states
 
     try:
         yield from each(service_states(backend_of(api), name, timeout))

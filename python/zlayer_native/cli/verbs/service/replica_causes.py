@@ -8,12 +8,12 @@ from collections import deque
 from collections.abc import Mapping
 from typing import Any
 
-from zlayer_native.api_client.client import Api
 from zlayer_native.cli import output
+from zlayer_native.client.http.client import Api
 from zlayer_native.errors import ApiError
-from zlayer_native.process import text
-from zlayer_native.services import rollout
-from zlayer_native.services.lines import OutputLines, Piece
+from zlayer_native.model.output.lines import OutputLines, Piece
+from zlayer_native.model.services import rollout
+from zlayer_native.model.text import text
 
 #: Different causes that one wait shows, and the lines of output for each. Chosen: a screenful.
 _CAUSES_MAX, _LINES_MAX = 5, 10

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from zlayer_native.api_client import artifacts
-from zlayer_native.api_client.client import Api
 from zlayer_native.cli import output
 from zlayer_native.cli.output.transfer import transfer_bar
-from zlayer_native.process import text
+from zlayer_native.client.http import artifacts
+from zlayer_native.client.http.client import Api
+from zlayer_native.model.text import text
 
 if TYPE_CHECKING:
-    from zlayer_native.services.packing import Packed
+    from zlayer_native.model.packing.packing import Packed
 
 
 def warn(label: str, packed: Packed) -> None:

@@ -23,10 +23,10 @@ from typing import Any
 import psutil
 import typer
 
-from zlayer_native.api_client.held_lock import HeldLock
 from zlayer_native.cli import output
+from zlayer_native.client.http.held_lock import HeldLock
 from zlayer_native.errors import ZLayerError
-from zlayer_native.process import exits
+from zlayer_native.system.processes import exits
 
 #: Signals that the command gets in place of this process.
 _PASSED_ON = (

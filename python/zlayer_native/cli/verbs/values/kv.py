@@ -12,15 +12,15 @@ from typing import Annotated, Any
 
 import typer
 
-from zlayer_native.api_client.client import Api
-from zlayer_native.api_client.connection import Remote
-from zlayer_native.api_client.paths import VALUES, value_path
 from zlayer_native.cli import options, output, suggestions
 from zlayer_native.cli.output import Cell, Format, watching
 from zlayer_native.cli.output.listing import Listing
 from zlayer_native.cli.verbs.values.value_changes import follow_values
+from zlayer_native.client.http.client import Api
+from zlayer_native.client.http.connection import Remote
+from zlayer_native.client.http.paths import VALUES, value_path
 from zlayer_native.errors import ApiError
-from zlayer_native.process.limited_input import read_limited
+from zlayer_native.system.files.limited_input import read_limited
 
 app = options.new_app("Read, write and watch keys and values.", group=True)
 

@@ -10,12 +10,12 @@ from typing import Annotated
 
 import typer
 
-from zlayer_native.api_client.connection import Remote
-from zlayer_native.api_client.held_lock import LockTaken, acquire
 from zlayer_native.cli import options, output
 from zlayer_native.cli.verbs.values.guarded_command import GuardedCommand
-from zlayer_native.process import exits
+from zlayer_native.client.http.connection import Remote
+from zlayer_native.client.http.held_lock import LockTaken, acquire
 from zlayer_native.replicas.guard_program import find_guard
+from zlayer_native.system.processes import exits
 
 _Name = Annotated[
     str,

@@ -5,15 +5,15 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, cast
 
-from zlayer_native.api_client.client import Api
-from zlayer_native.api_client.event_stream import follow
-from zlayer_native.api_client.paths import VALUES
 from zlayer_native.cli import output
-from zlayer_native.cluster.known_values import KnownValues
+from zlayer_native.client.coordination.known_values import KnownValues
+from zlayer_native.client.http.client import Api
+from zlayer_native.client.http.event_stream import follow
+from zlayer_native.client.http.paths import VALUES
 from zlayer_native.errors import ApiError
 
 if TYPE_CHECKING:
-    from zlayer_native._bridge.generated.coordination import ValueChange
+    from zlayer_native.model.generated.coordination import ValueChange
 
 _CHANGES = ("put", "deleted")
 

@@ -1,0 +1,1 @@
+"""The form of requests and answers: parameters, bodies, headers and problems."""

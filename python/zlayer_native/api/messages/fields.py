@@ -1,0 +1,181 @@
+"""Types of the fields of requests: each has its schema, and says what it expected.
+
+`Annotated[int, Whole(1, 999)]` refuses another value with "expected a whole number from 1 to 999".
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Annotated, Any, TypeVar, get_args
+
+from pydantic import (
+    AfterValidator,
+    BaseModel,
+    Field,
+    GetCoreSchemaHandler,
+    GetJsonSchemaHandler,
+    Strict,
+    ValidationError,
+)
+from pydantic_core import PydanticCustomError, core_schema
+
+from zlayer_native.model.scalars import addresses, grants, labels, projects
+
+if TYPE_CHECKING:  # Loading it takes a start of the server 20 ms.
+    from pydantic.json_schema import JsonSchemaValue
+
+#: Largest id of a node, and largest revision.
+ID_MAX = (1 << 63) - 1
+
+_Words = TypeVar("_Words")
+
+
+@dataclass(frozen=True)
+class Expected:
+    """Annotation: what the refusal of another value says in place of pydantic's words."""
+
+    text: str
+
+    def __get_pydantic_core_schema__(
+        self, source: Any, handler: GetCoreSchemaHandler
+    ) -> core_schema.CoreSchema:
+        """Make the schema."""
+        return self.wrapped(handler(source))
+
+    def wrapped(self, schema: core_schema.CoreSchema) -> core_schema.CoreSchema:
+        """Return the schema with another message."""
+        return core_schema.no_info_wrap_validator_function(self._check, schema)
+
+    def _check(self, value: object, check: Callable[[object], object]) -> object:
+        try:
+            return check(value)
+        except ValidationError as error:
+            if error.errors(include_url=False, include_input=False)[0]["loc"]:
+                raise  # Something inside is wrong, and says so by itself.
+            raise expected(self.text) from None
+
+
+@dataclass(frozen=True)
+class Whole:
+    """Annotation: a whole number, `low..=high`."""
+
+    low: int
+    high: int
+
+    def __get_pydantic_core_schema__(
+        self, source: Any, handler: GetCoreSchemaHandler
+    ) -> core_schema.CoreSchema:
+        """Make the schema. None stands for a field that is left out; a request can't say it."""
+        number = core_schema.int_schema(strict=True, ge=self.low, le=self.high)
+        return Expected(f"a whole number from {self.low} to {self.high}").wrapped(number)
+
+
+class _OneOf:
+    """Annotation of a `Literal`: the refusal of another value lists its words."""
+
+    def __get_pydantic_core_schema__(
+        self, source: Any, handler: GetCoreSchemaHandler
+    ) -> core_schema.CoreSchema:
+        return Expected(f"one of {', '.join(get_args(source))}").wrapped(handler(source))
+
+
+@dataclass(frozen=True)
+class DocumentedAs:
+    """Annotation: the OpenAPI document has this model for the value, with no field required."""
+
+    model: type[BaseModel]
+
+    def __get_pydantic_core_schema__(
+        self, _: Any, handler: GetCoreSchemaHandler
+    ) -> core_schema.CoreSchema:
+        """Make the schema of the model."""
+        return handler.generate_schema(self.model)
+
+    def __get_pydantic_json_schema__(
+        self, schema: core_schema.CoreSchema, handler: GetJsonSchemaHandler
+    ) -> JsonSchemaValue:
+        """Make the JSON schema of the model."""
+        made = handler(schema)
+        handler.resolve_ref_schema(made).pop("required", None)
+        return made
+
+
+def expected(text: str, why: str = "") -> PydanticCustomError:
+    """Build the error of a value that is not what was expected."""
+    return PydanticCustomError("expected", "{why}expected {text}", {"text": text, "why": why})
+
+
+def _only(is_right: Callable[[str], bool]) -> AfterValidator:
+    def check(text: str) -> str:
+        if not is_right(text):
+            raise ValueError
+        return text
+
+    return AfterValidator(check)
+
+
+def _each_once(keys: list[str]) -> list[str]:
+    if len(set(keys)) != len(keys):
+        raise ValueError
+    return keys
+
+
+def _address(text: str) -> str:
+    try:
+        return addresses.parse_dial(text)
+    except ValueError as error:
+        raise expected(addresses.EXPECTED_DIAL, f"{error}: ") from None
+
+
+#: Any number of the words of a `Literal`, as in `SomeOf[NodeState]`.
+SomeOf = list[Annotated[_Words, _OneOf()]]
+Switch = Annotated[bool, Strict(), Expected("true or false")]
+Name = Annotated[
+    str,
+    _only(labels.is_name),
+    Field(json_schema_extra={"pattern": f"^{labels.NAME_PATTERN}$"}),
+    Expected(labels.NAME_EXPECTED),
+]
+ProjectName = Annotated[
+    str,
+    _only(projects.is_project_name),
+    Field(json_schema_extra={"pattern": f"^{projects.PROJECT_PATTERN}$"}),
+    Expected(projects.PROJECT_EXPECTED),
+]
+NameOrEmpty = Annotated[
+    str,
+    _only(lambda text: not text or labels.is_name(text)),
+    Field(json_schema_extra={"pattern": f"^({labels.NAME_PATTERN})?$"}),
+    Expected(labels.NAME_EXPECTED),
+]
+QualifiedOrEmpty = Annotated[
+    str,
+    _only(lambda text: not text or projects.is_qualified(text)),
+    Field(
+        json_schema_extra={
+            "pattern": rf"^(({projects.PROJECT_PATTERN}\.\.)?{labels.NAME_PATTERN})?$"
+        }
+    ),
+    Expected(labels.NAME_EXPECTED),
+]
+LabelKey = Annotated[str, _only(labels.is_label_key), Expected(labels.KEY_EXPECTED)]
+LabelValue = Annotated[str, _only(labels.is_label_value), Expected(labels.VALUE_EXPECTED)]
+Labels = Annotated[
+    dict[LabelKey, LabelValue],
+    Field(max_length=labels.LABELS_MAX),
+    Expected(f"an object of at most {labels.LABELS_MAX} labels"),
+]
+LabelKeys = Annotated[
+    list[LabelKey],
+    Field(max_length=labels.LABELS_MAX, json_schema_extra={"uniqueItems": True}),
+    AfterValidator(_each_once),
+    Expected(f"a list of at most {labels.LABELS_MAX} label keys, each once"),
+]
+Grants = Annotated[
+    list[Annotated[str, _only(grants.is_grant), Expected(grants.GRANT_EXPECTED)]],
+    Field(max_length=grants.GRANTS_MAX, json_schema_extra={"uniqueItems": True}),
+    AfterValidator(_each_once),
+    Expected(f"a list of at most {grants.GRANTS_MAX} grants, each once"),
+]
+DialAddress = Annotated[Annotated[str, Expected(addresses.EXPECTED_DIAL)], AfterValidator(_address)]

@@ -1,0 +1,146 @@
+"""Strict reading of requests as their models: a wrong or unknown field is named, none guessed."""
+
+from __future__ import annotations
+
+import json
+from typing import Annotated, Any, TypeVar, get_args, get_origin
+
+from pydantic import BaseModel, ConfigDict, ValidationError
+from starlette.requests import Request
+
+from zlayer_native.api.messages.fields import Switch, Whole
+from zlayer_native.api.messages.problem import Problem
+
+#: Items of one page: default and most. Chosen: a page of nodes stays below 1 MiB.
+PAGE_DEFAULT, PAGE_MAX = 100, 1000
+
+#: The parameter that every route takes; `access` reads it.
+PROJECT_PARAMETER = "project"
+
+_SWITCH = {"true": True, "false": False}
+
+#: Models are built at the first request: a server that starts does not wait for them.
+_CONFIG = ConfigDict(extra="forbid", frozen=True, defer_build=True)
+
+M = TypeVar("M", bound=BaseModel)
+
+
+class Parameters(BaseModel):
+    """Base of the models of queries. One that is a list may be given more than once."""
+
+    model_config = _CONFIG
+
+
+class Body(BaseModel):
+    """Base of the models of JSON bodies."""
+
+    model_config = _CONFIG
+
+
+class Page(Parameters):
+    """Parameters of lists that come in pages."""
+
+    #: Maximum number of items per page.
+    limit: Annotated[int, Whole(1, PAGE_MAX)] = PAGE_DEFAULT
+
+
+class AcrossProjects(Parameters):
+    """Parameters of lists that cover `default` unless a project is named."""
+
+    #: Cover all projects that the token may see. Names outside `default` are then `PROJECT..NAME`;
+    #: a project's token gets its own project, as without this.
+    all_projects: Switch = False
+
+
+def invalid_field(field: str, why: str) -> Problem:
+    """Make the problem of a field that can't be used."""
+    return Problem(400, "invalid_request", f"{field}: {why}")
+
+
+def read_query(request: Request, model: type[M]) -> M:
+    """Read the query. Unknown parameters are refused, since a typo would be ignored silently."""
+    fields = {field.alias or name: field for name, field in model.model_fields.items()}
+    found: dict[str, Any] = {}
+    for name, text in request.query_params.multi_items():
+        if name == PROJECT_PARAMETER:
+            continue
+        if name not in fields:
+            is_in_project = "project" in request.scope["state"]
+            valid = ", ".join([*fields, *[PROJECT_PARAMETER] * is_in_project]) or "none"
+            raise invalid_field(name[:64], f"unknown parameter; valid parameters: {valid}")
+        kind = fields[name].annotation
+        if get_origin(kind) is list:
+            found.setdefault(name, []).append(text)
+        elif name in found:
+            raise invalid_field(name, "given twice")
+        else:
+            found[name] = _value(text, (kind, *get_args(kind)))
+    return _checked(model, found)
+
+
+def _value(text: str, kinds: tuple[Any, ...]) -> object:
+    """Return what the text stands for in a parameter of these types; else the text."""
+    if bool in kinds:
+        return _SWITCH.get(text, text)
+    is_number = int in kinds and text.isascii() and text.isdigit() and len(text) <= 20
+    return int(text) if is_number else text
+
+
+async def read_body(request: Request, model: type[M]) -> M:
+    """Read the body, a JSON object with the fields of the model."""
+    fields = model.model_fields
+    document = await read_object(request)
+    check_fields(document, *fields)
+    # What is missing is refused as null is: with what was expected.
+    missing = {name: None for name, field in fields.items() if field.is_required()}
+    return _checked(model, missing | document)
+
+
+def _checked(model: type[M], document: dict[str, Any]) -> M:
+    try:
+        return model.model_validate(document)
+    except ValidationError as error:
+        first = error.errors(include_url=False, include_input=False)[0]
+        place = first["loc"][:-2] if first["loc"][-1] == "[key]" else first["loc"]
+        # A list's items have no names.
+        field = ".".join(part for part in place if isinstance(part, str))
+        raise invalid_field(field, first["msg"]) from None
+
+
+def whole_number(name: str, text: str, low: int, high: int) -> int:
+    """Read a whole number in decimal digits, `low..=high`."""
+    if not (text.isascii() and text.isdigit() and len(text) <= 20 and low <= int(text) <= high):
+        raise invalid_field(name, f"expected a whole number from {low} to {high}")
+    return int(text)
+
+
+async def read_object(request: Request) -> dict[str, Any]:
+    """Read the JSON object of the request's body; an empty body is an empty one."""
+    content = await request.body()
+    try:
+        # From text: given bytes, the parser would also guess at UTF-16 and marks.
+        text = content.decode() or "{}"
+        document = json.loads(text, object_pairs_hook=_object, parse_constant=_no_constant)
+    except (ValueError, RecursionError):
+        raise invalid_field("body", "expected a JSON object without duplicate keys") from None
+    if not isinstance(document, dict):
+        raise invalid_field("body", "expected a JSON object")
+    return document
+
+
+def check_fields(document: dict[str, Any], *known: str) -> None:
+    """Refuse fields that are not `known`."""
+    for key in document:
+        if key not in known:
+            raise invalid_field(str(key)[:64], f"unknown field; valid fields: {', '.join(known)}")
+
+
+def _object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+    document = dict(pairs)
+    if len(document) != len(pairs):
+        raise ValueError("a JSON key is given twice")
+    return document
+
+
+def _no_constant(text: str) -> Any:
+    raise ValueError(text)

@@ -1,0 +1,59 @@
+"""Families of metrics, and their text. prometheus_client is imported at the first use.
+
+It takes 2 MB, and many servers are never scraped. Names are given without the prefix `zlayer_`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from types import SimpleNamespace
+from typing import TYPE_CHECKING, Any
+
+from zlayer_native.model.scalars.projects import SEPARATOR
+
+if TYPE_CHECKING:
+    from prometheus_client.core import Metric as Metric
+
+
+def family(name: str, text: str, labels: Sequence[str], series: Iterable[Sequence[Any]]) -> Metric:
+    """Make a counter if the name ends with `_total`, and otherwise a gauge.
+
+    Each of `series` has the values of the labels, and then its number. One without a number, which
+    is None, is left out. A service or job outside `default` also gets the label `project`.
+    """
+    from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
+
+    kind = CounterMetricFamily if name.endswith("_total") else GaugeMetricFamily
+    made = kind(f"zlayer_{name}", text, labels=labels)
+    for *values, number in series:
+        if number is not None:
+            made.add_metric(values, number)
+            _split_name(made.samples[-1].labels)
+    return made
+
+
+def _split_name(labels: dict[str, str]) -> None:
+    for label in ("service", "job_name"):
+        if SEPARATOR in labels.get(label, ""):
+            labels["project"], labels[label] = labels[label].split(SEPARATOR, 1)
+
+
+def single(name: str, text: str, number: float | None) -> list[Metric]:
+    """Make a family of one series without labels; none if the number is None."""
+    return [] if number is None else [family(name, text, (), [(number,)])]
+
+
+def histogram(name: str, text: str, buckets: Sequence[tuple[str, float]], total: float) -> Metric:
+    """Make a histogram of its cumulative buckets, and the sum of what was observed."""
+    from prometheus_client.core import HistogramMetricFamily
+
+    return HistogramMetricFamily(f"zlayer_{name}", text, buckets, total)
+
+
+def exposition(families: Iterable[Metric], *, of_process: bool = True) -> bytes:
+    """Write the families, and maybe those of this process, in the text format."""
+    from prometheus_client import ProcessCollector, generate_latest
+
+    own = ProcessCollector(registry=None).collect() if of_process else ()
+    collector: Any = SimpleNamespace(collect=lambda: [*families, *own])
+    return generate_latest(collector)

@@ -1,0 +1,68 @@
+"""Where a stream goes on: a revision, and for readers that ask for it a mark.
+
+A cluster that is restored from a copy of its data folder gives out the same revisions again, and
+each node of mode `static` counts its own. The mark tells such histories apart. Ids stay plain
+numbers for readers that do not ask for marks.
+"""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass
+
+from starlette.requests import Request
+
+from zlayer_native.api.messages import fields, parsing
+
+#: Header that asks for marks. Its value is the mark of the revision in the query; 0 for none.
+MARK_HEADER = "zlayer-mark"
+
+_MARK = re.compile(r"[0-9a-f]{16}")
+
+
+class Marks(parsing.Parameters):
+    """Parameter of streams that can be resumed."""
+
+    #: Format each stream `id` as `REVISION-MARK`, and start with a `position` event that has only
+    #: an id. A client that reconnects with such an id is notified if the cluster has since been
+    #: restored.
+    marks: fields.Switch = False
+
+
+@dataclass(frozen=True)
+class Resumption:
+    """What a reader has.
+
+    Attributes:
+        revision: it knows everything up to this.
+        mark: the mark that came with that revision; 0 for none.
+        wants_marks: ids are to have marks.
+    """
+
+    revision: int
+    mark: int = 0
+    wants_marks: bool = False
+
+    @classmethod
+    def of(cls, request: Request, query: Marks, revision: int) -> Resumption:
+        """Read it from `Last-Event-ID`, or else take the revision of the query.
+
+        Raises:
+            Problem: a header can't be read.
+        """
+        mark = request.headers.get(MARK_HEADER)
+        wants_marks = query.marks or mark is not None
+        if resumed := request.headers.get("last-event-id"):
+            number, _, mark = resumed.partition("-")
+            if not _MARK.fullmatch(mark):
+                number, mark = resumed, None
+            revision = parsing.whole_number("Last-Event-ID", number, 0, fields.ID_MAX)
+        elif mark not in (None, "0") and not _MARK.fullmatch(mark or ""):
+            raise parsing.invalid_field(
+                MARK_HEADER, "expected 0, or the 16 hex digits from an event's id"
+            )
+        return cls(revision, int(mark or "0", 16), wants_marks or mark is not None)
+
+    def id_at(self, revision: int, mark: int) -> str:
+        """Return the id with which this reader goes on after a revision."""
+        return f"{revision}-{mark:016x}" if self.wants_marks else str(revision)

@@ -1,0 +1,49 @@
+"""The declaration of a service or job in the body of a request."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from zlayer_native.api.messages import parsing
+from zlayer_native.api.messages.problem import Problem
+from zlayer_native.errors import ConfigError
+from zlayer_native.model.generated.spec import VersionNote
+from zlayer_native.model.workload.artifact import LOCAL_PATH
+from zlayer_native.model.workload.files import check_resolved
+from zlayer_native.model.workload.workload import W
+
+
+class NoteParameters(parsing.Parameters):
+    """What to record on a new version."""
+
+    #: One line of at most 200 characters, which says why.
+    message: str = ""
+    #: The git commit that it comes from.
+    commit: str = ""
+
+    def note(self) -> VersionNote:
+        """Return both."""
+        return {"message": self.message, "commit": self.commit}
+
+
+def read_workload(model: type[W], name: str, body: dict[str, Any]) -> W:
+    """Check a body in the form of the service file or job file; `name` is that of the path."""
+    is_job = model.noun == "job"
+    if "kind" in body and (body["kind"] == "job") != is_job and body["kind"] is not None:
+        if is_job:
+            raise parsing.invalid_field("kind", "expected job; services are at /api/v1/services")
+        raise parsing.invalid_field("kind", "this is a job; jobs are at /api/v1/jobs")
+    parsing.check_fields(body, *model.model_fields)
+    if body.setdefault("name", name) != name:
+        raise parsing.invalid_field("name", f"expected {name}, the name in the URL path")
+    try:
+        workload = model(**body)
+        check_resolved(workload.files)
+    except ConfigError as error:
+        raise Problem(400, "invalid_request", "; ".join(error.problems) or str(error)) from None
+    if workload.artifact is not None and workload.artifact.path is not None:
+        raise parsing.invalid_field("artifact", LOCAL_PATH)
+    if isinstance(getattr(workload, "each", None), str | tuple):
+        told = "upload the lines with PUT /api/v1/artifacts/SHA256; give {sha256, size}, and count"
+        raise parsing.invalid_field("each", told)
+    return workload

@@ -1,0 +1,99 @@
+"""Pins the tag of an image to its digests, before a declaration becomes a version."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, Any, cast
+
+from zlayer_native._bridge.documents import parse
+from zlayer_native.api.operations.opening import open_stream
+from zlayer_native.errors import InvalidRequest, Refused, Unreachable
+from zlayer_native.model.scalars.image_reference import IMAGE_LOOKUP_SECS
+from zlayer_native.system.time_limits import time_limit
+
+if TYPE_CHECKING:
+    from zlayer_native._bridge.server import Server
+
+#: Nodes that are asked in turn.
+_NODES_MAX = 3
+_WAY_OUT = "nothing was changed. A reference with @sha256:DIGEST needs no look-up"
+
+
+async def pin_image(core: Server, spec: Any, actor: str) -> None:
+    """Put the digests into a spec whose image has none. A node that could run it asks the registry.
+
+    Raises:
+        InvalidRequest: the registry has no such image for these nodes, or refuses the login.
+        Refused: no node could ask.
+    """
+    image = spec.get("image")
+    if not image or image["digests"] or "@" in image["reference"]:
+        return
+    await core.read_barrier()
+    name, secret = image["reference"], image["secret"]
+    login = secret and await core.open_secret(secret)
+    if secret and not login:
+        why = f"there is no secret {secret} with a login: `zlayerd secret put {secret}` stores one"
+        raise InvalidRequest(f"image_secret: {why}", code="invalid")
+    nodes = _able_nodes(core, spec["place"])
+    why = (
+        f"no ready node that could run {name} has Podman and crun: install both and restart the"
+        " daemon, whose log says what it lacks"
+    )
+    try:
+        async with time_limit(IMAGE_LOOKUP_SECS):
+            for node in random.sample(nodes, min(len(nodes), _NODES_MAX)):
+                try:
+                    with await open_stream(core, node["id"], "image", actor) as stream:
+                        await stream.send({"image": name, "login": login})
+                        image["digests"] = (await stream.receive())[0]["digests"]
+                        _check_architectures(core, image, spec["place"])
+                        return
+                except (Refused, Unreachable) as error:
+                    if error.code == "invalid":
+                        raise InvalidRequest(f"image: {error}", code="invalid") from None
+                    why = f"node {node['name']} can't look the tag up: {error}"
+    except TimeoutError:
+        why = f"the registry of {name} did not answer within {IMAGE_LOOKUP_SECS} s"
+    raise Refused(f"image: {why}; {_WAY_OUT}", code="image_unresolved")
+
+
+def _check_architectures(core: Server, image: Any, place: Any) -> None:
+    """Refuse an image that no node can run, unless `arch` says that such a node is awaited."""
+    seen = set()
+    for page in _pages(core):
+        seen |= {one["inventory"]["arch"] for one in page if one["inventory"]}
+        if place["arch"] or seen & image["digests"].keys():
+            return
+    built, present = " and ".join(image["digests"]), " and ".join(sorted(seen))
+    raise InvalidRequest(
+        f"image: {image['reference']} is built for {built}, and the nodes are {present}:"
+        " build it for them, or set arch in its file to wait for such a node",
+        code="invalid",
+    )
+
+
+def _pages(core: Server, **query: Any) -> Iterator[list[Any]]:
+    after = 0
+    while page := parse(core.nodes(cast("Any", query | {"after_id": after})))["items"]:
+        yield page
+        after = page[-1]["id"]
+
+
+def _able_nodes(core: Server, place: Any) -> list[Any]:
+    """Return some nodes that the service could be placed on: no other may see its login."""
+    selector = ",".join(filter(None, (place["selector"], _of_project(core))))
+    for page in _pages(core, states=["Ready"], selector=selector):
+        able = [
+            one for one in page if (has := one["inventory"]) and has.get("containers") == "images"
+        ]
+        if able := [one for one in able if place.get("node") in (None, one["id"])]:
+            return able
+    return []
+
+
+def _of_project(core: Server) -> str:
+    """Return the selector of the project that this view of the core is limited to, if any."""
+    name = getattr(core, "project", None)
+    return parse(core.projects(name))["items"][0]["settings"]["select"] if name else ""

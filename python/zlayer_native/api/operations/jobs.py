@@ -1,0 +1,138 @@
+"""Operations on jobs."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import NotRequired, TypedDict
+
+from zlayer_native._bridge.calls import Administers
+from zlayer_native.api.operations.services import ServiceOperations, noted
+from zlayer_native.errors import InvalidRequest
+from zlayer_native.model.generated.jobs import JobsQuery, JobSummary, JobView
+from zlayer_native.model.generated.services import ReasonCount, Verb
+from zlayer_native.model.generated.spec import VersionNote
+from zlayer_native.model.jobs.declaration import Job
+from zlayer_native.model.jobs.spec import job_to_spec
+from zlayer_native.model.services.advice import advise
+
+_PAGE = 1000
+
+
+class JobChanged(TypedDict):
+    """The result of a change to a job, or of a dry run."""
+
+    name: str
+    #: Revision of the job.
+    revision: int
+    version: int
+    is_new: bool
+    #: In a dry run of a declaration: it is there already, and no run is due or has to be retried.
+    up_to_date: NotRequired[bool]
+    #: Number of the run that the change created or affected; null if there is none.
+    run: int | None
+    #: Numbers of the queued runs that a new version cancelled; `notes` says whose they were.
+    cancelled: NotRequired[list[int]]
+    #: Why tasks of that run cannot be placed.
+    reasons: list[ReasonCount]
+    #: Human-readable notes.
+    notes: list[str]
+    #: In mode `static`, ids of the nodes that have not received the change yet.
+    partial: list[int]
+
+
+@dataclass(frozen=True)
+class JobOperations:
+    """Changes the job `name` in the name of `actor`; the rest is as in `ServiceOperations`."""
+
+    core: Administers
+    actor: str
+    name: str
+    dry_run: bool = False
+    if_revision: int | None = None
+    force: bool = False
+
+    async def apply(self, job: Job, note: VersionNote | None = None) -> JobChanged:
+        """Create or update the job; the result's notes include advice on the declaration."""
+        try:
+            done = await self._change({"apply": {"spec": noted(job_to_spec(job), note)}})
+        except InvalidRequest as error:  # In the file, the keys of the spec's `job` are at the top.
+            raise InvalidRequest(str(error).removeprefix("job."), code=error.code) from None
+        return {**done, "notes": [*done["notes"], *advise(job)]}
+
+    async def trigger(self) -> JobChanged:
+        """Add a run of the newest version."""
+        return await self._change({"job": "trigger"})
+
+    async def cancel(self, run: int | None) -> JobChanged:
+        """Cancel a run, or all that are unfinished."""
+        return await self._change({"job": {"cancel": {"run": run}}})
+
+    async def retry(self, run: int | None) -> JobChanged:
+        """Reopen a run, or the newest, for its tasks that did not succeed."""
+        return await self._change({"job": {"retry": {"run": run}}})
+
+    async def fetched(self, run: int | None) -> JobChanged:
+        """Note that all outputs of a run, or of the newest, were downloaded."""
+        return await self._change({"job": {"fetched": {"run": run}}})
+
+    async def remove(self) -> JobChanged:
+        """Stop all tasks, then forget the job."""
+        return await self._change({"job": "remove"})
+
+    async def _change(self, verb: Verb) -> JobChanged:
+        record = ServiceOperations(
+            self.core, self.actor, self.name, self.dry_run, self.if_revision, force=self.force
+        )
+        done = await record.change(verb)
+        changed: JobChanged = {
+            "name": done["name"],
+            "revision": done["revision"],
+            "version": done["version"],
+            "is_new": done["is_new"],
+            "run": done.get("run"),
+            "cancelled": done.get("cancelled", []),
+            "reasons": done["reasons"],
+            "notes": done["notes"],
+            "partial": done.get("partial", []),
+        }
+        return {**changed, "up_to_date": True} if done.get("up_to_date") else changed
+
+
+async def read_job(
+    core: Administers,
+    name: str,
+    *,
+    run: int | None = None,
+    task: int | None = None,
+    why: bool = False,
+    outputs: bool = False,
+    after_revision: int = 0,
+    wait_ms: int = 0,
+) -> JobView:
+    """Return a job with one run, by default the newest; wait up to `wait_ms` for a change."""
+    return await core.admin_request(
+        {
+            "job": {
+                "name": name,
+                "run": run,
+                "task": task,
+                "why": why,
+                "outputs": outputs,
+                "after_revision": after_revision,
+                "wait_ms": wait_ms,
+            }
+        }
+    )
+
+
+async def list_jobs(core: Administers, most: int | None = None) -> Sequence[JobSummary]:
+    """Return the jobs of all projects; it stops at the first page that makes more than `most`."""
+    found: list[JobSummary] = []
+    while True:
+        after = found[-1]["name"] if found else ""
+        query: JobsQuery = {"after": after, "limit": _PAGE, "project": "*"}
+        page = (await core.admin_request({"jobs": query}))["items"]
+        found += page
+        if len(page) < _PAGE or (most is not None and len(found) > most):
+            return found

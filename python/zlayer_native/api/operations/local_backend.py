@@ -1,0 +1,194 @@
+"""The way to a cluster through the core of this process."""
+
+# ruff: noqa: D102 - see ClusterBackend
+
+from __future__ import annotations
+
+import asyncio
+import json
+import shutil
+from collections.abc import AsyncGenerator, AsyncIterator, Iterator, Mapping, Sequence
+from typing import TYPE_CHECKING, Any, BinaryIO, cast
+
+from zlayer_native._bridge.server import Server
+from zlayer_native.api.operations.artifacts import ArtifactOperations
+from zlayer_native.api.operations.jobs import JobOperations, read_job
+from zlayer_native.api.operations.listing import page_of
+from zlayer_native.api.operations.nodes import NodeOperations
+from zlayer_native.api.operations.observing import observe
+from zlayer_native.api.operations.opening import open_stream
+from zlayer_native.api.operations.output import run_parts, service_parts
+from zlayer_native.api.operations.secrets import SecretOperations
+from zlayer_native.api.operations.services import ServiceOperations
+from zlayer_native.api.operations.volumes import VolumeOperations
+from zlayer_native.client.coordination.lock import owner
+from zlayer_native.client.following.backend import Document, Kind
+from zlayer_native.client.inside.usage import measure
+from zlayer_native.client.library.events import EventsPart, events_of_core
+from zlayer_native.client.library.service_watch import services_of_core
+from zlayer_native.errors import NodeNotFound
+from zlayer_native.model.jobs.declaration import Job
+from zlayer_native.model.jobs.spec import job_declaration_of
+from zlayer_native.model.services import declaration_of
+from zlayer_native.model.streams.stream import Stream
+
+if TYPE_CHECKING:
+    from zlayer_native.api.operations.secret_key import SecretKey
+    from zlayer_native.model.generated.spec import VersionNote
+    from zlayer_native.model.packing.packing import Packed
+
+
+class LocalBackend:
+    """A `ClusterBackend`; without a `key` it has no secrets."""
+
+    least_secs = 0.0
+
+    def __init__(self, core: Server, key: SecretKey | None = None) -> None:
+        self._core, self._key = core, cast("SecretKey", key)
+
+    @property
+    def state(self) -> str:
+        return self._core.state
+
+    @property
+    def volumes(self) -> VolumeOperations:
+        return VolumeOperations(self._core, owner())
+
+    def now(self) -> float:
+        return self._core.cluster_time_s()
+
+    def note(self, text: str) -> None:
+        pass
+
+    async def show(self, kind: Kind, name: str, **query: Any) -> Document:
+        if kind == "jobs":
+            query.pop("max_lanes", None)
+            job = await read_job(self._core, name, **query)
+            return {**job, "spec": job_declaration_of(name, job["spec"])}
+        why = query.get("why", False)
+        found = await self._core.admin_request({"service": {"name": name, "why": why}})
+        return {**found, "spec": declaration_of(name, found["wanted"], found["spec"])}
+
+    async def listing(
+        self, kind: Kind, after: str, limit: int, *, all_projects: bool = False
+    ) -> Sequence[Any]:
+        if all_projects and not after:
+            await self._core.read_barrier()  # A project may be new to this server.
+        page = await page_of(self._core, kind, after, limit, all_projects=all_projects)
+        return [*page["items"]]
+
+    def everywhere(self) -> LocalBackend:
+        return self  # Nobody has chosen its scope: it is the whole cluster, or a token's limit.
+
+    async def apply(
+        self,
+        declared: Any,
+        dry_run: bool,
+        if_revision: int | None,
+        note: VersionNote | None = None,
+        *,
+        force: bool = False,
+    ) -> Any:
+        kind = JobOperations if isinstance(declared, Job) else ServiceOperations
+        operations = kind(self._core, owner(), declared.name, dry_run, if_revision, force=force)
+        return await operations.apply(declared, note)
+
+    async def change(self, kind: Kind, name: str, verb: str, **body: Any) -> Any:
+        if kind == "jobs":
+            body.pop("force", None)  # The project `default` needs none.
+            return await getattr(JobOperations(self._core, owner(), name), verb)(**body)
+        service = ServiceOperations(self._core, owner(), name)
+        if not body:
+            return await service.change(cast("Any", verb))
+        return await getattr(service, verb.replace("rollback", "roll_back"))(**body)
+
+    def output(self, kind: Kind, name: str, query: Mapping[str, Any]) -> AsyncGenerator[Any]:
+        if kind == "jobs":
+            return run_parts(self._core, name, cast("Any", query))
+        return service_parts(self._core, name, **query)
+
+    def service_news(self, names: Sequence[str]) -> AsyncGenerator[Any]:
+        return services_of_core(self._core, names)
+
+    async def open_stream(self, node_id: int, kind: str, replica: str) -> Stream:
+        return await open_stream(self._core, node_id, kind, owner(), replica)
+
+    async def queue(self, **query: Any) -> Any:
+        request: Any = {"queue": query}
+        return await self._core.admin_request(request)
+
+    async def accounting(self, since_ms: int) -> Any:
+        return await self._core.admin_request({"usage": {"since_ms": since_ms}})
+
+    async def usage(self, names: Sequence[str], *, all_projects: bool = False) -> Sequence[Any]:
+        return await measure(self, names, all_projects=all_projects)
+
+    async def admit(self, size: int) -> None:
+        from zlayer_native.model.packing.packing import NO_SHA256
+
+        await ArtifactOperations(self._core, NO_SHA256).offer(size)
+
+    async def store(self, packed: Packed) -> None:
+        artifact = ArtifactOperations(self._core, packed.sha256)
+        if not await artifact.offer(packed.size):
+            await artifact.store(packed.size, _read_in_thread(packed.chunks()))
+
+    async def download(self, sha256: str, file: BinaryIO) -> None:
+        with (await ArtifactOperations(self._core, sha256).file()).open("rb") as stored:
+            await asyncio.to_thread(shutil.copyfileobj, stored, file)
+
+    async def note_fetched(self, name: str, run: int) -> None:
+        await self.change("jobs", name, "fetched", run=run)
+
+    async def secrets(self, *, all_projects: bool = False) -> Sequence[Any]:
+        secrets = SecretOperations(self._core, self._key, owner())
+        return await secrets.summaries(all_projects=all_projects)
+
+    async def put_secret(self, name: str, value: bytes | None) -> Any:
+        secrets = SecretOperations(self._core, self._key, owner())
+        return await (secrets.remove(name) if value is None else secrets.put(name, value))
+
+    async def health(self) -> Mapping[str, Any]:
+        return await self._core.admin_request({"health": {}})
+
+    async def node(self, node_id: int) -> Document:
+        await self._core.read_barrier()
+        if (content := self._core.node(node_id)) is None:
+            raise NodeNotFound(f"node {node_id} was removed", code="node_not_found")
+        return dict(json.loads(content))
+
+    async def nodes(self, selector: str, after: int, limit: int, *, stale: bool) -> Document:
+        # Reading a page takes milliseconds; other tasks run before the next one.
+        await (asyncio.sleep(0) if stale or after else self._core.read_barrier())
+        if stale:
+            self._core.check_open()
+        page = json.loads(
+            self._core.nodes({"after_id": after, "limit": limit, "selector": selector})
+        )
+        if not stale:
+            await observe(self._core, page["items"])
+        return dict(page)
+
+    async def change_node(self, node_id: int, what: str, **body: Any) -> None:
+        node = NodeOperations(self._core, owner())
+        match what:
+            case "cordon":
+                await node.cordon(node_id, on=body["cordoned"])
+            case "drain":
+                await node.drain(node_id, on=body.pop("draining"), **body)
+            case "labels":
+                await node.label(node_id, body["set"], body["unset"])
+            case _:
+                await node.rename(node_id, body["name"])
+
+    async def events(self, after: int, limit: int) -> Document:
+        await self._core.read_barrier()
+        return dict(json.loads(self._core.events(after, limit)))
+
+    def event_news(self, after: int) -> AsyncGenerator[EventsPart]:
+        return events_of_core(self._core, after)
+
+
+async def _read_in_thread(chunks: Iterator[bytes]) -> AsyncIterator[bytes]:
+    while chunk := await asyncio.to_thread(next, chunks, b""):
+        yield chunk

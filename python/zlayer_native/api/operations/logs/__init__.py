@@ -1,0 +1,1 @@
+"""Reads the logs of replicas from their workers, and merges them by time."""

@@ -1,0 +1,260 @@
+"""The output of one replica within a part: its pieces, its gaps, and how far it has been read."""
+
+from __future__ import annotations
+
+import base64
+import codecs
+import re
+from typing import TYPE_CHECKING, cast
+
+from zlayer_native.api.operations.logs import piece_runs
+from zlayer_native.api.operations.logs.cursors import Cursor, Shown
+from zlayer_native.model.output import missing_logs
+from zlayer_native.model.output.lines import MISSING, Piece, Progress, RawPiece
+
+if TYPE_CHECKING:
+    from zlayer_native._bridge.calls import Administers
+    from zlayer_native.model.generated.services import (
+        FormerReplica,
+        LogLine,
+        LogsPart,
+        LogsQuery,
+        ReplicaView,
+    )
+
+#: A position beyond every log. A read there is answered with the position of the log's end.
+BEYOND = (1 << 63) - 1
+
+#: States of a replica that may have no log yet.
+_NEW = ("fetching", "installing", "starting")
+
+#: The guard's note on output that the disk did not take.
+_DROPPED = re.compile(r"[0-9]+ bytes of output were dropped")
+
+
+def raw_of(record: LogLine) -> bytes:
+    """Return the bytes of a record that has come over a stream; none for one that was polled."""
+    return cast("bytes", record.get("raw", b""))
+
+
+class ReplicaOutput:
+    """Collects the next pieces of a replica's output, and moves its cursor past them.
+
+    Args:
+        core: a server's core.
+        service: name of the service.
+        replica: the replica, present or former.
+        cursor: where to begin; it is changed.
+        since_ms: only output from this time on, Unix milliseconds.
+        task: only the output of this task, where the replica is a lane of a job.
+        may_lack_log: it may have ended before it wrote a log, so a missing one is no error.
+        why_gone: what the reader is told if the log is not there.
+        is_over: nothing more will be written, even if the replica has not ended yet.
+        with_bytes: give `data` to the pieces whose text is not what was written.
+        is_raw: give pieces their bytes as `raw`, and no text, where a stream has brought them.
+    """
+
+    def __init__(
+        self,
+        core: Administers,
+        service: str,
+        replica: ReplicaView | FormerReplica,
+        cursor: Cursor,
+        since_ms: int,
+        task: int | None = None,
+        *,
+        may_lack_log: bool = False,
+        why_gone: str = missing_logs.OF_REPLICA,
+        is_over: bool = False,
+        with_bytes: bool = False,
+        is_raw: bool = False,
+    ) -> None:
+        self._is_raw = is_raw
+        self._why_gone, self._is_over, self._with_bytes = why_gone, is_over, with_bytes
+        self._task = task
+        self._may_lack_log = may_lack_log or replica.get("state") in _NEW
+        self._core, self._service, self._since_ms = core, service, since_ms
+        self.replica, self.cursor = replica, cursor
+        self.pieces: list[Piece] = []
+        #: Why it can't be read now; empty if it can.
+        self.error = ""
+        #: Whether the part had no room for all of the last read.
+        self.is_cut = False
+        self._end = cursor.position if cursor.is_done else None
+        self._has_ended = cursor.is_done
+        self._has_gap = False
+
+    @property
+    def has_more(self) -> bool:
+        """Whether it has not been read up to where its log ended when this part began."""
+        return not self.error and (self._end is None or self.cursor.position < self._end)
+
+    def progress(self) -> Progress:
+        """Return how far it has been read."""
+        return {
+            "fence": self.replica["fence"],
+            "slot": self.replica["slot"],
+            "node_id": self.replica["node_id"],
+            "node_name": self.replica["node_name"],
+            "position": self.cursor.position,
+            "end": self._end,
+            "ended": self._has_ended,
+            "failed": bool(self.error),
+            "gap": self._has_gap,
+        }
+
+    async def fetch(self) -> LogsPart | None:
+        """Ask for what follows the cursor; None if its worker has no session."""
+        part = await self._ask(self.cursor.position, self._since_ms)
+        if part is None or part["error"]:
+            return part
+        if part["records"] and self._end is None:
+            last = await self._ask(BEYOND, self._since_ms)
+            if last is not None and not last["error"]:
+                self._end = last["next"]
+        if part["skipped"] and self._since_ms:
+            # What is gone was not asked for if even the oldest record that is kept is too old.
+            oldest = await self._ask(0, 0)
+            if oldest and oldest["records"] and oldest["records"][0]["at_ms"] < self._since_ms:
+                part["skipped"] = 0
+        return part
+
+    def take(self, part: LogsPart | None, room: int | None = None) -> None:
+        """Take what `fetch` returned. After a failure the cursor stays where it was.
+
+        Args:
+            part: what `fetch` returned.
+            room: most bytes of JSON that it may add to `pieces`; the rest is for the next part.
+        """
+        if part is None:
+            self.error = "its worker is not connected"
+        elif not part["error"]:
+            self._take_new(part, room)
+        elif not part["ended"]:
+            self.error = part["error"]
+        else:
+            self._take_refusal(part["error"])
+
+    def _take_refusal(self, error: str) -> None:
+        """Take an answer that another read would not change."""
+        is_unknown = missing_logs.is_unknown(error)
+        if is_unknown and not self.cursor.position and self._may_lack_log:
+            self._end = 0  # It has no log yet.
+        else:
+            self.error = self._why_gone if is_unknown or error == missing_logs.DELETED else error
+            self._has_gap = True
+
+    def _take_new(self, part: LogsPart, room: int | None) -> None:
+        """Take what the reader lacks of a read. If that does not fit, the read will be repeated."""
+        cursor, first = self.cursor, len(self.pieces)
+        before = (cursor.position, dict(cursor.unfinished), self._end)
+        shown, cursor.shown = cursor.shown, Shown()
+        self._take_records(part)
+        new = self.pieces[first:]
+        if shown.characters and (rest := piece_runs.after(shown, new)) is not None:
+            new = rest
+        else:
+            shown = Shown()
+        taken = self.pieces[first:] = new if room is None else piece_runs.fitting(new, room)
+        self.is_cut = taken != new
+        if self.is_cut:
+            cursor.position, cursor.unfinished, self._end = before
+            cursor.shown = piece_runs.shown_with(shown, taken)
+            cursor.is_done = self._has_ended = False
+
+    def _take_records(self, part: LogsPart) -> None:
+        records, position = part["records"], self.cursor.position
+        at_ms = records[0]["at_ms"] if records else 0
+        if part["skipped"]:
+            self._tell_gap(at_ms, f"{part['skipped']} bytes of its log were rotated away")
+            # A reader that names no time asks for what is kept, so its start is not a gap.
+            self._has_gap |= bool(position or self._since_ms)
+        elif part["next"] < position:
+            self._tell_gap(at_ms, "its log was deleted while it was read")
+            self._has_gap = True
+        for record in records:
+            if record["stream"] == "guard" and _DROPPED.match(record["text"]):
+                self._tell_gap(record["at_ms"], record["text"].rstrip("\n"))
+                self._has_gap = True
+            elif self._is_raw and record["stream"] != "guard" and "raw" in record:
+                self._finish_characters()
+                self._add(record["at_ms"], record["stream"], "?", record.get("task"))
+                cast("RawPiece", self.pieces[-1]).update({"text": "", "raw": raw_of(record)})
+            else:
+                text, data = self._content_of(record)
+                self._add(record["at_ms"], record["stream"], text, record.get("task"), data)
+        self.cursor.position = part["next"]
+        if not records:
+            self._end = part["next"]
+        if part["ended"] or (self._is_over and not self.has_more):
+            self._finish_characters()
+        if part["ended"]:
+            self._has_ended = True
+            self.cursor.is_done = "state" not in self.replica  # A present one may start again.
+
+    def _content_of(self, record: LogLine) -> tuple[str, bytes | None]:
+        """Return the text of a record, and its bytes if those are asked for and known."""
+        unfinished, stream, encoded = self.cursor.unfinished, record["stream"], record.get("data")
+        is_exact = "\ufffd" not in record["text"]
+        if not (own := raw_of(record)):
+            if not self._with_bytes or not (encoded or (is_exact and unfinished.get(stream))):
+                return self._text_of(record), None
+            own = base64.b64decode(encoded) if encoded else record["text"].encode()
+        data = unfinished.get(stream, b"") + own
+        text, used = codecs.utf_8_decode(data, "replace", False)
+        unfinished[stream] = data[used:]
+        return text, data[:used]
+
+    def _text_of(self, record: LogLine) -> str:
+        """Return the text of a record, with the character that was cut before it made whole."""
+        unfinished, stream, text = self.cursor.unfinished, record["stream"], record["text"]
+        head, tail = bytes(record.get("head", ())), bytes(record.get("tail", ()))
+        if not (head or tail or unfinished.get(stream)):
+            return text
+        text = text[len(head) : len(text) - bool(tail)]
+        begun = unfinished.get(stream, b"") + head
+        joined, used = codecs.utf_8_decode(begun, "replace", bool(text or tail))
+        unfinished[stream] = begun[used:] + tail
+        return joined + text
+
+    def _finish_characters(self) -> None:
+        at_ms = self.pieces[-1]["at_ms"] if self.pieces else 0
+        for stream, begun in self.cursor.unfinished.items():
+            self._add(at_ms, stream, begun.decode(errors="replace"), data=begun)
+        self.cursor.unfinished.clear()
+
+    def _tell_gap(self, at_ms: int, text: str) -> None:
+        self._finish_characters()
+        self._add(at_ms, MISSING, f"{text}\n")
+
+    def _add(
+        self, at_ms: int, stream: str, text: str, task: int | None = None, data: bytes | None = None
+    ) -> None:
+        if not text:
+            return
+        piece: Piece = {
+            "replica": self.replica["name"],
+            "node_name": self.replica["node_name"],
+            "fence": self.replica["fence"],
+            "at_ms": at_ms,
+            "stream": stream,
+            "text": text,
+        }
+        if data and self._with_bytes and "\ufffd" in text:
+            piece["data"] = base64.b64encode(data).decode()
+        if task is not None:
+            piece.update({"replica": f"{self._service}.{task}", "task": task})
+        self.pieces.append(piece)
+
+    async def _ask(self, position: int, since_ms: int) -> LogsPart | None:
+        query: LogsQuery = {
+            "node_id": self.replica["node_id"],
+            "service": self._service,
+            "slot": self.replica["slot"],
+            "fence": self.replica["fence"],
+            "cursor": position,
+            "since_ms": since_ms,
+        }
+        if self._task is not None:
+            query["task"] = self._task
+        return await self._core.admin_request({"read_logs": query})

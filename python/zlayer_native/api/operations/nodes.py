@@ -1,0 +1,57 @@
+"""Operations on nodes and clients."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+
+from zlayer_native._bridge.calls import Proposes
+from zlayer_native.model.generated.commands import Command, RemoveNode, SetDraining
+
+
+@dataclass(frozen=True)
+class NodeOperations:
+    """Changes nodes in the name of `actor`. Every method raises as `Proposes.propose`."""
+
+    core: Proposes
+    actor: str
+
+    async def cordon(self, node_id: int, *, on: bool) -> None:
+        """Keep new replicas from a node, or allow them again."""
+        await self._propose({"type": "set_cordoned", "node_id": node_id, "cordoned": on})
+
+    async def drain(self, node_id: int, *, on: bool, force: bool = False, reason: str = "") -> None:
+        """Start or stop moving a node's replicas to other nodes."""
+        command: SetDraining = {"type": "set_draining", "node_id": node_id, "draining": on}
+        # Left out unless they are given: they need feature level 2.
+        if force:
+            command["force"] = True
+        if reason:
+            command["reason"] = reason
+        await self._propose(command)
+
+    async def label(self, node_id: int, labels: Mapping[str, str], unset: Iterable[str]) -> None:
+        """Set labels of a node, and remove those with the keys `unset`."""
+        await self._propose(
+            {"type": "set_labels", "node_id": node_id, "set": dict(labels), "unset": [*unset]}
+        )
+
+    async def rename(self, node_id: int, name: str) -> None:
+        """Change the name of a worker or a client."""
+        await self._propose({"type": "set_name", "node_id": node_id, "name": name})
+
+    async def grant(self, node_id: int, add: list[str], remove: list[str]) -> None:
+        """Add and remove grants of a worker or a client."""
+        await self._propose(
+            {"type": "set_grants", "node_id": node_id, "add": add, "remove": remove}
+        )
+
+    async def remove(self, node_id: int, *, force: bool = False) -> None:
+        """Remove a node or a client permanently; with `force`, even if it runs a singleton."""
+        command: RemoveNode = {"type": "remove_node", "node_id": node_id}
+        if force:  # Left out otherwise: it needs feature level 4.
+            command["force"] = True
+        await self._propose(command)
+
+    async def _propose(self, command: Command) -> None:
+        await self.core.propose({"type": "by", "actor": self.actor, "command": command})

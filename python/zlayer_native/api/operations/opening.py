@@ -1,0 +1,80 @@
+"""Opens a stream from a server to a worker."""
+
+from __future__ import annotations
+
+import contextlib
+import secrets
+import time
+from typing import TYPE_CHECKING
+
+from zlayer_native.errors import FeatureLevelTooLow, Refused
+from zlayer_native.model.streams.socket_stream import SocketStream
+from zlayer_native.model.streams.stream import Stream, broken
+from zlayer_native.system.time_limits import time_limit
+
+if TYPE_CHECKING:
+    from zlayer_native._bridge.server import Server
+    from zlayer_native.model.generated.commands import NoteAccess
+
+#: Seconds in which a worker has to bring a stream.
+_OPEN_SECS = 5.0
+#: The kind that only a server's own operations may open: its worker checks no rights.
+VOLUMES_KIND = "volumes"
+#: The kinds that are an event, as people know them.
+_RECORDED = {"exec": "exec", "cp": "cp", "attach": "run -i", "port-forward": "port-forward"}
+#: A forwarded port has a stream for each connection: those within these seconds are one event.
+_FORWARD_SECS = 600.0
+#: When each was recorded, by server, caller and replica; the oldest first.
+_forwards: dict[tuple[int, str, str], float] = {}
+
+
+async def open_stream(
+    core: Server, node_id: int, kind: str, caller: str = "", replica: str = ""
+) -> Stream:
+    """Return a stream of this kind once its worker has accepted it.
+
+    Raises:
+        Refused: the worker is too old, or does not serve this kind.
+        Unreachable: it is not connected, or does not answer.
+    """
+    number = secrets.randbits(63)
+    stream = await SocketStream.of(core.expect_stream(node_id, number))
+    try:
+        await stream.send({"kind": kind, "caller": caller, "replica": replica})
+        async with time_limit(_OPEN_SECS):
+            can = await core.admin_request(
+                {"open_stream": {"node_id": node_id, "server": core.node_id, "id": number}}
+            )
+            if can is None:
+                raise broken("its worker is not connected, or only to a server before 0.2.0")
+            if not can:
+                raise Refused("its worker is older than 0.2.0: upgrade it", code="older_worker")
+            acceptance, _ = await stream.receive()
+        if acceptance.get("is_missing"):  # The worker's next frame says so to the caller.
+            return stream
+        if kind == "port-forward":
+            await _record_forward(core, node_id, caller, replica)
+        elif kind in _RECORDED:
+            await _record(core, node_id, kind, caller, replica)
+    except BaseException as error:
+        stream.close()
+        if isinstance(error, TimeoutError):
+            raise broken(f"its worker did not answer within {_OPEN_SECS:g} s") from None
+        raise
+    return stream
+
+
+async def _record_forward(core: Server, node_id: int, caller: str, replica: str) -> None:
+    now, key = time.monotonic(), (core.node_id, caller, replica)
+    while _forwards and now - _forwards[oldest := next(iter(_forwards))] > _FORWARD_SECS:
+        del _forwards[oldest]
+    if key not in _forwards:
+        await _record(core, node_id, "port-forward", caller, replica)
+        _forwards.setdefault(key, now)
+
+
+async def _record(core: Server, node_id: int, kind: str, caller: str, replica: str) -> None:
+    detail = f"{_RECORDED[kind]} {replica.rpartition('.')[0]}"
+    command: NoteAccess = {"type": "note_access", "node_id": node_id, "detail": detail}
+    with contextlib.suppress(FeatureLevelTooLow):  # The audit log has it all the same.
+        await core.propose({"type": "by", "actor": caller, "command": command})

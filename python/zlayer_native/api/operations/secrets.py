@@ -1,0 +1,102 @@
+"""Operations on secrets."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import NotRequired, TypedDict, cast
+
+from zlayer_native._bridge.documents import parse
+from zlayer_native._bridge.limits import VALUE_BYTES_MAX
+from zlayer_native._bridge.server import Server
+from zlayer_native.api.operations.secret_key import SecretKey
+from zlayer_native.errors import InvalidRequest
+from zlayer_native.model.generated.commands import Command, SecretWritten
+from zlayer_native.model.scalars import labels
+from zlayer_native.model.scalars.projects import local_name, qualify
+
+
+class SecretSummary(TypedDict):
+    """A secret, without its value."""
+
+    name: str
+    #: Version of the secret: the number of values it has had.
+    version: int
+    updated_ms: int
+    updated_by: str
+    #: Names of the services that use it.
+    services: list[str]
+    #: False if it was restored from a backup without the original cluster's keys; set it again.
+    is_readable: bool
+
+
+class SecretStored(TypedDict):
+    """The result of writing a secret."""
+
+    name: str
+    #: Version of the secret: the number of values it has had.
+    version: int
+    #: False if the secret already had this value.
+    changed: bool
+    #: Names of the services and jobs that got a new version; services now replace their replicas.
+    restarted: list[str]
+    #: Names of those that keep the old value until they are applied again, because their project's
+    #: settings have changed; left out if there are none.
+    outdated: NotRequired[list[str]]
+
+
+@dataclass(frozen=True)
+class SecretOperations:
+    """Changes secrets of the core's project in the name of `actor`."""
+
+    core: Server
+    key: SecretKey
+    actor: str
+
+    async def put(self, name: str, value: bytes) -> SecretStored:
+        """Encrypt and store a value."""
+        _check_name(name)
+        if not 1 <= len(value) <= VALUE_BYTES_MAX:
+            why = f"value: a secret has 1 to {VALUE_BYTES_MAX} bytes, got {len(value)}"
+            raise InvalidRequest(why, code="invalid")
+        full = qualify(self.core.project, name)
+        command: Command = {"type": "put_secret", "name": full, "value": self.key.seal(full, value)}
+        done = cast("SecretWritten", await self._propose(command))
+        stored: SecretStored = {
+            "name": name,
+            "version": done["version"],
+            "changed": done["changed"],
+            "restarted": [*map(local_name, done["restarted"])],
+        }
+        if outdated := done.get("outdated"):
+            stored["outdated"] = [*map(local_name, outdated)]
+        return stored
+
+    async def remove(self, name: str) -> None:
+        """Remove a secret that no service uses."""
+        _check_name(name)
+        await self._propose({"type": "remove_secret", "name": qualify(self.core.project, name)})
+
+    async def summaries(self, *, all_projects: bool = False) -> list[SecretSummary]:
+        """Return the project's secrets by name, or all in the core's scope."""
+        core = self.core if all_projects else self.core.within(self.core.project)
+        await self.core.read_barrier()
+        return [
+            {
+                "name": item["name"],
+                "version": item["version"],
+                "updated_ms": item["updated_ms"],
+                "updated_by": item["updated_by"],
+                "services": item["services"],
+                "is_readable": item["key_id"] == self.key.key_id,
+            }
+            for item in parse(core.secrets())["items"]
+        ]
+
+    async def _propose(self, command: Command) -> object:
+        return await self.core.propose({"type": "by", "actor": self.actor, "command": command})
+
+
+def _check_name(name: str) -> None:
+    # Not quoted: the value may have been given in its place.
+    if not labels.is_name(name):
+        raise InvalidRequest(f"name: expected {labels.NAME_EXPECTED}", code="invalid")

@@ -1,0 +1,75 @@
+"""Operations on services."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, cast
+
+from zlayer_native._bridge.calls import Administers
+from zlayer_native.api.operations.images import pin_image
+from zlayer_native.model.generated.services import Change, ServiceChanged, Verb
+from zlayer_native.model.generated.spec import Spec, VersionNote
+from zlayer_native.model.services import Service, to_spec
+from zlayer_native.model.services.advice import advise
+
+if TYPE_CHECKING:
+    from zlayer_native._bridge.server import Server
+
+
+def noted(spec: Spec, note: VersionNote | None) -> Spec:
+    """Return a spec with the note of its version, unless that is empty."""
+    return {**spec, "note": note} if note and any(note.values()) else spec
+
+
+@dataclass(frozen=True)
+class ServiceOperations:
+    """Changes the service `name` in the name of `actor`.
+
+    With `dry_run` nothing changes, and the result says what would. With `if_revision` the service
+    must have that revision; 0 means that it must not exist. With `force` the change may cancel the
+    runs of other owners.
+    """
+
+    core: Administers
+    actor: str
+    name: str
+    dry_run: bool = False
+    if_revision: int | None = None
+    force: bool = False
+
+    async def apply(self, service: Service, note: VersionNote | None = None) -> ServiceChanged:
+        """Create or update the service; the result's notes include advice on the declaration."""
+        done = await self.change(
+            {"apply": {"replicas": service.replicas, "spec": noted(to_spec(service), note)}}
+        )
+        return {**done, "notes": [*done["notes"], *advise(service)]}
+
+    async def scale(self, replicas: int | None, by: int | None = None) -> ServiceChanged:
+        """Set the number of replicas or, without one, change it `by` a difference."""
+        if replicas is not None:
+            return await self.change({"scale": {"replicas": replicas}})
+        return await self.change({"scale_by": {"by": by or 0}})
+
+    async def roll_back(self, to: int | None) -> ServiceChanged:
+        """Return to the version `to`, or to the previous one."""
+        return await self.change({"roll_back": {"to": to}})
+
+    async def rebalance(self, max_moves: int) -> ServiceChanged:
+        """Move replicas to other nodes where that spreads the service more evenly."""
+        return await self.change({"rebalance": {"max_moves": max_moves}})
+
+    async def change(self, verb: Verb) -> ServiceChanged:
+        """Make any change, such as `"restart"`."""
+        match verb:
+            case {"apply": {"spec": spec}}:
+                await pin_image(cast("Server", self.core), spec, self.actor)
+        change: Change = {
+            "name": self.name,
+            "verb": verb,
+            "actor": self.actor,
+            "dry_run": self.dry_run,
+            "if_revision": self.if_revision,
+        }
+        if self.force:
+            change["force"] = True
+        return await self.core.admin_request({"change_service": change})

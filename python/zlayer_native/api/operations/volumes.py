@@ -1,0 +1,298 @@
+"""Operations on named volumes. The core knows where they are, and their workers have the data."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import AsyncIterator, Sequence
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Literal, TypedDict
+
+from zlayer_native._bridge.documents import parse
+from zlayer_native._bridge.server import Server
+from zlayer_native.api.operations import volume_adoption, volume_transfers
+from zlayer_native.api.operations.opening import VOLUMES_KIND, open_stream
+from zlayer_native.api.operations.volume_adoption import VolumeAdopted, VolumesAdopted
+from zlayer_native.api.operations.volume_slots import Slot
+from zlayer_native.api.operations.volume_transfers import VolumeCopied
+from zlayer_native.client.following.volumes import Tell, Write
+from zlayer_native.errors import Refused, Unreachable, VolumeInUse, VolumeNotFound, ZLayerError
+from zlayer_native.model.scalars.projects import DEFAULT, local_name, project_of, qualify
+from zlayer_native.system.time_limits import time_limit
+
+if TYPE_CHECKING:
+    from zlayer_native.model.generated.admin import FoundCopy
+
+#: Workers that are asked at a time, volumes in one question, and seconds for all answers.
+_ASKED_MAX, _NAMES_MAX, _MEASURE_SECS = 32, 200, 15.0
+_UNMEASURED = "not measured"
+
+
+class _Located(TypedDict):
+    #: `SERVICE.SLOT.VOLUME`.
+    name: str
+    project: str
+    service: str
+    slot: int
+    #: Its name in the service file.
+    volume: str
+    node_id: int
+    #: Name of its node; null if that was removed.
+    node: str | None
+    #: Its folder on the node; null if it is not known.
+    path: str | None
+    #: Disk space that it takes; null if it is not known.
+    size_bytes: int | None
+    #: Why its size is not known, or what kind of copy was found; otherwise empty.
+    detail: str
+
+
+class VolumeSummary(_Located):
+    """A named volume."""
+
+    created_ms: int
+    #: `in_use`: a replica has it; `wanted`: its slot waits to start with it.
+    state: Literal["in_use", "wanted", "unused"]
+    #: Its worker has reported that it does not have the data.
+    is_missing: bool
+
+
+class FoundVolume(_Located):
+    """Data on a node that is not the own data of any volume."""
+
+    state: Literal["found"]
+    #: Id of this copy.
+    copy_id: int
+
+
+class VolumesAnswer(TypedDict):
+    """Named volumes, sorted by service, slot and name."""
+
+    items: list[VolumeSummary]
+    #: What else the workers have on their disks, by node; at most 5,000.
+    found: list[FoundVolume]
+
+
+class VolumeRemoved(TypedDict):
+    """The volume that was removed."""
+
+    name: str
+    #: False if its node could not be reached, or has other data of that name, which stays.
+    data_deleted: bool
+
+
+def _located(service: str, slot: int, volume: str, node_id: int, node: str | None) -> _Located:
+    return {
+        "name": f"{local_name(service)}.{slot}.{volume}",
+        "project": project_of(service),
+        "service": local_name(service),
+        "slot": slot,
+        "volume": volume,
+        "node_id": node_id,
+        "node": node,
+        "path": None,
+        "size_bytes": None,
+        "detail": "its node was removed" if node is None else _UNMEASURED,
+    }
+
+
+def _found(found: FoundCopy) -> FoundVolume:
+    copy = found["copy"]
+    one = _located(
+        copy["service"], copy["slot"], copy["name"], found["node_id"], found["node_name"]
+    )
+    if copy.get("is_staged"):
+        one["detail"] = "received by a move or an import that has not switched to it"
+    elif "superseded_at" in copy:
+        one["detail"] = "superseded by a move"
+    return {**one, "state": "found", "copy_id": copy["id"]}
+
+
+@dataclass(frozen=True)
+class VolumeOperations:
+    """A `VolumeBackend` that acts in the name of `actor`.
+
+    Attributes:
+        scope: the project that is listed and acted in. With None all are listed, and names are
+            those of `default`.
+    """
+
+    core: Server
+    actor: str
+    scope: str | None = None
+
+    def _slot(self, name: str, project: str | None = None) -> Slot:
+        return Slot(self.core, self.actor, project or self.scope or DEFAULT, name)
+
+    async def listing(self, *, sizes: bool) -> VolumesAnswer:
+        """Return the recorded volumes and the found ones; with `sizes`, ask their workers."""
+        await self.core.read_barrier()
+        missing: set[str] = set()
+        found: list[FoundVolume] = []
+        with contextlib.suppress(ZLayerError):  # A leader of 0.2.0 knows no disks.
+            disks = await self.core.admin_request({"volumes": {}})
+            missing, found = {*disks["missing"]}, [*map(_found, disks["found"])]
+        items: list[VolumeSummary] = [
+            {
+                **_located(
+                    one["service"], one["slot"], one["name"], one["node_id"], one["node_name"]
+                ),
+                "created_ms": one["created_ms"],
+                "state": one["state"],
+                "is_missing": f"{one['service']}.{one['slot']}.{one['name']}" in missing,
+            }
+            for one in parse(self.core.within(self.scope).volumes())["items"]
+        ]
+        found = [one for one in found if self.scope in (None, one["project"])]
+        for one in (one for one in items if one["is_missing"]):
+            one["detail"] = "its node does not have its data"
+        if sizes:
+            await self.measure([*items, *found])
+        return {"items": items, "found": found}
+
+    async def on_node(self, node_id: int) -> list[VolumeSummary]:
+        """Return the recorded volumes of one node."""
+        items = (await self.listing(sizes=False))["items"]
+        return [one for one in items if one["node_id"] == node_id]
+
+    async def find(self, name: str) -> VolumeSummary:
+        """Return one recorded volume, without its path and size."""
+        project = self.scope or DEFAULT
+        listed = await self.listing(sizes=False)
+        for one in listed["items"]:
+            if (one["project"], one["name"]) == (project, name):
+                return one
+        why = f"there is no volume {name[:200]} in project {project}; a name is SERVICE.SLOT.VOLUME"
+        for found in listed["found"]:
+            if (found["project"], found["name"]) == (project, name):
+                node = found["node_id"]
+                why = (
+                    f"there is no volume {name} in project {project}, but data for it was found on"
+                    f" node {found['node']}: to use it, run"
+                    f" `zlayerd volume adopt {name} --node {node} --project {project}`"
+                    f"; to delete it, `zlayerd volume rm {name} --node {node} --project {project}`"
+                )
+        raise VolumeNotFound(why, code="volume_not_found")
+
+    async def measure(self, volumes: Sequence[VolumeSummary | FoundVolume]) -> None:
+        """Fill in the paths and sizes, as far as their workers answer."""
+        by_node: dict[int, list[VolumeSummary | FoundVolume]] = {}
+        for one in volumes:
+            if one["node"] is not None:
+                by_node.setdefault(one["node_id"], []).append(one)
+        room = asyncio.Semaphore(_ASKED_MAX)
+
+        async def ask(own: list[VolumeSummary | FoundVolume]) -> None:
+            try:
+                async with time_limit(_MEASURE_SECS), room:
+                    while own:
+                        await self._measure(own[:_NAMES_MAX])
+                        own = own[_NAMES_MAX:]
+            except (ZLayerError, TimeoutError) as error:
+                for one in own:
+                    one["detail"] = str(error) or f"not measured within {_MEASURE_SECS:g} s"
+
+        await asyncio.gather(*map(ask, by_node.values()))
+
+    async def _measure(self, own: list[VolumeSummary | FoundVolume]) -> None:
+        names = [qualify(one["project"], one["name"]) for one in own]
+        with await open_stream(self.core, own[0]["node_id"], VOLUMES_KIND) as stream:
+            await stream.send({"measure": names, "ids": [one.get("copy_id", 0) for one in own]})
+            for one in own:
+                one["path"] = (await stream.receive())[0]["path"]
+            for one, size in zip(own, (await stream.receive())[0]["bytes"], strict=False):
+                one["size_bytes"] = size if one["path"] and not one.get("is_missing") else None
+                if one["detail"] == _UNMEASURED:
+                    one["detail"] = "" if one["path"] else "its node has no folder for it"
+
+    async def remove(
+        self, name: str, *, force: bool, node: int | str | None = None
+    ) -> VolumeRemoved:
+        """Delete a volume's data, then its record: after a failure, the call can be repeated."""
+        if node is not None:
+            return await self._remove_found(name, node)
+        volume, slot = await self.find(name), self._slot(name)
+        slot.records = {}
+        with contextlib.suppress(Refused):  # A leader of 0.2.0 knows no identities.
+            await slot.read()
+        record = slot.records.get(slot.volume)
+        if record and record["is_held"]:
+            raise VolumeInUse(f"volume {name} is being copied: wait for that", code="volume_in_use")
+        node_state = (slot.node(volume["node_id"]) or {}).get("state")
+        is_gone = volume["is_missing"] or node_state in ("Unreachable", "Left")
+        # Its replica has a node, but can't be running on the data for all that is known.
+        is_awaited = volume["state"] == "in_use" and is_gone and record and slot.view["identifies"]
+        stop = f"run `zlayerd service stop {volume['service']} --wait` first"
+        if volume["state"] == "in_use" and not is_awaited:
+            why = f"volume {name} is in use: {stop}, or remove its node if that is lost for good"
+            raise VolumeInUse(why, code="volume_in_use")
+        if volume["state"] != "unused" and not force:
+            why = f"volume {name} is wanted, and its slot would start empty: {stop}, or use --force"
+            raise VolumeInUse(why, code="volume_in_use")
+        async with slot.held() if is_awaited else contextlib.nullcontext():
+            number = record["id"] if record else 0
+            is_deleted = volume["node"] is not None and await self._delete(
+                volume, number, force=force
+            )
+            await slot.forget()
+        return {"name": name, "data_deleted": is_deleted}
+
+    async def _delete(self, volume: VolumeSummary, number: int, *, force: bool) -> bool:
+        try:
+            stream = await open_stream(self.core, volume["node_id"], VOLUMES_KIND)
+        except Unreachable:
+            if force:
+                return False
+            raise Refused(
+                f"volume {volume['name']} is on node {volume['node']}, which can't be reached:"
+                " start it, or use --force to forget the volume and leave its folder there",
+                code="refused",
+            ) from None
+        with stream:
+            await stream.send({"remove": qualify(volume["project"], volume["name"]), "id": number})
+            return bool((await stream.receive())[0]["removed"])
+
+    async def _remove_found(self, name: str, node: int | str) -> VolumeRemoved:
+        await (slot := self._slot(name)).read()
+        if any(one["is_held"] for one in slot.records.values()):
+            raise VolumeInUse(f"volume {name} is being copied: wait for that", code="volume_in_use")
+        if not (copies := volume_adoption.found_copies(slot, node)):
+            why = f"no data of volume {name} of project {slot.project} was found on node"
+            raise VolumeNotFound(f"{why} {str(node)[:100]}", code="volume_not_found")
+        if len(ids := sorted({str(one["node_id"]) for one in copies})) > 1:
+            raise Refused(f"the nodes {', '.join(ids)} are named {node}: give the id")
+        for one in copies:
+            volume_adoption.check_reachable(slot, one)
+            copy = {"id": one["copy"]["id"], "staged": one["copy"].get("is_staged", False)}
+            await slot.ask(one["node_id"], {"remove": slot.qualified(slot.volume), **copy})
+        return {"name": name, "data_deleted": True}
+
+    async def adopt(self, name: str, node: int | str | None) -> VolumeAdopted:
+        """Make found data a volume's own."""
+        return await volume_adoption.adopt(self.core, self.actor, self.scope or DEFAULT, name, node)
+
+    async def adopt_all(self) -> VolumesAdopted:
+        """Adopt the found data of all projects, as far as there is no doubt about it."""
+        return await volume_adoption.adopt_all(self.core, self.actor)
+
+    async def export(self, name: str, write: Write, tell: Tell, *, stop: bool) -> VolumeCopied:
+        """Write a volume's archive."""
+        return await volume_transfers.export(self._slot(name), write, tell, stop=stop)
+
+    async def import_(
+        self,
+        name: str,
+        chunks: AsyncIterator[bytes],
+        tell: Tell,
+        *,
+        node: int | str | None,
+        size: int | None,
+    ) -> VolumeCopied:
+        """Replace a volume's data by an archive."""
+        return await volume_transfers.import_(self._slot(name), chunks, tell, node=node, size=size)
+
+    async def move(
+        self, name: str, tell: Tell, *, to: int | str | None, project: str | None = None
+    ) -> VolumeCopied:
+        """Move the volumes of a slot."""
+        return await volume_transfers.move(self._slot(name, project), tell, to=to)

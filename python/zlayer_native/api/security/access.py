@@ -1,0 +1,166 @@
+"""Who may make a request, and in which project. Every route and WebSocket passes `admit`."""
+
+from __future__ import annotations
+
+import enum
+from typing import cast
+
+from starlette.requests import Request
+
+from zlayer_native._bridge.grants import grants_allow
+from zlayer_native._bridge.server import Server
+from zlayer_native.api.messages.parsing import PROJECT_PARAMETER, AcrossProjects, invalid_field
+from zlayer_native.api.messages.problem import Problem
+from zlayer_native.api.security.auth import ApiToken, Scope
+from zlayer_native.api.security.needed_grants import NeededGrant
+from zlayer_native.errors import ProjectNotFound
+from zlayer_native.model.scalars.grants import is_grant
+from zlayer_native.model.scalars.projects import (
+    DEFAULT,
+    OTHER_PROJECTS_HEADER,
+    PROJECT_EXPECTED,
+    is_project_name,
+)
+
+#: The grants that end with a key or a name.
+_WITH_PREFIX = ("kv:r:", "kv:rw:", "lock:", "elect:")
+
+
+class Reach(enum.Enum):
+    """What a route is about."""
+
+    #: The whole cluster. A project's token is refused.
+    CLUSTER = enum.auto()
+    #: One project: the token's, or the one that `?project=` names.
+    PROJECT = enum.auto()
+    #: Something that projects share, such as values. A project's token reaches only its part.
+    SHARED = enum.auto()
+
+
+async def admit(request: Request, needed: Scope, grant: NeededGrant | None, reach: Reach) -> None:
+    """Check the caller's token against a route, and settle the request's project.
+
+    Raises:
+        Problem: the token does not allow the request.
+        ProjectNotFound: the request names a project that does not exist.
+    """
+    own, given = token(request).project, _given(request)
+    if given is not None:
+        check_project(request, given)
+    if reach is Reach.CLUSTER:
+        check_whole_cluster(request)
+    check_allowed(request, needed, grant)
+    if own is not None and grant is not None:
+        check_within(request, grant(request))
+    if reach is Reach.PROJECT:
+        if own is None and given is not None:
+            await _check_exists(request.app.state.core, given)
+        request.scope["state"]["project"] = own or given
+
+
+def token(request: Request) -> ApiToken:
+    """Return the caller's token."""
+    return cast("ApiToken", request.scope["state"]["token"])
+
+
+def named(request: Request) -> str | None:
+    """Return the project of the token or of `?project=`; None if neither has one."""
+    return cast("str | None", request.scope["state"].get("project"))
+
+
+def project(request: Request) -> str:
+    """Return the project that the request acts in."""
+    return named(request) or DEFAULT
+
+
+def core(request: Request) -> Server:
+    """Return the core as the request's project sees it."""
+    whole: Server = request.app.state.core
+    return whole.within(named(request))
+
+
+def lists_all(request: Request, query: AcrossProjects) -> bool:
+    """Return whether a list is asked for all projects.
+
+    Raises:
+        Problem: the request also names one.
+    """
+    if query.all_projects and PROJECT_PARAMETER in request.query_params:
+        raise invalid_field("all_projects", f"can't be combined with {PROJECT_PARAMETER}")
+    return query.all_projects
+
+
+def other_projects(request: Request) -> dict[str, str]:
+    """Return the header that tells a caller who may see all projects how many others there are."""
+    others = 0 if token(request).project else request.app.state.core.project_count() - 1
+    return {OTHER_PROJECTS_HEADER: str(others)} if others else {}
+
+
+def may_force(request: Request, asked: bool) -> bool:
+    """Return whether a change may cancel the runs of other owners. `default` has no such rule."""
+    return project(request) != DEFAULT and (asked or token(request).scope is Scope.ADMIN)
+
+
+def check_allowed(request: Request, needed: Scope, grant: NeededGrant | None) -> None:
+    """Raise a problem unless the caller's token has the scope or the grant."""
+    caller = token(request)
+    if caller.scope >= needed:
+        return
+    scopes = f"the scope {needed.name.lower()}"
+    has = caller.scope.name.lower()
+    if grant is not None:
+        enough = grant(request)
+        if is_grant(enough) and grants_allow(caller.grants, enough):
+            return
+        scopes += f" or the grant {enough}"
+        has = ", ".join([has, *caller.grants])
+    raise Problem(403, "not_allowed", f"this request needs {scopes}; token {caller.name} has {has}")
+
+
+def check_project(request: Request, name: str) -> None:
+    """Raise a problem if the caller's token is another project's."""
+    if token(request).project not in (None, name):
+        raise _outside(request, f"this request names the project {name}")
+
+
+def check_whole_cluster(request: Request) -> None:
+    """Raise a problem if the caller's token is a project's."""
+    if token(request).project is not None:
+        raise _outside(request, "this request needs a token of the whole cluster")
+
+
+def is_within(request: Request, grant: str) -> bool:
+    """Return whether the token's project, if it has one, reaches all that a grant covers."""
+    own = token(request).project
+    if own is None or not grant.startswith(_WITH_PREFIX):
+        return True
+    return grant.startswith(tuple(f"{kind}{own}/" for kind in _WITH_PREFIX))
+
+
+def check_within(request: Request, grant: str) -> None:
+    """Raise a problem unless `is_within`."""
+    if not is_within(request, grant):
+        why = f"keys, prefixes and names of locks must begin with {token(request).project}/"
+        raise _outside(request, why)
+
+
+def _outside(request: Request, why: str) -> Problem:
+    caller = token(request)
+    detail = f"{why}; token {caller.name} is limited to the project {caller.project}"
+    return Problem(403, "not_allowed", detail)
+
+
+def _given(request: Request) -> str | None:
+    names = request.query_params.getlist(PROJECT_PARAMETER)
+    if len(names) > 1:
+        raise invalid_field(PROJECT_PARAMETER, "given twice")
+    if names and not is_project_name(names[0]):
+        raise invalid_field(PROJECT_PARAMETER, f"expected {PROJECT_EXPECTED}")
+    return names[0] if names else None
+
+
+async def _check_exists(whole: Server, name: str) -> None:
+    if not whole.has_project(name):
+        await whole.read_barrier()  # It may have been created through another server just now.
+        if not whole.has_project(name):
+            raise ProjectNotFound(f"there is no project {name}")

@@ -1,0 +1,105 @@
+"""The audit log: writes, reads of what may be secret, and requests without a valid token."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Callable
+
+from starlette.types import Scope as AsgiScope
+
+from zlayer_native.api.messages.problem import shown
+from zlayer_native.api.security.auth import ApiToken
+from zlayer_native.system.log import get_logger
+
+#: Characters of a path in an audit line. Chosen: ours have some 60.
+_PATH_CHARACTERS_MAX = 200
+
+#: Lines for requests without a valid token: at once, and then a second. Chosen: a person who errs
+#: is seen whole, and a flood is a line a second with a count.
+_UNKNOWN_BURST, _UNKNOWN_PER_SECOND = 20, 1.0
+#: Seconds after which the requests that got no line are counted in one of their own.
+_SUMMARY_SECS = 10.0
+
+#: Seconds in which the same read has one line. Chosen: who follows an output asks twice a second.
+_SAME_READ_SECS = 60.0
+#: Reads that are remembered for that. Chosen: some 200 bytes each.
+_READS_MAX = 10_000
+
+_READS = frozenset({"GET", "HEAD", "OPTIONS"})
+
+_audit = get_logger("zlayer.audit")
+
+
+class Audit:
+    """Writer of audit lines: one for each request of a known caller, at a bounded rate for others.
+
+    A request of a known caller has a line if it is a write, or if its route says so in
+    `scope["state"]["is_audited"]`; the same read from the same address has one in a minute. A
+    request without a valid token has one when it is a write or is refused.
+    """
+
+    def __init__(self, monotonic: Callable[[], float] = time.monotonic) -> None:
+        self._monotonic = monotonic
+        self._lines = float(_UNKNOWN_BURST)
+        self._filled = monotonic()
+        self._left_out = 0
+        self._summary: asyncio.TimerHandle | None = None
+        #: Reads that have had their line since `_reads_began`.
+        self._reads: set[tuple[object, ...]] = set()
+        self._reads_began = monotonic()
+
+    def note(self, scope: AsgiScope, status: int, code: str, seconds: float) -> None:
+        """Write the line of an answered request, if it gets one."""
+        state = scope["state"]
+        token: ApiToken | None = state.get("token")
+        is_write = scope["method"] not in _READS
+        if token is None:
+            if (is_write or status == 401) and self._may_write_unknown():
+                self._write(scope, token, status, code, seconds)
+        elif is_write or (state.get("is_audited") and self._is_new_read(scope, token, status)):
+            self._write(scope, token, status, code, seconds)
+
+    def _is_new_read(self, scope: AsgiScope, token: ApiToken, status: int) -> bool:
+        now = self._monotonic()
+        if now - self._reads_began >= _SAME_READ_SECS or len(self._reads) >= _READS_MAX:
+            self._reads, self._reads_began = set(), now
+        host = (scope.get("client") or ("",))[0]
+        read = (token.name, host, scope["path"], scope["state"].get("project"), status)
+        is_new = read not in self._reads
+        self._reads.add(read)
+        return is_new
+
+    def _may_write_unknown(self) -> bool:
+        now = self._monotonic()
+        filled = self._lines + (now - self._filled) * _UNKNOWN_PER_SECOND
+        self._lines, self._filled = min(float(_UNKNOWN_BURST), filled), now
+        if self._lines >= 1:
+            self._lines -= 1
+            return True
+        self._left_out += 1
+        if self._summary is None:
+            loop = asyncio.get_running_loop()
+            self._summary = loop.call_later(_SUMMARY_SECS, self._summarize)
+        return False
+
+    def _summarize(self) -> None:
+        _audit.warning("refused", requests=self._left_out, seconds=_SUMMARY_SECS, actor="-")
+        self._left_out, self._summary = 0, None
+
+    def _write(
+        self, scope: AsgiScope, token: ApiToken | None, status: int, code: str, seconds: float
+    ) -> None:
+        client, project = scope.get("client"), scope["state"].get("project")
+        _audit.info(
+            "read" if scope["method"] in _READS else "write",
+            actor=token.name if token is not None else "-",
+            scope=token.scope.name.lower() if token is not None else "-",
+            client=f"{client[0]}:{client[1]}" if client else "-",
+            method=scope["method"],
+            path=shown(scope["path"], _PATH_CHARACTERS_MAX),
+            **({"project": project} if project else {}),
+            status=status,
+            code=scope["state"].get("code", code),
+            ms=round(seconds * 1000, 1),
+        )

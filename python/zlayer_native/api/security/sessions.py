@@ -1,0 +1,103 @@
+"""Browser sessions: a weaker, shorter-lived stand-in for an API token, got with a one-time code.
+
+    session secret = "zlas_" base64url(nonce | AES-256-GCM(scope, end, the token's secret))
+
+No server stores a session. Each has the key, opens the secret, and authenticates the token in it.
+So a session is valid on every server and across restarts, and it ends when its token does.
+"""
+
+from __future__ import annotations
+
+import base64
+import os
+import struct
+from collections.abc import Callable
+from dataclasses import replace
+
+from cryptography.exceptions import InvalidTag
+from cryptography.hazmat.primitives.ciphers.aead import AESGCM
+
+from zlayer_native.api.messages.problem import Problem
+from zlayer_native.api.security.auth import SESSION_PREFIX, ApiToken, Authenticator, Scope
+
+#: Seconds that a code can be used. Chosen: time to carry a link to another machine.
+CODE_SECS = 300
+
+SIGN_IN_HINT = "run `zlayerd ui` for a new link"
+
+_NONCE_BYTES = 12
+#: Associated data of codes, so that a code can't pass for a session.
+_CODE = b"sign-in code"
+#: The scope, and the end in Unix seconds.
+_HEAD = struct.Struct(">BQ")
+#: Longest session secret that is decoded. Chosen: room for the longest secret of a token.
+_SECRET_CHARS_MAX = 1024
+
+
+class Sessions:
+    """Authenticator of API tokens, and of the sessions that stand for them.
+
+    Args:
+        tokens: authenticates API tokens.
+        key: 32 bytes that all servers of the cluster share.
+        now_s: returns the cluster's time, Unix seconds.
+    """
+
+    def __init__(self, tokens: Authenticator, key: bytes, now_s: Callable[[], float]) -> None:
+        self._tokens = tokens
+        self._cipher = AESGCM(key)
+        self._now_s = now_s
+
+    def issue(self, token_secret: str, scope: Scope, ttl_secs: int) -> str:
+        """Make the secret of a session that has at most this scope and this life."""
+        content = _HEAD.pack(scope, int(self._now_s()) + ttl_secs) + token_secret.encode()
+        return SESSION_PREFIX + self._seal(content)
+
+    def authenticate(self, secret: str) -> ApiToken | None:
+        """Find the token of a secret, or None. A session gets a weaker copy of its token.
+
+        Raises:
+            Problem: the session, or its token, has expired.
+        """
+        if not secret.startswith(SESSION_PREFIX):
+            return self._tokens.authenticate(secret)
+        content = self._open(secret.removeprefix(SESSION_PREFIX))
+        if content is None:
+            return None
+        scope, expires_s = _HEAD.unpack_from(content)
+        if self._now_s() >= expires_s:
+            raise Problem(401, "session_expired", "this session has expired", SIGN_IN_HINT)
+        token = self._tokens.authenticate(content[_HEAD.size :].decode())
+        if token is None:
+            why = "the API token of this session is no longer valid"
+            raise Problem(401, "not_authenticated", why, SIGN_IN_HINT)
+        return replace(
+            token,
+            scope=min(token.scope, Scope(scope)),
+            grants=(),
+            expires_s=min(expires_s, token.expires_s or expires_s),
+            is_session=True,
+        )
+
+    def new_code(self, server_id: int) -> str:
+        """Make a one-time code that tells every server of the cluster which one keeps it."""
+        return self._seal(server_id.to_bytes(2), _CODE)
+
+    def server_of(self, code: str) -> int | None:
+        """Return the id of the server that keeps a code; None if it is no code of this cluster."""
+        content = self._open(code, _CODE)
+        return None if content is None else int.from_bytes(content)
+
+    def _seal(self, content: bytes, purpose: bytes | None = None) -> str:
+        nonce = os.urandom(_NONCE_BYTES)
+        sealed = nonce + self._cipher.encrypt(nonce, content, purpose)
+        return base64.urlsafe_b64encode(sealed).decode().rstrip("=")
+
+    def _open(self, text: str, purpose: bytes | None = None) -> bytes | None:
+        if len(text) > _SECRET_CHARS_MAX:
+            return None
+        try:
+            sealed = base64.b64decode(text + "=" * (-len(text) % 4), b"-_", validate=True)
+            return self._cipher.decrypt(sealed[:_NONCE_BYTES], sealed[_NONCE_BYTES:], purpose)
+        except (InvalidTag, ValueError):
+            return None

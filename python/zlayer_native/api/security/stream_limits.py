@@ -1,0 +1,65 @@
+"""How many streams of a kind a caller may have, and their end when its token is revoked."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from typing import NoReturn
+
+from zlayer_native.api.messages.problem import Problem
+from zlayer_native.api.security.auth import ApiToken, Scope
+
+#: The limits of one project, and of all but administrators, as multiples of one token's.
+PROJECT_FACTOR, SHARED_FACTOR = 2, 3
+#: Seconds between two checks of a stream's token.
+CHECK_SECS = 1.0
+
+
+class OpenStreams:
+    """Counts the open streams of one kind, so that no token or project takes the room of others.
+
+    An administrator of the whole cluster is limited only by the streams of the same token.
+
+    Args:
+        status: HTTP status of a refusal.
+    """
+
+    def __init__(self, status: int) -> None:
+        self._status = status
+        self._open: Counter[str] = Counter()
+
+    def __len__(self) -> int:
+        return sum(count for who, count in self._open.items() if who.startswith("token "))
+
+    @contextmanager
+    def counted(self, token: ApiToken, token_max: int) -> Iterator[None]:
+        """Count a stream while the block runs. One token may have `token_max`.
+
+        Raises:
+            Problem: there is no room for it.
+        """
+        limits = {f"token {token.name} has": token_max}
+        if token.project is not None:
+            limits[f"project {token.project} has"] = token_max * PROJECT_FACTOR
+        if token.project is not None or token.scope < Scope.ADMIN:
+            limits["the callers that are not administrators have"] = token_max * SHARED_FACTOR
+        for who, limit in limits.items():
+            if self._open[who] >= limit:
+                why = f"{who} {limit} open streams at this server"
+                hint = "close another stream, or ask another server"
+                raise Problem(self._status, "too_many_streams", why, hint)
+        own = Counter(limits.keys())
+        self._open += own
+        try:
+            yield
+        finally:
+            self._open -= own
+
+
+async def watch_token(check_token: Callable[[], object]) -> NoReturn:
+    """Raise the problem of a token once it is revoked or has expired, even on a silent stream."""
+    while True:
+        check_token()
+        await asyncio.sleep(CHECK_SECS)

@@ -1,0 +1,1 @@
+"""Locks, elections and values as programs use them."""

@@ -1,0 +1,118 @@
+"""Elections: of all processes that ask, one is the leader at a time."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import AsyncIterator
+from types import TracebackType
+from typing import Self
+
+from zlayer_native._bridge.coordination import Coordination
+from zlayer_native._public import public
+from zlayer_native.client.coordination.lock import Duration, Lock
+from zlayer_native.errors import PASSING, LockLost, ZLayerError
+from zlayer_native.model.generated.coordination import HeldLock
+from zlayer_native.system.log import get_logger
+from zlayer_native.system.process_bound import ProcessBound, short_traceback
+
+#: Seconds between two tries while no server can grant anything. Chosen: each waits by itself, too.
+_RETRY_SECS = 0.2
+
+_log = get_logger("zlayer_native.cluster.election")
+
+#: Elections and locks of the same name have nothing to do with each other.
+_PREFIX = "elect/"
+
+
+@public
+class Leadership(ProcessBound):
+    """One term of leadership; `async with leadership` runs its body while the term lasts.
+
+    The body is cancelled when the leadership is lost.
+
+    Attributes:
+        name: name of the election.
+        fence: fencing token that increases with each term; pass it to the resource that you
+            protect.
+    """
+
+    def __init__(self, name: str, lock: Lock) -> None:
+        self.name = name
+        self._lock = lock
+        self._is_over = False
+
+    def _describe(self) -> str:
+        return self._lock._describe()
+
+    @property
+    def fence(self) -> int:
+        """The fencing token of this term."""
+        return self._lock.fence
+
+    @property
+    def held(self) -> HeldLock:
+        """The lock of this term; values bound to it are deleted when the term ends."""
+        return self._lock.held
+
+    async def __aenter__(self) -> Self:
+        """Enter the term, which is already won; losing it cancels the current task."""
+        self._lock.guard()
+        return self
+
+    async def __aexit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        trace: TracebackType | None,
+    ) -> bool | None:
+        """End the term. A body cancelled by the loss of leadership exits without an error."""
+        self._is_over = True
+        try:
+            await self._lock.__aexit__(kind, error, trace)
+        except LockLost:
+            return True
+        return None
+
+    async def resign(self) -> None:
+        """Give up the leadership. Does nothing if the term has ended."""
+        if not self._is_over:
+            self._is_over = True
+            await self._lock.release()
+
+
+async def win(lock: Lock) -> None:
+    """Acquire the lock of an election; wait for servers that can grant it as long as it takes.
+
+    Raises:
+        InvalidRequest: the name or the ttl is out of range.
+        CoreStopped: the cluster was closed.
+    """
+    while True:
+        try:
+            return await lock.acquire()
+        # A grant that was not heard of ends with its TTL.
+        except PASSING as error:
+            _log.debug("an election waits for the servers", name=lock.name, why=str(error))
+        await asyncio.sleep(_RETRY_SECS)
+
+
+@short_traceback
+async def campaign(core: Coordination, name: str, ttl: Duration) -> AsyncIterator[Leadership]:
+    """Yield this process's terms, one after another, for as long as the next is asked for.
+
+    It outlives any time without a leader of the servers, and ends when the program closes `core`.
+
+    Raises:
+        InvalidRequest: the name or the ttl is out of range.
+        CoreStopped: the core stopped unexpectedly.
+    """
+    while True:
+        lock = Lock(core, _PREFIX + name, ttl=ttl, wait=None)
+        await win(lock)
+        leadership = Leadership(name, lock)
+        try:
+            yield leadership
+        finally:
+            with contextlib.suppress(ZLayerError):  # Lost, or its lease ends by itself.
+                await leadership.resign()

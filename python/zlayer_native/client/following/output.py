@@ -1,0 +1,92 @@
+"""The output of services and runs. After a break it goes on at the reader's cursors."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from zlayer_native.client.following.backend import RETRY_SECS, Backend, Kind, Trouble, pause
+from zlayer_native.errors import ZLayerError
+
+if TYPE_CHECKING:
+    from zlayer_native.model.output.lines import Output
+    from zlayer_native.model.output.run_part import RunOutput
+    from zlayer_native.model.output.run_reader import RunOutputReader
+    from zlayer_native.model.output.service_reader import OutputReader
+
+_T = TypeVar("_T")
+
+
+async def service_output(
+    backend: Backend, name: str, reader: OutputReader, which: Mapping[str, Any], *, follow: bool
+) -> AsyncGenerator[Output]:
+    """Yield parts, each for `reader` to take: up to the present end, or with `follow` for ever."""
+
+    def position() -> Mapping[str, Any]:
+        return {**which, "cursors": reader.cursors, "tail": reader.tail}
+
+    async with contextlib.aclosing(_parts(backend, "services", name, position, follow)) as parts:
+        while follow or not reader.is_at_end:
+            yield await anext(parts)
+
+
+async def run_output(
+    backend: Backend, name: str, reader: RunOutputReader, *, follow: bool
+) -> AsyncGenerator[RunOutput]:
+    """Yield parts, each for `reader` to take, until it is done."""
+    while not reader.is_done:
+        batch = reader.position.get("batch")
+        parts = _parts(backend, "jobs", name, lambda: reader.position, follow)
+        async with contextlib.aclosing(parts):
+            while not reader.is_done and reader.position.get("batch") == batch:
+                yield await anext(parts)
+
+
+async def _parts(
+    backend: Backend, kind: Kind, name: str, position: Callable[[], Mapping[str, Any]], follow: bool
+) -> AsyncGenerator[Any]:
+    trouble, has_begun = Trouble(backend.note), False
+    while True:
+        try:
+            async with contextlib.aclosing(backend.output(kind, name, {**position()})) as parts:
+                async for part in parts:
+                    trouble.end()
+                    has_begun = True
+                    yield part
+        except ZLayerError as error:
+            # A wrong address is no reason to wait. Without `follow`, one more server is tried.
+            is_unknown = not has_begun and kind == "services" and backend.least_secs
+            if is_unknown or not (follow or (has_begun and not trouble.text)):
+                raise
+            trouble.take(error)
+            await pause(RETRY_SECS)
+
+
+async def merged(
+    flows: Sequence[AsyncGenerator[_T]],
+) -> AsyncGenerator[tuple[int, _T | ZLayerError]]:
+    """Yield the items of several flows as they come, and the error that ends one, by its index."""
+    import asyncio  # `zlayerd run` starts without it.
+
+    from zlayer_native.system.supervision import start
+
+    async def step(flow: AsyncGenerator[_T]) -> _T | ZLayerError | None:
+        try:
+            return await anext(flow, None)
+        except ZLayerError as error:
+            return error
+
+    steps = {start(step(flow)): index for index, flow in enumerate(flows)}
+    try:
+        while steps:
+            done, _ = await asyncio.wait(steps, return_when=asyncio.FIRST_COMPLETED)
+            for task in done:
+                index, item = steps.pop(task), task.result()
+                if item is not None:
+                    yield index, item
+                    steps[start(step(flows[index]))] = index
+    finally:
+        for task in steps:
+            task.cancel()
+        await asyncio.gather(*steps, return_exceptions=True)

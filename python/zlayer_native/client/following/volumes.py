@@ -1,0 +1,113 @@
+"""A way to a cluster's named volumes, and the move of all those of a node."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
+from typing import Any, Protocol, TypeAlias
+
+from zlayer_native.errors import ZLayerError
+from zlayer_native.system.log import get_logger
+
+#: Takes a `note` for people, or the bytes `done` with the `whole`, which is an estimate or None.
+Tell: TypeAlias = Callable[[Mapping[str, Any]], Awaitable[None]]
+Write: TypeAlias = Callable[[bytes], Awaitable[None]]
+
+
+class VolumeBackend(Protocol):
+    """Parameters and documents are those of the HTTP API. A node is its id or its name."""
+
+    async def listing(self, *, sizes: bool) -> Any:
+        """Return the recorded volumes as `items`, and the others as `found`."""
+
+    async def on_node(self, node_id: int) -> Any:
+        """Return the volumes of one node, of all projects that the caller may see."""
+
+    async def remove(self, name: str, *, force: bool, node: int | str | None) -> Any:
+        """Delete a volume, or with `node` what was found of it there."""
+
+    async def adopt(self, name: str, node: int | str | None) -> Any:
+        """Make found data a volume's own."""
+
+    async def adopt_all(self) -> Any:
+        """Adopt all found data about which there is no doubt."""
+
+    async def export(self, name: str, write: Write, tell: Tell, *, stop: bool) -> Any:
+        """Write a volume's archive."""
+
+    async def import_(
+        self,
+        name: str,
+        chunks: AsyncIterator[bytes],
+        tell: Tell,
+        *,
+        node: int | str | None,
+        size: int | None,
+    ) -> Any:
+        """Replace a volume's data by an archive."""
+
+    async def move(
+        self, name: str, tell: Tell, *, to: int | str | None, project: str | None = None
+    ) -> Any:
+        """Move the volumes of a slot."""
+
+
+def logged(on_progress: Callable[[int, int | None], None] | None = None) -> Tell:
+    """Return a `Tell` that logs notes, and passes progress on."""
+
+    async def tell(news: Mapping[str, Any]) -> None:
+        if "note" in news:
+            get_logger("zlayer_native.cluster.volumes").warning(news["note"])
+        elif on_progress is not None and "done" in news:
+            on_progress(news["done"], news["whole"])
+
+    return tell
+
+
+async def move_off(
+    volumes: VolumeBackend, node_id: int, tell_of: Callable[[str], Tell]
+) -> AsyncGenerator[tuple[Mapping[str, Any], Any]]:
+    """Move slot after slot off a node. Yield a volume of each, with the result or the error."""
+    slots = {
+        (one["project"], one["service"], one["slot"]): one for one in await volumes.on_node(node_id)
+    }
+    for one in slots.values():
+        try:
+            done = await volumes.move(
+                one["name"], tell_of(one["name"]), to=None, project=one["project"]
+            )
+        except ZLayerError as error:
+            done = error
+        yield one, done
+
+
+async def read_chunks(read: Callable[[int], bytes]) -> AsyncIterator[bytes]:
+    """Yield what a file has. It is read in a thread that nobody waits for: a pipe may never end."""
+    import asyncio
+    import threading
+    from concurrent.futures import Future
+
+    def run(result: Future[bytes]) -> None:
+        try:
+            result.set_result(read(512 << 10))
+        except Exception as error:
+            result.set_exception(error)
+
+    while True:
+        result: Future[bytes] = Future()
+        result.set_running_or_notify_cancel()
+        threading.Thread(target=run, args=(result,), name="zlayer-read", daemon=True).start()
+        if not (chunk := await asyncio.wrap_future(result)):
+            return
+        yield chunk
+
+
+def size_of(file: Any) -> int | None:
+    """Return the bytes that are left in an open file; None unless it is a regular one."""
+    import os
+    import stat
+
+    try:
+        status = os.fstat(file.fileno())
+        return max(status.st_size - file.tell(), 0) if stat.S_ISREG(status.st_mode) else None
+    except (OSError, AttributeError):
+        return None

@@ -1,0 +1,148 @@
+"""Waits that outlast an election. Each yields what it reads; its caller decides or shows."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import math
+import time
+from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
+from typing import Any, TypeVar
+
+from zlayer_native.client.following.backend import RETRY_SECS, Backend, Document, Trouble
+from zlayer_native.errors import ZLayerError
+from zlayer_native.model.jobs import runs
+from zlayer_native.model.services import rollout
+from zlayer_native.system.supervision import start
+from zlayer_native.system.time_limits import TimeLimit, time_limit
+
+#: Longest wait of one request for a job. Why a run waits may change without a new revision.
+_JOB_MS = 2000
+#: Seconds between two looks at a drain. Chosen: a replica takes longer to move.
+DRAIN_SECS = 0.2
+
+_T = TypeVar("_T")
+
+
+class Late(TimeoutError):
+    """The time of a wait is up.
+
+    Attributes:
+        found: what was read last; None if no server answers now.
+        trouble: why none does.
+    """
+
+    def __init__(self, found: Any, trouble: str) -> None:
+        super().__init__()
+        self.found, self.trouble = found, trouble or "no server has answered"
+
+
+async def _looks(
+    backend: Backend,
+    timeout: float | None,
+    look: Callable[[_T | None], Awaitable[_T]],
+    pause: Callable[[_T], Awaitable[None]],
+) -> AsyncGenerator[_T]:
+    """Yield what `look` returns, given its last result, again and again; at last raise `Late`."""
+    deadline = time.monotonic() + (math.inf if timeout is None else timeout)
+    trouble, found, least = Trouble(backend.note), None, backend.least_secs
+
+    def limit(least: float) -> TimeLimit:
+        left = max(deadline - time.monotonic(), least)
+        return time_limit(None if left == math.inf else left)
+
+    with contextlib.suppress(TimeoutError):
+        while True:
+            try:
+                async with limit(least):
+                    found = await look(found)
+            except ZLayerError as error:
+                trouble.take(error)
+            else:
+                trouble.end()
+                yield found
+            async with limit(0):
+                await (asyncio.sleep(RETRY_SECS) if trouble.text or found is None else pause(found))
+            least = 0
+    raise Late(None if trouble.text else found, trouble.text)
+
+
+async def service_states(
+    backend: Backend, name: str, timeout: float | None
+) -> AsyncGenerator[Document]:
+    """Yield a service now and after each change."""
+    changed = asyncio.Event()
+    watching: list[asyncio.Task[None]] = []
+
+    async def watch() -> None:
+        with contextlib.suppress(ZLayerError):  # The next read reports it, if it matters.
+            async with contextlib.aclosing(backend.service_news([name])) as parts:
+                async for part in parts:
+                    if part["changes"] or part["reset"]:
+                        changed.set()
+        changed.set()
+
+    async def look(_: object) -> Document:
+        changed.clear()
+        return await backend.show("services", name)
+
+    async def pause(found: Document) -> None:
+        if not watching:
+            watching.append(start(watch()))
+        least, most = rollout.pause(found)
+        await asyncio.sleep(least)
+        with contextlib.suppress(TimeoutError):
+            async with time_limit(0 if watching[0].done() else most - least):
+                await changed.wait()
+
+    try:
+        async for found in _looks(backend, timeout, look, pause):
+            yield found
+    finally:
+        for task in watching:
+            task.cancel()
+
+
+def job_states(
+    backend: Backend,
+    name: str,
+    run: int | None,
+    timeout: float | None,
+    seen: int | None = None,
+    **query: Any,
+) -> AsyncGenerator[Document]:
+    """Yield a job with one run, by default the one that is newest now, and after each change.
+
+    With `seen`, a revision that is of no interest, the first read waits for a change too.
+    """
+
+    async def look(last: Document | None) -> Document:
+        asked = {"max_lanes": 0, "run": run, **query}
+        if last is not None:
+            asked |= {"after_revision": last["revision"], "wait_ms": _JOB_MS}
+            asked["run"] = None if last["removing"] else last["run"] and last["run"]["run"]
+        elif seen is not None:
+            asked |= {"after_revision": seen, "wait_ms": _JOB_MS}
+        return await backend.show("jobs", name, **asked)
+
+    return _looks(backend, timeout, look, lambda job: asyncio.sleep(runs.pause(job["run"])))
+
+
+def busy_nodes(
+    backend: Backend, node_ids: Sequence[int], timeout: float | None
+) -> AsyncGenerator[list[Document]]:
+    """Yield those of the nodes that have replicas, again and again."""
+
+    async def look(_: object) -> list[Document]:
+        nodes = [await backend.node(node_id) for node_id in node_ids]
+        return [node for node in nodes if node["replicas"]]
+
+    return _looks(backend, timeout, look, lambda _: asyncio.sleep(DRAIN_SECS))
+
+
+async def first(items: AsyncGenerator[_T], is_wanted: Callable[[_T], object]) -> _T:
+    """Return the first item of a wait that is wanted, and end the wait."""
+    async with contextlib.aclosing(items):
+        while not is_wanted(item := await anext(items)):
+            pass
+    return item

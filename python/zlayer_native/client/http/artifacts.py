@@ -1,0 +1,90 @@
+"""Upload of an artifact through any server."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from zlayer_native.client.following.backend import is_passing
+from zlayer_native.client.http.client import Api
+from zlayer_native.client.http.paths import ARTIFACTS
+from zlayer_native.errors import ApiError
+from zlayer_native.model.text import text
+from zlayer_native.system.processes.exits import UNKNOWN_CODE
+
+if TYPE_CHECKING:
+    from zlayer_native.model.packing.packing import Contents, Packed
+
+#: Tries of an upload that breaks off, and seconds between two. Chosen: they outlast an election.
+_TRIES, _PAUSE_SECS = 4, 0.5
+#: Slowest copying between servers that is waited for, bytes a second.
+_COPY_RATE = 5 << 20
+
+
+@dataclass(frozen=True)
+class _Body:
+    """The bytes of an artifact, from the start each time they are iterated."""
+
+    packed: Packed
+    on_progress: Callable[[int], None]
+
+    def __iter__(self) -> Iterator[bytes]:
+        sent = 0
+        for chunk in self.packed.chunks():
+            yield chunk
+            sent += len(chunk)
+            self.on_progress(sent)
+
+
+def admit(api: Api, contents: Contents) -> None:
+    """Ask whether the servers take an artifact of this size.
+
+    Raises:
+        ApiError: it is too large, or no server answers. Other faults are left to the upload.
+    """
+    from zlayer_native.model.packing.packing import NO_SHA256
+
+    try:
+        api.post(f"{ARTIFACTS}/{NO_SHA256}/offer", {"size": contents.size})
+    except ApiError as error:
+        if error.code == "artifact_too_large":
+            error.args = (f"{error}; {contents.largest(text.size)}",)
+        if error.code in ("artifact_too_large", ""):
+            raise
+
+
+def upload(api: Api, packed: Packed, on_progress: Callable[[int], None]) -> bool:
+    """Make sure that the cluster has an artifact; return whether it had to be sent.
+
+    An upload can safely be repeated, so it goes on with the next server if one fails.
+
+    Args:
+        api: the cluster.
+        packed: the artifact.
+        on_progress: gets the number of bytes that have been sent.
+
+    Raises:
+        ApiError: it was refused, or failed on every try.
+        ConfigError: its files can't be read.
+    """
+    path, tries, was_sent = f"{ARTIFACTS}/{packed.sha256}", 0, False
+    while True:
+        try:
+            if api.post(f"{path}/offer", {"size": packed.size})["is_stored"]:
+                return was_sent
+            was_sent = True
+            timeout = api.timeout + packed.size / _COPY_RATE
+            api.upload(path, packed.size, _Body(packed, on_progress), timeout)
+        except ApiError as error:
+            tries += 1
+            # Without a code, no server took the connection.
+            if tries == _TRIES or not is_passing(error) or not (error.code or was_sent):
+                if error.code == UNKNOWN_CODE:
+                    error.code, error.hint = "", "the service was not changed; try again"
+                raise
+            api.use_next_server()
+            time.sleep(_PAUSE_SECS * tries)
+        else:
+            return True

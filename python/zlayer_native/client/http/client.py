@@ -1,0 +1,462 @@
+"""Synchronous client of the HTTP API.
+
+Every failure is an `ApiError` with the way out in its `hint`; the secret is in none of them.
+"""
+
+from __future__ import annotations
+
+import copy
+import json
+import re
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager
+from http import HTTPStatus
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from zlayer_native.client.http import compat
+from zlayer_native.client.http.dialling import Dialler
+from zlayer_native.client.http.target import Address, Secret
+from zlayer_native.client.http.transport import Response, Transport, TransportError
+from zlayer_native.errors import ApiError, ConfigError, Unreachable
+from zlayer_native.model.scalars.image_reference import IMAGE_LOOKUP_SECS
+from zlayer_native.model.scalars.projects import DEFAULT, OTHER_PROJECTS_HEADER, shown
+from zlayer_native.model.text import text
+from zlayer_native.system.files.limited_input import PEM_BYTES_MAX, check_size, read_limited
+from zlayer_native.system.processes import collector
+from zlayer_native.system.processes.exits import UNKNOWN_CODE
+
+if TYPE_CHECKING:
+    import ssl
+
+#: Bytes of one answer. Twin of the core's limit, so that a command need not load the extension.
+_ANSWER_BYTES_MAX = 256 << 20
+#: Seconds that an event stream may be silent: the server says something every 15.
+SILENCE_MAX = 45.0
+
+#: Shortest time for an answer at the end of a wait, seconds. Chosen: one on its way still counts.
+_ANSWER_SECS_MIN = 1.0
+
+#: Statuses of proxies for a server that they can't reach.
+_GATEWAY = frozenset({502, 503, 504})
+#: Codes of a server that reaches no leader, and so has done nothing. Another one may reach one.
+_LEADERLESS = ("no_leader", "no_quorum", "not_leader")
+
+Query = Mapping[str, str | int | list[str]]
+
+
+class Way(NamedTuple):
+    """How a server is reached."""
+
+    address: Address
+    headers: dict[str, str]
+    dialler: Dialler
+
+
+class Api:
+    """Client of a cluster's API. A context manager; `timeout` is in seconds.
+
+    It calls the first server, and goes on to the next one where nobody takes the connection, a
+    read is not answered in time, or the server reaches no leader. Each has the whole `timeout`.
+    """
+
+    def __init__(
+        self,
+        addresses: Sequence[Address],
+        secret: Secret,
+        *,
+        ca: Path | None = None,
+        timeout: float = 10.0,
+        project: str = "",
+    ) -> None:
+        #: The parameter by which each request names its project; empty for none.
+        self.project_query = {"project": project} if project else {}
+        #: The project that was chosen, also where requests leave it out; empty for none.
+        self.project = project
+        #: Number of projects beside one that the token may see, as the last answer said.
+        self.other_projects = 0
+        self._secret = secret
+        self._timeout = timeout
+        self._ca = ca
+        self._addresses = deque(addresses)
+        self._headers = {
+            "Authorization": f"Bearer {secret.value}",
+            "Accept-Encoding": "identity",  # What is counted is what is held.
+            "User-Agent": "zlayerd",
+        }
+        self._tls: ssl.SSLContext | None = None
+        #: By server. They stay open until the end: another thread may be using one.
+        self._clients: dict[Address, Transport] = {}
+        self._client(self._address)
+        collector.started()
+
+    def everywhere(self) -> Api:
+        """Return a client on the same connections whose requests name no project."""
+        whole = copy.copy(self)
+        whole.project_query = {}
+        return whole
+
+    def shown(self, qualified: str) -> str:
+        """Return a name from an answer about all projects as people read it, and may type it."""
+        # With another project chosen, a bare name would lead there.
+        is_elsewhere = self.other_projects and self.project not in ("", DEFAULT)
+        return shown(qualified, "" if is_elsewhere else DEFAULT)
+
+    @property
+    def timeout(self) -> float:
+        """Seconds that each server has for an answer."""
+        return self._timeout
+
+    @property
+    def url(self) -> str:
+        """URL of the server that is called now, which is the one that answered last."""
+        return self._address.url
+
+    @property
+    def _address(self) -> Address:
+        """The server that is called now."""
+        return self._addresses[0]
+
+    def way_to(self, address: Address | None = None) -> Way:
+        """Return what a connection to a server needs, by default to the one that is called now."""
+        address = address or self._address
+        return Way(address, self._headers, self._client(address).dialler)
+
+    def _client(self, address: Address) -> Transport:
+        if address not in self._clients:
+            if address.is_tls and self._tls is None:
+                self._tls = tls_context(self._ca)
+            dialler = Dialler(address, self._tls if address.is_tls else None)
+            self._clients.setdefault(address, Transport(dialler, self._headers))
+        return self._clients[address]
+
+    def __enter__(self) -> Api:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        for client in [*self._clients.values()]:
+            client.close()
+
+    def get(
+        self, path: str, query: Query | None = None, *, within: float | None = None
+    ) -> dict[str, Any]:
+        """Get a document.
+
+        Args:
+            path: path of the document.
+            query: parameters.
+            within: seconds that are left for the answer, where that is less than the timeout.
+
+        Raises:
+            ApiError: the server said no, or did not answer like one of ours.
+            Unreachable: nothing answered.
+        """
+        timeout = self._timeout
+        if within is not None:
+            timeout = min(timeout, max(within, _ANSWER_SECS_MIN))
+        return self._call("GET", path, query=query, timeout=timeout)
+
+    def post(
+        self,
+        path: str,
+        body: Mapping[str, Any],
+        query: Query | None = None,
+        *,
+        within: float | None = None,
+    ) -> dict[str, Any]:
+        """Create something; raises as `get`."""
+        return self._call("POST", path, query=query, body=body, timeout=within)
+
+    def put(self, path: str, body: Mapping[str, Any], query: Query | None = None) -> dict[str, Any]:
+        """Change something; raises as `get`."""
+        return self._call("PUT", path, query=query, body=body, timeout=self._time_for(body))
+
+    def _time_for(self, body: Mapping[str, Any]) -> float:
+        """The answer to a declaration with an image waits for a registry."""
+        return self._timeout + (IMAGE_LOOKUP_SECS if body.get("image") else 0)
+
+    def put_repeatable(
+        self, path: str, body: Mapping[str, Any], *, patience: float | None = None
+    ) -> dict[str, Any]:
+        """Make a change that may be made twice: like a read, it goes on past a silent server.
+
+        Args:
+            path: path of the document.
+            body: the change.
+            patience: seconds for each server, where there are several and the timeout is longer.
+        """
+        timeout = self._time_for(body)
+        if patience is not None and len(self._addresses) > 1:
+            timeout = min(timeout, max(patience, _ANSWER_SECS_MIN))
+        return self._call("PUT", path, body=body, timeout=timeout, is_repeatable=True)
+
+    def delete(self, path: str, query: Query | None = None) -> dict[str, Any]:
+        """Remove something; raises as `get`."""
+        return self._call("DELETE", path, query=query)
+
+    def upload(
+        self, path: str, size: int, chunks: Iterable[bytes], timeout: float
+    ) -> dict[str, Any]:
+        """Put a file; raises as `get`. `chunks` is iterated anew for each server that is tried."""
+        headers = {"Content-Length": str(size), "Content-Type": "application/octet-stream"}
+        return self._call("PUT", path, timeout=timeout, content=chunks, headers=headers)
+
+    def use_next_server(self, failed: Address | None = None) -> None:
+        """Send the next request to the next server first, unless `failed` was left already."""
+        if failed in (None, self._address):
+            self._addresses.rotate(-1)
+
+    def download(self, path: str, file: Path) -> int:
+        """Write an answer into a new file, 0600; return its size in bytes. Raises as `get`.
+
+        A download that breaks off leaves no file.
+
+        Raises:
+            ConfigError: the file can't be written.
+        """
+        from zlayer_native.system.files.new_file import NewFile
+
+        with NewFile(file) as new:
+            self.copy(path, new.write)
+        return new.size
+
+    def copy(self, path: str, write: Callable[[bytes], object]) -> None:
+        """Pass an answer to `write`, piece by piece; raises as `get`."""
+        with self._mapped_errors(is_write=False), self._sent("GET", path) as response:
+            if not response.is_success:
+                raise self.problem(response.status_code, _content(response))
+            for piece in response.iter_bytes():
+                write(piece)
+
+    def is_ready(self) -> bool:
+        """Ask whether workers can enrol and report; raises as `get`."""
+        with self._mapped_errors(is_write=False), self._sent("GET", "/readyz") as response:
+            content = _content(response)
+            if response.is_success:
+                return True
+            is_ours = "status" in (_document(content) or {})
+            if response.status_code == HTTPStatus.SERVICE_UNAVAILABLE and is_ours:
+                return False
+            raise self.problem(response.status_code, content)
+
+    @contextmanager
+    def stream(
+        self, path: str, query: Query, mark: str = "", *, timeout: float | None = None
+    ) -> Iterator[Response]:
+        """Open an event stream; raises as `get`, also while the stream is read.
+
+        Args:
+            path: path of the stream.
+            query: parameters.
+            mark: the one that came with the revision in the query, if any.
+            timeout: seconds to connect and for each read, in place of the usual limits.
+        """
+        limits: Any = {"timeout": timeout or self._timeout, "read_timeout": timeout or SILENCE_MAX}
+        headers = {"Accept": "text/event-stream", "zlayer-mark": mark or "0"}
+        with (
+            self._mapped_errors(is_write=False),
+            self._sent("GET", path, params=dict(query), headers=headers, **limits) as response,
+        ):
+            if response.status_code != HTTPStatus.OK:
+                raise self.problem(response.status_code, _content(response))
+            yield response
+
+    def _call(
+        self,
+        method: str,
+        path: str,
+        *,
+        query: Query | None = None,
+        body: Mapping[str, Any] | None = None,
+        timeout: float | None = None,
+        is_repeatable: bool = False,
+        **options: Any,
+    ) -> dict[str, Any]:
+        timeout = timeout or self._timeout
+        options |= {"params": dict(query or {}), "body": body, "timeout": timeout}
+        with (
+            self._mapped_errors(is_write=method != "GET", timeout=timeout),
+            self._sent(method, path, is_repeatable, **options) as response,
+        ):
+            content = _content(response)
+            if not response.is_success:
+                raise self.problem(response.status_code, content)
+            document = _document(content)
+            if document is None:
+                raise self._unexpected_response("without a JSON object")
+            compat.complete(path, document)
+            if (others := response.header(OTHER_PROJECTS_HEADER)).isdecimal():
+                self.other_projects = int(others[:9])
+            return document
+
+    @contextmanager
+    def _sent(
+        self, method: str, path: str, is_repeatable: bool = False, **options: Any
+    ) -> Iterator[Response]:
+        """Send a request to one server after another, while it can't be done twice by that."""
+        options.setdefault("timeout", self._timeout)
+        refusal = None
+        if self.project_query:
+            options["params"] = self.project_query | options.get("params", {})
+        with ExitStack() as stack:
+            for others in reversed(range(len(self._addresses))):
+                client = self._client(address := self._address)
+                try:
+                    response = stack.enter_context(client.request(method, path, **options))
+                except TransportError as error:
+                    # Nothing was sent without a connection, and a read changes nothing.
+                    is_harmless = error.is_late and (method == "GET" or is_repeatable)
+                    if error.is_connected and not is_harmless:
+                        raise
+                    if not others:
+                        if refusal is None:
+                            raise
+                        response = refusal  # It says more than that the last one is down.
+                else:
+                    if response.status_code != HTTPStatus.SERVICE_UNAVAILABLE:
+                        break
+                    response = Response(response.status_code, [content := _content(response)])
+                    if _problem_document(content).get("code") not in _LEADERLESS:
+                        break
+                    refusal = response
+                if others:
+                    self.use_next_server(address)
+            yield response
+
+    @contextmanager
+    def _mapped_errors(self, *, is_write: bool, timeout: float | None = None) -> Iterator[None]:
+        """Map the transport's errors to `Unreachable`."""
+        again = "it may have been done anyway: check before you retry" if is_write else ""
+        code = UNKNOWN_CODE if is_write else ""
+        try:
+            yield
+        except TransportError as error:
+            if error.is_late and not error.is_connected:
+                raise Unreachable(f"{self._where} does not answer", hint=_WHERE) from error
+            if not error.is_connected:
+                why = f"can't connect to {self._where}: {_reason(error)}"
+                raise Unreachable(why, hint=self._connect_hint(error)) from error
+            if error.is_late:
+                raise Unreachable(
+                    f"{self._address.url} did not answer within {timeout or self._timeout:g} s",
+                    code=code,
+                    hint=again or "wait longer with --timeout",
+                ) from error
+            tls = "" if self._address.is_tls else "does the server use https?"
+            raise Unreachable(
+                f"the connection to {self._address.url} broke: {_reason(error)}",
+                code=code,
+                hint=again or tls,
+            ) from error
+
+    @property
+    def _where(self) -> str:
+        """The servers that were tried in vain, as one text; the last one is named."""
+        first = self._addresses[0].url
+        others = len(self._addresses) - 1
+        return f"{first} or {others} more" if others else first
+
+    def _connect_hint(self, error: Exception) -> str:
+        if "certificate is not valid for" in str(error):
+            return "use the server's api_addr, or add this name to its http.allowed_hosts"
+        if "CERTIFICATE_VERIFY_FAILED" in str(error):
+            return (
+                "name the CA of the server's https certificate with --ca or ZLAYER_CACERT; the"
+                " cluster's own is <data_dir>/cluster/ca.pem, which changes with `ca rotate`"
+            )
+        if "SSL" in str(error):
+            return "does the server speak https at this address?"
+        return _WHERE
+
+    def problem(self, status: int, content: bytes) -> ApiError:
+        """Return the error for a response that is no success."""
+        problem = _problem_document(content)
+        if not problem.get("detail") or "code" not in problem:
+            return self._unexpected_response(f"with {status} {_phrase(status)}", status)
+        if older := compat.older_server(problem):
+            return older
+        hint = text.plain(problem.get("hint", ""))
+        if status == HTTPStatus.UNAUTHORIZED:
+            hint = f"the secret came from {self._secret.source}; {hint}"
+        detail, code = text.plain(problem["detail"]), text.plain(problem["code"])
+        if code in _ABOUT_THE_SERVER:
+            detail = f"{self._address.url}: {detail}"
+        error = ApiError(
+            detail, status=status, code=code, hint=hint, revision=problem.get("revision")
+        )
+        if "advice" in problem:
+            from zlayer_native.advice import advice_of
+
+            error.advice = advice_of(problem["advice"])
+        return error
+
+    def _unexpected_response(self, how: str, status: int = 0) -> ApiError:
+        # Without the status: that another server has no such page says nothing about a node.
+        kind = Unreachable if status in _GATEWAY else ApiError
+        message = f"{self._address.url} answered {how}, not like a zlayer API"
+        return kind(message, code="not_our_api", hint=_WHERE)
+
+
+#: Errors that say "the server", which may be any of several that the caller knows.
+_ABOUT_THE_SERVER = ("core_stopped", "host_not_allowed", "internal")
+_WHERE = "is `zlayerd server` running there? set its address with --addr or ZLAYER_ADDR"
+
+
+def tls_context(ca: Path | None) -> ssl.SSLContext:
+    """Make a context that trusts this CA alone, or those of the system.
+
+    Raises:
+        ConfigError: the file can't be used.
+    """
+    import ssl
+
+    # Not `create_default_context`: it writes the session keys to the file that SSLKEYLOGFILE names.
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.minimum_version = ssl.TLSVersion.TLSv1_2
+    try:
+        if ca is None:
+            context.load_default_certs(ssl.Purpose.SERVER_AUTH)
+        elif ca.is_fifo():
+            pem = read_limited(ca.absolute(), PEM_BYTES_MAX).decode("ascii", "ignore")
+            context.load_verify_locations(cadata=pem or "\n")
+        else:
+            check_size(ca, PEM_BYTES_MAX)
+            context.load_verify_locations(cafile=str(ca))
+        return context
+    except (OSError, ssl.SSLError) as error:
+        raise ConfigError(f"--ca {ca}: {error.strerror or error}") from error
+
+
+def _content(response: Response) -> bytes:
+    content = bytearray()
+    for piece in response.iter_bytes():
+        content += piece
+        if len(content) > _ANSWER_BYTES_MAX:
+            raise ApiError(f"the response is larger than {_ANSWER_BYTES_MAX >> 20} MiB")
+    return bytes(content)
+
+
+def _document(content: bytes) -> dict[str, Any] | None:
+    try:
+        document = json.loads(content)
+    except (ValueError, RecursionError):
+        return None
+    return document if isinstance(document, dict) else None
+
+
+def _problem_document(content: bytes) -> dict[str, Any]:
+    return compat.as_problem(_document(content) or {})
+
+
+def _reason(error: Exception) -> str:
+    """Return the reason of a transport's error, without its number."""
+    text = re.sub(r"\[(Errno|SSL)[^]]*\] ", "", str(error))
+    return text[:1].lower() + text[1:]
+
+
+def _phrase(status: int) -> str:
+    try:
+        return HTTPStatus(status).phrase
+    except ValueError:
+        return "(no known status)"

@@ -1,0 +1,78 @@
+"""Answers of servers of earlier releases, and arguments that those releases took."""
+
+from __future__ import annotations
+
+import re
+from typing import Any
+
+from zlayer_native.errors import ApiError
+from zlayer_native.model.text import text
+
+_NODES = re.compile(r"/api/v1/cluster/nodes(/[0-9]+)?")
+_TOKENS = re.compile(r"/api/v1/cluster/tokens(/[0-9a-f]+)?")
+#: How release 274068e refuses a path that it does not serve.
+_NO_PATH = "there is nothing at this path"
+#: How a server refuses a parameter or a field that it does not know.
+_UNKNOWN = re.compile(r"(?P<name>[^:]+): unknown (?P<kind>parameter|field);")
+
+
+class OlderServer(ApiError):
+    """The server is of an earlier release, and lacks what it was asked for."""
+
+    def __init__(self, lacking: str) -> None:
+        super().__init__(
+            f"the server is older than this command line: it does not know {lacking}",
+            code="older_server",
+            hint="upgrade the servers, or use the `zlayerd` that they run",
+        )
+
+
+def warn_of_token_argument() -> None:
+    """Say why a token's line should not be an argument."""
+    text.note(
+        "warning: a token given as an argument is visible to every user of this machine, and "
+        "kept in the shell's history: put it into a file, or pass - and give it on standard input"
+    )
+
+
+def as_problem(document: dict[str, Any]) -> dict[str, Any]:
+    """Return an error as a problem document, also that of a server which has `error` alone."""
+    error = document.get("error")
+    if "detail" in document or not isinstance(error, dict):
+        return document
+    return {**error, "detail": error.get("message"), "is_old": True}
+
+
+def older_server(problem: dict[str, Any]) -> OlderServer | None:
+    """Return the error for a refusal that is due to the server's age; None for any other."""
+    # Commands ask only for paths that their own release serves.
+    if problem["detail"] == _NO_PATH:
+        return OlderServer("this command")
+    if str(problem["detail"]).startswith("all_projects: unknown parameter"):
+        return OlderServer("how to list all projects")
+    if not problem.get("is_old"):
+        return None
+    if problem["code"] in ("not_found", "method_not_allowed"):
+        return OlderServer("this command")
+    if unknown := _UNKNOWN.match(text.plain(problem["detail"])):
+        return OlderServer(f"the {unknown['kind']} {unknown['name']}")
+    return None
+
+
+def complete(path: str, document: dict[str, Any]) -> None:
+    """Add to an answer what servers of earlier releases leave out, and commands read."""
+    items = document.get("items", [document])
+    for item in items if isinstance(items, list) else ():
+        if not isinstance(item, dict):
+            continue
+        if _NODES.fullmatch(path) and "state" in item:
+            _add(item, cordoned=False, drain=None, replicas=0, grants=[])
+        elif _TOKENS.fullmatch(path) and isinstance(item.get("uses"), dict):
+            _add(item, use_count=len(item["uses"]), grants=[])
+        elif _TOKENS.fullmatch(path) and "join_address" in item:
+            _add(item, join_addresses=[item["join_address"]], grants=[])
+
+
+def _add(item: dict[str, Any], **defaults: object) -> None:
+    for name, value in defaults.items():
+        item.setdefault(name, value)

@@ -1,0 +1,154 @@
+"""Named clusters of the command line: where their servers are, and the API secret for them.
+
+    {"current": "prod", "contexts": {"prod": {"addresses": ["https://10.0.0.1:3669"], …}}}
+
+The file is `$XDG_CONFIG_HOME/zlayerd/contexts.json`, of mode 0600: it may hold secrets.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import stat
+from dataclasses import asdict, dataclass, field, replace
+from pathlib import Path
+from typing import Any
+
+from zlayer_native.errors import ConfigError
+from zlayer_native.system.files.limited_input import read_limited
+
+#: Bytes of the file. Chosen: a context has less than a KiB.
+_BYTES_MAX = 16 * 1024 * 1024
+#: The context that is always there: this machine's own server, and its API.
+LOCAL, LOCAL_ADDR = "local", "http://127.0.0.1:3669"
+_PRIVATE_BITS = stat.S_IRWXG | stat.S_IRWXO
+
+
+@dataclass(frozen=True, kw_only=True)
+class Context:
+    """What is known of a cluster. Paths are absolute."""
+
+    #: URLs of the servers' HTTP APIs.
+    addresses: tuple[str, ...]
+    #: Holds the API secret.
+    token_file: str = ""
+    #: The API secret itself.
+    token: str = field(default="", repr=False)
+    #: CA of the servers' https certificates, PEM.
+    ca_file: str = ""
+    #: The project that commands act in.
+    project: str = ""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Contexts:
+    """All named clusters, and the one that is used without being named; empty for none."""
+
+    current: str = ""
+    named: dict[str, Context] = field(default_factory=dict)
+
+    def get(self, name: str) -> Context:
+        """Return a context.
+
+        Raises:
+            ConfigError: there is none of that name.
+        """
+        if name == LOCAL:
+            return Context(addresses=(LOCAL_ADDR,))
+        if name not in self.named:
+            known = ", ".join([LOCAL, *self.named])
+            raise ConfigError(f"there is no context {name!r} in {path()}; known contexts: {known}")
+        return self.named[name]
+
+    def using(self, name: str) -> Contexts:
+        """Return the same with another current one; raises as `get`."""
+        self.get(name)
+        return replace(self, current="" if name == LOCAL else name)
+
+    def with_context(self, name: str, context: Context) -> Contexts:
+        """Return the same with one more context."""
+        return replace(self, named={**self.named, name: context})
+
+    def without(self, name: str) -> Contexts:
+        """Return the same without a context; raises as `get`."""
+        self.get(name)
+        named = {each: context for each, context in self.named.items() if each != name}
+        return Contexts(current="" if self.current == name else self.current, named=named)
+
+
+def path() -> Path:
+    """Return the place of the file: `~/.config`, or an absolute `XDG_CONFIG_HOME`."""
+    home = Path(os.environ.get("XDG_CONFIG_HOME", ""))
+    if not home.is_absolute():
+        home = Path("~/.config").expanduser()
+    return home / "zlayerd" / "contexts.json"
+
+
+def ca_path(name: str) -> Path:
+    """Return the place of a context's CA that was given as data, not as a file."""
+    return path().with_name(f"{name}.ca.pem")
+
+
+def load() -> Contexts:
+    """Read the file; without one there are no contexts.
+
+    Raises:
+        ConfigError: it can't be read, is no such file, or lets others read it.
+    """
+    file = path()
+    try:
+        mode = stat.S_IMODE(file.stat().st_mode)
+        content = read_limited(file, _BYTES_MAX)
+    except FileNotFoundError:
+        return Contexts()
+    except OSError as error:
+        raise ConfigError(f"{file}: {error.strerror}") from error
+    if mode & _PRIVATE_BITS:
+        raise ConfigError(f"{file}: mode {mode:04o} lets others read its secrets: chmod 600 {file}")
+    try:
+        document = json.loads(content)
+        named = {name: _context(each) for name, each in document["contexts"].items()}
+        return Contexts(current=str(document.get("current", "")), named=named)
+    except (ValueError, KeyError, TypeError, AttributeError, RecursionError) as error:
+        raise ConfigError(
+            f"{file}: can't be used ({type(error).__name__}: {error}): fix or delete it"
+        ) from None
+
+
+def _context(document: dict[str, Any]) -> Context:
+    return Context(**{**document, "addresses": tuple(document["addresses"])})
+
+
+def _document(context: Context) -> dict[str, Any]:
+    # Earlier releases can't read a file with a project.
+    return {key: value for key, value in asdict(context).items() if value or key != "project"}
+
+
+def names() -> list[str]:
+    """Return the names of all contexts, for shells to complete; none if the file is unusable."""
+    try:
+        return [LOCAL, *load().named]
+    except ConfigError:
+        return []
+
+
+def save(contexts: Contexts) -> None:
+    """Replace the file, at once; it and its folder are made if they are missing.
+
+    Raises:
+        IdentityError: it can't be written.
+    """
+    document = {
+        "current": contexts.current,
+        "contexts": {name: _document(context) for name, context in contexts.named.items()},
+    }
+    write(path(), json.dumps(document, indent=2) + "\n")
+
+
+def write(file: Path, text: str) -> None:
+    """Replace a file in the folder of the contexts; raises as `save`."""
+    from zlayer_native.system.files import private_files as files
+
+    if not file.parent.is_dir():
+        files.make_private_dir(file.parent)
+    files.write_private(file, text.encode())

@@ -1,0 +1,118 @@
+"""Connections to one server: with or without TLS, directly or through a proxy."""
+
+from __future__ import annotations
+
+import socket
+from typing import TYPE_CHECKING, Any, cast
+from urllib.parse import SplitResult, unquote, urlsplit
+
+from zlayer_native.client.http.target import Address
+from zlayer_native.errors import ConfigError
+from zlayer_native.system.network.proxies import find_proxy
+
+if TYPE_CHECKING:
+    import ssl
+
+_PROXY_PORTS = {"http": 80, "https": 443, "socks5": 1080, "socks5h": 1080}
+
+
+class Dialler:
+    """Makes connections to a server. Not for an event loop.
+
+    Raises:
+        ConfigError: the environment names a proxy that can't be used.
+    """
+
+    def __init__(self, address: Address, tls: ssl.SSLContext | None) -> None:
+        parts = urlsplit(address.url)
+        self.host, self.port, self.tls = parts.hostname or "", parts.port or 0, tls
+        # A proxy for the outside has no business between a machine and itself.
+        self.proxy = None if address.is_loopback else find_proxy(address.url)
+        try:
+            proxy = urlsplit(self.proxy or "")
+            self._proxy_port = proxy.port or _PROXY_PORTS.get(proxy.scheme, 0)
+        except ValueError:
+            proxy = urlsplit("")
+        if self.proxy and not (proxy.scheme in _PROXY_PORTS and proxy.hostname):
+            expected = f"SCHEME://HOST:PORT, with one of {', '.join(_PROXY_PORTS)}"
+            raise ConfigError(f"the proxy variable for {address.url}: expected {expected}")
+        self._is_loopback = address.is_loopback
+        #: Dialled first, so that a command stays with one server while that answers.
+        self._last_ip = ""
+
+    def dial(self, timeout: float) -> socket.socket:
+        """Return a new connection; raises `OSError`."""
+        if self.proxy and self.proxy.startswith("http"):
+            return cast("socket.socket", self._tunnel(urlsplit(self.proxy), timeout))
+        if self.proxy:
+            plain: socket.socket = self._over_socks(urlsplit(self.proxy), timeout)
+        else:
+            host: Any = self._choose(timeout).encode()  # As text, it would load the codec of IDNA.
+            plain = socket.create_connection((host, self.port), timeout)
+        plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        if self.tls is None:
+            return plain
+        with plain:
+            return self.tls.wrap_socket(plain, server_hostname=self.host.encode())
+
+    def _choose(self, timeout: float) -> str:
+        """Return the address of the host that answers first."""
+        if self._is_loopback:  # An unused one refuses at once.
+            return self.host
+        found = socket.getaddrinfo(self.host, self.port, type=socket.SOCK_STREAM)
+        if len(found) == 1:
+            return socket.getnameinfo(found[0][4], socket.NI_NUMERICHOST | socket.NI_NUMERICSERV)[0]
+        import asyncio  # Most commands start without it.
+
+        from zlayer_native.system.network.address_race import first_of, ips_of
+
+        tls: dict[str, Any] = {"ssl": self.tls, "server_hostname": self.host} if self.tls else {}
+
+        async def probe(ip: str) -> None:
+            loop = asyncio.get_running_loop()
+            transport, _ = await loop.create_connection(asyncio.Protocol, ip, self.port, **tls)
+            transport.abort()
+
+        ips = sorted(ips_of(found), key=lambda ip: ip != self._last_ip)
+        self._last_ip = asyncio.run(asyncio.wait_for(first_of(ips, probe), timeout))
+        return self._last_ip
+
+    def _tunnel(self, proxy: SplitResult, timeout: float) -> Any:
+        from http.client import HTTPException
+
+        import urllib3
+        from urllib3.connection import HTTPSConnection, ProxyConfig
+
+        connection = HTTPSConnection(
+            proxy.hostname or "",
+            self._proxy_port,
+            timeout=timeout,
+            ssl_context=self.tls,
+            server_hostname=self.host,
+            proxy_config=ProxyConfig(None, False, None, None),
+        )
+        account = proxy.username and unquote(f"{proxy.username}:{proxy.password or ''}")
+        headers = urllib3.make_headers(proxy_basic_auth=account or None)
+        host = f"[{self.host}]" if ":" in self.host else self.host
+        connection.set_tunnel(host, self.port, headers, proxy.scheme)
+        try:
+            connection.connect()
+        except (urllib3.exceptions.HTTPError, HTTPException, OSError) as error:
+            connection.close()
+            raise OSError(
+                f"through the proxy {proxy.hostname}: {error.__cause__ or error}"
+            ) from error
+        return connection.sock
+
+    def _over_socks(self, proxy: SplitResult, timeout: float) -> Any:
+        import socks  # type: ignore[import-untyped]
+
+        return socks.create_connection(
+            (self.host, self.port),
+            timeout,
+            proxy_type=socks.SOCKS5,
+            proxy_addr=proxy.hostname,
+            proxy_port=self._proxy_port,
+            proxy_username=unquote(proxy.username or ""),
+            proxy_password=unquote(proxy.password or ""),
+        )

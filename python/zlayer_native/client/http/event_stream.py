@@ -1,0 +1,133 @@
+"""Client of the event stream (server-sent events); reconnects without a gap."""
+
+from __future__ import annotations
+
+import json
+import random
+import re
+import time
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from zlayer_native.client.following.backend import is_passing
+from zlayer_native.client.http.client import Api, Query
+from zlayer_native.errors import ApiError
+
+EVENTS = "/api/v1/cluster/events"
+#: Kind of the frame that reports a gap.
+LOST = "lost"
+#: Kind of the frame that has only an id.
+_POSITION = "position"
+_ID = re.compile(r"([0-9]{1,20})(?:-([0-9a-f]{16}))?")
+
+#: Bytes of one line. Chosen: the largest value has less than 100 KiB.
+_LINE_BYTES_MAX = 1024 * 1024
+#: Seconds between two tries, first and longest.
+_PAUSE_FIRST, _PAUSE_MAX = 0.1, 5.0
+
+
+@dataclass(frozen=True)
+class Frame:
+    """Event of the stream; after it the stream resumes at `revision`, in the history of `mark`."""
+
+    kind: str
+    revision: int
+    document: dict[str, Any]
+    mark: str = ""
+
+
+def follow(
+    api: Api,
+    after: int,
+    *,
+    classes: Sequence[str] = (),
+    path: str = EVENTS,
+    query: Mapping[str, str] | None = None,
+    after_name: str = "after",
+    unfinished: Collection[str] = (),
+    on_break: Callable[[ApiError | None, int], None],
+    pause: Callable[[float], None] = time.sleep,
+) -> Iterator[Frame]:
+    """Yield events above revision `after`, without end.
+
+    Args:
+        api: the server's API.
+        after: the newest revision that the caller has seen.
+        classes: only events of these classes; none for all.
+        path: path of another stream than that of events.
+        query: more parameters.
+        after_name: parameter with the revision to go on after.
+        unfinished: kinds of frames that the stream is never resumed after.
+        on_break: called with the error and the revision to resume after; once for each lost
+            connection, not for each try.
+        pause: sleeps for seconds.
+
+    Raises:
+        ApiError: the first connection failed, or the server refuses for good.
+    """
+    opened, reported, wait, mark = False, False, _PAUSE_FIRST, ""
+    while True:
+        broken: ApiError | None = None
+        try:
+            asked: Query = {after_name: after, "class": [*classes], **(query or {})}
+            with api.stream(path, asked, mark) as response:
+                opened = True
+                for frame in frames(response.iter_bytes()):
+                    if frame.kind not in unfinished:
+                        after, mark = frame.revision, frame.mark
+                    if frame.kind != _POSITION:
+                        reported, wait = False, _PAUSE_FIRST
+                        yield frame
+        except ApiError as error:
+            if not (opened and is_passing(error)):
+                raise
+            broken = error
+        if not reported:
+            on_break(broken, after)
+            reported = True
+        pause(wait * random.uniform(0.5, 1.0))  # noqa: S311 - spreads reconnects.
+        wait = min(wait * 2, _PAUSE_MAX)
+
+
+def frames(pieces: Iterator[bytes]) -> Iterator[Frame]:
+    """Parse the frames of a stream; a frame that was cut off is left out.
+
+    Raises:
+        ApiError: it is no event stream of ours.
+    """
+    fields: dict[str, str] = {}
+    for line in _lines(pieces):
+        if line:
+            name, _, value = line.partition(":")
+            if name:  # A line without a name is a comment: the server is alive.
+                fields[name] = value.removeprefix(" ")
+        elif fields:
+            yield _frame(fields)
+            fields = {}
+
+
+def _lines(pieces: Iterator[bytes]) -> Iterator[str]:
+    pending = b""
+    for piece in pieces:
+        pending += piece
+        *lines, pending = pending.split(b"\n")
+        for line in lines:
+            yield line.removesuffix(b"\r").decode("utf-8", "replace")
+        if len(pending) > _LINE_BYTES_MAX:
+            raise _unexpected_response()
+
+
+def _frame(fields: dict[str, str]) -> Frame:
+    try:
+        document = json.loads(fields["data"])
+        position = _ID.fullmatch(fields["id"])
+        if not isinstance(document, dict) or position is None:
+            raise ValueError("frame")
+        return Frame(fields.get("event", ""), int(position[1]), document, position[2] or "")
+    except (KeyError, ValueError, RecursionError):
+        raise _unexpected_response() from None
+
+
+def _unexpected_response() -> ApiError:
+    return ApiError("the response is not a zlayer event stream", code="not_our_api")

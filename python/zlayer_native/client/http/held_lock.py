@@ -1,0 +1,161 @@
+"""A lock that a command holds over the HTTP API, and renews by itself."""
+
+from __future__ import annotations
+
+import contextlib
+import secrets
+import threading
+import time
+from typing import NamedTuple
+
+from zlayer_native.client.following.backend import is_passing
+from zlayer_native.client.http.client import Api
+from zlayer_native.client.http.paths import lock_path
+from zlayer_native.errors import ApiError
+
+#: The lock is renewed after this share of its TTL.
+_RENEW_SHARE = 1 / 3
+#: Its holder counts it as lost after this share of the TTL without a renewal: time to stop.
+_LOST_SHARE = 0.6
+#: Everything has stopped after this share, for clocks of different speed.
+_END_SHARE = 0.9
+#: One request waits for the turn for this share of the TTL, and these seconds at most.
+_WAIT_SHARE, _WAIT_MAX = 1 / 6, 5.0
+#: A renewal goes on to the next server after this share of the TTL: two are tried in time.
+_ANSWER_SHARE = 0.1
+#: Seconds between two tries while no server answers.
+_RETRY_SECS = 0.2
+_NOT_RENEWED = "it was not renewed in time: this process was suspended, or no server answered"
+
+
+class LockTaken(Exception):
+    """Another process held the lock all the time."""
+
+
+class Lease(NamedTuple):
+    """How long a lock is safe without another renewal, in milliseconds of `CLOCK_BOOTTIME`."""
+
+    #: It counts as lost: time to stop.
+    stop_at: int
+    #: Another process may hold it soon.
+    kill_at: int
+
+
+def _now() -> float:
+    """Return seconds that go on while the machine is suspended, as the cluster's time does."""
+    return time.clock_gettime(time.CLOCK_BOOTTIME)
+
+
+class HeldLock:
+    """A lock that is held. A thread renews it, since the API may take its time to answer."""
+
+    def __init__(self, api: Api, name: str, fence: int, ttl: float, sent: float) -> None:
+        self.name = name
+        self.fence = fence
+        #: Why it was lost.
+        self.why = _NOT_RENEWED
+        self._api = api
+        self._ttl = ttl
+        self._renewed = sent
+        self._is_gone = False
+        self._ended = threading.Event()
+        self._thread = threading.Thread(target=self._renew, name="zlayer-lock", daemon=True)
+        self._thread.start()
+
+    def _renew(self) -> None:
+        pause = self._until_renewal()
+        while not self._ended.wait(pause):
+            sent = _now()
+            try:
+                answer = self._api.put_repeatable(
+                    lock_path(self.name), {"fence": self.fence}, patience=self._ttl * _ANSWER_SHARE
+                )
+            except ApiError as error:
+                self.why, pause = str(error), _RETRY_SECS
+                continue
+            if answer["claim"] != "held":
+                if _now() < self._renewed + self._ttl:
+                    self.why = "the cluster released it"
+                self._is_gone = True
+                return
+            self._renewed, self.why = sent, _NOT_RENEWED
+            pause = self._until_renewal()
+
+    def _until_renewal(self) -> float:
+        return max(0.0, self._renewed + self._ttl * _RENEW_SHARE - _now())
+
+    def lease(self) -> Lease:
+        """Return how long it is safe now."""
+        if self._is_gone:
+            return Lease(0, 0)
+        renewed = self._renewed
+        return Lease(
+            stop_at=int((renewed + self._ttl * _LOST_SHARE) * 1000),
+            kill_at=int((renewed + self._ttl * _END_SHARE) * 1000),
+        )
+
+    def release(self) -> None:
+        """Release it; without a server it ends with its TTL."""
+        self._ended.set()
+        self._thread.join()
+        with contextlib.suppress(ApiError):
+            _leave(self._api, self.name, self.fence)
+
+
+def _leave(api: Api, name: str, fence: int) -> None:
+    """Release a lock, or leave its queue."""
+    api.delete(lock_path(name), {"fence": fence})
+
+
+def acquire(api: Api, name: str, ttl: int, wait: float | None) -> HeldLock:
+    """Acquire a lock; wait `wait` seconds at most, None for ever.
+
+    Raises:
+        LockTaken: another process held it all the time.
+        ApiError: the cluster refuses it, or no server answers.
+    """
+    from zlayer_native.client.coordination.lock import owner  # Loads the core.
+
+    body = {
+        "holder": secrets.token_hex(16),
+        "owner": owner(),
+        "ttl_ms": ttl * 1000,
+        "queue": wait != 0,
+    }
+    end = None if wait is None else time.monotonic() + wait
+    sent = _now()
+    try:
+        found = api.post(lock_path(name), body)
+    except ApiError as error:
+        if error.code == "lock_held":
+            raise LockTaken(str(error)) from None
+        raise
+    except BaseException:
+        # Told to end before the answer came: one that asks again is told of the place that it has.
+        with contextlib.suppress(ApiError):
+            _leave(api, name, api.post(lock_path(name), body)["fence"])
+        raise
+    fence = found["fence"]
+    try:
+        while found["claim"] == "waiting":
+            remaining = _WAIT_MAX if end is None else end - time.monotonic()
+            if remaining <= 0:
+                raise LockTaken(f"timed out waiting for lock {name}")
+            wait_ms = round(min(ttl * _WAIT_SHARE, _WAIT_MAX, remaining) * 1000)
+            asked = _now()
+            try:
+                found = api.put_repeatable(lock_path(name), {"fence": fence, "wait_ms": wait_ms})
+                sent = asked
+            except ApiError as error:
+                if not is_passing(error):
+                    raise
+                time.sleep(_RETRY_SECS)
+    except BaseException:
+        # Also when this process is told to end: its place would be granted, and hold up the others.
+        with contextlib.suppress(ApiError):
+            _leave(api, name, fence)
+        raise
+    if found["claim"] == "gone":  # No server answered for longer than the TTL.
+        left = None if end is None else max(0.0, end - time.monotonic())
+        return acquire(api, name, ttl, left)
+    return HeldLock(api, name, fence, ttl, sent)

@@ -1,0 +1,99 @@
+"""The messages of the API's WebSockets, however they are carried."""
+
+from __future__ import annotations
+
+import json
+from abc import abstractmethod
+from typing import Any
+from urllib.parse import urlencode
+
+from websockets.exceptions import InvalidStatus
+
+from zlayer_native.client.following.backend import is_passing
+from zlayer_native.client.http.client import Api, Query
+from zlayer_native.client.http.compat import OlderServer
+from zlayer_native.errors import ApiError, Unreachable, ZLayerError
+from zlayer_native.model.streams.stream import Stream
+
+#: Seconds that a server may be silent: it says something every five.
+SILENCE_SECS = 30.0
+#: Bytes of a message. A part of the output stays below half of this.
+MESSAGE_BYTES_MAX = 32 << 20
+
+
+class SocketBase(Stream):
+    """A WebSocket at the server that is called now.
+
+    After an error that may pass, the API turns to the next server.
+    """
+
+    def __init__(self, api: Api, path: str, query: Query) -> None:
+        self._api, self._way = api, api.way_to()
+        base = self._way.address.url.removeprefix("http")
+        query = {**api.project_query, **query}
+        self._url = f"ws{base}{path}?{urlencode(query, doseq=True)}"
+        self._open_secs = min(api.timeout, SILENCE_SECS)
+        self._ending: ZLayerError | None = None
+
+    @abstractmethod
+    async def connect(self) -> None:
+        """Open it.
+
+        Raises:
+            OSError: there is no connection.
+            ApiError: it was refused.
+        """
+
+    @abstractmethod
+    async def _next_message(self) -> str | bytes:
+        """Wait for a message."""
+
+    async def receive_frame(self) -> bytes:  # noqa: D102 - see Stream
+        if not isinstance(message := await self._receive(), bytes):
+            raise ApiError("the server has sent text in place of data", code="not_our_api")
+        return message
+
+    async def receive_part(self) -> Any:
+        """Wait for the next document. Items that have a `size` get their bytes as `raw`."""
+        part = await self._receive()
+        if sized := [item for item in part.get("items", ()) if "size" in item]:
+            data, at = memoryview(await self.receive_frame()), 0
+            for item in sized:
+                item["raw"] = data[at : (at := at + item.pop("size"))]
+        return part
+
+    def end(self, error: ZLayerError) -> None:
+        """Close it under its users, who get this error."""
+        self._ending = error
+        self.close()
+
+    async def _receive(self) -> Any:
+        while not (message := self._decoded(await self._next_message())):
+            pass
+        return message
+
+    def _decoded(self, message: str | bytes) -> Any:
+        found = json.loads(message) if isinstance(message, str) else message
+        if isinstance(found, dict) and (problem := found.get("end")):
+            raise self._problem(problem["status"], json.dumps(problem).encode())
+        return found
+
+    def _not_opened(self, cause: Exception) -> Exception:
+        """Return the error for a handshake that has failed."""
+        if not isinstance(cause, InvalidStatus):
+            return OSError(str(cause))
+        error = self._problem(cause.response.status_code, bytes(cause.response.body))
+        if error.code == "not_our_api" and not is_passing(error):
+            return OlderServer("WebSockets, or a proxy in front of it does not pass them on")
+        return error
+
+    def _problem(self, status: int, content: bytes) -> ApiError:
+        if is_passing(error := self._api.problem(status, content)):
+            self._api.use_next_server(self._way.address)
+        return error
+
+    def _broken(self) -> ZLayerError:
+        if self._ending is not None:
+            return self._ending
+        self._api.use_next_server(address := self._way.address)
+        return Unreachable(f"the connection to {address.url} broke", code="stream_broken")

@@ -1,0 +1,167 @@
+"""HTTP requests to one server, over connections that are kept for the next request.
+
+It uses `http.client`: httpx and urllib3 take longer to import than most commands take in all.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import http.client
+import json
+import os
+import select
+import socket
+import time
+from collections import deque
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Any
+from urllib.parse import quote, urlencode
+
+from zlayer_native.client.http.dialling import Dialler
+
+#: Longest time for a connection, seconds. Chosen: it needs no leader, and the next server waits.
+_CONNECT_SECS_MAX = 10.0
+#: Seconds for which an unused connection is taken again. Chosen: less than servers keep one open.
+_IDLE_SECS = 4.0
+#: Unused connections that are kept.
+_IDLE_MAX = 20
+_PIECE_BYTES = 256 << 10
+#: What stays as it is in a path. Callers have quoted the names in it.
+_OF_PATHS = "%/:@!$&'()*+,;=?"
+
+
+class TransportError(Exception):
+    """A request got no whole answer.
+
+    Attributes:
+        is_connected: there was a connection, so the server may have got the request.
+        is_late: the time ran out.
+    """
+
+    def __init__(self, cause: Exception, *, is_connected: bool) -> None:
+        text = str(cause) or "the connection was closed"
+        if isinstance(cause, http.client.IncompleteRead):
+            text = "the answer is incomplete"
+        elif isinstance(cause, OSError):
+            if cause.errno and type(cause).__module__ == "builtins":
+                text = os.strerror(cause.errno)  # asyncio says "Connect call failed" for any cause.
+        else:
+            text = "the answer is not HTTP"
+        super().__init__(text)
+        self.is_connected, self.is_late = is_connected, isinstance(cause, TimeoutError)
+
+
+class Response:
+    """A status, and a body that can be read once."""
+
+    def __init__(
+        self,
+        status_code: int,
+        pieces: Iterable[bytes],
+        headers: http.client.HTTPMessage | None = None,
+    ) -> None:
+        self.status_code, self._pieces, self._headers = status_code, pieces, headers
+        self.is_success = 200 <= status_code < 300
+
+    def header(self, name: str) -> str:
+        """Return the value of a header; empty if there is none."""
+        return "" if self._headers is None else self._headers.get(name, "")
+
+    def iter_bytes(self) -> Iterator[bytes]:
+        """Yield the pieces of the body as they arrive; raises `TransportError`."""
+        return iter(self._pieces)
+
+
+class Transport:
+    """The connections to one server. Several threads may use it."""
+
+    def __init__(self, dialler: Dialler, headers: Mapping[str, str]) -> None:
+        self.dialler, self._headers = dialler, headers
+        self._idle: deque[tuple[socket.socket, float]] = deque()
+        self._is_closed = False
+
+    @contextlib.contextmanager
+    def request(
+        self,
+        method: str,
+        path: str,
+        *,
+        timeout: float,
+        read_timeout: float | None = None,
+        params: Mapping[str, Any] | None = None,
+        body: Mapping[str, Any] | None = None,
+        content: bytes | Iterable[bytes] | None = None,
+        headers: Mapping[str, str] | None = None,
+    ) -> Iterator[Response]:
+        """Send a request with a JSON `body` or other `content`; raises `TransportError`."""
+        target = quote(path, _OF_PATHS) + (f"?{query}" if (query := _encoded(params)) else "")
+        headers = {**self._headers, **(headers or {})}
+        if body is not None:
+            content = json.dumps(body, ensure_ascii=False, separators=(",", ":")).encode()
+            headers["Content-Type"] = "application/json"
+        connection = http.client.HTTPConnection(self.dialler.host, self.dialler.port)
+        connection.default_port, connection.auto_open = 443 if self.dialler.tls else 80, False
+        with _mapped(is_connected=False):
+            own = connection.sock = self._unused() or self.dialler.dial(
+                min(timeout, _CONNECT_SECS_MAX)
+            )
+        with contextlib.closing(connection):
+            with _mapped(is_connected=True):
+                own.settimeout(timeout)
+                try:
+                    connection.request(method, target, content, headers)
+                except TimeoutError:
+                    raise
+                except OSError:
+                    pass  # A server that refuses a body closes early; its answer says why.
+                own.settimeout(read_timeout or timeout)
+                response = connection.getresponse()
+            with response:
+                yield Response(
+                    response.status, self._pieces(connection, response), response.headers
+                )
+
+    def close(self) -> None:
+        """Close the unused connections, and the others when their requests end."""
+        self._is_closed = True
+        while own := self._unused():
+            own.close()
+
+    def _pieces(
+        self, connection: http.client.HTTPConnection, response: http.client.HTTPResponse
+    ) -> Iterator[bytes]:
+        with _mapped(is_connected=True):
+            while piece := response.read1(_PIECE_BYTES):
+                yield piece
+            if response.length:
+                raise http.client.IncompleteRead(b"")
+        response.close()
+        if connection.sock and not self._is_closed and len(self._idle) < _IDLE_MAX:
+            own, connection.sock = connection.sock, None
+            self._idle.append((own, time.monotonic()))
+
+    def _unused(self) -> socket.socket | None:
+        """Take a kept connection that the server has not closed."""
+        with contextlib.suppress(IndexError):
+            while True:
+                own, since = self._idle.pop()
+                (poller := select.poll()).register(own, select.POLLIN)
+                if time.monotonic() - since < _IDLE_SECS and not poller.poll(0):
+                    return own
+                own.close()
+        return None
+
+
+@contextlib.contextmanager
+def _mapped(*, is_connected: bool) -> Iterator[None]:
+    try:
+        yield
+    except (OSError, http.client.HTTPException) as error:
+        raise TransportError(error, is_connected=is_connected) from error
+
+
+def _encoded(params: Mapping[str, Any] | None) -> str:
+    def plain(value: Any) -> Any:
+        return "" if value is None else json.dumps(value) if isinstance(value, bool) else value
+
+    return urlencode({name: plain(value) for name, value in (params or {}).items()}, doseq=True)

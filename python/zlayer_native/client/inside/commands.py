@@ -1,0 +1,56 @@
+"""A command in a replica, as its caller sees it."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import AsyncGenerator, AsyncIterable, Iterable
+
+from zlayer_native.errors import Unreachable
+from zlayer_native.model.streams.frames import CHUNK_BYTES, Head
+from zlayer_native.model.streams.stream import Stream, check_request
+from zlayer_native.system.supervision import start
+
+
+class Command:
+    """One command on an open stream of the kind `exec` or `cp`.
+
+    Attributes:
+        code: its exit code, as a shell gives it, once `output` has ended.
+    """
+
+    def __init__(self, stream: Stream, request: Head, inputs: AsyncIterable[bytes]) -> None:
+        check_request(request)
+        self._stream, self._request, self._inputs = stream, request, inputs
+        self.code = -1
+
+    async def output(self) -> AsyncGenerator[tuple[int, bytes]]:
+        """Run it; yield what it writes, with 1 for standard output and 2 for standard error."""
+        await self._stream.send(self._request)
+        sending = start(self._send())
+        try:
+            while "exit" not in (frame := await self._stream.receive())[0]:
+                yield frame[0]["fd"], frame[1]
+            self.code = frame[0]["exit"]
+        except Unreachable:
+            if sending.done():
+                sending.result()  # Its error has closed the stream.
+            raise
+        finally:
+            sending.cancel()
+
+    async def _send(self) -> None:
+        try:
+            with contextlib.suppress(Unreachable):
+                async for item in self._inputs:
+                    await self._stream.send({"fd": 0}, item)
+                await self._stream.send({"eof": True})
+        except Exception:
+            self._stream.close()
+            raise
+
+
+async def inputs_of(chunks: Iterable[bytes]) -> AsyncGenerator[bytes]:
+    """Yield bytes in pieces that fit into a frame."""
+    for chunk in chunks:
+        for at in range(0, len(chunk), CHUNK_BYTES):
+            yield chunk[at : at + CHUNK_BYTES]

@@ -1,0 +1,285 @@
+"""Copies of files and folders to and from replicas. A copy that is cut leaves nothing."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import io
+import os
+import re
+import tarfile
+from collections.abc import AsyncGenerator, Callable, Iterator, Sequence
+from pathlib import Path
+from stat import S_ISDIR
+from typing import IO, Any, TypeAlias, cast
+
+from zlayer_native.client.following.backend import Backend, code_of
+from zlayer_native.client.inside import targets
+from zlayer_native.client.inside.commands import Command, inputs_of
+from zlayer_native.errors import InvalidRequest, Refused, ZLayerError
+from zlayer_native.model.streams.frames import Head
+from zlayer_native.system.archives import packing, tar_messages
+from zlayer_native.system.archives import unpacking as archives
+from zlayer_native.system.archives.left_out import SHRANK, LeftOut, describe
+from zlayer_native.system.archives.listing import Excludes, entries
+from zlayer_native.system.files.folders import Folder
+from zlayer_native.system.supervision import start
+
+#: Takes the bytes that have been copied, and the whole if that is known.
+OnProgress: TypeAlias = Callable[[int, int | None], None]
+
+#: The code of the error of a copy that was made, but lacks something.
+INCOMPLETE = "incomplete"
+#: Bytes of a tool's errors that are read, and characters of one that are shown.
+_ERRORS_MAX, _ERROR_MAX = 16 << 20, 1000
+#: What the replica's tools call a copy until it is complete.
+_STAGED = r"(?<=^tar: )data|[^\s'\u2018]*\.zlayer-\w+/data(?:/\.(?=/))?"
+
+
+async def copy(
+    backend: Backend,
+    source: str,
+    destination: str,
+    on_progress: OnProgress = lambda *_: None,
+    *,
+    exclude: Sequence[str] = (),
+    run: int | None = None,
+) -> None:
+    """Copy as `cp -r` does. One of the two is `TARGET:PATH`; a source may be a task that has ended.
+
+    Raises:
+        InvalidRequest: both or none of them are.
+        Refused: the copy failed at one end. With the code `INCOMPLETE`, all was copied but for what
+            the lines of the message name.
+    """
+    far_source, far_destination = _split(source), _split(destination)
+    if (far := far_source or far_destination) is None or (far_source and far_destination):
+        why = "expected one local path and one TARGET:PATH, such as web.0:report.csv"
+        raise InvalidRequest(f"{why}; write a local name with a colon as ./NAME", code="invalid")
+    if "-" in (source, destination):
+        why = "`-` is no file here: pipe through `zlayerd exec -i NAME -- COMMAND`, or write ./-"
+        raise InvalidRequest(why, code="invalid")
+    if run is not None and not far_source:
+        raise InvalidRequest("a run can be chosen only for a copy from a task", code="invalid")
+    excludes = Excludes([exclude] if isinstance(exclude, str) else exclude)
+    try:
+        if far_source:
+            fetch = _Fetch(backend, far[1], destination, excludes, on_progress)
+            left_out = await fetch.from_any(far[0], run)
+        else:
+            target = await targets.find(backend, far[0])
+            left_out = await _send(backend, target, (source, far[1]), excludes, on_progress)
+    except OSError as error:
+        raise Refused(f"{error.filename or source}: {error.strerror}", code="failed") from None
+    if left_out:
+        raise Refused("\n".join(describe(left_out)), code=INCOMPLETE)
+
+
+def _split(word: str) -> tuple[str, str] | None:
+    target, colon, path = word.partition(":")
+    return (target, path or ".") if colon and target and "/" not in target else None
+
+
+def _name_in_folder(path: str) -> str:
+    """Return the name that a copy gets in a folder; none for `dir/.`, whose contents are meant."""
+    name = path.rstrip("/").rpartition("/")[2]
+    return "" if name in (".", "..") else name
+
+
+async def _data(command: Command, errors: bytearray) -> AsyncGenerator[bytes]:
+    """Yield a command's standard output, and collect its standard error."""
+    async with contextlib.aclosing(command.output()) as output:
+        async for fd, data in output:
+            if fd == 1:
+                yield data
+            elif len(errors) < _ERRORS_MAX:
+                errors += data
+
+
+async def _left_data(command: Command, errors: bytearray) -> AsyncGenerator[bytes]:
+    """Do what `_data` does, for an ended task. A worker of 0.2.0 finds that request malformed."""
+    try:
+        async with contextlib.aclosing(_data(command, errors)) as chunks:
+            async for chunk in chunks:
+                yield chunk
+    except Refused as error:
+        if error.code == "not_running":
+            raise Refused("its node has kept no files of it", code="no_files") from None
+        if error.code != "invalid":
+            raise
+        why = "the task has ended, and its worker is older than 0.3.0: it can't be copied from"
+        raise Refused(why, code="older_worker") from None
+
+
+def _failure(label: str, code: int, errors: bytearray, sent: str = "") -> Refused:
+    why = errors[:_ERROR_MAX].decode(errors="replace").strip().partition("\n")[0]
+    if sent:
+        why = re.sub(_STAGED, lambda _: sent, why)
+    if "Wrote only" in why:  # GNU tar gives no reason for a short write.
+        why = f"the disk is full, or a quota is used up ({why})"
+    return Refused(f"{label}: {why or f'the copy ended with {code}'}", code="failed")
+
+
+async def _send(
+    backend: Backend,
+    target: targets.Target,
+    ends: tuple[str, str],
+    excludes: Excludes,
+    on_progress: OnProgress,
+) -> LeftOut:
+    (source, path), left_out, errors = ends, LeftOut(), bytearray()
+    real = Path(await asyncio.to_thread(os.path.realpath, source, strict=True))
+    with Folder(real.parent) as root:
+        found = await asyncio.to_thread(entries, root, {"": real.name}, left_out, excludes)
+        if "" not in found and not left_out:
+            raise Refused(f"{source} is neither a file nor a folder", code="invalid")
+
+        def chunks() -> Iterator[bytes]:
+            done, whole = 0, sum(item.size for item in found.values())
+            for chunk in packing.pack(root, found, left_out, "data"):
+                yield chunk
+                on_progress(min(done := done + len(chunk), whole), whole)
+            if "" in left_out:
+                raise Refused(f"{source}: {left_out['']}", code="failed")
+            yield _last_entries([name for name, why in left_out.items() if why == SHRANK])
+
+        async def inputs() -> AsyncGenerator[bytes]:
+            async for piece in inputs_of(chunks()):
+                yield piece
+                await asyncio.sleep(0)  # A fast link never makes it wait.
+
+        with await target.open(backend, "cp") as stream:
+            # A folder may be given a new name that ends with a slash.
+            path = (path.rstrip("/") or "/") if "" in found and S_ISDIR(found[""].mode) else path
+            command = Command(stream, {"to": path, "name": _name_in_folder(source)}, inputs())
+            async for _ in _data(command, errors):
+                pass
+    if command.code:
+        raise _failure(target.label, command.code, errors, str(Path(source)))
+    return {str(Path(source, name)): why for name, why in left_out.items()}
+
+
+def _last_entries(torn: Sequence[str]) -> bytes:
+    """Return the end of what is sent. A worker of 0.2.0 refuses a copy that ends with `partial`."""
+    files = {f"torn/{at}": os.fsencode(name) for at, name in enumerate(torn)}
+    packed = b""
+    for name, data in (files | {"partial" if torn else "complete": b""}).items():
+        (member := tarfile.TarInfo(name)).size = len(data)
+        packed += member.tobuf() + data + bytes(-len(data) % tarfile.BLOCKSIZE)
+    return packed + packing.END
+
+
+class _Fetch:
+    """A copy of `path` to this machine."""
+
+    def __init__(
+        self, backend: Backend, path: str, to: str, excludes: Excludes, on_progress: OnProgress
+    ) -> None:
+        self._backend, self._path, self._destination = backend, path, to
+        self._excludes, self._on_progress = excludes, on_progress
+
+    async def from_any(self, name: str, run: int | None) -> LeftOut:
+        """Copy from what runs under this name, or else from what its task has left."""
+        try:
+            target = await targets.find(self._backend, name, run)
+            return await self._from(target, {"from": self._path})
+        except Refused as error:
+            is_over = error.code == "not_running"
+            if not (ended := is_over and await targets.find_ended(self._backend, name, run)):
+                raise
+        errors: list[ZLayerError] = []
+        for target, fences in ended.places:
+            request = {"left": self._path, "task": ended.task, "fences": fences}
+            try:
+                left_out = await self._from(target, request)
+            except ZLayerError as error:
+                # The task of an array may have run on another node than this one.
+                is_elsewhere = not ended.is_single and code_of(error) not in ("failed", "invalid")
+                if code_of(error) != "no_files" and not is_elsewhere:
+                    raise
+                errors.append(error)
+                continue
+            if errors and ended.is_single:
+                self._backend.note(f"{target.label}: these are the files of an earlier attempt")
+            return left_out
+        raise next((one for one in errors if code_of(one) != "no_files"), ended.lacks(errors[0]))
+
+    async def _from(self, target: targets.Target, request: Head) -> LeftOut:
+        final, errors = _final(self._path, self._destination), bytearray()
+        request |= {"exclude": self._excludes.patterns} if self._excludes.patterns else {}
+        with await target.open(self._backend, "cp") as stream:
+            command = Command(stream, request, inputs_of(()))
+            chunks = (_left_data if "left" in request else _data)(command, errors)
+            file = cast("IO[bytes]", _Pulled(chunks, self._on_progress))
+            work = asyncio.to_thread(self._store, file, final, (target.label, command, errors))
+            storing = start(work)
+            try:
+                return await asyncio.shield(storing)
+            finally:
+                stream.close()
+                await asyncio.wait([storing])  # It removes what it has written.
+                await chunks.aclose()
+
+    def _store(self, file: IO[bytes], final: Path, far: tuple[str, Command, bytearray]) -> LeftOut:
+        label, command, errors = far
+        with archives.staging(final if final.is_dir() else final.parent) as folder:
+            try:
+                left_out = archives.unpack(file, folder, depth=1, excludes=self._excludes).left_out
+            except Refused:
+                if command.code > 0:
+                    raise _failure(label, command.code, errors) from None
+                raise
+            while file.read(1 << 16):  # Up to the exit code.
+                pass
+            code = 0 if command.code == packing.LISTED_EXIT_CODE else command.code
+            if code > tar_messages.EXIT_CODE_MAX or len(errors) >= _ERRORS_MAX:
+                raise _failure(label, command.code, errors)
+            by_tar = tar_messages.left_out_by_tar(bytes(errors), code)
+            archives.discard(folder, by_tar)
+            left_out |= {
+                a: b for a, b in by_tar.items() if a.partition("/")[2] not in self._excludes
+            }
+            top = _only_entry(folder, f"{label}: {self._path}", left_out)
+            if self._destination.endswith("/") and not Path(self._destination).is_dir():
+                _check_folder(top, self._destination.rstrip("/"))
+            archives.publish(top, final)
+        shown = str(Path(self._path, "x"))[:-1]
+        return {re.sub(r"^[^/]*/", lambda _: shown, name): why for name, why in left_out.items()}
+
+
+def _final(path: str, destination: str) -> Path:
+    if (final := Path(destination)).is_dir():
+        return final.resolve() / _name_in_folder(path)
+    _check_folder(final.parent, str(final.parent))
+    return final
+
+
+def _check_folder(path: Path, name: str) -> None:
+    if not path.is_dir():
+        raise Refused(f"there is no folder {name}", code="invalid")
+
+
+def _only_entry(folder: Path, source: str, left_out: LeftOut) -> Path:
+    if len(found := [*folder.iterdir()]) > 1:
+        raise Refused("the replica has sent other files than were asked for", code="invalid")
+    if not found or found[0].name in left_out:
+        why = next(iter(left_out.values()), "it is neither a file nor a folder")
+        raise Refused(f"{source}: {why}", code="failed")
+    return found[0]
+
+
+class _Pulled(io.RawIOBase):
+    """A file for another thread, whose bytes come from the event loop."""
+
+    def __init__(self, chunks: AsyncGenerator[bytes], on_progress: OnProgress) -> None:
+        self._chunks, self._on_progress, self._done = chunks, on_progress, 0
+        self._loop = asyncio.get_running_loop()
+
+    def read(self, size: int = -1) -> Any:
+        return asyncio.run_coroutine_threadsafe(self._next(), self._loop).result()
+
+    async def _next(self) -> bytes:
+        chunk = await anext(self._chunks, b"")
+        self._done += len(chunk)
+        self._on_progress(self._done, None)
+        return chunk

@@ -1,0 +1,169 @@
+"""Downloads of the outputs that tasks have left on the servers."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import hashlib
+import os
+from collections.abc import Iterator
+from pathlib import Path
+from typing import NamedTuple
+
+from zlayer_native.client.following.backend import Backend, Document, code_of
+from zlayer_native.errors import ApiError, ArtifactError, Refused, ZLayerError
+from zlayer_native.model.jobs import runs
+from zlayer_native.system.archives import listing, packing
+from zlayer_native.system.archives import unpacking as archives
+from zlayer_native.system.archives.left_out import LeftOut, describe
+from zlayer_native.system.files.folders import Folder
+from zlayer_native.system.supervision import all_of
+
+#: Downloads at a time.
+_DOWNLOADS_MAX = 4
+
+
+class Fetched(NamedTuple):
+    """A job, the tasks whose outputs were written, and warnings about what is not there."""
+
+    job: Document
+    tasks: list[int]
+    warnings: list[str]
+
+    @property
+    def lack_of_success(self) -> str:
+        """Why the files may be partial; empty if their tasks have all succeeded."""
+        task, run = self.job["task"], self.job["run"]
+        if (task or run)["state"] == "succeeded":
+            return ""
+        if not task:
+            failures = "".join(f"; {runs.failure_text(one)}" for one in self.job["failures"][:3])
+            return runs.progress(run) + failures
+        if task["state"] == "failed":
+            return f"task {task['index']} failed: {task['text']}"
+        return f"task {task['index']} has not finished, and run {run['run']} is {run['state']}"
+
+
+def _more(paths: list[Path]) -> str:
+    return f" and {len(paths) - 1} more" * (len(paths) > 1)
+
+
+class _Remarks:
+    """What a person would not expect of the outputs of a run."""
+
+    def __init__(self, job: Document) -> None:
+        self._patterns: list[str] = job["spec"].get("outputs", [])
+        if job["run"]["version"] != job["version"]:  # That run may have had others.
+            self._patterns = []
+        self._unmatched, self._unwritten = {*self._patterns}, set[str]()
+        self._kept: list[Path] = []
+        self._left_out: LeftOut = {}
+
+    def review(self, files: Path, unpacked: archives.Unpacked, folder: Path) -> None:
+        """Note a task's files. One that it did not change replaces none, which may be newer."""
+        unchanged, left_out = unpacked
+        self._left_out |= {str(folder / name): why for name, why in left_out.items()}
+        self._unwritten |= {*map(os.path.normpath, self._patterns)}.intersection(unchanged)
+        with Folder.own(files) as new, Folder.own(folder) as old:
+            self._unmatched -= {
+                one
+                for one in [*self._unmatched]
+                if os.path.normpath(one) in left_out or listing.matches(new, one, {})
+            }
+            for name in unchanged:
+                if (folder / name).is_file():
+                    self._kept += [] if packing.is_same_file(new, old, name) else [folder / name]
+                    new.delete(name)
+
+    def texts(self) -> Iterator[str]:
+        """Yield the warnings."""
+        yield from describe(self._left_out)
+        yield from (f"no file matched {one}" for one in sorted(self._unmatched))
+        for name in sorted(self._unwritten):
+            yield f"the task did not change {name}: it is the file that was uploaded"
+        if kept := sorted(self._kept):
+            yield f"not replaced by the uploaded copy, which differs: {kept[0]}{_more(kept)}"
+
+
+async def fetch(
+    backend: Backend, name: str, to: Path, task: int | None, run: int | None
+) -> Fetched:
+    """Write the outputs of a run to `to/INDEX/`, or those of one task to `to`.
+
+    Raises:
+        Refused: there are none, or they can't be written.
+    """
+    job = await backend.show("jobs", name, run=run, task=task, outputs=True, max_lanes=0)
+    stored = {int(index): one for index, one in job.get("stored", {}).items()}
+    wanted = sorted(index for index in stored if task in (None, index))
+    if not wanted:
+        why = f"`zlayerd job ps {name}{f' --run {run}' if run else ''}` shows its tasks"
+        if not job["spec"].get("outputs"):
+            why = "name them with the key `outputs`, or with `zlayerd run --fetch PATH -- COMMAND`"
+        if (job["run"] or {}).get("left", {}).get("files"):
+            why = f"`zlayerd job ps {name}{f' --run {run}' if run else ''}` names the files it left"
+        which = name if task is None else f"task {task} of {name}"
+        raise Refused(f"{which} has no stored outputs: {why}", code="no_outputs")
+    waiting, remarks = iter(wanted), _Remarks(job)
+
+    async def download() -> None:
+        for index in waiting:
+            folder = to if task is not None else to / str(index)
+            try:
+                await _fetch_one(backend, stored[index]["sha256"], folder, remarks)
+            except ZLayerError as error:
+                if (
+                    code_of(error) == "artifact_missing"
+                    or getattr(error, "reason", "") == "missing"
+                ):
+                    error.args = (f"no server has the outputs of {name}.{index} any more",)
+                    _advise(error, f"`zlayerd job trigger {name}` makes them again")
+                raise
+
+    await all_of(*(download() for _ in range(_DOWNLOADS_MAX)))
+    warnings = [f"{name}: {one}" for one in remarks.texts()]
+    if task is None and (stale := await asyncio.to_thread(_stale_folders, job, to)):
+        warnings.append(f"{name}: not from this run, and left in place: {stale[0]}/{_more(stale)}")
+    if len(wanted) == len(stored) and job["spec"].get("keep_results_for"):
+        # A token that may only read can't say so. The run is then kept for longer.
+        with contextlib.suppress(ZLayerError):
+            await backend.note_fetched(name, job["run"]["run"])
+    return Fetched(job, wanted, warnings)
+
+
+def _advise(error: ZLayerError, advice: str) -> None:
+    """Replace a server's hint, which is meant for the artifact of a service."""
+    if isinstance(error, ApiError):
+        error.hint = advice
+    else:
+        error.add_note(advice)
+
+
+def _stale_folders(job: Document, to: Path) -> list[Path]:
+    """Return the folders that look like results of this run, although it has none for them."""
+    count = max(one["count"] for one in (job["run"], *job["runs"]))
+    numbered = (one for one in to.glob("[0-9]*/") if one.name.isdecimal())
+    return sorted(
+        one for one in numbered if int(one.name) < count and one.name not in job["stored"]
+    )
+
+
+async def _fetch_one(backend: Backend, sha256: str, folder: Path, remarks: _Remarks) -> None:
+    """Download one archive, and move its files into a folder."""
+    try:
+        await asyncio.to_thread(folder.mkdir, parents=True, exist_ok=True)
+    except OSError as error:
+        raise Refused(f"can't create {folder}: {error.strerror}", code="failed") from None
+    with archives.staging(folder) as staged, (staged / "archive").open("w+b") as file:
+        await backend.download(sha256, file)
+
+        def store() -> None:
+            file.seek(0)
+            if hashlib.file_digest(file, "sha256").hexdigest() != sha256:
+                raise ArtifactError(f"the download of {sha256} is damaged", reason="corrupt")
+            file.seek(0)
+            (files := staged / "files").mkdir()
+            remarks.review(files, archives.unpack(file, files), folder)
+            archives.publish(files, folder.resolve())
+
+        await asyncio.to_thread(store)

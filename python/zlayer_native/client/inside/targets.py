@@ -1,0 +1,154 @@
+"""From a name such as `web`, `web.3` or `sweep.7` to a replica on a node."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from zlayer_native.client.following.backend import Backend, Document, Kind, code_of
+from zlayer_native.errors import InvalidRequest, Refused, ServiceNotFound, ZLayerError
+from zlayer_native.model.scalars.labels import is_name
+from zlayer_native.model.streams.stream import Stream
+
+#: States in which a replica's program runs, the best first.
+_RUNNING = ("healthy", "starting", "unhealthy")
+
+
+class Target(NamedTuple):
+    """A replica of a service, or the lane of a task."""
+
+    #: As people call it.
+    label: str
+    node_id: int
+    #: As its worker calls it: `NAME.SLOT.FENCE`.
+    replica: str
+
+    @classmethod
+    def of(cls, name: str, view: Document) -> Target:
+        """Make a target of the view of a replica or a lane."""
+        label = f"{name}.{view.get('task', view['slot'])}"
+        return cls(label, view["node_id"], f"{name}.{view['slot']}.{view['fence']}")
+
+    async def open(self, backend: Backend, kind: str) -> Stream:
+        """Open a stream to the replica. An error names it."""
+        try:
+            return await backend.open_stream(self.node_id, kind, self.replica)
+        except ZLayerError as error:
+            error.args = (f"{self.label}: {error}",)
+            raise
+
+
+class EndedTask(NamedTuple):
+    """A task that does not run, and where it may have left files."""
+
+    task: int
+    #: Its job, with its run.
+    job: Document
+    #: For each node, newest first: one of the lanes that may have run it, and the fences of all.
+    places: list[tuple[Target, list[int]]]
+
+    @property
+    def is_single(self) -> bool:
+        """Whether it is the only task of its run, so that each lane stands for an attempt."""
+        return bool(self.job["run"]["count"] == 1)
+
+    def lacks(self, error: ZLayerError) -> Refused:
+        """Return the error for a task of which no node has files; `error` is that of a worker."""
+        name, run, spec = self.job["name"], self.job["run"], self.job["spec"]
+        why = f"{name}.{self.task} is not running, and {error}"
+        if spec.get("workdir") and not spec.get("image"):
+            why = f"{name}.{self.task} has ended; its files are in {spec['workdir']} on its node"
+        elif run.get("outputs"):
+            task, which = self.task, f" --run {run['run']}"
+            why += f"; `zlayerd job get {name} {task}{which}` has its outputs"
+        return Refused(why, code="not_running")
+
+
+async def find(backend: Backend, target: str, run: int | None = None) -> Target:
+    """Return the replica that is meant; without a number, the first one that runs.
+
+    Raises:
+        ServiceNotFound: no service or job has the name.
+        Refused: that replica does not run.
+    """
+    for name, index in _readings(target):
+        if service := await _show(backend, "services", name):
+            if run is not None:
+                raise InvalidRequest(f"{name} is a service, which has no runs", code="invalid")
+            views = [one for one in service["replicas"] if index in (None, one["slot"])]
+            return _running(target, name, views, "service")
+        if job := await _running_job(backend, name, index, run):
+            views = [one for one in job["lanes"] if one["task"] is not None]
+            return _running(target, name, [v for v in views if index in (None, v["task"])], "job")
+    why = f"there is no service or job {target}: see `zlayerd service ls` and `zlayerd job ls`"
+    raise ServiceNotFound(why, code="service_not_found")
+
+
+async def find_ended(backend: Backend, target: str, run: int | None) -> EndedTask | None:
+    """Return a task of this run, or of the newest that has started it; None if there is none.
+
+    Raises:
+        InvalidRequest: the job has several tasks, and none is named.
+    """
+    for name, index in _readings(target):
+        if await _show(backend, "services", name):
+            return None
+        if not (job := await _show(backend, "jobs", name, max_lanes=0)):
+            continue
+        for one in job["runs"]:
+            if run not in (None, one["run"]):
+                continue
+            if index is None and one["count"] > 1:
+                why = f"{name} is not running: name one of its tasks, such as {name}.0"
+                raise InvalidRequest(why, code="invalid")
+            task = index or 0
+            shown = await _show(backend, "jobs", name, run=one["run"], task=task, max_lanes=10_000)
+            places: dict[int, tuple[Target, list[int]]] = {}
+            for lane in sorted(shown["lanes"] if shown else (), key=lambda lane: -lane["fence"]):
+                first = Target.of(name, {**lane, "task": task})
+                places.setdefault(lane["node_id"], (first, []))[1].append(lane["fence"])
+            if shown and places:
+                return EndedTask(task, shown, [*places.values()])
+        return None
+    return None
+
+
+def _readings(target: str) -> list[tuple[str, int | None]]:
+    """Return the names and numbers that a target may stand for, the exact name first."""
+    choices: list[tuple[str, int | None]] = [(target, None)]
+    name, _, number = target.rpartition(".")
+    if number.isascii() and number.isdigit() and len(number) < 10:
+        choices.append((name, int(number)))
+    return [one for one in choices if is_name(one[0])]
+
+
+async def _running_job(
+    backend: Backend, name: str, task: int | None, chosen: int | None
+) -> Document | None:
+    """Return a job with its newest run in which the task has a lane, or else with its newest."""
+    if chosen is not None:
+        return await _show(backend, "jobs", name, run=chosen, task=task, max_lanes=10_000)
+    if not (job := await _show(backend, "jobs", name, max_lanes=0)):
+        return None
+    for run in [one["run"] for one in job["runs"] if one["running"] and (task or 0) < one["count"]]:
+        shown = await _show(backend, "jobs", name, run=run, task=task, max_lanes=10_000)
+        if shown and any(task in (None, one["task"]) for one in shown["lanes"]):
+            return shown
+    return await _show(backend, "jobs", name, task=task, max_lanes=10_000)
+
+
+async def _show(backend: Backend, kind: Kind, name: str, **query: int | None) -> Document | None:
+    try:
+        return await backend.show(kind, name, **query)
+    except ZLayerError as error:
+        if code_of(error) != f"{kind[:-1]}_not_found":
+            raise
+        return None
+
+
+def _running(target: str, name: str, views: list[Document], noun: str) -> Target:
+    if running := [one for state in _RUNNING for one in views if one["state"] == state]:
+        return Target.of(name, running[0])
+    state = f" ({views[0]['state']})" if views else ""
+    raise Refused(
+        f"{target} is not running{state}: see `zlayerd {noun} ps {name}`", code="not_running"
+    )

@@ -1,0 +1,1 @@
+"""`Connection` and its parts, which `connect` and `Cluster` share."""

@@ -1,0 +1,83 @@
+"""What the classes of the library need of their way to a cluster, beside following."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, Mapping, Sequence
+from typing import TYPE_CHECKING, Any, Protocol
+
+from zlayer_native.client.following.backend import Backend, Document, Kind
+
+if TYPE_CHECKING:
+    from zlayer_native.client.following.volumes import VolumeBackend
+    from zlayer_native.client.library.events import EventsPart
+    from zlayer_native.model.generated.spec import VersionNote
+    from zlayer_native.model.packing.packing import Packed
+    from zlayer_native.model.workload.workload import Workload
+
+
+class ClusterBackend(Backend, Protocol):
+    """A `Backend` that raises the library's errors. Verbs and bodies are those of the HTTP API."""
+
+    @property
+    def state(self) -> str:
+        """`open` or `closed`, for people."""
+
+    @property
+    def volumes(self) -> VolumeBackend:
+        """The named volumes."""
+
+    def now(self) -> float:
+        """Return the cluster's time, as well as it is known here, in Unix seconds."""
+
+    def everywhere(self) -> ClusterBackend:
+        """Return a backend for one call that ignores a chosen project."""
+
+    async def apply(
+        self,
+        declared: Workload,
+        dry_run: bool,
+        if_revision: int | None,
+        note: VersionNote | None = None,
+        *,
+        force: bool = False,
+    ) -> Any:
+        """Create or update a service or job."""
+
+    async def change(self, kind: Kind, name: str, verb: str, **body: Any) -> Any:
+        """Change a service or job, such as by `scale` or `remove`."""
+
+    async def admit(self, size: int) -> None:
+        """Raise `ArtifactError` unless an artifact of this size would be accepted."""
+
+    async def store(self, packed: Packed) -> None:
+        """Make sure that the cluster has an artifact."""
+
+    async def secrets(self, *, all_projects: bool = False) -> Sequence[Any]:
+        """Return the secrets, without their values."""
+
+    async def put_secret(self, name: str, value: bytes | None) -> Any:
+        """Store a secret, or with None remove it."""
+
+    async def health(self) -> Mapping[str, Any]:
+        """Return the cluster's health."""
+
+    async def nodes(self, selector: str, after: int, limit: int, *, stale: bool) -> Document:
+        """Return a page of the nodes."""
+
+    async def change_node(self, node_id: int, what: str, **body: Any) -> None:
+        """Set a node's `cordon`, `drain`, `labels` or `name`."""
+
+    async def events(self, after: int, limit: int) -> Document:
+        """Return a page of the events, with all that were acknowledged."""
+
+    def event_news(self, after: int) -> AsyncGenerator[EventsPart]:
+        """Yield the events above a revision as they happen."""
+
+    async def queue(self, **query: Any) -> Any:
+        """Return a page of the queue."""
+
+    async def accounting(self, since_ms: int) -> Any:
+        """Return what projects and owners have reserved since then."""
+
+    async def usage(self, names: Sequence[str], *, all_projects: bool = False) -> Sequence[Any]:
+        """Return what the replicas of these services and jobs, or of all, use now."""

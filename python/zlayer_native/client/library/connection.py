@@ -1,0 +1,391 @@
+"""What a program can do with a cluster, whether it is one of its servers or connects to them."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import time
+from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+from zlayer_native._bridge.selector import Selector
+from zlayer_native._public import public
+from zlayer_native.client.coordination.kv import KV
+from zlayer_native.client.following.volumes import logged, move_off
+from zlayer_native.client.following.waits import Late, busy_nodes, first
+from zlayer_native.client.inside import targets
+from zlayer_native.client.inside.commands import Command, inputs_of
+from zlayer_native.client.inside.ports import PortForward, forward
+from zlayer_native.client.library.application import Applied, apply_all
+from zlayer_native.client.library.backend import ClusterBackend
+from zlayer_native.client.library.events import Event, EventsCompacted, NodeEvent
+from zlayer_native.client.library.events import follow as follow_nodes
+from zlayer_native.client.library.jobs import ClusterJobs
+from zlayer_native.client.library.secrets import ClusterSecrets
+from zlayer_native.client.library.services import ClusterServices
+from zlayer_native.client.library.volumes import ClusterVolumes
+from zlayer_native.errors import (
+    DrainTimeout,
+    ExecTimeout,
+    InvalidRequest,
+    LimitReached,
+    ZLayerError,
+)
+from zlayer_native.model.applications.sources import Sources
+from zlayer_native.model.jobs.queue import joined, page_windows
+from zlayer_native.model.views.health import ClusterHealth
+from zlayer_native.model.views.nodes import ExecResult, Node, Usage
+from zlayer_native.model.views.queue import OwnerUsage, QueueEntry
+from zlayer_native.model.views.replica import of_view
+from zlayer_native.system.log import get_logger
+from zlayer_native.system.process_bound import ProcessBound
+from zlayer_native.system.time_limits import time_limit
+
+_PAGE = 1000
+#: Bytes of a command's output that `exec` keeps in memory.
+_OUTPUT_BYTES_MAX = 256 << 20
+
+
+@public
+class Connection(ProcessBound):
+    """A cluster, as `connect` returns it. Belongs to one event loop.
+
+    Attributes:
+        values: the replicated key-value store.
+        services: the cluster's services.
+        jobs: the cluster's jobs.
+        secrets: the secrets of services and jobs.
+        volumes: the named volumes of services.
+    """
+
+    values: KV
+    services: ClusterServices
+    jobs: ClusterJobs
+    secrets: ClusterSecrets
+    volumes: ClusterVolumes
+
+    def _use(self, backend: ClusterBackend, values: KV) -> None:
+        self._backend, self.values = backend, values
+        self.services, self.jobs = ClusterServices(backend), ClusterJobs(backend)
+        self.secrets, self.volumes = ClusterSecrets(backend), ClusterVolumes(backend)
+
+    def _across(self, all_projects: bool) -> ClusterBackend:
+        return self._backend.everywhere() if all_projects else self._backend
+
+    async def apply(
+        self,
+        *paths: str | os.PathLike[str],
+        vars: Mapping[str, str | float | bool] | None = None,
+        var_files: Sequence[str | os.PathLike[str]] = (),
+        message: str = "",
+        dry_run: bool = False,
+        wait: bool = False,
+        timeout: float | None = None,
+    ) -> list[Applied]:
+        """Apply services and jobs as `zlayerd apply` does; return them in order of needs.
+
+        Args:
+            paths: files, or folders of them.
+            vars: values of the files' `vars`; they win over `var_files`.
+            var_files: YAML or JSON files with such values.
+            message: one line that new versions record, beside the git commit.
+            dry_run: change nothing; each result has a `diff`.
+            wait: wait until services are ready and jobs have succeeded. Then it raises as
+                `services.wait` and `jobs.wait` do.
+            timeout: seconds for each of those waits; None waits indefinitely.
+
+        Raises:
+            ConfigError: with a line for each problem; nothing was changed.
+        """
+        if not paths or isinstance(var_files, str) or (dry_run and wait):
+            raise TypeError("apply takes paths, a list as var_files, and either dry_run or wait")
+        files, of_vars = [os.fspath(one) for one in paths], [os.fspath(one) for one in var_files]
+        sources = await asyncio.to_thread(Sources, files, vars or {}, of_vars)
+        for warning in sources.warnings:
+            get_logger("zlayer_native.cluster.services").warning(warning)
+        done = [one async for one in apply_all(self._backend, sources, message, dry_run=dry_run)]
+        for one in done if wait else ():
+            if one.kind == "service":
+                await self.services.wait(one, timeout)
+            elif one.run is not None:
+                await self.jobs.wait(one, timeout)
+        return done
+
+    async def nodes(self, selector: str = "", *, stale: bool = False) -> list[Node]:
+        """Return the nodes, sorted by id.
+
+        Args:
+            selector: such as `gpu=a100,zone in (eu-1,eu-2),!spot`; empty selects all.
+            stale: return one server's local view immediately, without waiting for all
+                acknowledged writes.
+
+        Raises:
+            ConfigError: the selector is not valid.
+            NoLeader: there is no leader, and `stale` is not set.
+        """
+        return (await self._read_nodes(Selector(selector), stale=stale))[0]
+
+    async def _read_nodes(self, selector: Selector, *, stale: bool) -> tuple[list[Node], int]:
+        """Return all nodes that are selected, and the revision of the first page of them."""
+        found: list[Node] = []
+        page = oldest = await self._backend.nodes(str(selector), 0, _PAGE, stale=stale)
+        while True:
+            found += map(Node.of, page["items"])
+            if len(page["items"]) < _PAGE:
+                return found, oldest["revision"]
+            page = await self._backend.nodes(str(selector), found[-1].id, _PAGE, stale=stale)
+
+    async def watch_nodes(
+        self, selector: str = ""
+    ) -> tuple[list[Node], AsyncIterator[NodeEvent | EventsCompacted]]:
+        """Return the current nodes and a stream of their subsequent events, without a gap.
+
+        A reader that is too slow gets one `EventsCompacted` in place of the events that were
+        dropped, and should list the nodes again. Raises as `nodes`.
+        """
+        selects = Selector(selector)
+        nodes, revision = await self._read_nodes(selects, stale=False)
+        parts, ids = self._backend.event_news(revision), [node.id for node in nodes]
+        return nodes, follow_nodes(parts, lambda node: selects.matches(dict(node.labels)), ids)
+
+    async def events(
+        self, after: int = 0, *, follow: bool = False, all_projects: bool = False
+    ) -> AsyncIterator[Event]:
+        """Yield the events above the revision `after`; with `follow`, also new ones.
+
+        Without a project, or with `all_projects`, it covers all that the caller may see.
+        """
+        while items := (await self._across(all_projects).events(after, _PAGE))["items"]:
+            for item in items:
+                yield Event(**of_view(Event, item))
+            after = items[-1]["revision"]
+        if follow:
+            async with contextlib.aclosing(self._across(all_projects).event_news(after)) as parts:
+                async for part in parts:
+                    for item in part["items"]:
+                        yield Event(**of_view(Event, item))
+
+    async def health(self, *, all_projects: bool = False) -> ClusterHealth:
+        """Return the cluster's health, and what needs attention, as `zlayerd status` shows it.
+
+        The leader gives the verdict. Without one it is `down`, after up to three seconds. With a
+        project, only its services and jobs count, unless `all_projects` is set.
+
+        Raises:
+            Closed: the cluster was closed.
+        """
+        return ClusterHealth.of(await self._across(all_projects).health())
+
+    async def cordon(self, node_id: int) -> None:
+        """Stop placing new replicas on a node; its current replicas keep running.
+
+        Raises:
+            NodeNotFound: there is no such node.
+            NoLeader: there is no leader.
+            OutcomeUnknown: the change may have been made.
+        """
+        await self._backend.change_node(node_id, "cordon", cordoned=True)
+
+    async def uncordon(self, node_id: int) -> None:
+        """Allow new replicas on a node again. Raises as `cordon`."""
+        await self._backend.change_node(node_id, "cordon", cordoned=False)
+
+    async def drain(
+        self,
+        node_id: int,
+        *,
+        force: bool = False,
+        reason: str = "",
+        detach: bool = False,
+        timeout: float | None = None,
+        move_volumes: bool = False,
+    ) -> None:
+        """Move a node's replicas to other nodes, and wait until none is left.
+
+        Nothing new is placed there until `undrain`. Each replica stops once its successor is
+        healthy elsewhere. Cancelling stops waiting; the drain continues. Also raises the errors of
+        `cordon`.
+
+        Args:
+            node_id: id of the node.
+            force: stop all replicas at once, without waiting for replacements.
+            reason: a note for operators, stored with the node.
+            detach: do not wait.
+            timeout: longest wait in seconds; None waits indefinitely.
+            move_volumes: first move its named volumes, of all projects, as `volumes.move` does.
+                The first error is raised once all have been tried.
+
+        Raises:
+            DrainTimeout: replicas were left after `timeout`; the drain continues.
+        """
+        await self._backend.change_node(node_id, "drain", draining=True, force=force, reason=reason)
+        if move_volumes:
+            moves = move_off(self._backend.volumes, node_id, lambda _: logged())
+            for error in [done async for _, done in moves if isinstance(done, ZLayerError)]:
+                raise error
+        if detach:
+            return
+        try:
+            await first(busy_nodes(self._backend, [node_id], timeout), lambda busy: not busy)
+        except Late as late:
+            name, left, why = node_id, 0, late.trouble
+            if late.found:
+                name, left = late.found[0]["name"], late.found[0]["replicas"]
+                why = f"{left} replicas are left; see `services.list()` and `jobs.list()`"
+            told = f"node {name} was not drained within {timeout:g} s; the drain continues: {why}"
+            raise DrainTimeout(told, replicas=left) from None
+
+    async def undrain(self, node_id: int) -> None:
+        """Stop draining a node, and allow new replicas on it again. Raises as `cordon`."""
+        await self._backend.change_node(node_id, "drain", draining=False)
+
+    async def label(
+        self, node_id: int, labels: Mapping[str, str] | None = None, *, unset: Iterable[str] = ()
+    ) -> None:
+        """Set labels on a node, and remove the labels whose keys are in `unset`.
+
+        Running replicas stay, except those of `per_node` services that no longer match. Raises as
+        `cordon`, and `InvalidRequest` for an invalid label.
+        """
+        await self._backend.change_node(node_id, "labels", set=dict(labels or {}), unset=[*unset])
+
+    async def rename(self, node_id: int, name: str) -> None:
+        """Change the name of a worker or a client. Names need not be unique.
+
+        The node of a server is named in its configuration. Raises as `cordon`, and `InvalidRequest`
+        for an invalid name.
+        """
+        await self._backend.change_node(node_id, "name", name=name)
+
+    async def exec(
+        self,
+        target: str,
+        command: Sequence[str],
+        *,
+        input: bytes | str = b"",
+        timeout: float | None = None,
+    ) -> ExecResult:
+        """Run a command in a replica, with its account, folder and variables.
+
+        Cancelling stops the command.
+
+        Args:
+            target: a service or job, or one of its replicas or tasks, such as `web.3`.
+            command: the program and its arguments.
+            input: its standard input; text is sent as UTF-8.
+            timeout: seconds; None waits indefinitely.
+
+        Raises:
+            ExecTimeout: the timeout expired. It has the output so far.
+            ServiceNotFound: no service or job has that name.
+            Refused: the replica is not running, or its worker does not allow this.
+            LimitReached: the command wrote more than 256 MiB, and was stopped.
+            Unreachable: the worker or the server went away.
+        """
+        if isinstance(command, str) or not command:
+            raise TypeError(f'command: expected a list such as ["ls", "-l"], got {command!r}')
+        given = input.encode() if isinstance(input, str) else input
+        written = {1: bytearray(), 2: bytearray()}
+        try:
+            async with time_limit(timeout), contextlib.AsyncExitStack() as stack:
+                found = await targets.find(self._backend, target)
+                stream = stack.enter_context(await found.open(self._backend, "exec"))
+                run = Command(stream, {"argv": [*map(str, command)]}, inputs_of([given]))
+                async for fd, data in await stack.enter_async_context(
+                    contextlib.aclosing(run.output())
+                ):
+                    written[fd] += data
+                    if len(written[fd]) > _OUTPUT_BYTES_MAX:
+                        why = f"{found.label}: more than 256 MiB of output: use a file and `cp`"
+                        raise LimitReached(why, code="limit_reached")
+        except TimeoutError:
+            why = f"{target}: {command[0]} did not end within {timeout} s, and is being stopped"
+            raise ExecTimeout(why, stdout=bytes(written[1]), stderr=bytes(written[2])) from None
+        return ExecResult(run.code, bytes(written[1]), bytes(written[2]))
+
+    async def cp(
+        self,
+        source: str | os.PathLike[str],
+        destination: str | os.PathLike[str],
+        *,
+        exclude: Sequence[str] = (),
+        run: int | None = None,
+    ) -> None:
+        """Copy a file or folder to or from a replica, as `cp -r` does. Raises as `exec`.
+
+        The source may be a task that has ended. If something has to be left out, such as a link
+        that leads outside, the rest is copied, and `Refused` with the code `incomplete` names it.
+
+        Args:
+            source: a local path, or text such as `web.0:report.csv`.
+            destination: the other of the two. A path object is always local.
+            exclude: names or patterns within a folder that are not copied, such as `*.log`.
+            run: number of the run of a task that is the source; by default the newest.
+        """
+        from zlayer_native.client.inside.copying import copy
+
+        await copy(self._backend, _as_end(source), _as_end(destination), exclude=exclude, run=run)
+
+    async def port_forward(self, target: str, port: str | int, local: int = 0) -> PortForward:
+        """Make a port of a replica reachable on 127.0.0.1. Raises as `exec`.
+
+        Args:
+            target: as for `exec`.
+            port: name or number of a port that the replica declares.
+            local: the local port; by default a free one.
+        """
+        return await forward(self._backend, target, str(port), local)
+
+    async def queue(
+        self, *, owner: str | None = None, waiting: bool = False, all_projects: bool = False
+    ) -> list[QueueEntry]:
+        """Return what runs and what waits, in the scheduler's order.
+
+        Without a project, it covers all that the caller may see.
+
+        Args:
+            owner: only the work of the token with this name.
+            waiting: only work that waits.
+            all_projects: ignore a chosen project.
+        """
+        pages: list[Any] = []
+        backend = self._across(all_projects)
+        for window in page_windows(pages, None):
+            page = await backend.queue(owner=owner or None, waiting=waiting, **window)
+            pages.append(page)
+        return [*map(QueueEntry.of, joined(pages)["items"])]
+
+    async def accounting(
+        self, since: float = 7 * 86_400, *, all_projects: bool = False
+    ) -> list[OwnerUsage]:
+        """Return the CPU, memory and device time that was reserved, as `zlayerd usage` does.
+
+        Args:
+            since: seconds to look back. The start is rounded down to the hour, and beyond two
+                days to the day in UTC.
+            all_projects: ignore a chosen project.
+
+        Raises:
+            InvalidRequest: `since` is not a number of seconds.
+        """
+        if not isinstance(since, int | float) or not since >= 0:
+            raise InvalidRequest(f"since: expected 0 or more seconds, got {since!r}")
+        since_ms = int(max(0, time.time() - since) * 1000)
+        report = await self._across(all_projects).accounting(since_ms)
+        return [OwnerUsage(**of_view(OwnerUsage, report | one)) for one in report["items"]]
+
+    async def usage(self, *names: str, all_projects: bool = False) -> list[Usage]:
+        """Return what the replicas and tasks of these services and jobs, or of all, use now.
+
+        `all_projects`, in place of names, covers all projects that the caller may see.
+        """
+        if names and all_projects:
+            raise TypeError("usage takes either names or all_projects")
+        found = await self._backend.usage(names, all_projects=all_projects)
+        return [Usage(**of_view(Usage, one)) for one in found]
+
+
+def _as_end(path: str | os.PathLike[str]) -> str:
+    return path if isinstance(path, str) else str(Path(path).absolute())

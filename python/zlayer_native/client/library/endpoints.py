@@ -1,0 +1,134 @@
+"""Endpoints of services: where requests may be sent. The core decides which replicas are."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import AsyncGenerator, AsyncIterator
+from dataclasses import dataclass
+
+from zlayer_native._public import public
+from zlayer_native.client.library.service_watch import ServiceState, follow_services
+from zlayer_native.errors import FeatureLevelTooLow, InvalidRequest, NoLeader, ServiceNotFound
+from zlayer_native.model.generated.services import ServicesNews
+from zlayer_native.system.time_limits import time_limit
+
+#: Seconds to wait for the services. A new leader waits 10 s for reports, a large fleet's longer.
+_READ_SECS = 15.0
+
+
+@public
+@dataclass(frozen=True)
+class Endpoint:
+    """One port of a replica that can receive requests. `str()` gives `host:port`.
+
+    Attributes:
+        address: IP address of its node.
+        port: number of the port.
+        replica: service and slot, such as `web.3`.
+        version: version of the service that it runs.
+        node: name of its node.
+        node_id: id of its node.
+    """
+
+    address: str
+    port: int
+    replica: str
+    version: int
+    node: str
+    node_id: int
+
+    def __str__(self) -> str:
+        host = f"[{self.address}]" if ":" in self.address else self.address
+        return f"{host}:{self.port}"
+
+
+def endpoints_of(service: ServiceState, port: str | None) -> tuple[Endpoint, ...]:
+    """Return the endpoints at the port with this name, in order of slot."""
+    return tuple(
+        Endpoint(one.address, one.ports[port], one.name, one.version, one.node, one.node_id)
+        for one in service.replicas
+        if one.is_endpoint and port is not None and port in one.ports
+    )
+
+
+def chosen_port(service: ServiceState, port: str | None) -> str | None:
+    """Return the name of the port that is meant: `port`, or the only one; None if none is known.
+
+    Raises:
+        InvalidRequest: the replicas have no such port, or have several and none was named.
+    """
+    if not service.replicas:
+        return port
+    names = sorted({name for replica in service.replicas for name in replica.ports})
+    if port in names or (port is None and len(names) == 1):
+        return port or names[0]
+    if not names:
+        raise InvalidRequest(f"{service.name} has no ports: declare one under `ports`")
+    told = "several ports" if port is None else f"no port {port}"
+    raise InvalidRequest(f"{service.name} has {told}: choose one of {', '.join(names)}")
+
+
+async def read_services(parts: AsyncGenerator[ServicesNews]) -> list[ServiceState]:
+    """Return the services as they are at the start of a watch, and close it.
+
+    Raises:
+        NoLeader: no leader has told of them in time.
+    """
+
+    async def listing() -> AsyncIterator[ServicesNews]:
+        async for part in parts:
+            yield part
+            if not part["more"]:
+                return
+
+    try:
+        async with contextlib.aclosing(parts), time_limit(_READ_SECS):
+            return [service async for service in follow_services(listing())]
+    except TimeoutError:
+        raise NoLeader(f"the leader did not list the services within {_READ_SECS:g} s") from None
+
+
+async def read_service(parts: AsyncGenerator[ServicesNews], name: str) -> ServiceState:
+    """Return the service that a watch is of, for its endpoints; raises as `read_services`.
+
+    Raises:
+        ServiceNotFound: the service does not exist.
+        FeatureLevelTooLow: its nodes have no addresses.
+    """
+    found = await read_services(parts)
+    if not found:
+        raise ServiceNotFound(f"there is no service {name}")
+    if found[0].healthy and not any(replica.address for replica in found[0].replicas):
+        raise FeatureLevelTooLow(
+            "endpoints need feature level 4: upgrade all servers, and see"
+            " `zlayerd raft feature-level show`"
+        )
+    return found[0]
+
+
+async def read_endpoints(
+    parts: AsyncGenerator[ServicesNews], name: str, port: str | None
+) -> tuple[Endpoint, ...]:
+    """Return a service's endpoints; raises as `read_service` and `chosen_port`."""
+    service = await read_service(parts, name)
+    return endpoints_of(service, chosen_port(service, port))
+
+
+async def follow_endpoints(
+    parts: AsyncGenerator[ServicesNews], port: str | None
+) -> AsyncGenerator[tuple[Endpoint, ...]]:
+    """Yield the endpoints of the service that a watch is of, and again whenever they change.
+
+    The port is settled with the first replicas, so that a version with other ports ends no watch.
+
+    Raises:
+        InvalidRequest: as `chosen_port`.
+    """
+    told, is_settled = None, False
+    async with contextlib.aclosing(parts):
+        async for service in follow_services(parts):
+            if service.replicas and not is_settled:
+                port, is_settled = chosen_port(service, port), True
+            if (now := endpoints_of(service, port)) != told:
+                told = now
+                yield now

@@ -1,0 +1,209 @@
+"""Events of nodes, as a stream without gaps, or with an `EventsCompacted` in place of each gap."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any, TypedDict
+
+from zlayer_native._bridge.server import Server
+from zlayer_native._public import public
+from zlayer_native.model.views.nodes import Node
+from zlayer_native.system.process_bound import short_traceback
+
+#: Events of one read.
+_PAGE = 500
+#: Longest wait for the next event, seconds; then the core is asked again.
+_WAIT_SECS = 60.0
+
+
+@public
+@dataclass(frozen=True)
+class NodeEvent:
+    """An event of a node; the base of one class for each kind.
+
+    Attributes:
+        node: the node as it was known when the event was read.
+        revision: revision of the event; increases with each event.
+        reason: why, such as `connection lost`.
+    """
+
+    node: Node
+    revision: int
+    reason: str = ""
+
+
+@public
+class NodeJoined(NodeEvent):
+    """The node's process opened its first session."""
+
+
+@public
+class NodeSuspect(NodeEvent):
+    """The node's connection was lost; its lease has not expired yet."""
+
+
+@public
+class NodeUnreachable(NodeEvent):
+    """The node's lease expired."""
+
+
+@public
+class NodeRecovered(NodeEvent):
+    """The node is back."""
+
+
+@public
+class NodeLeft(NodeEvent):
+    """The node shut down gracefully."""
+
+
+@public
+class NodeRemoved(NodeEvent):
+    """An operator removed the node permanently."""
+
+
+@public
+class NodeChanged(NodeEvent):
+    """The node enrolled, or its drain status, cordon status, labels or name changed.
+
+    `reason` says which, such as `labels_changed`.
+    """
+
+
+@public
+@dataclass(frozen=True)
+class EventsCompacted:
+    """Events were compacted before the reader received them; list the nodes again.
+
+    Attributes:
+        count: how many events are missing.
+        revision: revision of the newest of them.
+    """
+
+    count: int
+    revision: int
+
+
+@public
+@dataclass(frozen=True)
+class Event:
+    """An entry of the event log, as `zlayerd events` shows it.
+
+    Attributes:
+        revision: increases with each event.
+        at_ms: when it happened, in Unix milliseconds.
+        kind: such as `joined` or `run_failed`.
+        node_id: id of the node that it is about; 0 for none.
+        node_name: name of that node.
+        service: name of the service or job that it is about; empty for none.
+        detail: what happened, for people.
+        actor: who caused it; empty for the cluster itself.
+    """
+
+    revision: int
+    at_ms: int
+    kind: str
+    node_id: int
+    node_name: str
+    service: str
+    detail: str
+    actor: str
+
+
+_KINDS: dict[str, type[NodeEvent]] = {
+    "joined": NodeJoined,
+    "suspect": NodeSuspect,
+    "unreachable": NodeUnreachable,
+    "recovered": NodeRecovered,
+    "left": NodeLeft,
+    "removed": NodeRemoved,
+    "enrolled": NodeChanged,
+    "drain_started": NodeChanged,
+    "drain_stopped": NodeChanged,
+    "cordoned": NodeChanged,
+    "uncordoned": NodeChanged,
+    "labels_changed": NodeChanged,
+    "renamed": NodeChanged,
+}
+
+
+class EventsPart(TypedDict):
+    """Events with the nodes that they are about."""
+
+    #: By revision; `node` is the node as it is now, None if it is gone or the event is about none.
+    items: Sequence[Mapping[str, Any]]
+    #: Revision up to which all events are known with these.
+    revision: int
+    #: Events before them that are kept no more.
+    lost: int
+
+
+@short_traceback
+async def follow(
+    parts: AsyncIterator[EventsPart],
+    selects: Callable[[Node], bool],
+    selected: Iterable[int] = (),
+) -> AsyncIterator[NodeEvent | EventsCompacted]:
+    """Yield the events of nodes, for as long as there are more.
+
+    Args:
+        parts: all events, in order.
+        selects: whether a node is one of those that are asked for.
+        selected: ids of the nodes that were selected until then. The event with which a node ceases
+            to be one is yielded, too.
+    """
+    known = set(selected)
+    async for part in parts:
+        if part["lost"]:
+            first = part["items"][0]["revision"] if part["items"] else part["revision"] + 1
+            yield EventsCompacted(part["lost"], first - 1)
+        for item in part["items"]:
+            event = _event(item)
+            if event is None:
+                continue
+            if selects(event.node):
+                known.add(event.node.id)
+                yield event
+            elif event.node.id in known:
+                known.remove(event.node.id)
+                yield event
+
+
+async def events_of_core(core: Server, after: int) -> AsyncGenerator[EventsPart]:
+    """Yield the events above the revision `after`, for as long as the core runs.
+
+    Raises:
+        CoreStopped: the core ended.
+    """
+    while True:
+        page = json.loads(core.events(after, _PAGE))
+        lost = max(0, page["first_kept"] - after - 1)
+        after += lost
+        items = [item for item in page["items"] if item["revision"] > after]
+        for item in items:
+            content = core.node(item["node_id"]) if item["kind"] in _KINDS else None
+            item["node"] = None if content is None else json.loads(content)
+        after = items[-1]["revision"] if items else after
+        if len(page["items"]) < _PAGE:  # The rest is of other projects.
+            after = max(after, page["revision"])
+        if items or lost:
+            yield {"items": items, "revision": after, "lost": lost}
+        while after >= page["revision"] and await core.wait_revision(after, _WAIT_SECS) <= after:
+            if core.failed.done():
+                raise core.failed.result()
+            if core.is_stopped:
+                return
+
+
+def _event(item: Mapping[str, Any]) -> NodeEvent | None:
+    kind = _KINDS.get(item["kind"])
+    if kind is None:
+        return None  # About tokens or servers.
+    if item["node"] is None:
+        node = Node(item["node_id"], item["node_name"], "Removed", "removed", item["at_ms"])
+    else:
+        node = Node.of(item["node"])
+    reason = item["reason"] or item["kind"]
+    return kind(node=node, revision=item["revision"], reason=reason)

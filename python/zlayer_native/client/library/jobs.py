@@ -1,0 +1,204 @@
+"""Jobs of a cluster: declare them, wait for their runs, read what their tasks write."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import AsyncIterator, Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+from zlayer_native._public import public
+from zlayer_native.client.following.waits import Late, first, job_states
+from zlayer_native.client.library.application import Applied
+from zlayer_native.client.library.backend import ClusterBackend
+from zlayer_native.client.library.service_output import OutputLine, read_task_lines
+from zlayer_native.client.library.workloads import applied, listed
+from zlayer_native.errors import InvalidRequest, JobFailed, JobTimeout
+from zlayer_native.model.jobs import runs
+from zlayer_native.model.jobs.declaration import Job
+from zlayer_native.model.output.run_reader import RunOutputReader
+from zlayer_native.model.views.jobs import JobChange, JobSummary, JobView
+from zlayer_native.system.log import get_logger
+from zlayer_native.system.process_bound import ProcessBound
+
+_log = get_logger("zlayer_native.cluster.jobs.access")
+
+
+@public
+class ClusterJobs(ProcessBound):
+    """The cluster's jobs. Usable on any server, not only the leader.
+
+    Every method raises `NoLeader` while there is no leader. A method that takes a job name can
+    raise `JobNotFound`, or `InvalidRequest` for a run that is not retained. A change raises
+    `OutcomeUnknown` when it may have been made.
+    """
+
+    def __init__(self, core: ClusterBackend) -> None:
+        self._backend = core
+
+    def _describe(self) -> str:
+        return self._backend.state
+
+    async def apply(
+        self,
+        job: Job | Mapping[str, Any] | str | os.PathLike[str],
+        *,
+        dry_run: bool = False,
+        if_revision: int | None = None,
+        force: bool = False,
+    ) -> JobChange:
+        """Create or update a job, and start a run unless it has a schedule.
+
+        Reapplying the same declaration starts no run; use `trigger` for that. A changed one cancels
+        the runs that have not started: the result has them in `cancelled`, and a warning is logged.
+        A local `artifact` is packed and uploaded first; warnings about its files are logged, and
+        are in `notes`.
+
+        Args:
+            job: a `Job`, its equivalent as plain data, or the path of a file with one job.
+            dry_run: change nothing; the result shows what would happen.
+            if_revision: required current revision; 0 means that the job must not exist yet.
+            force: let a changed job cancel queued runs of other owners.
+
+        Raises:
+            ConfigError: the declaration is invalid; the message has a line for each problem.
+            InvalidRequest: its schedule is not valid, or a service has the same name.
+            NotOwner: it would cancel another owner's run, and `force` is not set.
+            RevisionMismatch: the job has a different revision.
+            ArtifactError: its artifact could not be stored on a majority of the servers.
+        """
+        change = JobChange.of(
+            await applied(self._backend, Job, job, dry_run, if_revision, force=force)
+        )
+        if change.cancelled and not dry_run:
+            _log.warning(
+                "a new version cancelled queued runs", job=change.name, runs=[*change.cancelled]
+            )
+        return change
+
+    async def trigger(self, name: str) -> JobChange:
+        """Start another run of a job."""
+        return JobChange.of(await self._backend.change("jobs", name, "trigger"))
+
+    async def cancel(self, name: str, run: int | None = None, *, force: bool = False) -> JobChange:
+        """Cancel a run, or by default all unfinished runs, and stop their tasks.
+
+        Outside the project `default`, another owner's run raises `NotOwner` unless `force` is set.
+        """
+        return JobChange.of(
+            await self._backend.change("jobs", name, "cancel", run=run, force=force)
+        )
+
+    async def retry(self, name: str, run: int | None = None) -> JobChange:
+        """Retry the tasks that did not succeed in a run, by default the newest run."""
+        return JobChange.of(await self._backend.change("jobs", name, "retry", run=run))
+
+    async def remove(self, name: str, *, force: bool = False) -> JobChange:
+        """Stop all tasks of a job, then delete it and its runs. `force` is as for `cancel`."""
+        return JobChange.of(await self._backend.change("jobs", name, "remove", force=force))
+
+    async def list(self, *, all_projects: bool = False) -> Sequence[JobSummary]:
+        """Return the project's jobs, sorted by name.
+
+        Args:
+            all_projects: those of all projects that the caller may see. Outside `default`, their
+                names are then `PROJECT..NAME`.
+        """
+        return [*map(JobSummary.of, await listed(self._backend, "jobs", all_projects))]
+
+    async def get(self, name: str, run: int | None = None) -> JobView:
+        """Return a job's declaration and runs, and one run's failures (default: the newest)."""
+        return JobView.of(await self._backend.show("jobs", name, run=run, max_lanes=0))
+
+    async def wait(
+        self, job: str | JobChange | Applied, timeout: float | None = None, *, check: bool = True
+    ) -> JobView:
+        """Wait until a run has ended; return the job. Survives a change of leader.
+
+        Args:
+            job: the result of a change, for its run; or a job's name, for its newest run.
+            timeout: seconds; None waits indefinitely.
+            check: raise unless the run has succeeded.
+
+        Raises:
+            JobFailed: the run failed or was cancelled; the message has the causes.
+            JobTimeout: the timeout expired; the run continues.
+            InvalidRequest: the job has had no run.
+        """
+        name, run = _run_of(job, None)
+        # The run of a new job has not ended yet. With a timeout, its state is needed for the error.
+        seen = job.revision if isinstance(job, JobChange) and job.is_new and run else None
+        states = job_states(self._backend, name, run, timeout, seen if timeout is None else None)
+        try:
+            found = await first(states, lambda one: not one["run"] or runs.has_ended(one["run"]))
+        except Late as late:
+            awaited = runs.progress(late.found["run"]) if late.found else late.trouble
+            told = f"{name} did not finish within {timeout:g} s; the run continues: {awaited}"
+            raise JobTimeout(told) from None
+        if (ended := found["run"]) is None:
+            raise InvalidRequest(f"{name} has not run yet", code="invalid")
+        if check and ended["state"] != "succeeded":
+            lines = [f"{name}: {runs.progress(ended)}", *map(runs.failure_text, found["failures"])]
+            raise JobFailed("\n".join(lines), run=ended["run"], state=ended["state"])
+        return JobView.of(found)
+
+    def logs(
+        self,
+        name: str | JobChange,
+        task: int | None = None,
+        *,
+        run: int | None = None,
+        follow: bool = False,
+        tail: int | None = None,
+    ) -> AsyncIterator[OutputLine]:
+        """Yield the output of a run's tasks. A line's `replica` is job and task: `shards.7`.
+
+        Args:
+            name: name of the job, or the change that began a run.
+            task: only the task with this index, with all its attempts.
+            run: number of the run; by default the newest.
+            follow: keep streaming until the run has ended, even across a change of leader.
+            tail: of what was written so far, only so many last lines of each lane.
+
+        Raises:
+            InvalidRequest: the run has too many lanes to follow all at once; choose a `task`.
+        """
+        name, run = _run_of(name, run)
+        reader = RunOutputReader(follow=follow, run=run, task=task, tail=tail)
+        return read_task_lines(self._backend, name, reader, follow=follow)
+
+    async def fetch(
+        self,
+        name: str | JobChange,
+        to: str | os.PathLike[str],
+        task: int | None = None,
+        *,
+        run: int | None = None,
+    ) -> Sequence[int]:
+        """Download the `outputs` of a run into `to/INDEX/`; return the tasks that have some.
+
+        A warning is logged for each pattern that has matched no file, for what was left out, and if
+        the run or the task has not succeeded: the files of a failed task may be partial.
+
+        Args:
+            name: name of the job, or the change that began a run.
+            to: a folder; it is created if necessary.
+            task: only the outputs of this task, directly into `to`.
+            run: number of the run; by default the newest.
+
+        Raises:
+            Refused: no outputs are stored, or they can't be written.
+        """
+        from zlayer_native.client.inside.outputs import fetch
+
+        name, run = _run_of(name, run)
+        fetched = await fetch(self._backend, name, Path(to), task, run)
+        for warning in fetched.warnings:
+            _log.warning(warning)
+        if why := fetched.lack_of_success:
+            _log.warning(f"{name}: the outputs may be partial: {why}")
+        return fetched.tasks
+
+
+def _run_of(job: str | JobChange | Applied, run: int | None) -> tuple[str, int | None]:
+    return (job, run) if isinstance(job, str) else (job.name, run or job.run)

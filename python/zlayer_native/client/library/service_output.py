@@ -1,0 +1,81 @@
+"""Output of a service's replicas as lines, for as long as somebody reads."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import AsyncIterator, Iterable, Iterator, Mapping
+from dataclasses import dataclass
+from typing import Any
+
+from zlayer_native._public import public
+from zlayer_native.client.following.backend import Backend
+from zlayer_native.client.following.output import run_output, service_output
+from zlayer_native.errors import ServiceNotFound
+from zlayer_native.model.output.lines import Piece, is_progress_bar, lines_of
+from zlayer_native.model.output.run_reader import RunOutputReader
+from zlayer_native.model.output.service_reader import OutputReader
+from zlayer_native.system.process_bound import short_traceback
+
+
+@public
+@dataclass(frozen=True)
+class OutputLine:
+    """A line that a replica wrote.
+
+    Attributes:
+        replica: service and slot, such as `web.3`.
+        node: name of the replica's node.
+        stream: `stdout`, `stderr`, `guard` for the node's messages about the replica, or `missing`:
+            output is lost here or can't be read, and the text says why.
+        text: the line without its line ending.
+        at_ms: when it was written, in Unix milliseconds of the node's clock; 0 if not known.
+    """
+
+    replica: str
+    node: str
+    stream: str
+    text: str
+    at_ms: int
+
+    @classmethod
+    def of(cls, line: Piece) -> OutputLine:
+        """Create an instance from a reassembled line."""
+        node, stream = line["node_name"], line["stream"]
+        return cls(line["replica"], node, stream, line["text"], line["at_ms"])
+
+
+def _lines(blocks: Iterable[Piece]) -> Iterator[OutputLine]:
+    return (OutputLine.of(line) for block in blocks for line in lines_of(block))
+
+
+@short_traceback
+async def read_lines(
+    backend: Backend, name: str, which: Mapping[str, Any], *, follow: bool, tail: int | None
+) -> AsyncIterator[OutputLine]:
+    """Yield the lines that replicas write; see `ClusterServices.logs`."""
+    reader, gone = OutputReader(tail), None
+    try:
+        parts = service_output(backend, name, reader, which, follow=follow)
+        async with contextlib.aclosing(parts):
+            async for part in parts:
+                for line in _lines(reader.take(part)):
+                    yield line
+                for line in _lines(reader.take_waiting(is_progress_bar) if follow else ()):
+                    yield line
+    except ServiceNotFound as error:
+        gone = error
+    for line in _lines(reader.end()):
+        yield line
+    if gone is not None:
+        raise gone
+
+
+@short_traceback
+async def read_task_lines(
+    backend: Backend, name: str, reader: RunOutputReader, *, follow: bool
+) -> AsyncIterator[OutputLine]:
+    """Yield the lines that tasks write; see `ClusterJobs.logs`."""
+    async with contextlib.aclosing(run_output(backend, name, reader, follow=follow)) as parts:
+        async for part in parts:
+            for line in _lines((*reader.take(part), *reader.take_waiting(is_progress_bar))):
+                yield line

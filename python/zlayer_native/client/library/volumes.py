@@ -1,0 +1,205 @@
+"""The named volumes of a cluster's services."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, BinaryIO
+
+from zlayer_native._public import public
+from zlayer_native.client.following.volumes import logged, read_chunks, size_of
+from zlayer_native.client.library.backend import ClusterBackend
+from zlayer_native.system.files.whole_file import whole_file
+from zlayer_native.system.process_bound import ProcessBound
+
+
+@public
+@dataclass(frozen=True, slots=True)
+class Volume:
+    """A named volume, or data for one that was found on a node.
+
+    Attributes:
+        name: `SERVICE.SLOT.VOLUME`.
+        project: name of its project.
+        node_id: id of its node.
+        node: name of that node; None if it was removed.
+        state: `in_use`, `wanted`, `unused`, `missing` or `found`.
+        path: its folder on the node; None if that is not known.
+        size_bytes: disk space that it takes; None if that is not known.
+        detail: what else there is to know; may be empty.
+    """
+
+    name: str
+    project: str
+    node_id: int
+    node: str | None
+    state: str
+    path: str | None
+    size_bytes: int | None
+    detail: str
+
+
+@public
+@dataclass(frozen=True, slots=True)
+class VolumeCopy:
+    """The result of an export, an import or a move.
+
+    Attributes:
+        names: the volumes that were copied. A move takes all those of the slot.
+        node_id: id of the node that has them now.
+        node: name of that node.
+        size_bytes: size of their archives.
+    """
+
+    names: tuple[str, ...]
+    node_id: int
+    node: str
+    size_bytes: int
+
+
+@public
+@dataclass(frozen=True, slots=True)
+class VolumeAdoption:
+    """What became of a found volume.
+
+    Attributes:
+        name: `SERVICE.SLOT.VOLUME`.
+        project: name of its project.
+        node: name of its node; None if it was not adopted.
+        why: why it was not; otherwise empty.
+    """
+
+    name: str
+    project: str
+    node: str | None
+    why: str
+
+
+def _copy(done: Mapping[str, Any]) -> VolumeCopy:
+    return VolumeCopy(tuple(done["names"]), done["node_id"], done["node"], done["bytes"])
+
+
+@public
+class ClusterVolumes(ProcessBound):
+    """The named volumes of a cluster. A node is given by its id or its name.
+
+    An import or a move that is cut or cancelled leaves either all the old data in use, or all the
+    new. `on_progress` gets the bytes copied so far, and an estimate of the whole or None.
+
+    Every method raises `NoLeader` while there is no leader, and `VolumeNotFound` for an unknown
+    name. A change raises `OutcomeUnknown` when it may have been made.
+    """
+
+    def __init__(self, core: ClusterBackend) -> None:
+        self._backend = core
+
+    def _describe(self) -> str:
+        return self._backend.state
+
+    async def list(self, *, sizes: bool = False) -> list[Volume]:
+        """Return the volumes, and then the data that was found; `sizes` asks their workers."""
+        answer = await self._backend.volumes.listing(sizes=sizes)
+        return [
+            Volume(
+                name=one["name"],
+                project=one["project"],
+                node_id=one["node_id"],
+                node=one["node"],
+                state="missing" if one.get("is_missing") else one["state"],
+                path=one["path"],
+                size_bytes=one["size_bytes"],
+                detail=one["detail"],
+            )
+            for one in (*answer["items"], *answer.get("found", ()))
+        ]
+
+    async def export(
+        self,
+        name: str,
+        to: str | os.PathLike[str] | BinaryIO,
+        *,
+        stop: bool = False,
+        on_progress: Callable[[int, int | None], None] | None = None,
+    ) -> VolumeCopy:
+        """Write a volume as a tar archive, to an open file or to a path that it gets once whole.
+
+        The copy of a volume in use may be inconsistent; `stop` stops its replica meanwhile.
+        """
+        is_path = isinstance(to, str | os.PathLike)
+        with whole_file(Path(to)) if is_path else contextlib.nullcontext(to) as file:  # type: ignore[arg-type]
+
+            async def write(chunk: bytes) -> None:
+                await asyncio.to_thread(file.write, chunk)  # type: ignore[union-attr]
+
+            tell = logged(on_progress)
+            return _copy(await self._backend.volumes.export(name, write, tell, stop=stop))
+
+    async def import_(
+        self,
+        name: str,
+        source: str | os.PathLike[str] | BinaryIO,
+        *,
+        node: int | str | None = None,
+        on_progress: Callable[[int, int | None], None] | None = None,
+    ) -> VolumeCopy:
+        """Replace a volume's data by a tar archive. Its replica restarts once that is unpacked.
+
+        `node` is for a volume that does not exist yet, or whose node is lost.
+
+        Raises:
+            InvalidRequest: the archive is cut or can't be used; nothing was changed.
+            LimitReached: the node has no room for it; nothing was changed.
+        """
+        with contextlib.ExitStack() as stack:
+            if isinstance(source, str | os.PathLike):
+                source = stack.enter_context(await asyncio.to_thread(Path(source).open, "rb"))
+            chunks, tell = read_chunks(source.read), logged(on_progress)
+            volumes = self._backend.volumes
+            return _copy(await volumes.import_(name, chunks, tell, node=node, size=size_of(source)))
+
+    async def move(
+        self,
+        name: str,
+        to: int | str | None = None,
+        *,
+        on_progress: Callable[[int, int | None], None] | None = None,
+    ) -> VolumeCopy:
+        """Move a slot's volumes to a node, or to any that suits. Its replica stops meanwhile.
+
+        Raises:
+            Refused: the replica could not run there, or the node has no room; nothing was changed.
+        """
+        return _copy(await self._backend.volumes.move(name, logged(on_progress), to=to))
+
+    async def adopt(self, name: str, node: int | str | None = None) -> VolumeAdoption:
+        """Make data that was found on a node the volume's own. It needs the scope `admin`.
+
+        Raises:
+            Refused: several nodes have such data, or the volume has its own.
+        """
+        done = await self._backend.volumes.adopt(name, node)
+        return VolumeAdoption(done["name"], done["project"], done["node"], "")
+
+    async def adopt_all(self) -> tuple[VolumeAdoption, ...]:
+        """Adopt the found volumes of all projects, but for those that `adopt` has to name."""
+        done = await self._backend.volumes.adopt_all()
+        return tuple(
+            VolumeAdoption(one["name"], one["project"], one.get("node"), one.get("why", ""))
+            for one in (*done["adopted"], *done["skipped"])
+        )
+
+    async def remove(
+        self, name: str, *, force: bool = False, node: int | str | None = None
+    ) -> None:
+        """Delete a volume and its data, or with `node` only the data that was found there.
+
+        `force` also removes one whose node can't be reached, or whose slot then starts empty.
+
+        Raises:
+            VolumeInUse: a replica has it, or waits for it.
+        """
+        await self._backend.volumes.remove(name, force=force, node=node)

@@ -1,0 +1,197 @@
+"""The library's way to a cluster over HTTP."""
+
+# ruff: noqa: D102 - see ClusterBackend
+
+from __future__ import annotations
+
+import base64
+import contextlib
+import os
+import time
+import weakref
+from collections.abc import AsyncGenerator, Iterator, Mapping, Sequence
+from typing import TYPE_CHECKING, Any
+
+from zlayer_native import errors
+from zlayer_native.client.following.backend import Document, Kind
+from zlayer_native.client.http import artifacts
+from zlayer_native.client.http.backend import HttpBackend, query_of
+from zlayer_native.client.http.client import Api
+from zlayer_native.client.http.event_stream import EVENTS
+from zlayer_native.client.http.paths import ARTIFACTS, NODES, SECRETS, secret_path, workload_path
+from zlayer_native.client.http.volumes import HttpVolumes
+from zlayer_native.model.scalars.labels import NAME_EXPECTED, is_name
+from zlayer_native.system.process_bound import check_process
+
+if TYPE_CHECKING:
+    from zlayer_native.client.http.socket_base import SocketBase
+    from zlayer_native.model.generated.spec import VersionNote
+    from zlayer_native.model.packing.packing import Packed
+    from zlayer_native.model.workload.workload import Workload
+
+_FRESH = {"consistency": "linearizable"}
+#: The errors of the codes that are no refusals.
+_ERRORS: dict[str, type[errors.ZLayerError]] = {
+    "no_leader": errors.NoLeader,
+    "not_leader": errors.NoLeader,
+    "no_quorum": errors.NoQuorum,
+    "outcome_unknown": errors.OutcomeUnknown,
+    "overloaded": errors.Overloaded,
+}
+
+
+def _translated(error: errors.ApiError) -> errors.ZLayerError:
+    """Return the error that `Cluster` would raise; the same if it has none like it."""
+    code = "invalid" if error.code in ("invalid_request", "body_too_large") else error.code
+    if code == "revision_mismatch":
+        return errors.RevisionMismatch(str(error), revision=error.revision)
+    if code.startswith("artifact_"):
+        return errors.ArtifactError(str(error), reason=code.removeprefix("artifact_"))
+    if code in errors.REFUSALS or error.status == 409:
+        refusal = errors.REFUSALS.get(code, errors.Refused)(str(error), code=code)
+        if error.advice:
+            refusal.advice = error.advice
+        return refusal
+    return _ERRORS[code](str(error)) if code in _ERRORS else error
+
+
+class RemoteBackend(HttpBackend):
+    """A `ClusterBackend`."""
+
+    #: Whether a changed job may cancel the queued runs of other owners.
+    _force = False
+
+    def __init__(self, api: Api) -> None:
+        super().__init__(api)
+        self.state = "open"
+        self._process = os.getpid()
+        self._sockets: weakref.WeakSet[SocketBase] = weakref.WeakSet()
+
+    def close(self) -> None:
+        """Close the connections. Calls raise `Closed`, also those that wait on a WebSocket."""
+        self.state = "closed"
+        if self._process == os.getpid():  # A forked child shares them with its parent.
+            while self._sockets:
+                self._sockets.pop().end(errors.Closed(is_meanwhile=True))
+        self.api.__exit__()
+
+    def check(self) -> None:
+        check_process(self._process)
+        if self.state != "open":
+            raise errors.Closed
+
+    @contextlib.contextmanager
+    def errors(self) -> Iterator[None]:
+        self.check()
+        try:
+            yield
+        except errors.ApiError as error:
+            self._check_meanwhile()
+            if (translated := _translated(error)) is not error:
+                raise translated from None
+            if error.hint and not hasattr(error, "__notes__"):
+                error.add_note(f"hint: {error.hint}")
+            raise
+
+    def _check_meanwhile(self) -> None:
+        if self.state != "open":
+            raise errors.Closed(is_meanwhile=True) from None
+
+    async def _open(self, path: str, query: Mapping[str, Any]) -> SocketBase:
+        socket = await super()._open(path, query)
+        if self.state != "open":
+            socket.close()
+        self._check_meanwhile()
+        self._sockets.add(socket)
+        return socket
+
+    @property
+    def volumes(self) -> HttpVolumes:
+        return HttpVolumes(self)
+
+    def now(self) -> float:
+        return time.time()
+
+    async def apply(
+        self,
+        declared: Workload,
+        dry_run: bool,
+        if_revision: int | None,
+        note: VersionNote | None = None,
+        *,
+        force: bool = False,
+    ) -> Any:
+        # What is not set is left to the server, which may be of another version.
+        body = declared.model_dump(mode="json", exclude_unset=True)
+        query = query_of(
+            {
+                "dry_run": dry_run,
+                "if_revision": if_revision,
+                "force": (force or self._force) and declared.noun == "job",
+                **(note or {}),
+            }
+        )
+        return await self.call(
+            self.api.put, workload_path(f"{declared.noun}s", declared.name), body, query
+        )
+
+    async def change(self, kind: Kind, name: str, verb: str, **body: Any) -> Any:
+        with self.errors():
+            query = query_of({"force": body.pop("force", False)})
+            if verb == "remove":
+                return await self.call(self.api.delete, workload_path(kind, name), query)
+            given = {key: value for key, value in body.items() if value is not None}
+            return await self.call(
+                self.api.post, f"{workload_path(kind, name)}/{verb}", given, query
+            )
+
+    async def admit(self, size: int) -> None:
+        from zlayer_native.model.packing.packing import NO_SHA256
+
+        with contextlib.suppress(*errors.PASSING):  # The upload tries other servers.
+            await self.call(self.api.post, f"{ARTIFACTS}/{NO_SHA256}/offer", {"size": size})
+
+    async def store(self, packed: Packed) -> None:
+        await self.call(artifacts.upload, self.api, packed, lambda _: None)
+
+    async def queue(self, **query: Any) -> Any:
+        return await self.get("/api/v1/queue", **query)
+
+    async def accounting(self, since_ms: int) -> Any:
+        return await self.get("/api/v1/accounting", since_ms=since_ms)
+
+    async def usage(self, names: Sequence[str], *, all_projects: bool = False) -> Sequence[Any]:
+        return await self.items("/api/v1/usage", all_projects, name=[*names])
+
+    async def secrets(self, *, all_projects: bool = False) -> Sequence[Any]:
+        return await self.items(SECRETS, all_projects)
+
+    async def put_secret(self, name: str, value: bytes | None) -> Any:
+        if not is_name(name):  # It may not fit into a path.
+            raise errors.InvalidRequest(f"name: expected {NAME_EXPECTED}", code="invalid")
+        if value is None:
+            return await self.call(self.api.delete, secret_path(name))
+        body = {"value": base64.b64encode(value).decode()}
+        return await self.call(self.api.put, secret_path(name), body)
+
+    async def health(self) -> Mapping[str, Any]:
+        return await self.get("/api/v1/cluster/health")
+
+    async def nodes(self, selector: str, after: int, limit: int, *, stale: bool) -> Document:
+        fresh = {} if stale or after else _FRESH
+        return await self.everywhere().get(
+            NODES, selector=selector, after=after, limit=limit, **fresh
+        )
+
+    async def change_node(self, node_id: int, what: str, **body: Any) -> None:
+        await self.call(self.api.put, f"{NODES}/{int(node_id)}/{what}", body)
+
+    async def events(self, after: int, limit: int) -> Document:
+        return await self.get(EVENTS, after=after, limit=limit, **_FRESH)
+
+    async def event_news(self, after: int) -> AsyncGenerator[Any]:
+        position = {"after": after}
+        async with contextlib.aclosing(self.watch(EVENTS, position)) as parts:
+            async for part in parts:
+                position["after"] = part["revision"]
+                yield part

@@ -1,0 +1,99 @@
+"""`connect`, and the connection that it returns."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Generator
+from pathlib import Path
+from typing import Any, Self
+
+from zlayer_native.client.coordination.kv import KV
+from zlayer_native.client.http.client import Api
+from zlayer_native.client.http.connection import SERVICE_CHANGE_SECS, Remote
+from zlayer_native.client.http.target import checked_secret
+from zlayer_native.client.library.connection import Connection
+from zlayer_native.client.remote.backend import RemoteBackend
+from zlayer_native.client.remote.values import RemoteValues
+
+
+class RemoteConnection(Connection):
+    """A `Connection` over HTTP."""
+
+    def __init__(self, api: Api) -> None:
+        self._remote = RemoteBackend(api)
+        self._use(self._remote, KV(values := RemoteValues(self._remote), values))
+
+    def _describe(self) -> str:
+        return f"{self._remote.api.url} {self._remote.state}"
+
+    def __repr__(self) -> str:
+        return f"<Connection {self._describe()}>"
+
+    def __await__(self) -> Generator[Any, None, Self]:
+        return self.__aenter__().__await__()
+
+    async def __aenter__(self) -> Self:
+        try:
+            await self._remote.get("/api/v1/whoami")
+        except BaseException:
+            await self.close()
+            raise
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()
+
+    async def close(self) -> None:
+        """Close the connections to the servers. Safe to call more than once."""
+        self._remote.close()
+
+
+def connect(
+    addr: str | None = None,
+    *,
+    context: str | None = None,
+    project: str | None = None,
+    token: str | None = None,
+    token_file: str | os.PathLike[str] | None = None,
+    ca: str | os.PathLike[str] | None = None,
+    timeout: float = SERVICE_CHANGE_SECS,
+) -> RemoteConnection:
+    """Connect to a cluster's HTTP API, and return a `Connection`.
+
+    `async with zl.connect() as cluster: …`, or `cluster = await zl.connect()` and at the end
+    `await cluster.close()`. What is left out is found as `zlayerd` finds it: in `ZLAYER_ADDR`,
+    `ZLAYER_TOKEN_FILE`, `ZLAYER_TOKEN` and `ZLAYER_CACERT`, in the current context, or on this
+    machine.
+
+    Calls raise the errors that they raise on a `Cluster`. In addition they raise `Unreachable` if
+    no server answers, and `ApiError` if the token is not valid or lacks the scope.
+
+    Args:
+        addr: address of a server, or several separated by commas.
+        context: name of a context of `zlayerd context`.
+        project: the project to act in; by default `ZLAYERD_PROJECT`, or that of the context or of
+            the token.
+        token: secret of an API token.
+        token_file: file with that secret.
+        ca: file with the only CA certificate to trust.
+        timeout: seconds that a server has for an answer.
+
+    Raises:
+        ConfigError: an address, the context or the CA file can't be used.
+        ApiError: there is no secret, or it may not be sent to that address.
+        ProjectNotFound: there is no such project.
+    """
+    if token:  # The HTTP client's own error would quote it.
+        checked_secret(token.strip(), "the argument `token`")
+    given = {"addr": addr, "token_file": token_file, "ca": ca}
+    variables = {"addr": "ZLAYER_ADDR", "token_file": "ZLAYER_TOKEN_FILE", "ca": "ZLAYER_CACERT"}
+    found = {
+        name: value or os.environ.get(variables[name]) or None for name, value in given.items()
+    }
+    file, authority = (one and Path(one) for one in (found["token_file"], found["ca"]))
+    typed = frozenset(name for name, value in given.items() if value)
+    address = found["addr"] and str(found["addr"])
+    remote = Remote(
+        address or None, file or None, authority or None, timeout, context, typed, token, project
+    )
+    return RemoteConnection(remote.connect())

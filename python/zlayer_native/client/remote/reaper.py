@@ -1,0 +1,78 @@
+"""Removal of the jobs and the secret that a process made for itself, even if it is killed."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+import os
+import subprocess
+import sys
+import time
+from collections.abc import Mapping
+from typing import Any
+
+from zlayer_native.client.library.connection import Connection
+from zlayer_native.client.remote.connection import connect
+from zlayer_native.errors import JobNotFound, SecretInUse, SecretNotFound
+
+#: Seconds for the jobs to stop: the default stop timeout, twice.
+_STOP_SECS = 60.0
+
+
+async def remove(cluster: Connection, name: str) -> None:
+    """Remove the jobs `NAME-…`, and once they have stopped the secret `NAME`."""
+    deadline = time.monotonic() + _STOP_SECS
+    removed: set[str] = set()
+    while time.monotonic() < deadline:
+        jobs = {job.name for job in await cluster.jobs.list() if job.name.startswith(f"{name}-")}
+        if not jobs:
+            break
+        for job in jobs - removed:
+            with contextlib.suppress(JobNotFound):
+                await cluster.jobs.remove(job)
+        removed |= jobs
+        await asyncio.sleep(0.2)
+    # A job on a lost node keeps it for now.
+    with contextlib.suppress(SecretNotFound, SecretInUse):
+        await cluster.secrets.remove(name)
+
+
+class Reaper:
+    """A child process that calls `remove` if this one ends before `dismiss`.
+
+    Args:
+        name: as for `remove`.
+        where: arguments of `connect`.
+    """
+
+    def __init__(self, name: str, where: Mapping[str, Any]) -> None:
+        order = json.dumps([os.getpid(), name, {**where}], default=os.fspath)
+        # In a session of its own: Jupyter signals a kernel's whole process group.
+        self._child = subprocess.Popen(  # noqa: S603
+            [sys.executable, "-P", "-m", __name__],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.DEVNULL,
+            start_new_session=True,
+        )
+        if self._child.stdin:
+            with self._child.stdin as pipe:
+                pipe.write(order.encode())
+
+    def dismiss(self) -> None:
+        """End the child."""
+        self._child.kill()
+        self._child.wait()
+
+
+async def _outlive(parent: int, name: str, where: Mapping[str, Any]) -> None:
+    connection = connect(**where)  # Now: the current context may change.
+    # The end of a pipe would not do: the parent's forks keep it open.
+    while os.getppid() == parent:  # noqa: ASYNC110
+        await asyncio.sleep(0.5)
+    async with connection as cluster:
+        await remove(cluster, name)
+
+
+if __name__ == "__main__":
+    asyncio.run(_outlive(*json.load(sys.stdin)))

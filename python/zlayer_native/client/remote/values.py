@@ -1,0 +1,84 @@
+"""Keys and values over HTTP."""
+
+# ruff: noqa: D102 - see Values and Lifetime
+
+from __future__ import annotations
+
+import base64
+from collections.abc import AsyncGenerator, Sequence
+from typing import Any, NoReturn
+
+from zlayer_native._bridge.values import KeyCondition, KeyWrite, StoredValue, WatchPart
+from zlayer_native.client.http.backend import query_of
+from zlayer_native.client.http.paths import VALUES, value_path
+from zlayer_native.client.remote.backend import RemoteBackend
+from zlayer_native.errors import ApiError, NotSupported
+from zlayer_native.system.supervision import start
+
+
+class RemoteValues:
+    """What `KV` needs: `Values`, whose reads are never stale, and a `Lifetime`, which refuses."""
+
+    def __init__(self, backend: RemoteBackend) -> None:
+        self._backend, self._api = backend, backend.api
+        self._watches: dict[int, tuple[dict[str, Any], AsyncGenerator[Any]]] = {}
+
+    @property
+    def state(self) -> str:
+        return self._backend.state
+
+    async def binding(self) -> NoReturn:
+        raise NotSupported("a connection has no lease to bind a value to: use a `Client` for that")
+
+    async def read_value(self, key: str, *, stale: bool) -> StoredValue | None:
+        try:
+            return _stored(await self._backend.get(value_path(key)))
+        except ApiError as error:
+            if error.code != "value_not_found":
+                raise
+            return None
+
+    async def read_values(self, prefix: str, after: str, *, stale: bool) -> Sequence[StoredValue]:
+        page = await self._backend.get(VALUES, prefix=prefix, after=after)
+        return [*map(_stored, page["items"])]
+
+    async def put_value(self, key: str, value: bytes, if_revision: int | None) -> int:
+        body = {"value": _text(value), **query_of({"if_revision": if_revision})}
+        return int((await self._backend.call(self._api.put, value_path(key), body))["revision"])
+
+    async def delete_value(self, key: str, if_revision: int | None) -> int:
+        query = query_of({"if_revision": if_revision})
+        return int((await self._backend.call(self._api.delete, value_path(key), query))["revision"])
+
+    async def transact(self, writes: Sequence[KeyWrite], conditions: Sequence[KeyCondition]) -> int:
+        if any(binding for _, _, binding in writes):
+            await self.binding()
+        values = {key: None if value is None else _text(value) for key, value, _ in writes}
+        body = {"writes": values, "if_revisions": dict(conditions)}
+        return int((await self._backend.call(self._api.post, VALUES, body))["revision"])
+
+    async def next_changes(self, watch: int, prefix: str, seen: int) -> WatchPart:
+        if watch not in self._watches:
+            position = {"prefix": prefix, "after": seen}
+            self._watches[watch] = position, self._backend.watch(VALUES, position)
+        position, parts = self._watches[watch]
+        news = await anext(parts)
+        if not news["more"]:
+            position |= {"after": news["revision"], "mark": news["mark"]}
+        changes = [
+            (one["key"], one["value"] and _stored(one["value"])[1], one["revision"])
+            for one in news["changes"]
+        ]
+        return WatchPart(changes, news["revision"], news["reset"], news["more"], "reopened" in news)
+
+    def close_watch(self, watch: int) -> None:
+        if watch in self._watches:
+            start(self._watches.pop(watch)[1].aclose())
+
+
+def _text(value: bytes) -> str:
+    return base64.b64encode(value).decode()
+
+
+def _stored(one: Any) -> StoredValue:
+    return one["key"], base64.b64decode(one["value"]), one["revision"], one["created_revision"]

@@ -1,0 +1,1 @@
+"""What all wings share: the service and job files, views, and their readers. Runs on any system."""

@@ -1,0 +1,142 @@
+"""The files of an application, read without the models: those take long to load."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from zlayer_native.errors import ConfigError
+from zlayer_native.model.applications.recognition import is_declaration, may_declare
+from zlayer_native.model.documents import documents
+from zlayer_native.model.documents.documents import Document
+from zlayer_native.model.documents.file_vars import (
+    REFERENCE,
+    VALUE_EXPECTED,
+    FileVars,
+    suggestions,
+    text_of,
+)
+from zlayer_native.model.reporting.origins import Layer, Origin
+from zlayer_native.model.reporting.problems import ConfigProblem, report, shown
+
+if TYPE_CHECKING:
+    from zlayer_native.model.packing.packing import Contents, Packed
+
+
+class Sources:
+    """The documents of files and folders, with their variables filled in.
+
+    Args:
+        paths: files, folders, or `-` for standard input.
+        given: values of variables; they win over `var_files`, of which a later one wins.
+        var_files: YAML or JSON files with values of variables.
+
+    Attributes:
+        documents: those that can be read, in the order of the files.
+        problems: of the others, and of the variables.
+        warnings: for the user.
+        skipped: the files in folders that declare no service or job.
+
+    Raises:
+        ConfigError: a file can't be read, or a path declares nothing.
+    """
+
+    def __init__(
+        self, paths: Sequence[str], given: Mapping[str, object], var_files: Sequence[str]
+    ) -> None:
+        self.documents: list[Document] = []
+        self.problems: list[ConfigProblem] = []
+        self.warnings: list[str] = []
+        self.skipped: list[str] = []
+        self._what = ", ".join(map(documents.name_of, paths))
+        self._packed: dict[Path, Packed] = {}
+        values, origins = self._values(given, var_files)
+        variables, taken = FileVars(values), {*map(os.path.realpath, var_files)}
+        for path in paths:
+            if not (found := [*self._read(path, taken)]):
+                told = f"{documents.name_of(path)}: contains no service or job"
+                if any("compose" in Path(one).name for one in self.skipped):
+                    told += "; Compose files are not read: write a document for each service"
+                raise ConfigError(told)
+            for one in found:
+                self._add(one, variables)
+        own = (str(file) for one in self.documents for file in (one.path, *one.env_files))
+        self._files = taken | {*map(os.path.realpath, own)}
+        unused = [] if self.problems else [name for name in values if name not in variables.used]
+        for name, suggested in suggestions(unused, variables.declared).items():
+            told = f"no document declares this variable{suggested}"
+            if name in variables.declared:
+                told = f"no document uses ${{var.{name}}}"
+            self.problems.append(ConfigProblem((name,), told, origin=origins[name]))
+
+    def error(self, problems: Sequence[ConfigProblem]) -> ConfigError:
+        """Return the report of problems that have their origins."""
+        return report(problems, Layer(), what=self._what)
+
+    def pack(self, source: Path, admit: Callable[[Contents], None] | None) -> Packed:
+        """Pack an artifact once, without these sources: editing one would restart all its users."""
+        from zlayer_native.model.packing.packing import pack
+
+        if (key := source.resolve() if source.is_dir() else source) not in self._packed:
+            self._packed[key] = pack(source, admit, without=self._files)
+        return self._packed[key]
+
+    def _add(self, one: Document | ConfigProblem, variables: FileVars) -> None:
+        if isinstance(one, ConfigProblem):
+            self.problems.append(one)
+            return
+        if "vars" not in one.data and (left := REFERENCE.search(repr(one.data))):
+            told = f"{left[0]} is passed on as written, because this document has no `vars`"
+            self.warnings.append(f"{one.places[()]}: {told}")
+        self.problems += (problems := one.expand(variables))
+        self.documents += [] if problems else [one]
+
+    def _values(
+        self, given: Mapping[str, object], files: Sequence[str]
+    ) -> tuple[dict[str, str], dict[str, Origin]]:
+        found: dict[str, tuple[object, Origin]] = {}
+        for one in (one for file in files for one in documents.read(file)):
+            if isinstance(one, ConfigProblem):
+                self.problems.append(one)
+            else:
+                found |= {name: (value, one.places[(name,)]) for name, value in one.data.items()}
+        found |= {name: (value, Origin("flag", "--var")) for name, value in given.items()}
+        for name, (value, origin) in found.items():
+            if (text := text_of(value)) is None or re.search("[\ud800-\udfff]", text):
+                told = f"got {shown(value)}"
+                self.problems.append(ConfigProblem((name,), told, VALUE_EXPECTED, origin=origin))
+        values = {name: text_of(value) or "" for name, (value, _) in found.items()}
+        return values, {name: origin for name, (_, origin) in found.items()}
+
+    def _read(self, path: str, var_files: set[str]) -> Iterator[Document | ConfigProblem]:
+        for file in documents.files_of(path):
+            if file == path:
+                yield from documents.read(file)
+            elif os.path.realpath(file) not in var_files:
+                found = _declarations(file)
+                self.skipped += [] if found else [documents.name_of(file)]
+                yield from found
+
+
+def _declarations(file: str) -> list[Document | ConfigProblem]:
+    """Read a file of a folder; return nothing if it is about something else."""
+    if re.search(r"[-.]lock\.\w+$", file):  # Of a package manager, and large.
+        return []
+    if documents.is_special(file):
+        return []
+    try:
+        found = [*documents.read(file)]
+    except ConfigError:
+        if may_declare(file):
+            raise
+        return []
+    for one in found:
+        if isinstance(one, ConfigProblem):
+            if may_declare(file):
+                return found
+        elif is_declaration({*map(str, one.data)}):
+            return found
+    return []

@@ -1,0 +1,168 @@
+"""The documents of service files and job files, as plain data with the place of each key."""
+
+from __future__ import annotations
+
+import codecs
+import dataclasses
+import functools
+import itertools
+import os
+import re
+import stat
+import sys
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from zlayer_native.errors import ConfigError
+from zlayer_native.model.documents.env_files import merge_env_files
+from zlayer_native.model.documents.file_vars import FileVars
+from zlayer_native.model.readers.builder import SOURCE_BYTES_MAX, Builder
+from zlayer_native.model.readers.json_source import read_json
+from zlayer_native.model.reporting.origins import Layer, Origin
+from zlayer_native.model.reporting.origins import Path as KeyPath
+from zlayer_native.model.reporting.problems import (
+    ConfigProblem,
+    SyntaxProblem,
+    is_null,
+    shown,
+)
+from zlayer_native.model.reporting.redaction import shown_path
+
+#: Stands for standard input.
+STDIN = "-"
+#: Documents in a file, and service files in a folder. Chosen: ten times a large installation.
+DOCUMENTS_MAX = 10_000
+_EXTENSIONS = (".yaml", ".yml", ".json")
+#: Begins a key that only holds anchors, as in Compose.
+_EXTENSION_KEY = "x-"
+#: Begins a document, wherever it stands: even in a quoted text, YAML allows no such line.
+_MARK = re.compile(r"^(?:%YAML[ \t][^\n]*\n)?---(?=\s|$)", re.MULTILINE)
+
+
+class Document(NamedTuple):
+    """A block of keys, from the file `path`."""
+
+    data: dict[str, Any]
+    places: dict[KeyPath, Origin]
+    path: str
+    #: Keys whose values could not be read, which is reported already.
+    unread: set[KeyPath]
+    #: Filled by `expand`.
+    env_files: list[Path]
+
+    def expand(self, variables: FileVars) -> list[ConfigProblem]:
+        """Replace `vars` and `env_file` by what they stand for; return the problems."""
+        try:
+            if not (problems := variables.fill(self.data)):
+                self.env_files.extend(merge_env_files(self.data, Path(self.path).parent))
+        except ValueError as error:
+            problems = [ConfigProblem(("env_file",), str(error))]
+        place = Layer(self.data, self.places).origin_of
+        return [dataclasses.replace(one, origin=place(one.path)) for one in problems]
+
+
+def name_of(path: str) -> str:
+    """Return what messages call a path."""
+    return "standard input" if path == STDIN else shown_path(os.fspath(path))
+
+
+def files_of(path: str) -> list[str]:
+    """Return the service files of a folder, without hidden ones; or the path itself."""
+    if path == STDIN or not os.path.isdir(path):  # noqa: PTH112 - it raises for no path.
+        return [path]
+    try:
+        files = sorted(
+            str(file)
+            for file in Path(path).iterdir()
+            if file.suffix.lower() in _EXTENSIONS and not file.name.startswith(".")
+        )
+    except OSError as error:
+        raise ConfigError(f"{name_of(path)}: can't be read: {error.strerror}") from None
+    if not 1 <= len(files) <= DOCUMENTS_MAX:
+        raise ConfigError(
+            f"{name_of(path)}: the folder has {len(files)} files named *.yaml, *.yml or *.json"
+            f" (expected 1 to {DOCUMENTS_MAX}; subfolders are not read)"
+        )
+    return files
+
+
+def is_special(file: str) -> bool:
+    """Whether an entry of a folder is no file. Reading a pipe could wait for ever."""
+    try:
+        return not stat.S_ISREG(Path(file).stat().st_mode)
+    except OSError:
+        return False  # Reading it says why.
+
+
+def read(path: str) -> Iterator[Document | ConfigProblem]:
+    """Yield the documents of one file, and its problems.
+
+    Raises:
+        ConfigError: it can't be read.
+    """
+    name = name_of(path)
+    text = _text(path, name)
+    parse = read_json if path.lower().endswith(".json") else _yaml_reader()
+    for document, above in _documents(text, name):
+        builder = Builder(lambda line, above=above: Origin("file", name, line + above))  # type: ignore[misc]
+        try:
+            parse(document, builder)
+        except SyntaxProblem as problem:
+            origin = Origin("file", name, problem.line + above if problem.line else 0)
+            yield from builder.problems
+            yield ConfigProblem((), problem.text, problem.remedy(document), origin=origin)
+        else:
+            yield from builder.problems
+            if isinstance(data := builder.value, dict):
+                data = {key: one for key, one in data.items() if not key.startswith(_EXTENSION_KEY)}
+                unread = {problem.path for problem in builder.problems if problem.unread}
+                yield Document(data, builder.origins, path, unread, [])
+            elif not is_null(data):  # Which is nothing, or comments alone.
+                told = f"got {shown(data)}"
+                yield ConfigProblem((), told, "a block of keys", origin=builder.origins[()])
+
+
+def _yaml_reader() -> Callable[[str, Builder], None]:
+    """Return a reader for the documents of one file."""
+    from zlayer_native.model.readers.yaml_source import Expansion, read_yaml
+
+    return functools.partial(read_yaml, expansion=Expansion())
+
+
+def _documents(text: str, name: str) -> Iterator[tuple[str, int]]:
+    """Yield each document of a YAML file, and how many lines stand above it.
+
+    Raises:
+        ConfigError: there are too many.
+    """
+    marks = [match.start() for match in itertools.islice(_MARK.finditer(text), DOCUMENTS_MAX + 1)]
+    if len(marks) > DOCUMENTS_MAX:
+        raise ConfigError(f"{name}: too many documents (expected at most {DOCUMENTS_MAX})")
+    above = 0
+    for start, end in itertools.pairwise([0, *marks, len(text)]):
+        document = text[start:end]
+        yield document, above
+        above += document.count("\n")
+
+
+def _text(path: str, name: str) -> str:
+    try:
+        if path == STDIN:
+            content = sys.stdin.buffer.read(SOURCE_BYTES_MAX + 1)
+        else:
+            with Path(path).open("rb") as file:
+                content = file.read(SOURCE_BYTES_MAX + 1)
+    except (OSError, ValueError) as error:
+        reason = error.strerror if isinstance(error, OSError) else "not a valid file name"
+        raise ConfigError(f"{name}: can't be read: {reason}") from None
+    if len(content) > SOURCE_BYTES_MAX:
+        raise ConfigError(f"{name}: too long (expected at most {SOURCE_BYTES_MAX} bytes)")
+    if content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
+        raise ConfigError(f"{name} is UTF-16: save it as UTF-8")
+    try:
+        return content.decode("utf-8-sig")
+    except UnicodeDecodeError as error:
+        line = error.object.count(b"\n", 0, error.start) + 1
+        byte = error.object[error.start]
+        raise ConfigError(f"{name}:{line}: byte {byte:#04x} is not UTF-8") from None

@@ -1,0 +1,81 @@
+"""The key `env_file`, which is read where the service file is, and becomes part of `env`."""
+
+from __future__ import annotations
+
+import io
+import re
+from pathlib import Path
+from typing import Any
+
+from zlayer_native.model.readers.builder import SOURCE_BYTES_MAX
+from zlayer_native.model.readers.text_files import read_text
+from zlayer_native.model.reporting.problems import is_null, shown
+from zlayer_native.model.workload.variables import fill
+
+#: Bytes of all variables; the core's limit.
+_BYTES_MAX = 32 << 10
+_FILES_MAX = 16
+#: `${NAME:-default}`, or its escape. The default may have plain references.
+_DEFAULT = re.compile(r"(\$?)\$\{(\w+):-((?:[^{}]|\$\{\w+\})*)\}", re.ASCII)
+
+
+def merge_env_files(data: dict[str, Any], folder: Path) -> list[Path]:
+    """Replace a document's `env_file`. A later file wins, and `env` and `env_from_secret` over all.
+
+    Returns:
+        The files that were read.
+
+    Raises:
+        ValueError: a file can't be read or understood. The message has none of its values.
+    """
+    if is_null(given := data.pop("env_file", None)):
+        return []
+    names = given if isinstance(given, list) else [given]
+    if len(names) > _FILES_MAX or not all(
+        isinstance(one, str) and one.isprintable() for one in names
+    ):
+        raise ValueError(f"got {shown(given)} (expected a path, or a list of up to {_FILES_MAX})")
+    found: dict[str, str] = {}
+    for name in names:
+        _read(folder / name, found)
+    env, secret = (
+        {} if is_null(data.get(key)) else data[key] for key in ("env", "env_from_secret")
+    )
+    if isinstance(env, dict) and isinstance(secret, dict):  # Else the model reports them.
+        data["env"] = {name: value for name, value in found.items() if name not in secret} | env
+    return [folder / name for name in names]
+
+
+def _read(path: Path, found: dict[str, str]) -> None:
+    # Not `dotenv_values`: it skips bad lines, and fills in the caller's own variables.
+    from dotenv.parser import parse_stream
+
+    size = sum(len(name) + len(value) for name, value in found.items())
+    for name, value, (written, first), is_bad in parse_stream(
+        io.StringIO(read_text(path, SOURCE_BYTES_MAX))
+    ):
+        line = first + written.count("\n") - written.lstrip().count("\n")
+        if is_bad or (name is not None and value is None):
+            raise ValueError(f"{path}:{line} is not NAME=VALUE, or has an unmatched quote")
+        if name is None or value is None:
+            continue
+        if len(value) <= _BYTES_MAX and not written.partition("=")[2].lstrip().startswith("'"):
+            value = fill(_with_defaults(value, found), found)
+        size += len(value) + (-len(found[name]) if name in found else len(name))
+        found[name] = value
+        if size > _BYTES_MAX:
+            raise ValueError(
+                f"{path}:{line}: the variables exceed {_BYTES_MAX >> 10} KiB: use `files`"
+            )
+
+
+def _with_defaults(value: str, found: dict[str, str]) -> str:
+    """Replace each `${NAME:-default}` by `${NAME}`, or by the default if that is unset or empty."""
+
+    def chosen(match: re.Match[str]) -> str:
+        escape, name, default = match.groups()
+        if escape:
+            return match[0][1:]
+        return f"${{{name}}}" if found.get(name) else default
+
+    return _DEFAULT.sub(chosen, value)

@@ -1,0 +1,120 @@
+"""The key `vars`: `${var.NAME}` is replaced in parsed values, so a value never becomes YAML."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Collection, Iterable, Mapping
+from typing import Any
+
+from zlayer_native.model.readers.builder import SOURCE_BYTES_MAX
+from zlayer_native.model.reporting.origins import Path, UntypedText
+from zlayer_native.model.reporting.problems import (
+    PROBLEMS_MAX,
+    ConfigProblem,
+    is_null,
+    nearest,
+    shown,
+)
+
+_NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_-]{0,63}")
+#: `${var.NAME}`, or its escape `$${var.NAME}`.
+REFERENCE = re.compile(r"(?P<escape>\$?)\$\{var\.(?P<name>[^{}]{0,100})\}")
+VALUE_EXPECTED = "text, a number, true or false"
+
+#: Unknown names that get a suggestion: each is compared with all known ones.
+_SUGGESTIONS_MAX = 10
+
+
+def text_of(value: object) -> str | None:
+    """Return the text of a variable's value; None if it is not a single value."""
+    if isinstance(value, str):
+        return str(value)
+    return json.dumps(value) if isinstance(value, int | float) else None
+
+
+def suggestion(name: str, known: Iterable[str]) -> str:
+    """Return the end of a sentence about an unknown name."""
+    return f", did you mean {near}?" if (near := nearest(name, known)) else ""
+
+
+def suggestions(names: Iterable[str], known: Collection[str]) -> dict[str, str]:
+    """Return `suggestion` for the first few names, and an empty text for the others."""
+    ends = dict.fromkeys(names, "")
+    return ends | {name: suggestion(name, known) for name in [*ends][:_SUGGESTIONS_MAX]}
+
+
+class FileVars:
+    """Fills in the variables of documents.
+
+    Args:
+        given: values that replace the defaults.
+
+    Attributes:
+        declared: names that any document has declared.
+        used: names that any document has referred to.
+    """
+
+    def __init__(self, given: Mapping[str, str] | None = None) -> None:
+        self._given = given or {}
+        self.declared: set[str] = set()
+        self.used: set[str] = set()
+        #: Characters that all values may still add.
+        self._left = 16 * SOURCE_BYTES_MAX
+
+    def fill(self, data: dict[str, Any]) -> list[ConfigProblem]:
+        """Take `vars` out of a document, and replace its references; return the problems."""
+        if is_null(declared := data.pop("vars", None)):
+            return []
+        if not isinstance(declared, dict):
+            return [ConfigProblem(("vars",), f"got {shown(declared)}", "names with their defaults")]
+        self.declared |= declared.keys()
+        values, problems = {}, []
+        for name, default in declared.items():
+            value = self._given.get(name, None if is_null(default) else text_of(default))
+            values[name] = value or ""
+            if not _NAME.fullmatch(name):
+                told = "not a valid name", "up to 64 letters, digits, '_' and '-'"
+            elif value is not None:
+                continue
+            elif is_null(default):
+                told = "has no value", f"a default, or `zlayerd apply -f FILE --var {name}=VALUE`"
+            else:
+                told = f"got {shown(default)}", VALUE_EXPECTED
+            problems.append(ConfigProblem(("vars", name), *told))
+        data |= self._filled(data, (), values, problems)
+        return problems
+
+    def _filled(
+        self, value: Any, path: Path, values: Mapping[str, str], problems: list[ConfigProblem]
+    ) -> Any:
+        if isinstance(value, dict):
+            for key in filter(REFERENCE.search, value):
+                problems.append(ConfigProblem((*path, key), "a key can't have variables"))  # noqa: PERF401
+            return {
+                key: self._filled(one, (*path, key), values, problems) for key, one in value.items()
+            }
+        if isinstance(value, list):
+            return [
+                self._filled(one, (*path, at), values, problems) for at, one in enumerate(value)
+            ]
+        if not isinstance(value, str) or not REFERENCE.search(value):
+            return value
+
+        def replaced(found: re.Match[str]) -> str:
+            if found["escape"] or len(problems) > PROBLEMS_MAX:
+                return found[0][1:]
+            self.used.add(name := found["name"])
+            self._left -= len(values.get(name, ""))
+            if name not in values:
+                told = f"unknown variable {shown(name)}{suggestion(name, values)}"
+                problems.append(ConfigProblem(path, told, "a name in this document's vars"))
+            elif self._left < 0:
+                problems.append(ConfigProblem(path, "the variables expand to more than 16 MiB"))
+            else:
+                return values[name]
+            return ""
+
+        # Its key decides whether it is a number, even in quotes: YAML needs those inside brackets.
+        text = UntypedText(REFERENCE.sub(replaced, value))
+        return str(text) if is_null(text) else text

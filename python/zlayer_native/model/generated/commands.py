@@ -1,0 +1,981 @@
+"""Commands of the control log, and their outcomes.
+
+Generated from the Rust types by `make bridge`; never edited.
+"""
+
+from typing import Any, Literal, NotRequired, TypeAlias, TypedDict, Union
+
+from zlayer_native.model.generated.coordination import Condition, HeldLock, Write
+from zlayer_native.model.generated.inventory import Inventory
+from zlayer_native.model.generated.services import Verb
+
+
+class RevokeToken(TypedDict):
+    """Revokes a token for good. Answers `Done`; revoking twice is no error."""
+
+    type: Literal["revoke_token"]
+    jti: str
+    """Token id."""
+
+
+class SetDraining(TypedDict):
+    """Switches draining. Answers `Done`."""
+
+    type: Literal["set_draining"]
+    node_id: int
+    """Id of the node."""
+    draining: bool
+    """Whether the node is to drain."""
+    force: NotRequired[bool]
+    """Stop its replicas at once, before their successors run elsewhere. Of feature level 2."""
+    reason: NotRequired[str]
+    """Why, for people; may be empty. Of feature level 2."""
+
+
+class RemoveNode(TypedDict):
+    """
+    Removes a node for good: the id is not reused and its certificates are refused. Answers
+    `Done`.
+    """
+
+    type: Literal["remove_node"]
+    node_id: int
+    """Id of the node."""
+    force: NotRequired[bool]
+    """
+    Remove it even if it has named volumes, or has a lease and runs a singleton. Of feature
+    level 4.
+    """
+
+
+class HoldExpiry(TypedDict):
+    """Records that the mass-expiry brake holds. Answers `Done`."""
+
+    type: Literal["hold_expiry"]
+    due: int
+    """Leases that came due."""
+    leases: int
+    """Leases held in all."""
+
+
+class NoteLeaders(TypedDict):
+    """
+    Records that nodes without a vote follow several leaders. Answers `Done`. Of feature level
+    2.
+    """
+
+    type: Literal["note_leaders"]
+    leaders: list[int]
+    """Ids of the leaders, the lowest first."""
+
+
+class NameServer(TypedDict):
+    """Changes the name of a server. Answers `Done`. Of feature level 5."""
+
+    type: Literal["name_server"]
+    id: int
+    """Id of the server."""
+    name: str
+    """Its name, for people."""
+
+
+class NoteSoftware(TypedDict):
+    """Records which software a worker runs now. Answers `Done`. Of feature level 5."""
+
+    type: Literal["note_software"]
+    node_id: int
+    """Id of the worker."""
+    version: str
+    """Version of zlayer-native."""
+    commit: str
+    """Commit that it was built from; may be empty."""
+
+
+class NoteWorkerAddress(TypedDict):
+    """Records at which address workers reach a server. Answers `Done`."""
+
+    type: Literal["note_worker_address"]
+    id: int
+    """Id of the server."""
+    worker_addr: str
+    """`host:port` that workers dial."""
+
+
+class RemoveServer(TypedDict):
+    """Removes a server for good: the id is not given again. Answers `Done`; twice is no error."""
+
+    type: Literal["remove_server"]
+    id: int
+    """Id of the server."""
+
+
+class JoinPeer(TypedDict):
+    """Adds the node of a server that is a node itself, or changes its name. Answers `Done`."""
+
+    type: Literal["join_peer"]
+    id: int
+    """1..=999."""
+    name: str
+    """Name for people."""
+    labels: NotRequired[dict[str, str]]
+    """Labels of a new node, for placement. One that is there keeps its own."""
+
+
+class Adopt(TypedDict):
+    """Takes over desired state of another node, where it is newer. Answers `Done`."""
+
+    type: Literal["adopt"]
+    items: list[dict[str, Any]]
+    """The items."""
+
+
+class Put(TypedDict):
+    """Puts a value. Answers `Written`."""
+
+    type: Literal["put"]
+    key: str
+    """The key."""
+    value: str
+    """The value."""
+    if_revision: NotRequired[int | None]
+    """Put only if the key has this revision; 0: only if there is no such key."""
+
+
+class Delete(TypedDict):
+    """Deletes a key. Answers `Written` with the revision that it had, 0 where there was none."""
+
+    type: Literal["delete"]
+    key: str
+    """The key."""
+    if_revision: NotRequired[int | None]
+    """Delete only if the key has this revision."""
+
+
+class Transact(TypedDict):
+    """Writes several keys, or none, if all conditions hold. Answers `Written`."""
+
+    type: Literal["transact"]
+    writes: list[Write]
+    """What to write, each key once."""
+    conditions: NotRequired[list[Condition]]
+    """Revisions that keys must have."""
+
+
+class AcquireLock(TypedDict):
+    """
+    Acquires a lock that is free, or waits in its queue. Answers `Locked` or `Queued`;
+    idempotent for the same holder.
+    """
+
+    type: Literal["acquire_lock"]
+    name: str
+    """Name of the lock."""
+    holder: str
+    """Random id of this acquisition, 32 lower-case hex digits."""
+    ttl_ms: int
+    """Time without a renewal after which it is free again, milliseconds."""
+    owner: NotRequired[str]
+    """Description of the holder, for people."""
+    queue: NotRequired[bool]
+    """Wait in the queue while another holder has the lock. Of feature level 3."""
+
+
+class ReleaseLocks(TypedDict):
+    """
+    Releases locks that are still held under these fences, and takes waiters with these fences
+    out of their queues. Answers `Released`.
+    """
+
+    type: Literal["release_locks"]
+    items: list[HeldLock]
+    """The locks."""
+
+
+class CorrectClock(TypedDict):
+    """
+    Sets the cluster's time back, after entries were stamped by a clock that was ahead. Times
+    that were recorded meanwhile are cut to it. Answers `Done`; does nothing where the
+    cluster's time is not ahead of `to_ms`.
+    """
+
+    type: Literal["correct_clock"]
+    to_ms: int
+    """The right time, by the clocks of a majority of the servers."""
+
+
+class RaiseFeatureLevel(TypedDict):
+    """
+    Raises the active feature level, once every server has announced that it speaks it.
+    Answers `Done`; does nothing where the level is as high already.
+    """
+
+    type: Literal["raise_feature_level"]
+    to: int
+    """The new level."""
+
+
+class HoldFeatureLevel(TypedDict):
+    """Holds the active feature level where it is, or releases it. Answers `Done`."""
+
+    type: Literal["hold_feature_level"]
+    held: bool
+    """Whether the level is held."""
+
+
+class SetCordoned(TypedDict):
+    """
+    Keeps new replicas from a node, or lets them come again; those that run there stay.
+    Answers `Done`.
+    """
+
+    type: Literal["set_cordoned"]
+    node_id: int
+    """Id of the node."""
+    cordoned: bool
+    """Whether the node is cordoned."""
+
+
+class SetLabels(TypedDict):
+    """Changes labels of a node. Answers `Done`."""
+
+    type: Literal["set_labels"]
+    node_id: int
+    """Id of the node."""
+    set: NotRequired[dict[str, str]]
+    """Labels to set."""
+    unset: NotRequired[list[str]]
+    """Keys of labels to remove."""
+
+
+class SetName(TypedDict):
+    """Changes the name of a worker or a client. Answers `Done`."""
+
+    type: Literal["set_name"]
+    node_id: int
+    """Id of the worker or client."""
+    name: str
+    """The new name, for people: others may have it, too."""
+
+
+class SetGrants(TypedDict):
+    """Changes what a worker or a client may ask the cluster for. Answers `Done`."""
+
+    type: Literal["set_grants"]
+    node_id: int
+    """Id of the worker or client."""
+    add: NotRequired[list[str]]
+    """Grants to add."""
+    remove: NotRequired[list[str]]
+    """Grants to remove."""
+
+
+class RemoveProject(TypedDict):
+    """Removes a project that has nothing in it. Answers `Done`."""
+
+    type: Literal["remove_project"]
+    name: str
+    """Name of the project."""
+
+
+class NoteUpload(TypedDict):
+    """Records that a project has uploaded an artifact, and so may use it. Answers `Done`."""
+
+    type: Literal["note_upload"]
+    project: str
+    """Name of the project."""
+    sha256: str
+    """SHA-256 of the artifact."""
+
+
+class RevokeApiToken(TypedDict):
+    """
+    Revokes an API token: its secret is refused from then on, and its name is free. Answers
+    `Done`.
+    """
+
+    type: Literal["revoke_api_token"]
+    name: str
+    """Name of the token."""
+
+
+class RemoveVolume(TypedDict):
+    """
+    Forgets a named volume that no replica has; its folder is the caller's to delete. Answers
+    `Done`.
+    """
+
+    type: Literal["remove_volume"]
+    service: str
+    """Qualified name of its service."""
+    slot: int
+    """Its slot."""
+    name: str
+    """Its name in the declaration."""
+
+
+class RemoveSecret(TypedDict):
+    """Removes a secret that no service uses. Answers `Done`."""
+
+    type: Literal["remove_secret"]
+    name: str
+    """Name of the secret."""
+
+
+class NoteAccess(TypedDict):
+    """Records that a caller has entered a replica, as an event. Answers `Done`."""
+
+    type: Literal["note_access"]
+    node_id: int
+    """Id of the replica's node."""
+    detail: str
+    """The kind of stream and the replica, such as `exec web.0`."""
+
+
+class NoteServerSecret(TypedDict):
+    """
+    Records the admin secret of a server's machine, which is good at every server. Answers
+    `Done`.
+    """
+
+    type: Literal["note_server_secret"]
+    id: int
+    """Id of the server."""
+    hash: str
+    """Its hash, as in [`ApiSecret`]; empty for none."""
+
+
+class StartCaRotation(TypedDict):
+    """Begins a rotation of the CA. Answers `Done`, also to a repeat."""
+
+    type: Literal["start_ca_rotation"]
+    previous: str
+    """Certificate of the present CA, PEM."""
+    next: str
+    """Certificate of the next CA, PEM."""
+    sealed_key: str
+    """Its private key, for those who have the key of the present one."""
+    spread_ms: int
+    """Members renew their certificates at random times within this, milliseconds."""
+
+
+class CancelCaRotation(TypedDict):
+    """Ends a rotation of the CA whose next CA has signed nothing yet. Answers `Done`."""
+
+    type: Literal["cancel_ca_rotation"]
+
+
+class ConfirmCertificates(TypedDict):
+    """
+    Records that nodes and clients have come with the certificates that they were given last,
+    for a rotation of the CA. Answers `Done`.
+    """
+
+    type: Literal["confirm_certificates"]
+    node_ids: list[int]
+    """Their ids."""
+
+
+class NoteInventory(TypedDict):
+    """Records what a worker has for replicas. Answers `Done`."""
+
+    type: Literal["note_inventory"]
+    node_id: int
+    """Id of the node."""
+    inventory: NotRequired[Inventory | None]
+    """What it has; none for a worker that runs no services."""
+
+
+class ChangeService(TypedDict):
+    """
+    Changes a service: what somebody asks, and what follows from it for the replicas. Answers
+    `Written` with the service's new revision.
+    """
+
+    type: Literal["change_service"]
+    name: str
+    """Name of the service."""
+    if_revision: int
+    """Revision of the service on which the change was decided; 0: there is no such service."""
+    step: NotRequired[dict[str, Any]]
+    """What follows for the replicas."""
+    verb: NotRequired[Verb | None]
+    """What somebody asks; none for what the cluster does by itself."""
+
+
+class Done(TypedDict):
+    """The command was applied; there is no result."""
+
+    type: Literal["done"]
+
+
+class Redeemed(TypedDict):
+    """Outcome of `Redeem` and `RedeemServer`."""
+
+    type: Literal["redeemed"]
+    node_id: int
+    """The allotted id, or the one that the same key got before."""
+    name: str
+    """The recorded name."""
+    labels: dict[str, str]
+    """The recorded labels."""
+    first: bool
+    """False for a repeat."""
+
+
+class IdentityCopied(TypedDict):
+    """
+    Outcome of `RenewCertificate` for a certificate that was renewed before, with another key:
+    its identity was copied. No certificate was recorded; an event was, at most once an hour
+    for each node.
+    """
+
+    type: Literal["identity_copied"]
+
+
+class Transitioned(TypedDict):
+    """Outcome of `Transition`: one answer for each item, in order."""
+
+    type: Literal["transitioned"]
+    epochs: list[int | None]
+    """`Some(new epoch)`, or `None` where the condition did not hold and nothing was done."""
+
+
+class Written(TypedDict):
+    """Outcome of `Put`, `Delete`, `Transact` and `ChangeService`."""
+
+    type: Literal["written"]
+    revision: int
+    """Revision of the key, or of the service."""
+
+
+class SecretWritten(TypedDict):
+    """Outcome of `PutSecret`."""
+
+    type: Literal["secret_written"]
+    version: int
+    """Number of values that the secret has had."""
+    changed: bool
+    """False if it had this value already."""
+    restarted: list[str]
+    """Names of the services that got a new version."""
+    outdated: NotRequired[list[str]]
+    """
+    Names of those that keep the old value, because their project no longer allows them as
+    they are.
+    """
+
+
+class Locked(TypedDict):
+    """Outcome of `AcquireLock`."""
+
+    type: Literal["locked"]
+    fence: int
+    """
+    Fencing number. It grows from holder to holder: what a lock protects refuses a smaller one
+    than it has seen.
+    """
+
+
+class Queued(TypedDict):
+    """Outcome of `AcquireLock` for a lock that another holder has: the caller is in the queue."""
+
+    type: Literal["queued"]
+    fence: int
+    """Fence under which the lock will be held."""
+    ahead: int
+    """Number of waiters that come before."""
+
+
+class Released(TypedDict):
+    """Outcome of `ReleaseLocks`."""
+
+    type: Literal["released"]
+    count: int
+    """Number of locks that were still held, and of waiters that left."""
+
+
+Role: TypeAlias = Literal["worker", "server", "client"]
+"""Role of the machines that a token admits."""
+
+
+class CertificateRecord(TypedDict):
+    """A certificate that was, or is about to be, issued."""
+
+    serial: str
+    """Serial number, lower-case hex."""
+    key_hash: str
+    """SHA-256 of the `SubjectPublicKeyInfo`, lower-case hex."""
+    not_after_ms: int
+    """End of validity."""
+
+
+class Profile(TypedDict):
+    """What a machine reports about itself at enrolment; 0 and "" mean unknown."""
+
+    os: NotRequired[str]
+    arch: NotRequired[str]
+    version: NotRequired[str]
+    cpu_cores: NotRequired[int]
+    memory_bytes: NotRequired[int]
+    disk_bytes: NotRequired[int]
+    commit: NotRequired[str]
+    """Commit that this version was built from; omitted if unknown."""
+
+
+class LevelRange(TypedDict):
+    """The feature levels that a server speaks, both ends included."""
+
+    min: int
+    """Lowest level."""
+    max: int
+    """Highest level."""
+
+
+class DeclaredNode(TypedDict):
+    """A node that a configuration lists."""
+
+    id: int
+    """1..=999."""
+    labels: dict[str, str]
+    """Labels of the node, for placement."""
+
+
+ApiScope: TypeAlias = Literal["none", "monitor", "read", "operate", "admin"]
+"""What a token may do through the HTTP API. Each scope includes those before it."""
+
+
+class ApiSecret(TypedDict):
+    """A secret of an API token."""
+
+    hash: str
+    """
+    SHA-256 of the secret, 64 lower-case hex digits. The secret has 256 random bits, so it
+    needs no salt.
+    """
+    expires_ms: NotRequired[int | None]
+    """End of validity; none: until it is revoked."""
+
+
+class SealedSecret(TypedDict):
+    """One value of a secret, encrypted."""
+
+    id: str
+    """Keyed hash of the name and the value, 32 hexadecimal digits: equal values have the same."""
+    key_id: str
+    """Identifies the key that it is encrypted with, 32 hexadecimal digits."""
+    is_text: bool
+    """Whether an environment variable can hold the value."""
+    sealed: str
+    """Nonce, ciphertext and tag."""
+
+
+CaStage: TypeAlias = Literal["trust", "sign"]
+"""Where a rotation of the CA is."""
+
+
+Liveness: TypeAlias = Literal["Ready", "Suspect", "Unreachable", "Left"]
+"""Whether a node is alive, as the leader decided it last."""
+
+
+Reason: TypeAlias = Literal[
+    "enrolled",
+    "session_opened",
+    "connection_lost",
+    "lease_expired",
+    "not_reconnected",
+    "leaving",
+    "removed",
+]
+"""Why a node is in its state. `detail` is for people."""
+
+
+class Quota(TypedDict):
+    """The most that a project may reserve at a time. A resource that is not listed has no limit."""
+
+    cpu_millicores: NotRequired[int | None]
+    """Thousandths of a core."""
+    memory_bytes: NotRequired[int | None]
+    """Bytes of memory."""
+    devices: dict[str, int]
+    """Thousandths of a device, by kind."""
+
+
+PlainVolumeChange: TypeAlias = Literal["hold", "renew", "hand_over", "release"]
+
+
+class VolumeChangeSwitchFields(TypedDict):
+    node_id: int
+    """The node that has them."""
+    ids: dict[str, int]
+    """Their ids, by the names of the volumes."""
+
+
+Outcome: TypeAlias = (
+    Done
+    | Redeemed
+    | IdentityCopied
+    | Transitioned
+    | Written
+    | SecretWritten
+    | Locked
+    | Queued
+    | Released
+)
+"""Outcome of applying a command. JSON form: `{"type": "redeemed", …}`."""
+
+
+class CreateToken(TypedDict):
+    """Makes a token. Answers `Done`."""
+
+    type: Literal["create_token"]
+    jti: str
+    """Token id, 32 lower-case hex digits; must be new."""
+    expires_ms: int
+    """End of validity."""
+    uses_max: int
+    """Distinct keys that it admits, at least 1."""
+    grants: NotRequired[list[str]]
+    """Grants of every identity of this token. Of feature level 3."""
+    labels: NotRequired[dict[str, str]]
+    """Labels of every node that it admits, as [`crate::record::TokenRecord::labels`]."""
+    labels_allowed: NotRequired[list[str]]
+    """Keys that a worker may set, as [`crate::record::TokenRecord::labels_allowed`]."""
+    name: NotRequired[str]
+    """Name for people."""
+    role: NotRequired[Role]
+    """Role of the machines that it admits."""
+
+
+class Redeem(TypedDict):
+    """
+    Counts one use of a token, once for each (token, key), and allots a node id. Answers
+    `Redeemed`.
+    """
+
+    type: Literal["redeem"]
+    jti: str
+    """Token id."""
+    certificate: CertificateRecord
+    """The certificate that will be signed once this is committed."""
+    labels: NotRequired[dict[str, str]]
+    """Labels that the worker asks for."""
+    name: NotRequired[str]
+    """Name for people; empty: `worker-<id>`."""
+    profile: NotRequired[Profile]
+    """Self-description."""
+
+
+class RenewCertificate(TypedDict):
+    """
+    Records the successor of a certificate. Answers `Done`, or `IdentityCopied` if it has one
+    with another key. Idempotent for the same pair of keys.
+    """
+
+    type: Literal["renew_certificate"]
+    node_id: int
+    """Id of the node."""
+    old_key_hash: str
+    """Key hash that the proof was made with; must be one of the node's."""
+    certificate: CertificateRecord
+    """The certificate that will be signed once this is committed."""
+
+
+class NoteCertificate(TypedDict):
+    """
+    Records a certificate that a node or client has and its record lacks, because the cluster
+    went on from a backup that is older. Answers `Done`.
+    """
+
+    type: Literal["note_certificate"]
+    node_id: int
+    """Id of the node or client."""
+    certificate: CertificateRecord
+    """The certificate. It has to end later than those that are recorded."""
+
+
+class RedeemServer(TypedDict):
+    """
+    Counts one use of a token for servers, once for each (token, key), and records a server.
+    Answers `Redeemed`.
+    """
+
+    type: Literal["redeem_server"]
+    jti: str
+    """Token id."""
+    id: int
+    """1..=999, never given before; 0: the next one."""
+    raft_addr: str
+    """`host:port` for the other servers."""
+    api_addr: str
+    """`host:port` of its HTTP API."""
+    certificate: CertificateRecord
+    """The certificate that will be signed once this is committed."""
+    levels: NotRequired[LevelRange | None]
+    """Feature levels that it speaks; `None`: it announces them once it is a member."""
+    name: NotRequired[str]
+    """Name for people; empty: `server-<id>`."""
+
+
+class NoteServer(TypedDict):
+    """
+    Records a server that is a member already, new addresses of it, or the levels that it
+    speaks. Answers `Done`.
+    """
+
+    type: Literal["note_server"]
+    id: int
+    """Id of the server."""
+    raft_addr: str
+    """`host:port` for the other servers."""
+    api_addr: str
+    """`host:port` of its HTTP API."""
+    levels: NotRequired[LevelRange | None]
+    """Feature levels that it speaks; `None` keeps what is recorded."""
+
+
+class DeclareNodes(TypedDict):
+    """
+    Makes the nodes those that a configuration lists, with its labels: adds and removes what
+    differs. Answers `Done`.
+    """
+
+    type: Literal["declare_nodes"]
+    nodes: list[DeclaredNode]
+    """The nodes, each once."""
+
+
+class CreateApiToken(TypedDict):
+    """Makes an API token. Answers `Done`, also to a repeat."""
+
+    type: Literal["create_api_token"]
+    name: str
+    """Name; must be new."""
+    scope: ApiScope
+    """What it may do."""
+    secret: ApiSecret
+    """Hash and end of its secret."""
+    grants: NotRequired[list[str]]
+    """What it may do besides."""
+    project: NotRequired[str | None]
+    """The project that it is limited to. Of feature level 5."""
+
+
+class RotateApiToken(TypedDict):
+    """Gives an API token another secret. Answers `Done`, also to a repeat."""
+
+    type: Literal["rotate_api_token"]
+    name: str
+    """Name of the token."""
+    secret: ApiSecret
+    """Hash and end of the new secret."""
+    keep_until_ms: int
+    """Until when the secret that it had may be used."""
+
+
+class PutSecret(TypedDict):
+    """
+    Sets a secret, and restarts the services that use another value of it. Answers
+    `SecretWritten`.
+    """
+
+    type: Literal["put_secret"]
+    name: str
+    """Name of the secret."""
+    value: SealedSecret
+    """Its value, encrypted."""
+
+
+class AdvanceCaRotation(TypedDict):
+    """
+    Ends a stage of a rotation of the CA: the next one begins, or the rotation ends. Answers
+    `Done`.
+    """
+
+    type: Literal["advance_ca_rotation"]
+    stage: CaStage
+    """The stage that ends."""
+
+
+class NoteServerCa(TypedDict):
+    """Records that a server has taken a stage of a rotation of the CA. Answers `Done`."""
+
+    type: Literal["note_server_ca"]
+    id: int
+    """Id of the server."""
+    stage: CaStage
+    """The stage."""
+
+
+class TransitionItem(TypedDict):
+    """One conditional liveness change."""
+
+    node_id: int
+    """Id of the node."""
+    epoch: int
+    """[`crate::record::NodeRecord::epoch`] on which the decision was made."""
+    to: Liveness
+    """New liveness."""
+    reason: Reason
+    """Reason of the change."""
+    incarnation: NotRequired[int]
+    """Incarnation of the worker process; 0 keeps the recorded one."""
+    ttl_ms: NotRequired[int]
+    """TTL handed out with it, milliseconds; 0 keeps the recorded one."""
+    detail: NotRequired[str]
+    """Details for people."""
+    folded: NotRequired[int]
+    """
+    Changes since the last one of this node that were not proposed, because they came too
+    fast.
+    """
+
+
+class ProjectRecord(TypedDict):
+    """The settings of a project."""
+
+    name: str
+    """Name of the project."""
+    user: NotRequired[str | None]
+    """Account that its programs run as; none for the worker's own."""
+    quota: Quota
+    """The most that its replicas and tasks may reserve at a time."""
+    weight: int
+    """Its share of a busy cluster, relative to other projects."""
+    max_priority: NotRequired[int | None]
+    """Highest priority of its jobs; none for any."""
+    allow_paths: list[str]
+    """Folders of the hosts that it may name, with all that is below them."""
+    select: str
+    """The nodes that it may use."""
+    sandbox: bool
+    """Whether its programs must run in a sandbox or a container."""
+
+
+class VolumeChangeSwitch(TypedDict):
+    """End the hold, and go on with other copies."""
+
+    switch: VolumeChangeSwitchFields
+
+
+class Transition(TypedDict):
+    """Liveness changes that the leader decided, in order. Answers `Transitioned`."""
+
+    type: Literal["transition"]
+    items: list[TransitionItem]
+    """Each is applied only where `epoch` still holds."""
+
+
+class PutProject(TypedDict):
+    """Creates a project, or replaces its settings. Answers `Done`."""
+
+    type: Literal["put_project"]
+    project: ProjectRecord
+    """The settings."""
+    if_revision: NotRequired[int | None]
+    """Only if the project has this revision; 0: only if there is no such project."""
+
+
+VolumeChange: TypeAlias = VolumeChangeSwitch | PlainVolumeChange
+"""A step of an operation on the volumes of one slot."""
+
+
+class ChangeVolumes(TypedDict):
+    """
+    Takes a step of a move, an import or an adoption of a slot's volumes. Answers `Done`, also
+    to a repeat. Of feature level 6.
+    """
+
+    type: Literal["change_volumes"]
+    service: str
+    """Qualified name of their service."""
+    slot: int
+    """Their slot."""
+    token: int
+    """Random number of the operation; 0 to switch a slot that has no volumes yet."""
+    change: VolumeChange
+    """The step."""
+
+
+Command: TypeAlias = Union[
+    CreateToken,
+    RevokeToken,
+    Redeem,
+    RenewCertificate,
+    NoteCertificate,
+    Transition,
+    SetDraining,
+    RemoveNode,
+    HoldExpiry,
+    NoteLeaders,
+    RedeemServer,
+    NoteServer,
+    NameServer,
+    NoteSoftware,
+    NoteWorkerAddress,
+    RemoveServer,
+    JoinPeer,
+    DeclareNodes,
+    "ByLeader",
+    Adopt,
+    Put,
+    Delete,
+    Transact,
+    AcquireLock,
+    ReleaseLocks,
+    CorrectClock,
+    "By",
+    RaiseFeatureLevel,
+    HoldFeatureLevel,
+    SetCordoned,
+    SetLabels,
+    SetName,
+    SetGrants,
+    PutProject,
+    RemoveProject,
+    NoteUpload,
+    CreateApiToken,
+    RotateApiToken,
+    RevokeApiToken,
+    PutSecret,
+    RemoveVolume,
+    ChangeVolumes,
+    RemoveSecret,
+    NoteAccess,
+    NoteServerSecret,
+    StartCaRotation,
+    AdvanceCaRotation,
+    CancelCaRotation,
+    NoteServerCa,
+    ConfirmCertificates,
+    NoteInventory,
+    ChangeService,
+]
+"""A change of the control state. JSON form: `{"type": "redeem", "jti": …}`."""
+
+
+class ByLeader(TypedDict):
+    """Applies a command that a leader without a vote has decided. Answers what the command does."""
+
+    type: Literal["by_leader"]
+    leader: int
+    """Id of the leader."""
+    is_backed: bool
+    """Whether most nodes were alive for it."""
+    command: Command
+    """The command."""
+
+
+class By(TypedDict):
+    """
+    Applies a command for somebody, whose name its events then have. Answers as that command
+    does.
+    """
+
+    type: Literal["by"]
+    actor: str
+    """
+    Name of the API token that the command came with, or of the program: 1 to 128 bytes, no
+    control characters.
+    """
+    command: Command
+    """The command; not another `By`."""

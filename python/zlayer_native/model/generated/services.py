@@ -1,0 +1,668 @@
+"""Requests about services, and their answers.
+
+Generated from the Rust types by `make bridge`; never edited.
+"""
+
+from typing import Literal, NotRequired, TypeAlias, TypedDict
+
+from zlayer_native.model.generated.spec import ServiceKind, Spec, VersionNote
+
+
+class ServicesQuery(TypedDict):
+    """A page of services, by name."""
+
+    after: str
+    """Only services with names after this."""
+    limit: int
+    """Services at most; 0 stands for 1,000."""
+    project: NotRequired[str | None]
+    """Name of the project; none for `default`, `*` for all."""
+
+
+class ServiceQuery(TypedDict):
+    """One service."""
+
+    name: str
+    """Name of the service."""
+    why: bool
+    """List the reason of each node that takes no further replica."""
+
+
+class LogsQuery(TypedDict):
+    """A part of a replica's output."""
+
+    node_id: int
+    """Id of the node that the replica runs on."""
+    service: str
+    """Name of the service."""
+    slot: int
+    """Number of the slot that the replica fills."""
+    fence: int
+    """Fence of the replica."""
+    cursor: int
+    """Position to begin at: 0, or `next` of an earlier answer."""
+    since_ms: int
+    """Only output from this time on, Unix milliseconds."""
+    task: NotRequired[int | None]
+    """Of a job's lane: only the output of the task with this index."""
+
+
+class TablePosition(TypedDict):
+    """How far somebody has read a table. All 0 for who has read none."""
+
+    table: int
+    """Random number of the table."""
+    change: int
+    """Number of the newest change that was read."""
+    begin: int
+    """Changes up to this one did not concern who began to read after them."""
+
+
+PlainVerb: TypeAlias = Literal["restart", "stop", "start", "pause", "resume", "remove"]
+
+
+class ReasonCount(TypedDict):
+    """
+    Why a replica is not placed on a group of nodes. The counts in a list add up to the number
+    of nodes, and the group with the node that comes closest is first.
+    """
+
+    reason: str
+    nodes: int
+    text: str
+    """The reason with concrete figures for the closest of these nodes, `node_id`."""
+    node_id: int
+    node_name: NotRequired[str]
+
+
+Intent: TypeAlias = Literal["run", "stop", "remove"]
+"""Whether a service is to run."""
+
+
+Phase: TypeAlias = Literal["rolling", "done", "rolling_back", "rolled_back", "held"]
+"""Where a service's rollout is."""
+
+
+class VersionView(TypedDict):
+    """A retained version of a service."""
+
+    version: int
+    at_ms: int
+    by: str
+    note: NotRequired[VersionNote]
+
+
+class FormerReplica(TypedDict):
+    """A replica that has ended; its node keeps its output for a while."""
+
+    name: str
+    """Service and slot, such as `web.3`."""
+    slot: int
+    fence: int
+    version: int
+    node_id: int
+    node_name: str
+    """Empty for a node that was removed."""
+
+
+class NodeReason(TypedDict):
+    """Why a replica is not placed on a node."""
+
+    node_id: int
+    node_name: str
+    reason: str
+    text: str
+
+
+class WaitingView(TypedDict):
+    """A version that is not rolled out until its needs are met."""
+
+    version: int
+    failed: bool
+    """Whether a need has failed."""
+    text: str
+    """What it waits for, or what has failed."""
+
+
+class Superseded(TypedDict):
+    """What a part of a cut network had declared of a service, and what did not count."""
+
+    leader: int
+    """Id of the leader of that part."""
+    at_ms: int
+    """Time at which the parts met again."""
+    wanted: int | None
+    """Replicas that were wanted; none if the service had been removed."""
+    spec: Spec | None
+    """Declaration of the service; none if it had been removed."""
+
+
+class LogLine(TypedDict):
+    """A piece of output, as it was read."""
+
+    at_ms: int
+    stream: str
+    text: str
+    data: NotRequired[str]
+    """The bytes as they were written, in base64; only if `text` has a replacement character."""
+    head: NotRequired[list[int]]
+    """Last bytes of a character that began before; each is a replacement character in `text`."""
+    tail: NotRequired[list[int]]
+    """First bytes of a character that is cut; together the last character of `text`."""
+    task: NotRequired[int]
+    """Of a job's lane: index of the task that it belongs to."""
+
+
+class VerbApplyFields(TypedDict):
+    spec: Spec
+    """What is declared."""
+    replicas: NotRequired[int | None]
+    """Replicas that are wanted; none keeps the number, or stands for 1 for a new service."""
+
+
+class VerbScaleFields(TypedDict):
+    replicas: int
+    """Replicas that are wanted."""
+
+
+class VerbScaleByFields(TypedDict):
+    by: int
+    """The difference."""
+
+
+class VerbRollBackFields(TypedDict):
+    to: NotRequired[int | None]
+    """The version; none for the one before."""
+
+
+class VerbRebalanceFields(TypedDict):
+    max_moves: int
+    """Replicas that are moved at most."""
+
+
+HealthState: TypeAlias = Literal[
+    "down", "failed", "degraded", "unknown", "updating", "ok", "stopped"
+]
+"""The health of a service, job, run, node, server or cluster. Worst first."""
+
+
+ReplicaState: TypeAlias = Literal[
+    "fetching", "installing", "starting", "healthy", "unhealthy", "failed", "stopping", "unknown"
+]
+"""The state of a replica; `unknown` on a node without a lease."""
+
+
+PlainJobVerb: TypeAlias = Literal["trigger", "remove"]
+
+
+AdviceVerb: TypeAlias = Literal[
+    "service_ls",
+    "service_ls_all",
+    "service_ps",
+    "service_why",
+    "service_inspect",
+    "service_stop",
+    "apply",
+    "job_ls",
+    "job_ls_all",
+    "job_ps",
+    "job_retry",
+    "job_cancel",
+    "job_trigger",
+    "job_rm",
+    "volume_ls",
+    "volume_discard",
+    "volume_adopt",
+    "volume_adopt_all",
+    "volume_discard_found",
+    "volume_import",
+    "node_move_volumes",
+    "secret_put",
+    "project_allow_path",
+    "project_quota",
+    "node_grant",
+    "node_remove",
+    "status",
+    "raft_peers",
+    "raft_add",
+    "raft_remove",
+    "feature_level_show",
+    "feature_level_release",
+    "ca_status",
+]
+"""What a piece of advice suggests. Later releases may add to these."""
+
+
+class JobVerbCancelFields(TypedDict):
+    run: NotRequired[int | None]
+    """Number of the run; none for all that have not ended."""
+
+
+class JobVerbRetryFields(TypedDict):
+    run: NotRequired[int | None]
+    """Number of the run; none for the newest."""
+
+
+class JobVerbFetchedFields(TypedDict):
+    run: NotRequired[int | None]
+    """Number of the run; none for the newest."""
+
+
+class ServiceItem(TypedDict):
+    """A service, without its replicas."""
+
+    version: int
+    """Version that it is brought to."""
+    wanted: int
+    """Number of replicas that it shall have."""
+    ready: int
+    """Number of slots with a healthy replica."""
+    phase: Phase
+    """Where its update is, such as `rolling`."""
+
+
+class ReplicaItem(TypedDict):
+    """A replica of a service."""
+
+    slot: int
+    version: int
+    """Version of the service that it runs."""
+    node_id: int
+    node_name: str
+    state: ReplicaState
+    """Such as `healthy`."""
+    restarts: int
+    """How often it was started again on its node."""
+    detail: str
+    """What its node says of it, for people."""
+    ports: dict[str, int]
+    """Number of each port, by name."""
+    address: str
+    """IP address of its node; empty if it is not known."""
+    is_endpoint: bool
+    """Whether requests may be sent to it."""
+
+
+class ServiceChanged(TypedDict):
+    """The result of a change, or of a dry run."""
+
+    name: str
+    revision: int
+    """Revision of the service."""
+    version: int
+    wanted: int
+    is_new: bool
+    start: int
+    """
+    Number of replicas to start; `stop` counts those to stop, and `pending` those that cannot
+    be placed.
+    """
+    stop: int
+    move: int
+    """Number of replicas that are replaced by replicas on other nodes."""
+    pending: int
+    reasons: list[ReasonCount]
+    notes: list[str]
+    """Human-readable notes."""
+    cancelled: NotRequired[list[int]]
+    """
+    For a job, the runs that the change cancelled. A new version cancels those that had not
+    started.
+    """
+    partial: NotRequired[list[int]]
+    """
+    In mode `static`, ids of the nodes that have not received the change yet; they receive it
+    when they reconnect.
+    """
+    run: NotRequired[int]
+    """For a job, the run that the change created or affected."""
+    up_to_date: NotRequired[bool]
+    """
+    In a dry run of a declaration: it is there already, and no version waits, no update is
+    held, and its last run has not failed or been cancelled.
+    """
+
+
+class LogsPart(TypedDict):
+    """A part of a replica's output."""
+
+    fence: int
+    next: int
+    skipped: int
+    ended: bool
+    error: str
+    records: list[LogLine]
+
+
+class VerbApply(TypedDict):
+    """Declare the service: make it, or roll out what is new."""
+
+    apply: VerbApplyFields
+
+
+class VerbScale(TypedDict):
+    """Change the number of replicas."""
+
+    scale: VerbScaleFields
+
+
+class VerbScaleBy(TypedDict):
+    """Change the number of replicas by a difference."""
+
+    scale_by: VerbScaleByFields
+
+
+class VerbRollBack(TypedDict):
+    """Return to an earlier version."""
+
+    roll_back: VerbRollBackFields
+
+
+class VerbRebalance(TypedDict):
+    """Move replicas to other nodes where that spreads the service more evenly."""
+
+    rebalance: VerbRebalanceFields
+
+
+class ReplicaView(TypedDict):
+    """A replica."""
+
+    name: str
+    """Service and slot, such as `web.3`."""
+    slot: int
+    fence: int
+    version: int
+    node_id: int
+    node_name: str
+    state: ReplicaState
+    since_ms_ago: int | None
+    restarts: int
+    detail: str
+    ports: dict[str, int]
+    address: NotRequired[str]
+    """IP address of its node; empty if it is not known."""
+    is_endpoint: NotRequired[bool]
+    """Whether it is one of the service's endpoints."""
+
+
+class Advice(TypedDict):
+    """
+    A command that may help. It is a suggestion for a person: some, such as `volume_discard`,
+    lose data.
+    """
+
+    verb: AdviceVerb
+    """What to do."""
+    subject: str
+    """What to do it to, by its name within the project; empty if the verb takes none."""
+    argument: str
+    """A further value that the verb takes, such as the number of a run; may be empty."""
+    project: str | None
+    """The project that it acts in; null if it concerns the cluster."""
+    needs_admin: bool
+    """Whether it takes a token without a project."""
+    command: str
+    """The command line. Words in upper case are for the reader to fill in."""
+
+
+class JobVerbCancel(TypedDict):
+    """Stop the tasks of a run, and start no more."""
+
+    cancel: JobVerbCancelFields
+
+
+class JobVerbRetry(TypedDict):
+    """Reopen a run for the tasks that did not succeed."""
+
+    retry: JobVerbRetryFields
+
+
+class JobVerbFetched(TypedDict):
+    """Note that all outputs of an ended run were downloaded."""
+
+    fetched: JobVerbFetchedFields
+
+
+class ItemOfServiceService(TypedDict):
+    service: ServiceItem
+
+
+class ItemOfServiceReplica(TypedDict):
+    replica: ReplicaItem
+
+
+class Verdict(TypedDict):
+    """A health with its reason."""
+
+    health: HealthState
+    """The health, in one word."""
+    reason: str
+    """Why, for people; may be empty if the health is `ok`."""
+    alarm: bool
+    """
+    Whether it counts against the cluster's health, and so makes `zlayerd status --check`
+    fail.
+    """
+    advice: NotRequired[list[Advice]]
+    """The commands that the reason suggests; left out if there are none."""
+
+
+JobVerb: TypeAlias = JobVerbCancel | JobVerbRetry | JobVerbFetched | PlainJobVerb
+"""What a person asks of a job. JSON form: `{"cancel": {"run": 3}}`, or `"trigger"`."""
+
+
+ItemOfService: TypeAlias = ItemOfServiceService | ItemOfServiceReplica
+"""A service, or one of its replicas."""
+
+
+class ServiceDetails(TypedDict):
+    """All that is known of a service but for its specs."""
+
+    name: str
+    kind: ServiceKind
+    intent: Intent
+    wanted: int
+    ready: int
+    running: int
+    pending: int
+    moving: NotRequired[int]
+    """Replicas that a rebalance has yet to replace."""
+    version: int
+    phase: Phase
+    paused: bool
+    rollback_to: int | None
+    """
+    Version that a rollback would restore; null if there is none, or if the service is already
+    returning to it.
+    """
+    revision: int
+    message: str | None
+    """
+    The first thing that the service is waiting for, with its deadline, and the latest error
+    of a failed update.
+    """
+    verdict: NotRequired[Verdict]
+    """Health of the service. Absent while the leader runs a release before 0.2.0."""
+    abandoned_version: NotRequired[int | None]
+    """Version that the last update has turned back from; null if there is none."""
+    done_in_ms: NotRequired[int | None]
+    """
+    Milliseconds until the rollout of `version` is done if nothing happens meanwhile: 0 if it
+    is done, and null if it waits for more than time. A stopped service is done when no
+    replica is left.
+    """
+    versions: list[VersionView]
+    replicas: list[ReplicaView]
+    former: list[FormerReplica]
+    """The most recently ended replica of each slot, newest last."""
+    waits: list[str]
+    """Everything that the service is waiting for, with deadlines."""
+    changes_waiting: int
+    """Number of changes queued behind another change."""
+    reasons: list[ReasonCount]
+    nodes: list[NodeReason]
+    """The reason for each node; empty unless requested with `why`."""
+    waiting: NotRequired[WaitingView]
+    """The version that waits for its needs, if one does."""
+
+
+class ServiceView(TypedDict):
+    """Full details of a service."""
+
+    name: str
+    kind: ServiceKind
+    intent: Intent
+    wanted: int
+    ready: int
+    running: int
+    pending: int
+    moving: NotRequired[int]
+    """Replicas that a rebalance has yet to replace."""
+    version: int
+    phase: Phase
+    paused: bool
+    rollback_to: int | None
+    """
+    Version that a rollback would restore; null if there is none, or if the service is already
+    returning to it.
+    """
+    revision: int
+    message: str | None
+    """
+    The first thing that the service is waiting for, with its deadline, and the latest error
+    of a failed update.
+    """
+    verdict: NotRequired[Verdict]
+    """Health of the service. Absent while the leader runs a release before 0.2.0."""
+    abandoned_version: NotRequired[int | None]
+    """Version that the last update has turned back from; null if there is none."""
+    done_in_ms: NotRequired[int | None]
+    """
+    Milliseconds until the rollout of `version` is done if nothing happens meanwhile: 0 if it
+    is done, and null if it waits for more than time. A stopped service is done when no
+    replica is left.
+    """
+    versions: list[VersionView]
+    replicas: list[ReplicaView]
+    former: list[FormerReplica]
+    """The most recently ended replica of each slot, newest last."""
+    waits: list[str]
+    """Everything that the service is waiting for, with deadlines."""
+    changes_waiting: int
+    """Number of changes queued behind another change."""
+    reasons: list[ReasonCount]
+    nodes: list[NodeReason]
+    """The reason for each node; empty unless requested with `why`."""
+    spec: Spec
+    superseded: Superseded | None
+    """None unless a cut network left two declarations and nobody has changed the service since."""
+    waiting: NotRequired[WaitingView]
+    """The version that waits for its needs, if one does."""
+
+
+class VerbJob(TypedDict):
+    """Change the runs of a job, or remove it. A job takes no other verb but `apply`."""
+
+    job: JobVerb
+
+
+class ServiceSummary(TypedDict):
+    """A summary of a service."""
+
+    name: str
+    kind: ServiceKind
+    intent: Intent
+    wanted: int
+    ready: int
+    running: int
+    pending: int
+    moving: NotRequired[int]
+    """Replicas that a rebalance has yet to replace."""
+    version: int
+    phase: Phase
+    paused: bool
+    rollback_to: int | None
+    """
+    Version that a rollback would restore; null if there is none, or if the service is already
+    returning to it.
+    """
+    revision: int
+    message: str | None
+    """
+    The first thing that the service is waiting for, with its deadline, and the latest error
+    of a failed update.
+    """
+    verdict: NotRequired[Verdict]
+    """Health of the service. Absent while the leader runs a release before 0.2.0."""
+    abandoned_version: NotRequired[int | None]
+    """Version that the last update has turned back from; null if there is none."""
+    done_in_ms: NotRequired[int | None]
+    """
+    Milliseconds until the rollout of `version` is done if nothing happens meanwhile: 0 if it
+    is done, and null if it waits for more than time. A stopped service is done when no
+    replica is left.
+    """
+    waiting: NotRequired[WaitingView]
+    """The version that waits for its needs, if one does."""
+
+
+class ItemChange(TypedDict):
+    """The latest change of an item."""
+
+    service: str
+    fence: int
+    """Fence of the replica; 0: the service itself."""
+    item: ItemOfService | None
+    """The item as it is now; none if it was removed."""
+
+
+Verb: TypeAlias = (
+    VerbApply | VerbScale | VerbScaleBy | VerbRollBack | VerbRebalance | VerbJob | PlainVerb
+)
+"""What a person asks of a service. JSON form: `{"scale": {"replicas": 3}}`, or `"restart"`."""
+
+
+class Change(TypedDict):
+    """A change of a service that somebody asks for."""
+
+    name: str
+    """Name of the service."""
+    verb: Verb
+    """What is asked."""
+    actor: NotRequired[str]
+    """Who asks, for the event; may be empty."""
+    dry_run: NotRequired[bool]
+    """Change nothing, and say what would be changed."""
+    if_revision: NotRequired[int | None]
+    """Change it only if it has this revision; 0: only if there is no such service."""
+    force: NotRequired[bool]
+    """Also cancel the runs of other owners."""
+
+
+class ServicesPage(TypedDict):
+    """A page of services, sorted by name."""
+
+    items: list[ServiceSummary]
+    revision: int
+
+
+class ServicesNews(TypedDict):
+    """A part of a watch of services."""
+
+    changes: list[ItemChange]
+    reset: bool
+    """What was known before is of no use: from here on all services follow."""
+    more: bool
+    """The next part goes on with this one."""
+
+
+class ServicesPart(TypedDict):
+    """What somebody gets who reads a table."""
+
+    changes: list[ItemChange]
+    position: TablePosition
+    """Where to read on."""
+    reset: bool
+    """What was read before is of no use: from here on all items follow."""
+    more: bool
+    """There is more to read already."""

@@ -1,0 +1,537 @@
+"""Options, events and reports of a worker's session.
+
+Generated from the Rust types by `make bridge`; never edited.
+"""
+
+from typing import Literal, NotRequired, TypeAlias, TypedDict
+
+from zlayer_native.model.generated.inventory import Inventory
+from zlayer_native.model.generated.spec import Spec, StoredOutput
+
+
+class LogsAnswer(TypedDict):
+    """Output of a replica, without its data. As JSON."""
+
+    id: int
+    """Number of the request."""
+    fence: int
+    """Fence of the replica."""
+    next: int
+    """Position after the output."""
+    skipped: int
+    """Bytes before the first record that are not kept any more."""
+    ended: bool
+    """Nothing will follow."""
+    error: str
+    """Why there is no output; empty if there is."""
+    records: list[tuple[int, str, int]]
+    """Time in Unix milliseconds, stream and length of each record."""
+    tasks: NotRequired[list[int | None]]
+    """Of a job's lane: index of the task of each record."""
+
+
+class SessionTiming(TypedDict):
+    """Waits and time limits of a session, in milliseconds."""
+
+    ack_timeout_ms: NotRequired[int]
+    """A report without an answer for this long is repeated over another connection. Default 2 s."""
+    dial_timeout_ms: NotRequired[int]
+    """
+    Longest time from the first packet of a dial to the answer to its hello. Less when the
+    lease is about to end. Default 5 s.
+    """
+    backoff_base_ms: NotRequired[int]
+    """
+    Upper end of the wait after the first failed dial; doubles with each further one. Default
+    250 ms.
+    """
+    backoff_max_ms: NotRequired[int]
+    """Longest wait after failed dials. Default 15 s."""
+    slow_retry_ms: NotRequired[int]
+    """Longest wait after a refusal that is final; the shortest is half of it. Default 60 s."""
+    tcp_user_timeout_ms: NotRequired[int]
+    """Time after which the kernel gives up the connection of a silent server. Default 12 s."""
+
+
+class LeftFiles(TypedDict):
+    """
+    What a worker says of the files that the tasks of one lane have left, other than their
+    stored outputs.
+    """
+
+    job: str
+    """Name of the job."""
+    fence: int
+    """Fence of the lane."""
+    files: int
+    """Number of the files that are there."""
+    bytes: int
+    """Their size, in bytes."""
+    task: int
+    """Index of a task whose folder has the files of `names`."""
+    names: list[str]
+    """The largest files in that folder; may be empty."""
+    deleted: bool
+    """The worker has deleted files of the lane to make room."""
+
+
+class DiskVolume(TypedDict):
+    """A copy of a volume on a worker's disk."""
+
+    service: str
+    """Qualified name of its service."""
+    slot: int
+    """Its slot."""
+    name: str
+    """Its name in the declaration."""
+    id: int
+    """Id of the copy."""
+    is_staged: NotRequired[bool]
+    """It was received by a move or an import, and has not been put to use."""
+    superseded_at: NotRequired[int | None]
+    """If it is the source of a move: the slot's number of failed moves at that time."""
+
+
+class Connected(TypedDict):
+    """The session is open: the server answers."""
+
+    type: Literal["connected"]
+    server: str
+    """`host:port` of the server."""
+
+
+class Disconnected(TypedDict):
+    """The server does not answer any more, or the connection is lost. Dialling goes on."""
+
+    type: Literal["disconnected"]
+    why: str
+    """Cause, for people."""
+
+
+class RefusedSession(TypedDict):
+    """
+    The cluster refuses this worker. A slow retry goes on, unless another process took the
+    session over.
+    """
+
+    type: Literal["refused"]
+    why: str
+    """Cause, for people."""
+    removed: bool
+    """The node is gone from the cluster: only a new enrolment helps."""
+    superseded: bool
+    """Another process with the same identity took the session over. Nothing is dialled any more."""
+
+
+class ServersTold(TypedDict):
+    """The cluster told where its servers are; to be kept for the next start."""
+
+    type: Literal["servers"]
+    servers: list[str]
+    """`host:port` of each."""
+
+
+class LogsAsked(TypedDict):
+    """The cluster asks for output of a replica; answered by [`super::WorkerSession::send_logs`]."""
+
+    type: Literal["logs"]
+    id: int
+    """Number that the answer repeats."""
+    service: str
+    """Name of the service."""
+    slot: int
+    """Number of the slot that the replica fills."""
+    fence: int
+    """Fence of the replica."""
+    cursor: int
+    """Position to begin at."""
+    since_ms: int
+    """Only output from this time on, Unix milliseconds."""
+    task: NotRequired[int]
+    """Of a job's lane: only the output of the task with this index."""
+
+
+class StreamAsked(TypedDict):
+    """A caller asks for a stream; answered by [`super::WorkerSession::open_stream`]."""
+
+    type: Literal["stream"]
+    server: int
+    """Id of the server at which the caller waits."""
+    id: int
+    """Number under which it waits."""
+
+
+class RenewalAsked(TypedDict):
+    """The cluster changes its CA, and asks for another certificate."""
+
+    type: Literal["renewal"]
+    within_ms: int
+    """It is to be renewed at a random time within this, milliseconds."""
+
+
+class Assignments(TypedDict):
+    """The desired state has changed."""
+
+    type: Literal["assignments"]
+    revision: int
+    """Revision that the event brings this worker to."""
+
+
+SessionPhase: TypeAlias = Literal[
+    "connecting", "connected", "leaving", "refused", "removed", "stopped"
+]
+"""What the session is doing."""
+
+
+class StopDelay(TypedDict):
+    """The time between a replica's removal from the endpoints and its stop signal."""
+
+    fence: int
+    delay_ms: int
+
+
+ReportedState: TypeAlias = Literal[
+    "fetching", "installing", "starting", "healthy", "unhealthy", "stopping", "ended"
+]
+"""Where a replica is in its life."""
+
+
+class Usage(TypedDict):
+    """What attempts have used."""
+
+    cpu_ms: int
+    """Sum of their CPU time, in milliseconds."""
+    peak_bytes: int
+    """Peak resident memory of the largest process, in bytes."""
+    slowest_ms: int
+    """Run time of the slowest attempt, in milliseconds."""
+    slowest_task: int
+    """Index of that attempt's task."""
+
+
+class DeviceGrant(TypedDict):
+    """A device, or a share of one."""
+
+    kind: str
+    """Kind, such as `gpu`."""
+    id: str
+    """Id of the device on its node."""
+    thousandths: int
+    """Thousandths of the device; 1,000 is the whole."""
+
+
+class AssignedVolume(TypedDict):
+    """Which data a replica may start on."""
+
+    id: int
+    """Id of the copy; 0 for whichever the worker has under its name."""
+    made: bool
+    """If false, the worker makes it, and waits with the replica's start."""
+    failed_moves: int
+    """A mark as superseded is void if its number is lower than this."""
+
+
+class ReplicaCausePortTaken(TypedDict):
+    """Another process listens on this port."""
+
+    port_taken: int
+
+
+PlainReplicaCause: TypeAlias = Literal[
+    "version", "node", "unsupported", "outputs_wait", "needs_gone"
+]
+
+
+Preparation: TypeAlias = Literal["under_way", "ready", "failed"]
+"""How far a worker has fetched and installed a version."""
+
+
+class TaskEndExit(TypedDict):
+    """The task exited with this non-zero code."""
+
+    exit: int
+
+
+class TaskEndSignal(TypedDict):
+    """The task was killed by the signal with this number."""
+
+    signal: int
+
+
+class TaskEndNotStarted(TypedDict):
+    """The task's program could not be started, for this reason."""
+
+    not_started: str
+
+
+class TaskEndNoOutput(TypedDict):
+    """It exited with 0, but its outputs could not be kept, for this reason."""
+
+    no_output: str
+
+
+PlainTaskEnd: TypeAlias = Literal[
+    "succeeded", "timed_out", "out_of_memory", "interrupted", "returned"
+]
+
+
+class TaskRange(TypedDict):
+    """Consecutive tasks in a lane: task `first + i` has the sequence number `seq + i`."""
+
+    seq: int
+    """
+    Sequence number of the first task. A lane never uses one twice, so an outcome can be
+    reported again and again.
+    """
+    first: int
+    """Index of the first task."""
+    count: int
+    """Number of tasks."""
+    attempt: int
+    """Number of the attempt, from 1."""
+
+
+class GangMember(TypedDict):
+    """The place of a task in a gang."""
+
+    rank: int
+    """Position among all members; the task's index."""
+    node_rank: int
+    """Position of its node among those of the gang."""
+    node_count: int
+    """Number of those nodes."""
+    local_rank: int
+    """Position among the members on its node."""
+    local_count: int
+    """Number of those members."""
+    master_addr: str
+    """IP address of the node of rank 0."""
+    master_port: int
+    """Port that rank 0 was granted."""
+
+
+class SessionOptions(TypedDict):
+    """Options of a [`super::WorkerSession`]."""
+
+    cluster_id: str
+    """Trust domain of every certificate, and part of the server name."""
+    servers: list[str]
+    """
+    `host:port` of each server; `https://` or `http://` before it is accepted, and TLS is used
+    in each case.
+    """
+    learned: NotRequired[list[str]]
+    """
+    As [`super::SessionEvent::Servers`] told in an earlier session: dialled besides `servers`.
+    One that can't be read is left out.
+    """
+    node_id: int
+    """This worker's id, as in its certificate."""
+    certificate_pem: str
+    """Worker certificate chain, leaf first."""
+    key_pem: str
+    """Its private key."""
+    ca_pem: str
+    """Certificates that the servers' certificates must be signed by; two during a rotation."""
+    incarnation: int
+    """Random, made at process start; distinguishes a restarted worker from a reconnected one."""
+    version: str
+    """Version of zlayer-native on this worker."""
+    inventory: NotRequired[Inventory | None]
+    """What this worker has for replicas of services; none if it runs none."""
+    timing: NotRequired[SessionTiming]
+    """Waits and time limits."""
+
+
+SessionEvent: TypeAlias = (
+    Connected
+    | Disconnected
+    | RefusedSession
+    | ServersTold
+    | LogsAsked
+    | StreamAsked
+    | RenewalAsked
+    | Assignments
+)
+"""Something that happened in a session."""
+
+
+class SessionState(TypedDict):
+    """The document of [`WorkerSession::state_json`]."""
+
+    state: SessionPhase
+    server: str | None
+    ttl_ms: int
+    next_beat_in_ms: int | None
+    lease_remaining_ms: int | None
+    beats: int
+    acks: int
+    reconnects: int
+    unanswered: int
+    lapses: int
+    draining: bool
+    revision: int
+    events_dropped: int
+    last_error: str | None
+
+
+ReplicaCause: TypeAlias = ReplicaCausePortTaken | PlainReplicaCause
+"""What is to blame for a replica that does not run, as its worker sees it."""
+
+
+class Successor(TypedDict):
+    """
+    A version that a worker fetches and installs while the replica that it replaces still
+    runs.
+    """
+
+    version: int
+    """Number of the version."""
+    state: Preparation
+    """How far the worker is."""
+
+
+TaskEnd: TypeAlias = (
+    TaskEndExit | TaskEndSignal | TaskEndNotStarted | TaskEndNoOutput | PlainTaskEnd
+)
+"""How an attempt of a task ended."""
+
+
+class Lane(TypedDict):
+    """What a replica of a job has to run."""
+
+    run: int
+    """Number of the run."""
+    tasks: list[TaskRange]
+    """Tasks without a recorded outcome, in the order in which they run."""
+    next_seq: int
+    """Sequence number of the next task that is handed to it."""
+    recall_below: int
+    """Tasks with a lower sequence number are given back unless they have started."""
+    gang: GangMember | None
+    """Its place in a gang."""
+
+
+class ReplicaStatus(TypedDict):
+    """One replica, as its worker sees it."""
+
+    fence: int
+    """Fence of the replica."""
+    state: ReportedState
+    """Where it is in its life."""
+    restarts: NotRequired[int]
+    """How often it was started again."""
+    detail: NotRequired[str]
+    """What people should know, such as `exit code 1`."""
+    cause: NotRequired[ReplicaCause | None]
+    """
+    What is to blame for the trouble that `detail` describes; absent if the worker does not
+    say.
+    """
+    successor: NotRequired[Successor | None]
+    """The version that the worker prepares to replace it; `detail` says more."""
+
+
+class TaskOutcome(TypedDict):
+    """
+    Tasks of one lane that ended in the same way. Their sequence numbers and their indexes are
+    both consecutive.
+    """
+
+    fence: int
+    """Fence of the lane."""
+    seq: int
+    """Sequence number of the first task in its lane."""
+    first: int
+    """Index of the first task."""
+    count: int
+    """Number of tasks."""
+    end: TaskEnd
+    """How they ended."""
+    busy_ms: NotRequired[int]
+    """Sum of their run times, milliseconds."""
+    output: NotRequired[StoredOutput | None]
+    """The outputs of a single task; they are on a majority of the servers."""
+    usage: NotRequired[Usage | None]
+    """What they used. This field and the next need [`super::HISTORY_LEVEL`]."""
+
+
+class NewReplica(TypedDict):
+    fence: int
+    service: str
+    """Name of the service."""
+    version: int
+    slot: int
+    ports: list[int]
+    """In the order of the declaration."""
+    devices: list[DeviceGrant]
+    spec: Spec
+    """The declaration, as in docs/services.md."""
+    address: NotRequired[str]
+    """
+    IP address of this node; absent if none is advertised, and the servers are too old to tell
+    it.
+    """
+    gang_devices: NotRequired[list[DeviceGrant]]
+    """
+    Of a gang's member: the devices of the other members on this node, in order of their
+    ranks.
+    """
+    lane: NotRequired[Lane]
+    """Present if it belongs to a job."""
+    volumes: NotRequired[dict[str, AssignedVolume]]
+    """The identities of its named volumes, by name; absent while they have none."""
+
+
+class AssignedLane(TypedDict):
+    """The tasks of a job's replica."""
+
+    fence: int
+    lane: Lane
+
+
+class NodeReport(TypedDict):
+    """Everything that a worker runs for services. As JSON."""
+
+    revision: NotRequired[int]
+    """Revision of the assignments that the worker has carried out."""
+    replicas: NotRequired[list[ReplicaStatus]]
+    """What it runs. What is assigned at `revision` or before and not listed has ended."""
+    draining: NotRequired[bool]
+    """The worker wants to stop: what it runs is moved to others."""
+    left: NotRequired[list[LeftFiles]]
+    """The files that the tasks of lanes have left on the node."""
+    outcomes: NotRequired[list[TaskOutcome]]
+    """What became of tasks that are still assigned to its lanes."""
+    restarting: NotRequired[bool]
+    """The worker's process is about to restart, and leaves its replicas running."""
+    volumes: NotRequired[list[DiskVolume]]
+    """The copies of named volumes on its disk. Servers read it from feature level 6 on."""
+
+
+class Plan(TypedDict):
+    """What a worker does next, for its owner. All stops go before any start."""
+
+    revision: int
+    """Revision of the assignments that the plan is for."""
+    stop: list[int]
+    """Fences of replicas to stop."""
+    start: list[NewReplica]
+    """Replicas to start, in order of their fences."""
+    assigned: list[int]
+    """
+    Fences of all replicas that are assigned: what has ended and is none of them can be
+    forgotten.
+    """
+    lanes: NotRequired[list[AssignedLane]]
+    """The tasks of all assigned replicas of jobs."""
+    stop_delays: NotRequired[list[StopDelay]]
+    """
+    Running replicas that have to be out of the endpoints for some time before their stop
+    signal.
+    """
+    successors: NotRequired[list[NewReplica]]
+    """
+    Versions to prepare, each with the fence and the slot of the running replica that it will
+    replace.
+    """

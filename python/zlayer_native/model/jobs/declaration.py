@@ -1,0 +1,191 @@
+"""A job as people declare it."""
+
+from __future__ import annotations
+
+import os
+import re
+from typing import Annotated, Any, ClassVar, Literal, Self
+
+from pydantic import BeforeValidator, model_validator
+
+from zlayer_native._bridge.spec import limits_of
+from zlayer_native._public import public
+from zlayer_native.model.reporting.field_errors import field_error, field_errors
+from zlayer_native.model.reporting.problems import shown
+from zlayer_native.model.validation.fields import Switch, choice, whole
+from zlayer_native.model.workload.artifact import SHA256
+from zlayer_native.model.workload.blocks import Block, default
+from zlayer_native.model.workload.fields import Duration, Line, PositiveDuration, decimal
+from zlayer_native.model.workload.inputs import check_inputs
+from zlayer_native.model.workload.workload import Errors, Workload, as_list
+
+COUNT_MAX, _PARALLEL_MAX = limits_of("count")[1], limits_of("parallel")[1]
+
+_TASK_VARIABLES = ("JOB_NAME", "JOB_RUN", "TASK_ATTEMPT", "TASK_COUNT", "TASK_INDEX")
+_GANG_VARIABLES = (
+    *("RANK", "WORLD_SIZE", "NODE_RANK", "NNODES", "LOCAL_RANK", "LOCAL_WORLD_SIZE"),
+    *("MASTER_ADDR", "MASTER_PORT", "PORT_MASTER"),
+)
+
+
+def _inputs(value: object) -> object:
+    match os.fspath(value) if isinstance(value, os.PathLike) else value:
+        case None:
+            return None
+        case str(path) if path and path.isprintable():
+            return str(path)
+        case {"sha256": str(sha256), "size": size, **more} if SHA256.fullmatch(sha256) and not more:
+            if re.fullmatch("[0-9]{1,9}", str(size)):
+                return {"sha256": str(sha256), "size": int(size)}
+        case [*items] if all(isinstance(one, str | int | float | os.PathLike) for one in items):
+            lines = tuple(map(str, items))
+            if not all(line.strip() and not re.search("[\n\0]", line) for line in lines):
+                raise field_error("an input is blank or has several lines", "one line each")
+            try:
+                check_inputs(lines, "the list")
+            except ValueError as error:
+                raise field_error(str(error), "one input for each task") from None
+            return lines
+    raise field_error(f"got {shown(value)}", "a file with one line for each task, or a list")
+
+
+class JobSchedule(Block):
+    """A job's schedule. A string is shorthand for `cron`; the servers validate it and the zone.
+
+    Attributes:
+        cron: five fields as in a crontab, six with the second first, or a name such as `@daily`.
+        zone: IANA time zone, such as `Europe/Berlin`.
+        overlap: if the previous run has not ended: `skip` the new one, `queue` it, `replace` the
+            old one, or `allow` both.
+        catch_up: how late a run may still start, for example after an outage.
+    """
+
+    cron: Line
+    zone: Line = "UTC"
+    overlap: Annotated[
+        Literal["skip", "queue", "replace", "allow"], choice("skip", "queue", "replace", "allow")
+    ] = "skip"
+    catch_up: Duration = "1h"
+
+    @model_validator(mode="before")
+    @classmethod
+    def _read_short_form(cls, data: Any) -> Any:
+        return {"cron": data} if isinstance(data, str) else data
+
+
+class Backoff(Block):
+    """How long a failed task waits before its next attempt.
+
+    Attributes:
+        delay: delay before the second attempt.
+        factor: factor by which the delay grows with each attempt.
+        max_delay: longest delay.
+    """
+
+    delay: Duration = default("restart.delay_ms")
+    factor: Annotated[int | float, decimal(1000, 1_000_000)] = default("restart.factor_thousandths")
+    max_delay: Duration = default("restart.max_delay_ms")
+
+
+@public
+class Job(Workload):
+    """A job: a program that runs until it has succeeded, once or many times.
+
+    The keys that define what to run, and where, are the same as in `Service`.
+
+    Attributes:
+        kind: must be `job` in a file.
+        count: number of tasks in a run; each gets a `TASK_INDEX`, starting at 0.
+        each: in place of `count`, a file with one line for each task, or a list; a task gets its
+            line as `TASK_INPUT`.
+        parallel: maximum number of tasks that run at once. 0 means as many as fit, or one for each
+            core of the cluster if the job asks for no resources.
+        retries: how many times a failed task is retried. Losing a node does not use up a retry.
+        timeout: time limit of one attempt. The task then gets `stop.signal`, is killed after
+            `stop.timeout`, and counts as failed.
+        priority: runs with a higher priority are scheduled first; can be negative.
+        preemptible: its tasks may be stopped for a higher priority, and start again later.
+        gang: all tasks start together or not at all, and if one fails, all start again.
+        schedule: when runs start automatically; a string is short for `schedule.cron`.
+        keep_runs: number of finished runs that are kept. The same number of failed runs is kept,
+            however many others follow them.
+        keep_for: how long a finished run is kept; the newest is kept regardless.
+        temporary: the job removes itself `keep_for` after its last run has ended.
+        keep_results_for: with `temporary`, how long a run is kept while it has files on nodes, or
+            outputs that nobody has fetched. `zlayerd run --keep-for` sets it.
+        outputs: files and folders that are kept of each task: paths or patterns, relative to where
+            it starts.
+        interactive: the one task waits up to 30 s for a caller, and has its input and output.
+            `zlayerd run -i` sets it.
+        wait_for_reader: tasks wait while the caller that holds their output is behind. `zlayerd
+            run` sets it.
+    """
+
+    noun: ClassVar[str] = "job"
+
+    kind: Annotated[Literal["job"], choice("job")] = "job"
+    count: Annotated[int, whole(*limits_of("count"))] = default("job.count")
+    each: Annotated[
+        str | tuple[str, ...] | dict[str, str | int] | None, BeforeValidator(_inputs)
+    ] = None
+    parallel: Annotated[int, whole(*limits_of("parallel"))] = default("job.parallel")
+    retries: Annotated[int, whole(*limits_of("retries"))] = default("job.retries")
+    backoff: Backoff = Backoff()
+    timeout: PositiveDuration | None = None
+    priority: Annotated[int, whole(*limits_of("priority"))] = default("job.priority")
+    preemptible: Switch = False
+    gang: Switch = False
+    schedule: JobSchedule | None = None
+    keep_runs: Annotated[int, whole(*limits_of("keep_runs"))] = default("job.keep_runs")
+    keep_for: Duration = default("job.keep_for_ms")
+    temporary: Switch = False
+    keep_results_for: Duration | None = None
+    outputs: Annotated[tuple[Line, ...], BeforeValidator(as_list)] = ()
+    interactive: Switch = False
+    wait_for_reader: Switch = False
+
+    @model_validator(mode="before")
+    @classmethod
+    def _is_no_service(cls, data: Any) -> Any:
+        """Report a service as that alone, without an error for each of its keys."""
+        if isinstance(data, dict) and data.get("kind") in ("service", "per_node"):
+            error = field_error("this is a service", "job; use `zlayerd service apply` for it")
+            raise field_errors([(("kind",), error)])
+        return data
+
+    @model_validator(mode="after")
+    def _agrees_with_itself(self) -> Self:
+        drivers = 'exec: ["program", …] or python: module:function'
+        errors = [
+            *self._driver_errors(("exec", "python"), drivers),
+            *self._requirements_errors(),
+            *self._shared_errors(),
+            *self._contradictions(),
+        ]
+        if errors:
+            raise field_errors(errors)
+        return self
+
+    def _contradictions(self) -> Errors:
+        if self.gang and self.count > _PARALLEL_MAX:
+            told = f"a gang of {self.count} tasks is too large"
+            yield ("count",), field_error(told, f"at most {_PARALLEL_MAX}", sibling="gang")
+        elif self.gang and self.parallel not in (0, self.count):
+            told = f"all {self.count} tasks of a gang run at once, got {self.parallel}"
+            yield ("parallel",), field_error(told, "no such key with gang", sibling="gang")
+        if isinstance(self.each, str | tuple) and self.count != 1:
+            yield ("count",), field_error("each sets the number of tasks", "only one of them")
+        if self.place.affinity == "pin":
+            yield ("place", "affinity"), field_error("tasks can't be pinned", "spread or pack")
+        if self.stop.unready_first != "0s":
+            yield ("stop", "unready_first"), field_error("a job has no endpoints", "no such key")
+        if self.temporary and self.schedule is not None:
+            told = "a job with a schedule would remove itself between two runs"
+            yield ("temporary",), field_error(told, "only one of them")
+        if self.keep_results_for is not None and not self.temporary:
+            why = "it is for a job with temporary: true"
+            yield ("keep_results_for",), field_error(why, "keep_for in its place")
+
+    def _own_variables(self) -> tuple[str, ...]:
+        given = ("TASK_INPUT",) * bool(self.each) + ("TASK_NEEDS",) * bool(self.needs)
+        return (*super()._own_variables(), *given, *_TASK_VARIABLES, *_GANG_VARIABLES * self.gang)

@@ -1,0 +1,55 @@
+"""Conversion of a declared job to the core's `Spec` and back.
+
+A key that `Job` adds to `Workload` is the field of the spec's `job` with the same name, or with
+`_ms` after it if it is a duration. The core leaves newer fields out while they have their default,
+so that an earlier release can read the rest; so does the file's form.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Any, cast
+
+from zlayer_native._bridge.spec import default_of
+from zlayer_native.model.generated.spec import JobSpec, Spec
+from zlayer_native.model.jobs.declaration import Job
+from zlayer_native.model.scalars import units
+from zlayer_native.model.services.spec import declaration_of, shared_spec
+from zlayer_native.model.workload.workload import Workload
+
+
+def _fields() -> Iterator[tuple[str, str]]:
+    """Yield each key with its field. The back-off is where a service has its restarts."""
+    for key in Job.model_fields.keys() - Workload.model_fields.keys() - {"backoff"}:
+        yield key, f"{key}_ms" if f"{key}_ms" in JobSpec.__annotations__ else key
+
+
+def job_to_spec(job: Job) -> Spec:
+    """Return the spec of a declared job."""
+    declared = job.model_dump(mode="json")
+    own: dict[str, Any] = {}
+    for key, field in _fields():
+        if field in default_of("job") or getattr(job, key) != Job.model_fields[key].default:
+            value = declared[key]
+            own[field] = value if field == key else value and units.milliseconds(value)
+    if schedule := own["schedule"]:
+        schedule["catch_up_ms"] = units.milliseconds(schedule.pop("catch_up"))
+    spec = shared_spec(job, {**declared, "restart": declared["backoff"]})
+    return cast("Spec", {**spec, "job": own})
+
+
+def job_declaration_of(name: str, spec: Spec) -> dict[str, Any]:
+    """Return a job in the job file's form, with every default."""
+    declared = declaration_of(name, None, spec)
+    own = cast("Mapping[str, Any]", spec)["job"]
+    for key, field in _fields():
+        if field in own:
+            is_same = field == key or own[field] is None
+            declared[key] = own[field] if is_same else units.duration_text(own[field])
+    if schedule := declared["schedule"]:
+        declared["schedule"] = schedule = dict(schedule)
+        schedule["catch_up"] = units.duration_text(schedule.pop("catch_up_ms"))
+    declared["backoff"] = {
+        key: declared["restart"][key] for key in ("delay", "factor", "max_delay")
+    }
+    return {key: declared[key] for key in Job.model_fields if key in declared}

@@ -1,0 +1,29 @@
+"""Why a worker does not have a log, in plain words."""
+
+from __future__ import annotations
+
+#: The default of `logs.keep_stopped`. For a job it means: as long as the run is listed.
+KEEP_DEFAULT_MS = 86_400_000
+
+#: A worker's answer for a lane that it knows to have had a log.
+DELETED = "the log was deleted"
+
+OF_REPLICA = (
+    "its log has expired (logs.keep_stopped) or was deleted to free space, or it never started"
+)
+
+
+def is_unknown(error: str) -> bool:
+    """Whether a worker's answer says that it knows of no such log."""
+    return "no log of " in error
+
+
+def of_lane(age_ms: float, keep_ms: int) -> str:
+    """Say why the log of a lane is gone, from the age of its run and its `logs.keep_stopped`."""
+    from zlayer_native.model.scalars.units import duration_text  # A worker does without it.
+
+    if age_ms < keep_ms:
+        return "the node deleted its log to free space, or had no room to write it"
+    if keep_ms == KEEP_DEFAULT_MS:
+        return "the node deleted its log to free space, or after a day if it ran before 0.2.0"
+    return f"its log has expired: the job's logs.keep_stopped is {duration_text(keep_ms)}"

@@ -1,0 +1,85 @@
+"""Finds the places in a run's output at which a task starts again."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Iterable, Iterator
+
+from zlayer_native.model.output.lines import ENDED, MISSING, Piece
+
+#: The guard's line at the start of a lane, which a new guard repeats.
+_READY = "ready for tasks"
+#: The guard's line about a program that could not be started, and so has written nothing.
+_NOT_STARTED = ENDED + '{"reason":"spawn"'
+#: Tasks of a lane whose success may be unrecorded, so that they can run again on another node.
+_UNRECORDED_MAX = 257
+#: Restarts that are reported one by one.
+_NOTES_MAX = 10
+_AGAIN = "the task was started again"
+
+
+def is_restart_note(block: Piece) -> bool:
+    """Whether a block is a line that `Restarts` has added."""
+    return block["stream"] == "guard" and block["text"].startswith(_AGAIN)
+
+
+class Restarts:
+    """Adds a line of the stream `guard` wherever a task's output begins anew."""
+
+    def __init__(self) -> None:
+        #: The latest tasks of each lane, by its fence; and the same the other way round.
+        self._tasks: dict[int, deque[int]] = {}
+        self._fences: dict[int, set[int]] = {}
+        #: The last piece of the tasks whose attempt did not succeed.
+        self._unfinished: dict[int, Piece] = {}
+        #: Tasks that may have been running when their guard died.
+        self._cut_off: set[int] = set()
+        self._notes = 0
+
+    def mark(self, pieces: Iterable[Piece]) -> Iterator[Piece]:
+        """Yield the pieces of a part, with a line before the first of each further attempt."""
+        for piece in pieces:
+            task, fence, is_guards = piece.get("task"), piece.get("fence", 0), _is_note(piece)
+            has_ended = is_guards and piece["text"].startswith(ENDED)
+            has_ended = has_ended and not piece["text"].startswith(_NOT_STARTED)
+            if task is not None and (has_ended or not is_guards):
+                has_moved = self._note_lane(task, fence) or task in self._cut_off
+                self._cut_off.discard(task)
+                if self._unfinished.pop(task, None) or has_moved:
+                    yield from self._note(piece, f" on {piece['node_name']}")
+                if has_ended:
+                    self._unfinished[task] = piece
+            elif is_guards and piece["text"].startswith(_READY) and fence in self._tasks:
+                self._cut_off.add(self._tasks[fence][-1])
+            yield piece
+
+    def at_success(self) -> Iterator[Piece]:
+        """Once the run has succeeded, yield a line for each task whose next attempt was silent."""
+        for piece in self._unfinished.values():
+            yield from self._note(piece, "")
+        self._unfinished.clear()
+
+    def _note_lane(self, task: int, fence: int) -> bool:
+        """Remember that a lane has run a task; return whether another one had before."""
+        fences = self._fences.setdefault(task, set())
+        if fence in fences:
+            return False
+        fences.add(fence)
+        tasks = self._tasks.setdefault(fence, deque())
+        tasks.append(task)
+        if len(tasks) > _UNRECORDED_MAX:
+            self._fences[oldest := tasks.popleft()].discard(fence)
+            if not self._fences[oldest]:
+                del self._fences[oldest]
+        return len(fences) > 1
+
+    def _note(self, piece: Piece, where: str) -> Iterator[Piece]:
+        self._notes += 1
+        if self._notes <= _NOTES_MAX:
+            more = "; further restarts are not reported" if self._notes == _NOTES_MAX else ""
+            text = f"{_AGAIN}{where}, so its output may be repeated{more}\n"
+            yield {**piece, "stream": "guard", "text": text}
+
+
+def _is_note(piece: Piece) -> bool:
+    return piece["stream"] in ("guard", MISSING)

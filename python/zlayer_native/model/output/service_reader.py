@@ -1,0 +1,101 @@
+"""A reader's way through the parts of a service's output."""
+
+from __future__ import annotations
+
+import heapq
+from collections import defaultdict, deque
+from collections.abc import Callable, Iterator
+from operator import itemgetter
+
+from zlayer_native.model.output.lines import MISSING, Output, OutputLines, Piece, Progress
+
+#: Most lines of a `tail`.
+TAIL_MAX = 100_000
+
+
+class OutputReader:
+    """Turns parts into blocks of whole lines, and knows when it has all that was written so far.
+
+    Attributes:
+        cursors: where the next part begins.
+        is_at_end: each replica has been read up to where its log first ended, or can't be read.
+        tail: of what was written so far, only so many last lines of each replica are wanted; None
+            for all, and once they have been yielded.
+    """
+
+    def __init__(self, tail: int | None = None) -> None:
+        if tail is not None and not 0 <= tail <= TAIL_MAX:
+            raise ValueError(f"tail: expected 0 to {TAIL_MAX} lines, got {tail}")
+        self.cursors = ""
+        self.tail = tail
+        self._last: dict[object, deque[Piece]] = defaultdict(lambda: deque(maxlen=tail))
+        self.is_at_end = False
+        self._lines = OutputLines()
+        #: Where each log ended when it was first read, by fence: a busy one has no other end.
+        self._ends: dict[int, int] = {}
+        self._replicas: list[Progress] = []
+        self._has_gap = False
+        self._has_failed = False
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether nothing that was asked for is missing."""
+        return not (self._has_gap or self._has_failed)
+
+    @property
+    def is_waiting(self) -> bool:
+        """Whether `take_waiting` may have something after a later part."""
+        return self._lines.is_waiting
+
+    def take_waiting(self, is_wanted: Callable[[Piece], bool]) -> list[Piece]:
+        """Return the wanted lines that have had no end for a while, unless more can be read."""
+        if self._last or any(one["position"] < (one["end"] or 0) for one in self._replicas):
+            return []
+        return [*self._lines.take_waiting(is_wanted)]
+
+    def take(self, part: Output) -> Iterator[Piece]:
+        """Yield the blocks of lines that end with a part; see `OutputLines.take_blocks`."""
+        if (tail := self.tail) is None:
+            yield from self._take(part)
+            return
+        for block in self._take(part):
+            if block["stream"] == MISSING:
+                yield block
+            else:
+                texts = block["text"].rsplit("\n", tail)
+                self._last[block.get("fence")].extend({**block, "text": one} for one in texts)
+        if self.is_at_end:
+            yield from self._end_tail()
+
+    def _end_tail(self) -> Iterator[Piece]:
+        last, self._last, self.tail = self._last, {}, None
+        return heapq.merge(*last.values(), key=itemgetter("at_ms"))
+
+    def _take(self, part: Output) -> Iterator[Piece]:
+        self.cursors = part["cursors"]
+        yield from self._lines.take_blocks(part["items"], part["errors"])
+        if "replicas" not in part:  # A server of release 274068e.
+            self.is_at_end, self._has_failed = not part["items"], bool(part["errors"])
+            return
+        replicas = self._replicas = part["replicas"]
+        self._ends = {
+            one["fence"]: end
+            for one in replicas
+            if (end := self._ends.get(one["fence"], one["end"])) is not None
+        }
+        behind = [one for one in replicas if self._is_behind(one)]
+        self.is_at_end = all(one["failed"] for one in behind)
+        self._has_failed = any(one["failed"] for one in behind)
+        self._has_gap |= any(one["gap"] for one in replicas)
+        for one in replicas:
+            if one["ended"]:
+                yield from self._lines.end_replica(one["fence"])
+
+    def end(self) -> Iterator[Piece]:
+        """Yield what has no end of line."""
+        yield from self._end_tail()
+        yield from self._lines.end()
+
+    def _is_behind(self, replica: Progress) -> bool:
+        end, position = self._ends.get(replica["fence"]), replica["position"]
+        return end is None or (position < end and position != replica["end"])

@@ -1,0 +1,1 @@
+"""From a folder to an artifact: which files go in, and the bytes that they make."""

@@ -1,0 +1,166 @@
+"""Which files of a folder go into its artifact.
+
+Paths here are absolute, and a folder's ends with a slash.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+
+from zlayer_native.errors import ConfigError
+from zlayer_native.model.packing.ignoring import Patterns, read_ignore_file
+from zlayer_native.model.packing.repository import Repository, read_repository
+
+#: The metadata of version control.
+_METADATA = frozenset({".git", ".hg", ".svn", ".bzr", ".jj", ".pijul", "_darcs", ".fslckout"})
+#: Files that show what their folder is: an environment of venv, uv or virtualenv, or of conda.
+_MARKERS = ("pyvenv.cfg", "conda-meta/history")
+#: Folders that are left out unless a line of `.zlayerignore` names them.
+_LOCAL = ("/.venv/", "/__pycache__/")
+
+
+@dataclass(frozen=True)
+class _Rules:
+    """What decides about the entries of one folder. Later patterns override earlier ones."""
+
+    repository: Repository = field(default_factory=Repository)
+    of_git: tuple[Patterns, ...] = ()
+    own: tuple[Patterns, ...] = ()
+    #: git ignores this folder.
+    is_ignored: bool = False
+    #: A `!` line adds all that is in this folder.
+    is_added: bool = False
+
+    def git_ignores(self, path: str) -> bool:
+        """Whether git would ignore a path that it doesn't track."""
+        if self.is_ignored:
+            return True
+        untracked = self.repository.untracked
+        # git's list does not tell an empty folder from an ignored one.
+        if untracked is not None and (path in untracked or not path.endswith("/")):
+            return path not in untracked
+        return bool(_verdict(self.of_git, path))
+
+    def below(self, folder: str, *, is_named: bool) -> _Rules:
+        """Return the rules for a subfolder, which a `!` line may name."""
+        is_ignored = self.git_ignores(folder)
+        # In a list such as `/*`, `!/src/`, the second line only undoes the first.
+        adds = is_named and (is_ignored or not any(p.has_line_against(folder) for p in self.own))
+        return replace(self, is_ignored=is_ignored, is_added=self.is_added or adds)
+
+    def by_patterns(self) -> _Rules:
+        """Return rules that don't rely on git's list of untracked files."""
+        return replace(self, repository=self.repository._replace(untracked=None))
+
+
+def select(folder: Path, warn: Callable[[str], None]) -> Iterator[os.DirEntry[str]]:
+    """Yield the files, links and folders to send. The folders above them may not be among them.
+
+    Raises:
+        ConfigError: an ignore file is not valid, or the folder is a virtual environment.
+        OSError: a folder can't be read.
+    """
+    root = _as_folder(folder)
+    waiting = [(root, _above(folder, warn))]
+    while waiting:
+        here, rules = waiting.pop()
+        with os.scandir(here) as found:
+            entries = list(found)
+        rules = _entering(rules, here, root, {entry.name for entry in entries}, warn)
+        for entry in entries:
+            is_folder = entry.is_dir(follow_symlinks=False)
+            path = entry.path + "/" * is_folder
+            is_out = _verdict(rules.own, path)
+            if is_out or (is_out is None and path.endswith(_LOCAL)):
+                continue
+            is_named, is_tracked = is_out is False, rules.repository.tracks(path)
+            is_kept = is_named or is_tracked or rules.is_added or not rules.git_ignores(path)
+            if not is_kept and not (is_folder and any(p.names_below(path) for p in rules.own)):
+                continue
+            if what := _never_sent(entry):
+                if is_named or is_tracked:
+                    warn(f"{entry.path} is not sent: it is {what}")
+                continue
+            if path == root + _MARKERS[0]:
+                raise ConfigError(
+                    f"{folder} is a virtual environment, which works only on this machine; give the"
+                    " folder with your code, or list the environment's files in .zlayerignore"
+                )
+            if is_kept:
+                yield entry
+            if is_folder:
+                waiting.append((path, rules.below(path, is_named=is_named)))
+
+
+def _never_sent(entry: os.DirEntry[str]) -> str | None:
+    if entry.name in _METADATA:
+        return "the metadata of version control"
+    may_be_folder = entry.is_symlink() or entry.is_dir()
+    if may_be_folder and any(os.path.lexists(f"{entry.path}/{name}") for name in _MARKERS):
+        return "a virtual environment"
+    return None
+
+
+def _above(folder: Path, warn: Callable[[str], None]) -> _Rules:
+    """Return the rules from the folders above, up to the top of the repository."""
+    line = [*map(_as_folder, (folder, *folder.parents))]
+    depth = next((depth for depth, one in enumerate(line) if os.path.lexists(f"{one}.git")), 0)
+    rules, is_out = _Rules(), False
+    for at in range(depth, 0, -1):
+        names = {".gitignore", ".zlayerignore", *[".git"] * (at == depth)}
+        rules = _entering(rules, line[at], line[0], names, warn)
+        verdict = _verdict(rules.own, line[at - 1])
+        rules = rules.below(line[at - 1], is_named=verdict is False)
+        is_out |= bool(verdict)
+    # Whoever names a folder that is left out whole, such as ./dist, wants what is in it.
+    if is_out or (rules.is_ignored and not rules.is_added):
+        rules = replace(rules, own=())
+    return replace(rules.by_patterns(), of_git=(), is_ignored=False) if rules.is_ignored else rules
+
+
+def _entering(
+    rules: _Rules, folder: str, root: str, names: set[str], warn: Callable[[str], None]
+) -> _Rules:
+    """Add what a folder itself says. `names` are those of its entries."""
+    if ".zlayerignore" in names:
+        content, _ = read_ignore_file(Path(folder, ".zlayerignore"), warn)
+        rules = replace(rules, own=(*rules.own, Patterns(folder, content)))
+    is_submodule = folder in rules.repository.submodules
+    if is_submodule and ".git" not in names:
+        if not any(Path(folder).iterdir()):
+            warn(f"the submodule {folder} is empty; run `git submodule update --init --recursive`")
+        rules = rules.by_patterns()
+    files = [Path(folder, ".gitignore")] * (".gitignore" in names)
+    is_top = ".git" in names and (is_submodule or not rules.repository.tracks(folder))
+    if rules.is_added or (rules.is_ignored and not is_submodule):
+        return rules
+    if is_top:
+        repository = read_repository(folder, max(folder, root, key=len), warn)
+        # If git doesn't take it for a repository, the patterns of the outer one still apply.
+        is_real = repository.untracked is not None or _looks_real(Path(folder, ".git"))
+        rules = _Rules(repository, () if is_real else rules.of_git, rules.own)
+        files = [*repository.ignore_files, *files]
+    for file in files:
+        content, is_read_by_git = read_ignore_file(file, warn)
+        patterns = Patterns(folder, content, ignores_case=rules.repository.ignores_case)
+        rules = replace(rules, of_git=(*rules.of_git, patterns))
+        rules = rules if is_read_by_git else rules.by_patterns()
+    return rules
+
+
+def _looks_real(git: Path) -> bool:
+    return git.is_file() or os.path.lexists(git / "HEAD")
+
+
+def _verdict(files: Sequence[Patterns], path: str) -> bool | None:
+    for patterns in reversed(files):
+        if (verdict := patterns.verdict(path)) is not None:
+            return verdict
+    return None
+
+
+def _as_folder(path: Path) -> str:
+    return f"{path}".rstrip("/") + "/"

@@ -1,0 +1,174 @@
+"""Reading of a file in any of the formats, with limits on its kind, size and characters."""
+
+from __future__ import annotations
+
+import functools
+import os
+import pathlib
+import re
+import select
+import stat
+import sys
+import time
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from typing import Literal, TypeAlias
+
+from zlayer_native.model.readers.builder import SOURCE_BYTES_MAX, Builder
+from zlayer_native.model.reporting.origins import Layer, Origin
+from zlayer_native.model.reporting.problems import ConfigProblem, SyntaxProblem, is_null, shown
+from zlayer_native.model.reporting.redaction import shown_path
+
+Format: TypeAlias = Literal["yaml", "toml", "json"]
+
+_EXTENSIONS: dict[str, Format] = {
+    ".yaml": "yaml",
+    ".yml": "yaml",
+    ".toml": "toml",
+    ".json": "json",
+}
+#: Seconds that the writer of a pipe has. Chosen: it may have to ask another machine first.
+STREAM_SECS = 10.0
+#: Stands for standard input.
+_STDIN = "-"
+_CONTROL = re.compile(r"[\x00-\x08\x0b-\x0c\x0e-\x1f\x7f-\x9f\ufeff\ufffe\uffff]")
+_JSON_STARTS = re.compile(r"\s*\{\s*[\"}]")
+_TOML_STARTS = re.compile(r"(?:[ \t]*(?:#[^\n]*)?\r?\n)*[ \t]*(?:\[|[\w.\"'-]+[ \t]*=)")
+
+
+@dataclass(slots=True)
+class Source:
+    """Contents of a file, as far as it could be read.
+
+    Attributes:
+        layer: the values, with their origins.
+        problems: what is wrong.
+        broken: the file could not be read to its end.
+    """
+
+    layer: Layer = field(default_factory=Layer)
+    problems: list[ConfigProblem] = field(default_factory=list)
+    broken: bool = False
+
+
+def read_file(path: pathlib.Path | str) -> Source:
+    """Read YAML, TOML or JSON: by the file's extension, or else by its content.
+
+    The file may be a pipe, such as `/dev/fd/63`; `-` is standard input.
+
+    Raises nothing: what is wrong is in the source's problems.
+    """
+    path = os.fspath(path)
+    name = "standard input" if path == _STDIN else shown_path(path)
+    builder = Builder(functools.partial(Origin, "file", name))
+    text = ""
+    try:
+        text = _text(_content(path))
+        _reader(_format(path, text))(text, builder)
+    except SyntaxProblem as problem:
+        origin = Origin("file", name, problem.line)
+        told = ConfigProblem((), problem.text, problem.remedy(text), origin=origin)
+        return Source(problems=[*builder.problems, told], broken=True)
+    root = builder.value
+    if root is None or is_null(root):  # An empty file, or one of comments.
+        return Source(problems=builder.problems)
+    if not isinstance(root, dict):
+        told = ConfigProblem(
+            (), f"got {shown(root)}", "a block of keys", origin=builder.origins[()]
+        )
+        return Source(problems=[*builder.problems, told], broken=True)
+    return Source(Layer(root, builder.origins), builder.problems)
+
+
+def _content(path: str) -> bytes:
+    try:
+        # O_NONBLOCK: opening a pipe must not wait for its writer; the reading does, for a while.
+        flags = os.O_RDONLY | os.O_CLOEXEC | os.O_NONBLOCK | os.O_NOCTTY
+        descriptor = os.dup(sys.stdin.fileno()) if path == _STDIN else os.open(path, flags)
+    except (OSError, ValueError, AttributeError) as error:
+        reason = error.strerror if isinstance(error, OSError) else None
+        if path == _STDIN:
+            reason = reason or "there is no standard input"
+        raise SyntaxProblem(f"can't be opened: {reason or 'not a valid file name'}") from None
+    try:
+        mode = os.fstat(descriptor).st_mode
+        if not (stat.S_ISREG(mode) or stat.S_ISFIFO(mode) or stat.S_ISSOCK(mode)):
+            raise SyntaxProblem(f"is {_kind(descriptor, mode)}", expected="a file or a pipe")
+        content = _read(descriptor, is_stream=not stat.S_ISREG(mode))
+    except OSError as error:
+        raise SyntaxProblem(f"can't be read: {error.strerror}") from None
+    finally:
+        os.close(descriptor)
+    if len(content) > SOURCE_BYTES_MAX:
+        raise SyntaxProblem("too long", expected=f"at most {SOURCE_BYTES_MAX} bytes")
+    return content
+
+
+def _read(descriptor: int, *, is_stream: bool) -> bytes:
+    """Read to the end: at most one byte more than is allowed, and a stream for a limited time."""
+    poll = select.poll()
+    poll.register(descriptor, select.POLLIN)
+    deadline = time.monotonic() + STREAM_SECS
+    content = bytearray()
+    while len(content) <= SOURCE_BYTES_MAX:
+        if is_stream and not poll.poll(max(0.0, deadline - time.monotonic()) * 1000):
+            raise SyntaxProblem(
+                "is a pipe whose writer did not finish in time",
+                expected=f"its end within {STREAM_SECS:g} s",
+            )
+        try:
+            part = os.read(descriptor, SOURCE_BYTES_MAX + 1 - len(content))
+        except BlockingIOError:
+            continue  # Another reader was faster.
+        if not part:
+            break
+        content += part
+    return bytes(content)
+
+
+def _kind(descriptor: int, mode: int) -> str:
+    if stat.S_ISDIR(mode):
+        return "a folder"
+    return "a terminal" if os.isatty(descriptor) else "a device"
+
+
+def _text(content: bytes) -> str:
+    if content.startswith((b"\xff\xfe", b"\xfe\xff")):
+        raise SyntaxProblem("UTF-16", line=1, expected="UTF-8")
+    try:
+        text = content.decode()
+    except UnicodeDecodeError as error:
+        line = content.count(b"\n", 0, error.start) + 1
+        raise SyntaxProblem(f"byte {content[error.start]:#04x} is not UTF-8", line=line) from None
+    text = text.removeprefix("\ufeff")  # A byte order mark, which some editors write.
+    control = _CONTROL.search(text)
+    if control:
+        line = text.count("\n", 0, control.start()) + 1
+        raise SyntaxProblem(
+            f"unexpected character U+{ord(control[0]):04X}", line=line, expected="text"
+        )
+    return text
+
+
+def _format(path: str, text: str) -> Format:
+    by_name = _EXTENSIONS.get(pathlib.PurePath(path).suffix.lower())
+    if by_name is not None:
+        return by_name
+    if _JSON_STARTS.match(text):
+        return "json"
+    return "toml" if _TOML_STARTS.match(text) else "yaml"
+
+
+def _reader(format_: Format) -> Callable[[str, Builder], None]:
+    # Imported on demand: YAML alone takes a third of the time of the rest.
+    if format_ == "json":
+        from zlayer_native.model.readers.json_source import read_json
+
+        return read_json
+    if format_ == "toml":
+        from zlayer_native.model.readers.toml_source import read_toml
+
+        return read_toml
+    from zlayer_native.model.readers.yaml_source import read_yaml
+
+    return read_yaml

@@ -1,0 +1,183 @@
+"""Problems of a configuration, collected and placed by their origin in one report."""
+
+from __future__ import annotations
+
+import difflib
+import re
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+
+from zlayer_native.errors import ConfigError
+from zlayer_native.model.reporting.origins import DEFAULT, Layer, Origin, Path, UntypedText, dotted
+from zlayer_native.model.reporting.redaction import HIDDEN, looks_secret
+
+#: Problems in one report. Chosen: more than a person reads.
+PROBLEMS_MAX = 100
+_WORD_CHARACTERS_MAX = 64  # Longer words are not compared: that costs their square.
+_SHOWN_CHARACTERS_MAX = 40
+#: Non-breaking spaces, which come with text that is copied from a web page or a document.
+ODD_SPACE = re.compile(r"[\u00a0\u2007\u202f]")
+
+
+@dataclass(frozen=True, slots=True)
+class ConfigProblem:
+    """One problem at a path of the document.
+
+    Attributes:
+        path: keys and list positions from the top.
+        text: what is wrong.
+        expected: what would be right.
+        sibling: the other key of a contradiction; it gives the place when `path` was not written.
+        origin: overrides the place, for problems found while a source was read.
+        unread: the value could not be read, so problems of its absence mean nothing.
+    """
+
+    path: Path
+    text: str
+    expected: str = ""
+    sibling: Path | None = None
+    origin: Origin | None = None
+    unread: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Advice:
+    """Advice on a setting that works now and causes trouble later. Never an error."""
+
+    key: str
+    text: str
+    origin: Origin
+
+    def __str__(self) -> str:
+        return _line(self.origin, self.key, self.text, "")
+
+
+class SyntaxProblem(Exception):
+    """Raised where a source can't be read on. Caught inside this package."""
+
+    def __init__(self, text: str, *, line: int = 0, expected: str = "") -> None:
+        super().__init__(text)
+        self.text = text
+        self.line = line
+        self.expected = expected
+
+    def remedy(self, source: str) -> str:
+        """Return what was expected, or name a non-breaking space: it can't be seen in the line."""
+        above, here = ["", "", *source.split("\n", self.line)[: self.line]][-2:]
+        if ODD_SPACE.search(here):
+            return "a plain space instead of the non-breaking one"
+        # In YAML, a key without a plain space after its colon is text that the next line continues.
+        if ODD_SPACE.search(above) and not self.expected:
+            return "a plain space instead of the non-breaking one in the line above"
+        return self.expected
+
+
+def report(problems: Iterable[ConfigProblem], layer: Layer, *, what: str) -> ConfigError:
+    """Return one error with a line for each problem, in the order of the file.
+
+    Args:
+        problems: the problems, at least one.
+        layer: gives the places of the values.
+        what: title of the report, such as a file's path.
+    """
+    placed = sorted({_placed(problem, layer) for problem in problems})
+    lines = [line for _, line in placed[:PROBLEMS_MAX]]
+    count = "1 problem" if len(lines) == 1 else f"{len(lines)} problems"
+    if len(placed) > PROBLEMS_MAX:
+        lines.append("… and more")
+        count = f"more than {PROBLEMS_MAX} problems"
+    return ConfigError(f"{what}: {count}\n" + "\n".join(lines), problems=lines)
+
+
+def place_of(problem: ConfigProblem, layer: Layer) -> Origin:
+    """Return the origin with which a problem is reported."""
+    if problem.origin is not None:
+        return problem.origin
+    written = problem.sibling if problem.path not in layer.origins else None
+    if written is not None and written in layer.origins:
+        return layer.origins[written]
+    return layer.origin_of(problem.path)
+
+
+def _placed(problem: ConfigProblem, layer: Layer) -> tuple[tuple[int, int, str, str], str]:
+    origin = place_of(problem, layer)
+    key = dotted(problem.path)
+    return (*origin.sort_key(), key), _line(origin, key, problem.text, problem.expected)
+
+
+def _line(origin: Origin, key: str, text: str, expected: str) -> str:
+    place = "" if origin.kind == DEFAULT.kind else str(origin)
+    if place.endswith(f" {key}"):  # A flag that is known by its key only.
+        key = ""
+    told = f"{text} (expected {expected})" if expected else text
+    return ": ".join(part for part in (place, key, told) if part)
+
+
+def unknown_key(
+    word: str, known: Sequence[str], *, owner: str, elsewhere: Mapping[str, str]
+) -> tuple[str, str]:
+    """Return problem and expectation for a key that the block does not have.
+
+    Args:
+        word: the key.
+        known: the keys of the block.
+        owner: the block, as messages name it.
+        elsewhere: keys of other blocks, and where they belong.
+    """
+    if ODD_SPACE.search(word):
+        return "unknown key with a non-breaking space", "plain spaces"
+    if word in elsewhere:
+        return f"unknown key here, it belongs to {elsewhere[word]}", f"a key of {owner}"
+    near = nearest(word, known)
+    if near is not None:
+        return f"unknown key, did you mean {near}?", f"a key of {owner}"
+    return "unknown key", "one of " + ", ".join(known)
+
+
+def nearest(word: str, known: Iterable[str]) -> str | None:
+    """Return the known word that was probably meant, whatever its case and its hyphens."""
+    if len(word) > _WORD_CHARACTERS_MAX:
+        return None
+    by_letters = {_letters(name): name for name in known}
+    found = difflib.get_close_matches(_letters(word), by_letters, n=1, cutoff=0.7)
+    return by_letters[found[0]] if found else None
+
+
+def _letters(word: str) -> str:
+    return re.sub(r"[-_. ]", "", word).lower()
+
+
+def shown(value: object) -> str:
+    """Return the value as a message may quote it: short, one line, no control characters."""
+    if isinstance(value, UntypedText) and is_null(value):
+        return "nothing"
+    if value is None:
+        return "null"
+    if isinstance(value, bool):
+        return "true" if value else "false"
+    if isinstance(value, str):
+        text = str(value)
+        if text.isdigit() and len(text) > _SHOWN_CHARACTERS_MAX:
+            return "a huge integer"
+        if looks_secret(text):
+            return HIDDEN
+        if len(text) > _SHOWN_CHARACTERS_MAX:
+            text = text[:_SHOWN_CHARACTERS_MAX] + "..."
+        return ascii(text) + (" with a non-breaking space" if ODD_SPACE.search(text) else "")
+    if isinstance(value, int):
+        digits = value.bit_length() * 0.302
+        return str(value) if digits < _SHOWN_CHARACTERS_MAX else "a huge integer"
+    if isinstance(value, float):
+        return f"{value} (a float)"
+    if isinstance(value, Mapping):
+        return "a map"
+    if isinstance(value, list | tuple):
+        return "a list"
+    return f"a {type(value).__name__}"
+
+
+def is_null(value: object) -> bool:
+    """Whether the value is a null: a typed one, or plain text that YAML reads so."""
+    return value is None or (
+        isinstance(value, UntypedText) and value in ("", "~", "null", "Null", "NULL")
+    )

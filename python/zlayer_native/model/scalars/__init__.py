@@ -1,0 +1,1 @@
+"""Single values as people write them: names, addresses, durations, sizes and the like."""

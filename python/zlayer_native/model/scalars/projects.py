@@ -1,0 +1,63 @@
+"""Names of projects, and qualified names. Twin of the core's `qualified_name.rs`."""
+
+from __future__ import annotations
+
+import re
+
+from zlayer_native.model.scalars.labels import is_name
+
+#: The project of everything that names none.
+DEFAULT = "default"
+#: Between the project and the name; no name contains it.
+SEPARATOR = ".."
+#: Names the project for `zlayerd` and `connect`. Replicas outside `default` have it.
+PROJECT_VARIABLE = "ZLAYERD_PROJECT"
+#: In the answer to a read: the number of projects beside one, if the token may see any.
+OTHER_PROJECTS_HEADER = "zlayer-other-projects"
+
+PROJECT_PATTERN = r"[a-z0-9](?:[-a-z0-9]{0,30}[a-z0-9])?"
+PROJECT_EXPECTED = "1 to 32 of a-z, 0-9 and '-', with a letter or digit at both ends"
+
+
+def is_project_name(text: str) -> bool:
+    """Return whether a text may be the name of a project."""
+    return re.fullmatch(PROJECT_PATTERN, text) is not None
+
+
+def qualify(project: str, name: str) -> str:
+    """Return a name as the core has it: `PROJECT..NAME`, or `NAME` alone in `default`."""
+    return name if project == DEFAULT else f"{project}{SEPARATOR}{name}"
+
+
+def project_of(qualified: str) -> str:
+    """Return the project of a qualified name."""
+    project, found, _ = qualified.partition(SEPARATOR)
+    return project if found else DEFAULT
+
+
+def local_name(qualified: str) -> str:
+    """Return a qualified name without its project."""
+    return qualified.split(SEPARATOR, 1)[-1]
+
+
+def sibling(qualified: str, name: str) -> str:
+    """Return the qualified form of a name in the same project as `qualified`."""
+    return qualify(project_of(qualified), name)
+
+
+def shown(qualified: str, reader: str = DEFAULT) -> str:
+    """Return a name as people in a project read it: `web` in its own, else `vision/web`."""
+    project, name = project_of(qualified), local_name(qualified)
+    return name if project == reader else f"{project}/{name}"
+
+
+def typed(text: str) -> tuple[str | None, str]:
+    """Split `vision/web`, or `vision..web` as JSON has it. Any other text names no project."""
+    found = re.fullmatch(rf"({PROJECT_PATTERN})(?:/|\.\.)([A-Za-z0-9](?:(?!\.\.)[^/])*)", text)
+    return (found[1], found[2]) if found else (None, text)
+
+
+def is_qualified(text: str) -> bool:
+    """Return whether a text is a qualified name, in its only spelling."""
+    project, name = project_of(text), local_name(text)
+    return is_project_name(project) and is_name(name) and qualify(project, name) == text

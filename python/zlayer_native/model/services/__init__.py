@@ -1,0 +1,18 @@
+"""Services, apart from where they run: the service file, the core's spec, rollouts, output.
+
+Public names load what they need when they are first used.
+"""
+
+from typing import TYPE_CHECKING
+
+from zlayer_native._lazy_exports import LazyExports
+
+if TYPE_CHECKING:
+    from zlayer_native.model.services.declaration import Service as Service
+    from zlayer_native.model.services.reading import parse_service as parse_service
+    from zlayer_native.model.services.reading import read_services as read_services
+    from zlayer_native.model.services.spec import declaration_of as declaration_of
+    from zlayer_native.model.services.spec import normalized as normalized
+    from zlayer_native.model.services.spec import to_spec as to_spec
+
+LazyExports(globals())

@@ -1,0 +1,162 @@
+"""A service as people declare it."""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import Iterator
+from typing import Annotated, Any, ClassVar, Literal, Self
+
+from pydantic import model_validator
+
+from zlayer_native._public import public
+from zlayer_native.model.reporting.field_errors import field_error, field_errors
+from zlayer_native.model.reporting.origins import Path
+from zlayer_native.model.services.route import UNREADY_FIRST, Route
+from zlayer_native.model.validation.fields import Switch, choice
+from zlayer_native.model.workload.blocks import Health, Restart, Update
+from zlayer_native.model.workload.fields import Replicas
+from zlayer_native.model.workload.workload import Errors, Workload
+
+#: Keys that say how a worker runs and watches processes.
+_OF_PROCESSES = (
+    ("artifact",),
+    ("requirements",),
+    ("env_from_secret",),
+    ("files",),
+    ("volumes",),
+    ("allow",),
+    ("image",),
+    ("sandbox",),
+    ("user",),
+    ("workdir",),
+    ("umask",),
+    ("needs",),
+    ("resources", "limit"),
+    ("health",),
+    ("stop", "signal"),
+    ("logs",),
+)
+
+
+@public
+class Service(Workload):
+    """A service: its name, how to run a replica, and the rules for managing its replicas.
+
+    It also has the keys of `Workload`, which say what to run and where.
+
+    Attributes:
+        kind: `service` runs `replicas` copies. `per_node` runs one replica on each matching node,
+            and stops it when the node no longer matches.
+        replicas: number of replicas; if omitted, an existing service keeps its number and a new one
+            gets 1.
+        singleton: two replicas never run at the same time, except during a partition in mode
+            `static`.
+        attached: programs that embed a `Worker` run the replicas, in place of `exec`.
+        health: the health probe, one of `http`, `https`, `tcp` and `exec`; without a probe, a
+            replica is healthy as long as it runs.
+        route: the requests that the ingress sends to the replicas. With it, `stop.unready_first` is
+            5s by default, and probes send its first host.
+    """
+
+    noun: ClassVar[str] = "service"
+
+    kind: Annotated[Literal["service", "per_node"], choice("service", "per_node")] = "service"
+    replicas: Replicas | None = None
+    singleton: Switch = False
+    attached: Switch = False
+    health: Health | None = None
+    route: Route | None = None
+    restart: Restart = Restart()
+    update: Update = Update()
+
+    @property
+    def health_port(self) -> str | None:
+        """Name of the port that is probed: the one that is named, or the only one."""
+        if self.health is None or self.health.exec is not None:
+            return None
+        only = next(iter(self.ports)) if len(self.ports) == 1 else None
+        return self.health.port or only
+
+    @property
+    def route_port(self) -> str:
+        """Name of the port that a route leads to: the named one, the only one, or `http`."""
+        usual = next(iter(self.ports)) if len(self.ports) == 1 else "http"
+        return (self.route.port if self.route else None) or usual
+
+    @model_validator(mode="before")
+    @classmethod
+    def _is_no_job(cls, data: Any) -> Any:
+        """Report a job as that alone, without an error for each of its keys."""
+        if isinstance(data, dict) and data.get("kind") == "job":
+            expected = "service or per_node; use `zlayerd job apply` for it"
+            raise field_errors([(("kind",), field_error("this is a job", expected))])
+        return data
+
+    @model_validator(mode="after")
+    def _agrees_with_itself(self) -> Self:
+        errors = [*self._contradictions(), *self._shared_errors(), *self._health_errors()]
+        if errors:
+            raise field_errors(errors)
+        if self.route is not None and "unready_first" not in self.stop.model_fields_set:
+            stop = self.stop.model_copy(update={"unready_first": UNREADY_FIRST})
+            object.__setattr__(self, "stop", stop)
+            self.model_fields_set.add("stop")
+        return self
+
+    def _commands(self) -> Iterator[tuple[Path, tuple[str, ...]]]:
+        yield from super()._commands()
+        if self.health is not None and self.health.exec:
+            yield ("health", "exec"), self.health.exec
+
+    def _own_variables(self) -> tuple[str, ...]:
+        return () if self.attached else super()._own_variables()
+
+    def _contradictions(self) -> Errors:
+        expected = 'exec: ["program", …], python: module:function or attached: true'
+        yield from self._driver_errors(("exec", "python", "attached"), expected)
+        yield from self._process_keys() if self.attached else self._requirements_errors()
+        if self.route is not None and self.route_port not in self.ports:
+            told = f"there is no port {self.route.port}" if self.route.port else "missing"
+            expected = f"one of the service's ports ({', '.join(self.ports) or 'it has none'})"
+            yield ("route", "port"), field_error(told, expected)
+        if self.kind == "per_node" and self.replicas is not None:
+            told = "a service of kind per_node has one replica on each node"
+            yield ("replicas",), field_error(told, "no number")
+        if self.kind == "per_node" and self.singleton:
+            told = "a per_node service can't be a singleton"
+            yield ("singleton",), field_error(told, "kind: service")
+        if self.singleton and (self.replicas or 0) > 1:
+            told = f"a singleton has one replica at most, got {self.replicas}"
+            yield ("replicas",), field_error(told, "1, or singleton: false", sibling="singleton")
+
+    def _process_keys(self) -> Errors:
+        """Yield an error for each key that only a service of processes can have."""
+        unset = Service.model_construct(name=self.name)
+        for path in _OF_PROCESSES:
+            found, default = (functools.reduce(getattr, path, one) for one in (self, unset))
+            if found != default:
+                told = "an attached service has no processes: its handlers run inside your programs"
+                yield path, field_error(told, "no such key with attached")
+
+    def _health_errors(self) -> Errors:
+        if self.health is None:
+            return
+        port = self.health.port
+        if self.health.headers and not (self.health.http or self.health.https):
+            yield (
+                ("health", "headers"),
+                field_error("this probe sends none", "http or https with it"),
+            )
+        if self.health.exec is not None:
+            if port is not None:
+                yield (
+                    ("health", "port"),
+                    field_error("an exec probe takes no port", "http or tcp with it"),
+                )
+            if self.health.address is not None:
+                told = "an exec probe takes no address"
+                yield ("health", "address"), field_error(told, "http or tcp with it")
+        elif self.health_port not in self.ports:
+            told = "missing" if port is None else f"there is no port {port}"
+            expected = f"one of the service's ports ({', '.join(self.ports) or 'it has none'})"
+            yield ("health", "port"), field_error(told, expected)

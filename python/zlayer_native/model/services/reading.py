@@ -1,0 +1,147 @@
+"""Reading of service files and job files: YAML with any number of them, or JSON with one."""
+
+from __future__ import annotations
+
+import itertools
+import os
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from pathlib import Path
+from typing import Any, Generic, NamedTuple
+
+from pydantic import ValidationError
+
+from zlayer_native.errors import ConfigError
+from zlayer_native.model.documents.documents import Document, files_of, is_special, name_of, read
+from zlayer_native.model.documents.file_vars import FileVars
+from zlayer_native.model.documents.local_files import anchored
+from zlayer_native.model.reporting.origins import Layer, Origin
+from zlayer_native.model.reporting.origins import Path as KeyPath
+from zlayer_native.model.reporting.problems import (
+    PROBLEMS_MAX,
+    ConfigProblem,
+    is_null,
+    report,
+)
+from zlayer_native.model.services.declaration import Service
+from zlayer_native.model.workload.files import secret_uses
+from zlayer_native.model.workload.messages import problems_of
+from zlayer_native.model.workload.workload import W
+
+_CREATE = "one that exists: create it with `zlayerd secret put {}`"
+
+
+class Declared(NamedTuple, Generic[W]):
+    """A service or job, and the place of each of its keys."""
+
+    service: W
+    places: Mapping[KeyPath, Origin]
+
+    @property
+    def origin(self) -> Origin:
+        """The place of its name."""
+        return self.places[("name",)]
+
+
+def parse_service(data: Mapping[str, Any]) -> Service:
+    """Check one service that came as plain data, in the service file's form.
+
+    Raises:
+        ConfigError: with a line for each problem.
+    """
+    return Service(**data)
+
+
+def read_services(path: str) -> list[Service]:
+    """Read and check the services of a file, or of standard input (`-`), in order.
+
+    For a folder, its `.yaml`, `.yml` and `.json` files are read in order of name.
+
+    Raises:
+        ConfigError: the file can't be read, holds no service, or is invalid. Each problem has a
+            line: place, key, what is wrong, what was expected.
+    """
+    return [declared.service for declared in read_declared([path], Service)]
+
+
+def read_declared(paths: Sequence[str], model: type[W]) -> list[Declared[W]]:
+    """Read the services, or the jobs, of several files or folders; see `read_services`.
+
+    Raises:
+        ConfigError: as `read_services`; also if two files declare the same service.
+    """
+    found: dict[str, Declared[W]] = {}
+    problems: list[ConfigProblem] = []
+    for path in map(os.fspath, paths):
+        is_empty = True
+        files = files_of(path)
+        if special := next((file for file in files if file != path and is_special(file)), None):
+            raise ConfigError(f"{name_of(special)}: is no regular file; move it out of the folder")
+        for item in itertools.chain.from_iterable(_read(file, model) for file in files):
+            is_empty = False
+            if isinstance(item, ConfigProblem):
+                problems.append(item)
+            elif (first := found.setdefault(item.service.name, item)) is not item:
+                problems.append(declared_twice(item, first.origin))
+            if len(problems) > PROBLEMS_MAX:
+                break
+        if is_empty:
+            raise ConfigError(f"{name_of(path)}: contains no {model.noun} definition")
+    if problems:
+        raise report(problems, Layer(), what=", ".join(map(name_of, paths)))
+    return list(found.values())
+
+
+def check_secrets(declared: Sequence[Declared[W]], existing: Callable[[], set[str]]) -> None:
+    """Check that the secrets that these services name exist. `existing` is called only if needed.
+
+    Raises:
+        ConfigError: with a line for each one that is missing.
+    """
+    uses = [
+        (name, key, one.places.get(key))
+        for one in declared
+        for name, key in secret_uses(one.service.env_from_secret, one.service.files)
+    ]
+    known = existing() if uses else set()
+    problems = [
+        ConfigProblem(key, f"there is no secret {name}", _CREATE.format(name), origin=origin)
+        for name, key, origin in uses
+        if name not in known
+    ]
+    if problems:
+        raise report(problems, Layer(), what=declared[0].origin.name)
+
+
+def declared_twice(again: Declared[W], first: Origin) -> ConfigProblem:
+    """Return the problem of a name that an earlier document has."""
+    is_above = first.name == again.origin.name and first.line < again.origin.line
+    told = f"{again.service.name} is in {f'line {first.line}' if is_above else first}, too"
+    return ConfigProblem(("name",), told, f"each {again.service.noun} once", origin=again.origin)
+
+
+def _read(path: str, model: type[W]) -> Iterator[Declared[W] | ConfigProblem]:
+    """Yield the services of one file, and its problems."""
+    variables = FileVars()
+    for one in read(path):
+        if isinstance(one, ConfigProblem):
+            yield one
+        else:
+            yield from one.expand(variables) or checked(one, model)
+
+
+def checked(document: Document, model: type[W]) -> Iterator[Declared[W] | ConfigProblem]:
+    """Yield the service of an expanded document, or its problems."""
+    data, places, path, unread, _ = document
+    if model.noun == "job" and is_null(data.get("kind")):
+        expected = "kind: job; use `zlayerd service apply` for a service"
+        yield ConfigProblem(("kind",), "missing", expected, origin=places[()])
+        return
+    try:
+        service = model.model_validate(data)
+    except ValidationError as error:
+        # What could not be read is missing for the validation: that is reported once.
+        found = problems_of(error, model, data, Layer(data, places))
+        yield from (problem for problem in found if problem.path not in unread)
+    else:
+        whole = anchored(service, Path(path).parent, places)
+        yield whole if isinstance(whole, ConfigProblem) else Declared(whole, places)

@@ -1,0 +1,126 @@
+"""What the core says of a rollout, for those who wait: done, failed, or what it waits for.
+
+`version` is the one that a change brought, where that is known. A service that returned to it did
+what was asked for; one that returned to another version has failed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any, cast
+
+#: States of a replica before its start.
+PREPARING = ("fetching", "installing")
+#: Phases in which a rollout goes on by itself no more, and did not reach its version.
+_FAILED = ("rolled_back", "held")
+#: Seconds between two reads of a service that changes all the time, and while no server answers.
+_GAP_SECS, _RETRY_SECS = 0.05, 0.25
+#: Seconds between two reads while the watch is silent. A watch does not report everything (a pause,
+#: or why a replica has no node), and a server may refuse it.
+QUIET_SECS = 2.0
+
+
+def is_done(service: Mapping[str, Any], version: int | None = None) -> bool:
+    """Whether the core calls the rollout done, and it has not ended in another version."""
+    return _done_in_ms(service) == 0 and not (
+        failure(service, version) or waiting(service, version)
+    )
+
+
+def waiting(service: Mapping[str, Any], version: int | None = None) -> Mapping[str, Any] | None:
+    """Return what the core says of this version, or of any, if it waits for its needs."""
+    found = service.get("waiting") if service["intent"] == "run" else None
+    return found if found and version in (None, found["version"]) else None
+
+
+def _done_in_ms(service: Mapping[str, Any]) -> int | None:
+    if "done_in_ms" in service:
+        return cast("int | None", service["done_in_ms"])
+    from zlayer_native.model.services import compat  # Only for a leader of an earlier release.
+
+    return compat.done_in_ms(service)
+
+
+def pause(service: Mapping[str, Any] | None) -> tuple[float, float]:
+    """Return the least and the most seconds until a wait reads the service again.
+
+    Between the two, it reads as soon as its watch reports a change.
+
+    Args:
+        service: what the last read returned; None if no server answered.
+    """
+    if service is None:
+        return _RETRY_SECS, _RETRY_SECS
+    left = (_done_in_ms(service) or 0) / 1000
+    return _GAP_SECS, max(min(left or QUIET_SECS, QUIET_SECS), _GAP_SECS)
+
+
+def failure(service: Mapping[str, Any], version: int | None = None) -> str | None:
+    """Say how a rollout failed; None unless it did."""
+    if found := waiting(service, version):
+        return f"{service['name']}: {found['text']}" if found["failed"] else None
+    if version is not None and service["version"] < version and service["phase"] == "done":
+        return f"{service['name']} was changed meanwhile: it stays at version {service['version']}"
+    phase = service["phase"]
+    if service["intent"] != "run" or phase not in _FAILED:
+        return None
+    if phase == "rolled_back" and service["version"] == version:
+        return None
+    told = "was rolled back to the previous version"
+    if phase == "held":
+        returns = "" if service["rollback_to"] is None else ", `rollback` returns"
+        told = f"is held: `resume` continues it{returns}"
+    why = f": {service['message']}" if service["message"] else ""
+    return f"{service['name']} {told}{why}"
+
+
+def awaited(service: Mapping[str, Any]) -> str:
+    """Say what a rollout waits for."""
+    if service["intent"] != "run":
+        return f"{service['running']} replicas still run"
+    if service["paused"]:
+        return "it is paused, `resume` continues it"
+    told = service["message"] or f"{service['ready']} of {service['wanted']} are ready"
+    if stopping := [one["name"] for one in service["replicas"] if one["state"] == "stopping"]:
+        told = service["message"] or f"{stopping[0]} is still stopping"
+    if troubled := in_trouble(service):
+        told = f"{told}; {cause(troubled[0])}"
+    elif preparing := preparations(service):
+        told = f"{told}; {preparing[0]}"
+    # The message of an older server lacks the reason.
+    if service["reasons"] and "node_name" not in service["reasons"][0]:
+        return f"{told}; {reason_text(service['reasons'][0])}"
+    return str(told)
+
+
+def reason_text(reason: Mapping[str, Any]) -> str:
+    """Give a placement reason with its node, such as `cpu: wants 4, has 2 (node w1)`."""
+    return f"{reason['text']} (node {reason.get('node_name') or reason['node_id']})"
+
+
+def in_trouble(service: Mapping[str, Any]) -> list[Mapping[str, Any]]:
+    """Return the replicas of the wanted version that are not healthy for a known cause."""
+    return [
+        replica
+        for replica in service["replicas"]
+        if replica["version"] == service["version"]
+        and replica["state"] not in ("healthy", "stopping", *PREPARING)
+        and replica["detail"]
+    ]
+
+
+def preparations(service: Mapping[str, Any]) -> list[str]:
+    """Say what workers fetch or install for the wanted version, such as `web.0 on w1: fetching`."""
+    found, ahead = [], f"version {service['version']}: "
+    for replica in service["replicas"]:
+        if replica["state"] in PREPARING:
+            detail = ": ".join(filter(None, (replica["state"], replica["detail"])))
+            found.append(cause({**replica, "detail": detail}))
+        elif replica["state"] == "healthy" and replica["detail"].startswith(ahead):
+            found.append(cause(replica))
+    return found
+
+
+def cause(replica: Mapping[str, Any]) -> str:
+    """Say what is wrong with a replica, such as `web.0 on w1: exit code 1`."""
+    return f"{replica['name']} on {replica['node_name'] or replica['node_id']}: {replica['detail']}"

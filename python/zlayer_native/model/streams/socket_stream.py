@@ -1,0 +1,116 @@
+"""Frames on a Unix socket. asyncio's `StreamReader` would copy each one four times."""
+
+# ruff: noqa: D102 - see Stream and asyncio.Protocol
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import socket
+from collections import deque
+from typing import Self, cast
+
+from zlayer_native.errors import Unreachable, ZLayerError
+from zlayer_native.model.streams.frames import FRAME_BYTES_MAX
+from zlayer_native.model.streams.stream import Stream, broken
+
+
+class SocketStream(Stream, asyncio.Protocol):
+    """The end of a stream that the core of this process carries, or a connection to the guard.
+
+    Attributes:
+        frames: frames so far, both ways.
+    """
+
+    def __init__(self) -> None:
+        self.frames = 0
+        self._pieces: deque[memoryview] = deque()
+        self._unread, self._has_ended = 0, False
+        #: Bytes for which the reader is woken.
+        self._awaited = 4
+        self._arrived, self._has_room = asyncio.Event(), asyncio.Event()
+        self._has_room.set()
+
+    @classmethod
+    async def of(cls, descriptor: int) -> Self:
+        """Take over a connected socket."""
+        own = socket.socket(fileno=descriptor)
+        own.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, FRAME_BYTES_MAX)
+        return (await asyncio.get_running_loop().create_unix_connection(cls, sock=own))[1]
+
+    def put(self, frame: bytes) -> None:
+        """Send a frame, however far the other end is behind."""
+        if not self._transport.is_closing():
+            self.frames += 1
+            self._transport.write(memoryview(frame))
+
+    async def send_frame(self, frame: bytes) -> None:
+        self.put(frame)
+        await self._has_room.wait()
+        if self._transport.is_closing():
+            raise broken()
+
+    async def receive_frame(self) -> bytes:
+        await self._wait_for(4)
+        while len(self._pieces[0]) < 4:
+            joined = b"".join((self._pieces.popleft(), self._pieces.popleft()))
+            self._pieces.appendleft(memoryview(joined))
+        if (whole := int.from_bytes(self._pieces[0][:4])) > FRAME_BYTES_MAX:
+            raise ZLayerError(f"a frame of {whole} bytes is too large")
+        await self._wait_for(left := 4 + whole)
+        self.frames += 1
+        self._unread -= left
+        parts = []
+        while left:
+            parts.append((piece := self._pieces.popleft())[:left])
+            if len(piece) > left:
+                self._pieces.appendleft(piece[left:])
+            left -= len(parts[-1])
+        return b"".join(parts)
+
+    async def discard(self) -> None:
+        """Drop all that arrives, up to the end."""
+        with contextlib.suppress(Unreachable):
+            while True:
+                self._pieces.clear()
+                self._unread = 0
+                await self._wait_for(1)
+
+    def close(self) -> None:
+        self._transport.abort()
+
+    async def _wait_for(self, count: int) -> None:
+        while self._unread < count:
+            if self._has_ended:
+                raise broken()
+            self._awaited = count
+            self._arrived.clear()
+            if not self._transport.is_closing():
+                self._transport.resume_reading()
+            await self._arrived.wait()
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self._transport = cast("asyncio.Transport", transport)
+
+    def data_received(self, data: bytes) -> None:
+        self._pieces.append(memoryview(data))
+        self._unread += len(data)
+        if self._unread >= self._awaited:
+            self._arrived.set()
+            if self._unread > FRAME_BYTES_MAX or len(self._pieces) > 1024:
+                self._transport.pause_reading()
+
+    def eof_received(self) -> bool:
+        self._has_ended = True
+        self._arrived.set()
+        return True
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self.eof_received()
+        self._has_room.set()
+
+    def pause_writing(self) -> None:
+        self._has_room.clear()
+
+    def resume_writing(self) -> None:
+        self._has_room.set()

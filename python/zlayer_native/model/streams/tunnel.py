@@ -1,0 +1,45 @@
+"""A TCP connection over a stream: the same at both ends."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import socket
+import struct
+
+from zlayer_native.model.streams.frames import CHUNK_BYTES
+from zlayer_native.model.streams.stream import Stream
+from zlayer_native.system.supervision import all_of
+
+
+async def tunnel(
+    stream: Stream, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+) -> None:
+    """Pass bytes both ways until both sides have ended. A break resets the connection."""
+
+    async def send() -> None:
+        while data := await reader.read(CHUNK_BYTES):
+            await stream.send({"fd": 0}, data)
+        await stream.send({"eof": True})
+
+    async def receive() -> None:
+        while "eof" not in (frame := await stream.receive())[0]:
+            writer.write(frame[1])
+            await writer.drain()
+        writer.write_eof()
+
+    _reset_at_close(writer, is_on=True)  # From the start, since this process may be killed.
+    try:
+        await all_of(send(), receive())
+        _reset_at_close(writer, is_on=False)
+    except BaseException:
+        writer.transport.abort()
+        raise
+    finally:
+        writer.close()
+
+
+def _reset_at_close(writer: asyncio.StreamWriter, *, is_on: bool) -> None:
+    with contextlib.suppress(OSError, ValueError, AttributeError):  # It is closed.
+        linger = struct.pack("ii", is_on, 0)
+        writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, linger)

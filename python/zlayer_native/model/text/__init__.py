@@ -1,0 +1,1 @@
+"""Text for people: values, tables, and the commands that a message suggests."""

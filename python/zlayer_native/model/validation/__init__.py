@@ -1,0 +1,1 @@
+"""The base of the pydantic models, and the types of their fields."""

@@ -1,0 +1,75 @@
+"""The queue and past usage as a cluster returns them: plain and frozen."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Any
+
+from zlayer_native._public import public
+from zlayer_native.model.jobs.queue import amounts
+from zlayer_native.model.views.replica import of_view
+
+
+@public
+@dataclass(frozen=True)
+class QueueEntry:
+    """A run that has not ended, or a service that holds resources or waits for room.
+
+    Attributes:
+        position: its place among all that wait for room, from 1; None if it does not.
+        project: name of its project.
+        owner: name of the token that submitted it.
+        name: name of the job or service.
+        run: number of the run; None for a service.
+        priority: priority of the run; None for a service, which comes before all runs.
+        preemptible: whether its tasks may be stopped for a higher priority.
+        resources: what each task or replica reserves: `cpu` in cores, `memory` in bytes, and
+            devices by kind.
+        running: tasks or replicas that have a node.
+        waiting: tasks or replicas that have yet to start.
+        created_ms: when it was submitted, in Unix milliseconds.
+        reason: what it waits for.
+    """
+
+    position: int | None
+    project: str
+    owner: str
+    name: str
+    run: int | None
+    priority: int | None
+    preemptible: bool
+    resources: Mapping[str, float] = field(hash=False)
+    running: int
+    waiting: int
+    created_ms: int
+    reason: str | None
+
+    @classmethod
+    def of(cls, view: Mapping[str, Any]) -> QueueEntry:
+        """Create an instance from the core's view of an entry."""
+        return cls(**of_view(cls, {**view, "resources": amounts(view["resources"])}))
+
+
+@public
+@dataclass(frozen=True)
+class OwnerUsage:
+    """What one owner's jobs and services have reserved in one project, over some time.
+
+    Attributes:
+        project: name of the project.
+        owner: name of the token that submitted the work.
+        cpu_seconds: cores times seconds.
+        memory_gib_seconds: GiB times seconds.
+        device_seconds: devices times seconds, by kind, such as `gpu`.
+        since_ms: start of that time, in Unix milliseconds.
+        until_ms: its end.
+    """
+
+    project: str
+    owner: str
+    cpu_seconds: float
+    memory_gib_seconds: float
+    device_seconds: Mapping[str, float] = field(hash=False)
+    since_ms: int
+    until_ms: int

@@ -1,0 +1,205 @@
+"""Services and their replicas as a cluster returns them: plain and frozen."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Any
+
+from zlayer_native._public import public
+from zlayer_native.model.services import Service, declaration_of, parse_service
+from zlayer_native.model.views.health import NOT_JUDGED, Verdict
+from zlayer_native.model.views.replica import Replica, of_view
+
+
+@public
+@dataclass(frozen=True)
+class PlacementReason:
+    """Why no further replica of a service can be placed on some nodes.
+
+    Attributes:
+        reason: one of a fixed set of codes, such as `memory`.
+        text: the reason with figures, for the node `node_id`.
+        node_id: the one of the nodes that comes closest.
+        nodes: number of nodes.
+        node_name: name of the node `node_id`.
+    """
+
+    reason: str
+    text: str
+    node_id: int
+    nodes: int
+    node_name: str = ""
+
+
+@public
+@dataclass(frozen=True)
+class ServiceChange:
+    """What a change of a service did, or would do in a dry run.
+
+    Attributes:
+        name: name of the service.
+        version: target version.
+        revision: revision of the service; what `if_revision` compares with.
+        wanted: desired number of replicas.
+        is_new: whether the change created the service.
+        start: replicas that are started at once; a rollout starts more later.
+        stop: replicas that are stopped at once.
+        move: replicas that are replaced by others on other nodes, as `rebalance` does.
+        pending: replicas that can't be placed.
+        reasons: why they can't be placed; empty if all are placed.
+        notes: human-readable remarks, such as where the rollout deviates from the declaration.
+        partial: ids of the nodes that do not have the change yet; only in static mode, where they
+            get it from the others as soon as they are reached.
+        up_to_date: in a dry run, whether the declaration is already in force.
+    """
+
+    name: str
+    version: int
+    revision: int
+    wanted: int
+    is_new: bool
+    start: int
+    stop: int
+    move: int
+    pending: int
+    reasons: tuple[PlacementReason, ...]
+    notes: tuple[str, ...]
+    partial: tuple[int, ...]
+    up_to_date: bool = False
+
+    @classmethod
+    def of(cls, answer: Mapping[str, Any]) -> ServiceChange:
+        """Create an instance from the core's answer to a change."""
+        given = {
+            **answer,
+            "reasons": reasons_of(answer["reasons"]),
+            "notes": tuple(answer["notes"]),
+            "partial": tuple(answer.get("partial", ())),
+            "up_to_date": answer.get("up_to_date", False),
+        }
+        return cls(**of_view(cls, given))
+
+
+@public
+@dataclass(frozen=True)
+class ServiceVersion:
+    """A stored version of a service, available for rollback.
+
+    Attributes:
+        version: its number.
+        at_ms: when it was declared, in Unix milliseconds of the leader's clock.
+        by: who declared it: the name of an API token, or `host:pid` of a program.
+        message: why it was made; may be empty.
+        commit: the git commit of its file, with `-dirty` if the work tree differed; may be empty.
+    """
+
+    version: int
+    at_ms: int
+    by: str
+    message: str = ""
+    commit: str = ""
+
+
+@public
+@dataclass(frozen=True)
+class ServiceSummary:
+    """A summary of a service.
+
+    Attributes:
+        name: name of the service.
+        kind: `service`, or `per_node` for one replica on each eligible node.
+        intent: `run`, `stop` or `remove`.
+        wanted: desired number of replicas.
+        ready: slots that have a healthy replica.
+        running: replicas that have not ended.
+        pending: replicas that can't be placed.
+        version: target version.
+        phase: `rolling`, `done`, `rolling_back`, `rolled_back` or `held`.
+        paused: whether the update was paused.
+        rollback_to: version that `rollback` returns to; None if there is none.
+        revision: revision of the service; what `if_revision` compares with.
+        message: the first thing that the service is waiting for, and the latest failure of a failed
+            rollout; None if there is neither.
+        moving: replicas that a rebalance has yet to replace.
+        verdict: its health.
+        abandoned_version: version that the last update has turned back from; None if there is none.
+        done_in_ms: 0 once the rollout is done, or the time until then if it waits only for time;
+            otherwise None, as under a leader of a release before 0.2.0.
+        waiting: a version that waits for its needs, as `version`, `failed` and `text`; or None.
+    """
+
+    name: str
+    kind: str
+    intent: str
+    wanted: int
+    ready: int
+    running: int
+    pending: int
+    version: int
+    phase: str
+    paused: bool
+    rollback_to: int | None
+    revision: int
+    message: str | None
+    moving: int = field(default=0, kw_only=True)
+    verdict: Verdict = field(default=NOT_JUDGED, compare=False, kw_only=True)
+    abandoned_version: int | None = field(default=None, kw_only=True)
+    done_in_ms: int | None = field(default=None, compare=False, kw_only=True)
+    waiting: Mapping[str, Any] | None = field(default=None, compare=False, kw_only=True)
+
+    @classmethod
+    def of(cls, view: Mapping[str, Any]) -> ServiceSummary:
+        """Create an instance from the core's summary of a service."""
+        return ServiceSummary(**_summary_of(view))
+
+
+@public
+@dataclass(frozen=True)
+class ServiceView(ServiceSummary):
+    """The full details of a service.
+
+    Attributes:
+        declared: its declaration, including defaults; can be passed to `apply`.
+        versions: versions that are kept, the oldest first.
+        replicas: its replicas, in order of slot.
+        waits: everything that the service is waiting for, each with its deadline.
+        changes_waiting: number of changes that are queued behind another change.
+        reasons: why replicas can't be placed; empty if all are placed.
+    """
+
+    declared: Service = field(hash=False)
+    versions: tuple[ServiceVersion, ...]
+    replicas: tuple[Replica, ...]
+    waits: tuple[str, ...]
+    changes_waiting: int
+    reasons: tuple[PlacementReason, ...]
+
+    @classmethod
+    def of(cls, view: Mapping[str, Any]) -> ServiceView:
+        """Create an instance from the core's view of a service."""
+        if "run" in (spec := view["spec"]):  # Straight from a core, and not in the file's form.
+            spec = declaration_of(view["name"], view["wanted"], spec)
+        return cls(
+            **_summary_of(view),
+            declared=parse_service(spec),
+            versions=tuple(
+                ServiceVersion(one["version"], one["at_ms"], one["by"], **(one.get("note") or {}))
+                for one in view["versions"]
+            ),
+            replicas=tuple(map(Replica.of, view["replicas"])),
+            waits=tuple(view["waits"]),
+            changes_waiting=view["changes_waiting"],
+            reasons=reasons_of(view["reasons"]),
+        )
+
+
+def _summary_of(view: Mapping[str, Any]) -> dict[str, Any]:
+    older = {"moving": 0, "abandoned_version": None, "done_in_ms": None}  # Not in all releases.
+    return of_view(ServiceSummary, {**older, "waiting": None, **view, "verdict": Verdict.of(view)})
+
+
+def reasons_of(counts: list[Any]) -> tuple[PlacementReason, ...]:
+    """Make reasons from the core's counts of them."""
+    named = ({"node_name": "", **one} for one in counts)  # An older leader gives no name.
+    return tuple(PlacementReason(**of_view(PlacementReason, one)) for one in named)

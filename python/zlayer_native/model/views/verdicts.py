@@ -1,0 +1,25 @@
+"""The verdict in an answer of the core, which alone decides it; see docs/health.md."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Any
+
+if TYPE_CHECKING:
+    from zlayer_native.model.generated.services import Verdict
+
+
+def unknown(reason: str) -> Verdict:
+    """Return the verdict on what no leader has judged."""
+    return {"health": "unknown", "reason": reason, "alarm": True}
+
+
+def verdict_of(document: Mapping[str, Any]) -> Verdict:
+    """Return the verdict on a service, job, run, node or server."""
+    found: Verdict | None = document.get("verdict")
+    return found or unknown("no verdict from a release before 0.2.0")
+
+
+def verdict_text(verdict: Mapping[str, Any]) -> str:
+    """Format a verdict, such as `down: 0 of 1 ready`."""
+    return ": ".join(filter(None, (verdict["health"], verdict["reason"])))

@@ -1,0 +1,1 @@
+"""The keys that the service file and the job file share, one file for each group."""

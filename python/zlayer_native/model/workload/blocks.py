@@ -1,0 +1,248 @@
+"""Blocks of the service file. Their defaults are the core's."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Annotated, Any, Literal, Self
+
+from pydantic import BaseModel, Field, ValidationError, model_validator
+
+from zlayer_native._bridge.spec import default_of
+from zlayer_native.model.reporting.field_errors import field_error
+from zlayer_native.model.reporting.origins import Layer
+from zlayer_native.model.reporting.problems import report
+from zlayer_native.model.scalars import units
+from zlayer_native.model.validation.fields import Count, Name, Rate, Switch, choice, whole
+from zlayer_native.model.validation.model import Model
+from zlayer_native.model.workload.fields import (
+    Cores,
+    Devices,
+    Duration,
+    DurationOrNever,
+    HeaderName,
+    HeaderValue,
+    IpAddress,
+    LabelKey,
+    LogFiles,
+    LogSize,
+    PositiveDuration,
+    ProbeInterval,
+    RestartsOrNever,
+    Signal,
+    Size,
+    UrlPath,
+    Words,
+    decimal,
+)
+from zlayer_native.model.workload.messages import problems_of
+from zlayer_native.model.workload.spellings import RESTART_POLICIES
+
+
+def default(field: str) -> Any:
+    """Return the core's default for a field of its spec, in the file's form of that unit."""
+    forms: dict[str, Any] = {"ms": units.duration_text, "bytes": units.size_text}
+    form = {**forms, "thousandths": units.number}.get(field.rpartition("_")[2])
+    return form(default_of(field)) if form else default_of(field)
+
+
+class Block(Model):
+    """Base of the file's models: frozen, strict about keys, null stands for "not set".
+
+    Raises:
+        ConfigError: at construction, with a line for each problem.
+    """
+
+    if not TYPE_CHECKING:
+
+        def __init__(self, **data: Any) -> None:
+            try:
+                BaseModel.__init__(self, **data)
+            except ValidationError as error:
+                layer = Layer()
+                found = problems_of(error, type(self), data, layer)
+                raise report(found, layer, what=type(self).__name__) from None
+
+        __init__.__pydantic_base_init__ = True  # As in `Model`.
+
+
+class Place(Block):
+    """Placement preferences for replicas.
+
+    Attributes:
+        affinity: `spread` over many nodes, `pack` onto few, or `pin`: a slot stays on its node and
+            waits for that node, even after a drain or a failure, until the node is removed. Jobs
+            can't be pinned.
+        over: node label that defines the zones to spread over, such as `zone`.
+        max_per_node: maximum number of replicas on a node; 0 means no limit.
+        max_per_zone: maximum number of replicas in a zone; 0 means no limit.
+        node: id of the only node that it may run on.
+    """
+
+    affinity: Annotated[Literal["spread", "pack", "pin"], choice("spread", "pack", "pin")] = (
+        "spread"
+    )
+    over: LabelKey | None = None
+    max_per_node: Rate = 0
+    max_per_zone: Rate = 0
+    node: Annotated[int, whole(1, 2**53 - 1)] | None = None
+
+
+class Resources(Block):
+    """The resources that one replica needs.
+
+    Attributes:
+        cpu: cores, such as `2`, `0.5` or `500m`.
+        memory: memory, as a size.
+        devices: whole devices by kind, or a share of one: `{gpu: 0.25}`.
+        limit: `hard`: the kernel limits a replica to its `cpu` and `memory`, without swap. This
+            needs cgroup v2 controllers; `apply --wait` and `ps` report replicas and runs whose
+            limits are not enforced.
+    """
+
+    cpu: Cores = 0
+    memory: Size = "0B"
+    devices: dict[Name, Devices] = Field(default_factory=dict)
+    limit: Annotated[Literal["none", "hard"], choice("none", "hard")] = "none"
+
+
+class Health(Block):
+    """A replica's health check: one of `http`, `https`, `tcp` or `exec`.
+
+    Attributes:
+        http: path that must answer with a status from 200 to 399.
+        https: the same over TLS; the certificate is not checked.
+        tcp: the port must accept connections.
+        exec: command that must exit with code 0.
+        port: name of the port to probe; can be omitted if the service has only one.
+        address: IP address to probe; by default the address that the replica listens on.
+        headers: of an `http` or `https` probe, such as `{Host: shop.example.com}`; 2 KiB at most.
+        every: interval between probes.
+        timeout: timeout of one probe.
+        start_within: time allowed between the start and the first successful probe.
+        failures: consecutive failures that make a replica unhealthy.
+    """
+
+    http: UrlPath | None = None
+    https: UrlPath | None = None
+    tcp: Switch = False
+    exec: Words | None = None
+    port: Name | None = None
+    address: IpAddress | None = None
+    headers: dict[HeaderName, HeaderValue] = Field(default_factory=dict)
+    every: ProbeInterval = "5s"
+    timeout: PositiveDuration = "2s"
+    start_within: Duration = "2m"
+    failures: Count = 3
+
+    @model_validator(mode="after")
+    def _has_one_probe(self) -> Self:
+        if sum(map(bool, (self.http, self.https, self.tcp, self.exec))) != 1:
+            raise field_error(
+                "exactly one probe is required",
+                'http: "/path", https: "/path", tcp: true or exec: […]',
+            )
+        return self
+
+
+class Restart(Block):
+    """When a replica that has exited is restarted on its node.
+
+    Attributes:
+        on: `always`, `failure` or `never`: when a replica that exits is restarted on the same node.
+            A replica that is not restarted is replaced, on that node or another, so use a job to
+            run a program just once. `restart: always` is short for `restart: {on: always}`.
+        delay: delay before the first restart.
+        factor: factor by which the delay grows with each failure.
+        max_delay: longest delay.
+        jitter: fraction by which a delay varies at random.
+        reset_after: the delay is reset once a replica has run for this long.
+        give_up: number of consecutive restarts after which a replica counts as failed.
+    """
+
+    on: Annotated[Literal["always", "failure", "never"], choice("always", "failure", "never")] = (
+        "always"
+    )
+    delay: Duration = default("restart.delay_ms")
+    factor: Annotated[int | float, decimal(1000, 1_000_000)] = default("restart.factor_thousandths")
+    max_delay: Duration = default("restart.max_delay_ms")
+    jitter: Annotated[int | float, decimal(0, 1000)] = default("restart.jitter_thousandths")
+    reset_after: Duration = default("restart.reset_after_ms")
+    give_up: RestartsOrNever = "never"
+
+    @model_validator(mode="before")
+    @classmethod
+    def _read_short_form(cls, data: Any) -> Any:
+        """Read `restart: always` as `restart: {on: always}`, and other tools' words for it."""
+        block = {"on": data} if isinstance(data, str) else data
+        if isinstance(block, dict) and isinstance(on := block.get("on"), str):
+            return {**block, "on": RESTART_POLICIES.get(on.lower(), on)}
+        return block
+
+
+class Update(Block):
+    """How a new version is rolled out.
+
+    Attributes:
+        parallel: number of replicas to update at a time.
+        order: `start_first` or `stop_first`. If the old and the new replica can't run at the same
+            time, or there is no room for both, the old one stops first regardless, and `apply`
+            reports this.
+        healthy_for: how long a new replica must stay healthy.
+        healthy_within: deadline for a new replica to become healthy; one that keeps exiting fails
+            sooner.
+        max_failures: number of failures of the new version to tolerate; faults of a node do not
+            count.
+        on_failure: `rollback` returns to the previous version; `hold` waits for an operator.
+    """
+
+    parallel: Count = default("update.parallel")
+    order: Annotated[Literal["start_first", "stop_first"], choice("start_first", "stop_first")] = (
+        "start_first"
+    )
+    healthy_for: Duration = default("update.healthy_for_ms")
+    healthy_within: Duration = default("update.healthy_within_ms")
+    max_failures: Rate = default("update.max_failures")
+    on_failure: Annotated[Literal["rollback", "hold"], choice("rollback", "hold")] = "rollback"
+
+
+class Stop(Block):
+    """How a replica is asked to stop, and when it is killed.
+
+    Attributes:
+        signal: signal that asks a replica to stop.
+        timeout: time after which all of the replica's remaining processes are killed.
+        unready_first: time between a replica's removal from the endpoints and its signal; it is not
+            part of `stop.timeout`. Not for jobs.
+    """
+
+    signal: Signal = "SIGTERM"
+    timeout: Duration = default("update.stop_within_ms")
+    unready_first: Duration = "0s"
+
+
+class Disconnect(Block):
+    """What happens to replicas when their node is lost.
+
+    Attributes:
+        lost_after: how long after a node's lease expires its replicas count as lost.
+        stop_on_worker_after: how long after its lease expires, by its own clock, a worker stops the
+            replicas; a lease expires one TTL after the last contact.
+        replace: start lost replicas on other nodes.
+    """
+
+    lost_after: Duration = default("disconnect.lost_after_ms")
+    stop_on_worker_after: DurationOrNever = "never"
+    replace: Switch = True
+
+
+class Logs(Block):
+    """How much of a replica's output is kept.
+
+    Attributes:
+        max_bytes: maximum size of one log file.
+        files: number of log files to keep for each replica.
+        keep_stopped: how long logs are kept after the replica has stopped.
+    """
+
+    max_bytes: LogSize = default("logs.max_bytes")
+    files: LogFiles = default("logs.files")
+    keep_stopped: Duration = default("logs.keep_stopped_ms")

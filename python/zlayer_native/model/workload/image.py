@@ -1,0 +1,75 @@
+"""The keys of an image in a service or job file, and their form in the core's spec."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Annotated, Any
+
+from pydantic import BeforeValidator
+from pydantic_core import PydanticCustomError
+
+from zlayer_native.model.reporting.field_errors import field_error
+from zlayer_native.model.reporting.origins import Path
+from zlayer_native.model.reporting.problems import shown
+from zlayer_native.model.scalars.image_reference import for_podman
+
+
+def _reference(value: object) -> str:
+    try:
+        for_podman(value if isinstance(value, str) else "")
+    except ValueError:
+        expected = "[REGISTRY/]NAME[:TAG][@sha256:DIGEST] with a lower-case name, such as redis:7"
+        has_login = "/" in str(value).partition("@")[2]
+        told = "a login belongs in image_secret" if has_login else f"got {shown(value)}"
+        raise field_error(told, expected) from None
+    return str(value)
+
+
+Reference = Annotated[str, BeforeValidator(_reference)]
+
+
+def image_errors(keys: Mapping[str, Any]) -> Iterator[tuple[Path, PydanticCustomError]]:
+    """Yield an error for each key that does not go with `image`, or with its absence."""
+    if keys["image"] is None:
+        for key in filter(keys.get, ("args", "image_secret", "image_digests")):
+            yield (key,), field_error("there is no image", "image beside it")
+        if ":" in (keys["user"] or ""):
+            yield ("user",), field_error("a group can be set only in an image", "an account's name")
+        return
+    for key in filter(keys.get, ("python", "requirements")):
+        told = "the worker's Python can't run in an image"
+        yield (key,), field_error(told, "an image with the packages, and exec; or sandbox: true")
+    if keys["args"] and keys["exec"]:
+        told = "exec replaces the image's entrypoint, and args are passed to it"
+        yield ("args",), field_error(told, "only one of them", sibling="exec")
+    if not all(one.startswith(f"{keys['image']}@") for one in keys["image_digests"].values()):
+        told = f"they are not digests of {keys['image']}"
+        yield ("image_digests",), field_error(told, "no such key, to have the tag looked up")
+
+
+def image_to_spec(keys: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the fields of the spec that an image or a sandbox sets."""
+    spec: dict[str, Any] = {"sandbox": True} if keys["sandbox"] else {}
+    if keys["image"] is not None:
+        spec["run"] = {"exec": [*(keys["exec"] or keys["args"])]}
+        spec["image"] = {
+            "reference": keys["image"],
+            "digests": {arch: one.partition("@")[2] for arch, one in keys["image_digests"].items()},
+            "secret": keys["image_secret"],
+            "keeps_entrypoint": not keys["exec"],
+        }
+    return spec
+
+
+def run_from_spec(spec: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the keys that say what is run, and in what, as far as they are set."""
+    keys = dict(spec["run"])
+    if image := spec.get("image"):
+        name = image["reference"]
+        keys = {
+            "image": name,
+            "image_digests": {arch: f"{name}@{one}" for arch, one in image["digests"].items()},
+            "image_secret": image["secret"],
+            "args" if image["keeps_entrypoint"] else "exec": keys["exec"],
+        }
+    return {key: one for key, one in (keys | {"sandbox": spec.get("sandbox")}).items() if one}

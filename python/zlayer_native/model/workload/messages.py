@@ -1,0 +1,117 @@
+"""Problems of a service file or job file as a person can act on them, out of pydantic's errors."""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import Mapping
+from dataclasses import replace
+from typing import Any, get_args
+
+from pydantic import BaseModel, ValidationError
+
+from zlayer_native.model.reporting import registry
+from zlayer_native.model.reporting.field_errors import ERROR_TYPE
+from zlayer_native.model.reporting.origins import Layer, Path, look_up
+from zlayer_native.model.reporting.problems import (
+    PROBLEMS_MAX,
+    ConfigProblem,
+    place_of,
+    shown,
+    unknown_key,
+)
+from zlayer_native.model.workload import spellings
+
+#: Keys of jobs in a service, and of services in a job: what is wrong, and what is expected.
+_OF_OTHER_KIND = {
+    "service": dict.fromkeys(
+        ("schedule", "gang", "retries"), ("only a job has it", "kind: job, and `zlayerd job apply`")
+    ),
+    "job": {
+        **dict.fromkeys(
+            ("singleton", "attached", "health", "route", "update"),
+            ("only a service has it", "a job without it"),
+        ),
+        "restart": ("only a service has it", "retries and backoff"),
+    },
+}
+
+_SHAPES = ("model_type", "model_attributes_type", "dict_type")
+#: Ends the path of a problem with a key of a map.
+_OF_KEY = "[key]"
+
+
+def problems_of(
+    error: ValidationError, root: type[BaseModel], data: Mapping[str, Any], layer: Layer
+) -> list[ConfigProblem]:
+    """Return the problems with their places; at most one more than a report shows.
+
+    Args:
+        error: error that the validation of `data` raised.
+        root: model of the whole file.
+        data: data that was validated.
+        layer: gives the places of the values.
+    """
+    details = error.errors(include_url=False, include_input=False)[: PROBLEMS_MAX + 1]
+    found = [
+        _problem(detail["loc"], detail["type"], detail["msg"], detail.get("ctx", {}), root, data)
+        for detail in details
+    ]
+    return [replace(problem, origin=place_of(problem, layer)) for problem in found]
+
+
+def _problem(
+    path: Path,
+    kind: str,
+    message: str,
+    context: Mapping[str, Any],
+    root: type[BaseModel],
+    data: Mapping[str, Any],
+) -> ConfigProblem:
+    if path and path[-1] == _OF_KEY:
+        path = path[:-1]
+    if kind == ERROR_TYPE:
+        sibling = context["sibling"]
+        around = (*path[:-1], sibling) if sibling else None
+        return ConfigProblem(path, context["problem"], context["expected"], sibling=around)
+    block = _block_at(root, path[:-1], data) if path else None
+    noun = getattr(root, "noun", "service")
+    if kind == "missing":
+        needs = f"every {noun}" if block is root else "the block"
+        return ConfigProblem(path, "missing", f"a value, {needs} needs it")
+    if kind == "extra_forbidden" and block is not None:
+        if block is root and path[0] in _OF_OTHER_KIND[noun]:
+            return ConfigProblem(path, *_OF_OTHER_KIND[noun][str(path[0])])
+        known, key = tuple(block.model_fields), str(path[-1])
+        elsewhere = {} if key in known else _places(root, noun)
+        owner = f"a {noun}" if block is root else f"the block {path[-2]}"
+        if ours := spellings.our_key(path, noun, has_image="image" in data):
+            return ConfigProblem(path, f"unknown key, did you mean {ours}?", f"a key of {owner}")
+        return ConfigProblem(path, *unknown_key(key, known, owner=owner, elsewhere=elsewhere))
+    value = look_up(data, path)
+    if kind in _SHAPES:
+        example = f", such as {spellings.MAPS[path]}" if path in spellings.MAPS else ""
+        return ConfigProblem(path, f"got {shown(value)}", f"a block of keys{example}")
+    if kind == "tuple_type":
+        meant = spellings.as_words(value) if path == ("args",) else None
+        return ConfigProblem(path, f"got {shown(value)}", f"a list: {meant}" if meant else "a list")
+    return ConfigProblem(path, f"got {shown(value)}: {message}")
+
+
+def _block_at(root: type[BaseModel], path: Path, data: Mapping[str, Any]) -> type[BaseModel] | None:
+    """Return the model at a path, which may be that of a volume below its name."""
+    if len(path) == 2 and path[0] == "volumes":
+        volume: type[BaseModel] = get_args(root.model_fields["volumes"].annotation)[1]
+        return volume
+    return registry.model_at(root, path, data)
+
+
+@functools.cache
+def _places(root: type[BaseModel], noun: str) -> dict[str, str]:
+    """Return where each key of the file belongs, as messages say it."""
+    places: dict[str, list[str]] = {}
+    for key in root.model_fields:
+        block = registry.model_at(root, (key,), {})
+        for inner in block.model_fields if block else ():
+            places.setdefault(inner, []).append(f"the block {key}")
+    found = {key: " and to ".join(blocks) for key, blocks in places.items()}
+    return found | dict.fromkeys(root.model_fields, f"the top of the {noun}")

@@ -1,0 +1,163 @@
+"""`${NAME}` in a service's `exec` and `env`: what is put in, and what stays as it is written."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from typing import TYPE_CHECKING, Any
+
+if TYPE_CHECKING:
+    from zlayer_native.model.workload.workload import Workload
+
+#: `${NAME}`, or its escape `$${NAME}`.
+_REFERENCE = re.compile(r"(?P<escape>\$?)\$\{(?P<name>[A-Za-z_][A-Za-z0-9_]*)\}")
+#: The start of `${NAME:-default}` and the like, which only a shell would replace.
+_WITH_OPERATOR = re.compile(r"(?<!\$)\$\{[A-Za-z_][A-Za-z0-9_]*:?[-?+=]")
+#: `$PORT_HTTP`, which only a shell would replace.
+_BARE = re.compile(r"\$((?:PORT|ZLAYER|TASK|VOLUME)_[A-Z0-9_]+|REPLICA_ADDRESS\b)")
+#: Options after which a shell or an interpreter takes a script, with variables of its own.
+_SCRIPT_OPTION = re.compile(r"-[a-z]*[ce]")
+_INTERPRETER = re.compile(
+    r"([bd]?a|k|z|fi|t?c)?sh|(python|pypy|perl|ruby|lua)[\d.]*|node|julia|Rscript"
+)
+_CODE_OPTION = re.compile(r"-[A-Za-z]*[ceE][a-z]*|--eval")
+
+#: Beginnings of the variables that the cluster gives a replica.
+GIVEN_PREFIXES = ("PORT_", "ZLAYER_")
+#: The IP address of the replica's node.
+ADDRESS = "REPLICA_ADDRESS"
+#: The replica's GPUs by number, for programs that can't read UUIDs.
+GPU_INDICES = "ZLAYER_DEVICES_GPU_INDICES"
+_OF_EVERY_REPLICA = frozenset(
+    f"ZLAYER_{name}" for name in ("FENCE", "NODE_ID", "REPLICA", "SERVICE", "SLOT", "VERSION")
+)
+#: Variables that a process usually gets from its account or its worker.
+_USUAL = frozenset(
+    ("CUDA_VISIBLE_DEVICES", "HOME", "LANG", "LC_ALL", "LOGNAME", "PATH", "SHELL", "TZ", "USER")
+)
+
+
+def port_variable(name: str) -> str:
+    """Return the variable that holds a port, such as `PORT_HTTP`."""
+    return f"PORT_{_upper(name)}"
+
+
+def volume_variable(name: str) -> str:
+    """Return the variable that holds the path of a volume, such as `VOLUME_DATA`."""
+    return f"VOLUME_{_upper(name)}"
+
+
+def named_in(words: Iterable[str]) -> set[str]:
+    """Return the variables that a command names, as `${NAME}` or as a shell's `$NAME`."""
+    return set(re.findall(r"\$\{?(\w+)", " ".join(words)))
+
+
+def device_variable(kind: str) -> str:
+    """Return the variable that holds the ids of a replica's devices of one kind."""
+    return f"ZLAYER_DEVICES_{_upper(kind)}"
+
+
+def _upper(name: str) -> str:
+    return re.sub(r"[^A-Z0-9]", "_", name.upper())
+
+
+def fill(text: str, known: Mapping[str, str]) -> str:
+    """Replace `${NAME}` by its value and `$${NAME}` by `${NAME}`; leave unknown names alone."""
+
+    def replaced(found: re.Match[str]) -> str:
+        if found["name"] not in known:
+            return found[0]
+        return found[0][1:] if found["escape"] else known[found["name"]]
+
+    return _REFERENCE.sub(replaced, text)
+
+
+def variable_warnings(service: Workload) -> Iterator[str]:
+    """Yield a warning for each text that has variables which are not put in."""
+    given = {
+        *_OF_EVERY_REPLICA,
+        ADDRESS,
+        *service._own_variables(),
+        *(["REPLICA_ARTIFACT"] if service.artifact else []),
+        *service.env_from_secret,
+        *(["REPLICA_FILES"] if service.files else []),
+        *(["REPLICA_IDENTITY"] if service.allow else []),
+        *map(port_variable, service.ports),
+        *map(volume_variable, service.volumes),
+        *map(device_variable, service.resources.devices),
+        *([GPU_INDICES] if "gpu" in service.resources.devices else []),
+    }
+    given.update(*(addresses_used(service, need) for need in service.needs))
+    for name, value in service.env.items():
+        if left := _left(value, {*given, name}.__contains__):
+            yield (
+                f"env.{name}: {left} is passed on as written; only ${{NAME}} of a secret, of a"
+                f" variable that the cluster gives this {service.noun}, or of {name} is substituted"
+            )
+    known = {*given, *service.env, *_USUAL}
+    for path, words in service._commands():
+        if left := _left_in_command(words, known):
+            key = ".".join(map(str, path))
+            way = f"${{NAME}} with the name of one of this {service.noun}'s ports or variables"
+            if (bare := _BARE.fullmatch(left)) and bare[1] in known:
+                way = f"${{{bare[1]}}}"
+            yield f"{key}: {left} is passed on as written; write {way}"
+
+
+def addresses_used(service: Workload, need: str) -> set[str]:
+    """Return the variables in its texts that have the form of this need's address."""
+    texts = (*service.env.values(), *(word for _, words in service._commands() for word in words))
+    names = (found["name"] for text in texts for found in _REFERENCE.finditer(text))
+    return {name for name in names if re.fullmatch(f"{_upper(need)}_(HOST|PORT_.+)", name)}
+
+
+def address_warning(service: Workload, need: str, needed: Mapping[str, Any]) -> str | None:
+    """Warn of addresses in its texts that a need, declared as `needed`, does not give."""
+    used = addresses_used(service, need) - {*service.env, *service.env_from_secret}
+    given = [f"{_upper(need)}_{one}" for one in ("HOST", *map(port_variable, needed["ports"]))]
+    if needed["kind"] == "job":
+        why = "is a job, and has no address"
+    elif (count := needed.get("replicas") or 1) > 1:
+        why = f"has {count} replicas, and gives new dependants no address; use a route or discovery"
+    else:
+        used, why = used - {*given}, f"gives only {_listed(given)}"
+    return f"{_listed(sorted(used))}: {need} {why}" if used else None
+
+
+def _listed(names: Iterable[str]) -> str:
+    return ", ".join(f"${{{name}}}" for name in names)
+
+
+def script_positions(words: Sequence[str]) -> set[int]:
+    """Return where a command has code for a shell or an interpreter, as after `sh -c`."""
+    found, has_interpreter, is_next = set(), False, False
+    for at, word in enumerate(words):
+        if is_next and not word.startswith("-"):
+            found.add(at)
+            is_next = words[at - 1].endswith("o")  # As in `bash -e -o pipefail`.
+        is_next |= has_interpreter and bool(_CODE_OPTION.fullmatch(word))
+        # After its script, the options are the script's own.
+        has_interpreter &= (
+            word.startswith(("-", "+"))
+            or words[at - 1] in ("-W", "-X")
+            or (words[at - 1][:1] + words[at - 1][-1:]).lower() == "-o"
+        )
+        has_interpreter |= bool(_INTERPRETER.fullmatch(word.rpartition("/")[2]))
+    return found
+
+
+def _left_in_command(words: tuple[str, ...], known: set[str]) -> str:
+    text = " ".join(words)
+    if any(_SCRIPT_OPTION.fullmatch(word) for word in words):
+        text = _WITH_OPERATOR.sub("", text)
+        return _left(text, lambda name: name in known or not name.startswith(GIVEN_PREFIXES))
+    bare = (found[0] for found in _BARE.finditer(text))
+    return ", ".join(filter(None, (_left(text, known.__contains__), *bare)))
+
+
+def _left(text: str, is_known: Callable[[str], bool]) -> str:
+    """List the references of a text that stay as they are."""
+    plain = (found[0] for found in _REFERENCE.finditer(text) if not is_known(found["name"]))
+    # Without the default, which may be a password.
+    others = (f"{start}…}}" for start in _WITH_OPERATOR.findall(text))
+    return ", ".join(dict.fromkeys((*plain, *others)))

@@ -1,0 +1,61 @@
+"""`volumes` of the service and job files: folders that outlive replicas."""
+
+from __future__ import annotations
+
+from typing import Annotated, Any
+
+from pydantic import AfterValidator, BeforeValidator
+
+from zlayer_native.model.reporting.field_errors import field_error
+from zlayer_native.model.reporting.problems import is_null, shown
+from zlayer_native.model.validation.fields import Name, Switch
+from zlayer_native.model.workload.blocks import Block
+from zlayer_native.model.workload.fields import AbsolutePath
+
+
+def _plain(path: str) -> str:
+    parts = [part for part in path.split("/") if part not in ("", ".")]
+    if ".." in parts:
+        raise field_error(f"got {shown(path)}", "a path without '..'")
+    return "/" + "/".join(parts)
+
+
+def _without_dot(name: str) -> str:
+    if "." in name:
+        raise field_error(f"got {shown(name)}", "a name of letters, digits, '-' and '_'")
+    return name
+
+
+def _by_name(volumes: Any) -> Any:
+    """Read a name without a value as a named volume, and explain the forms of other tools."""
+    told = f"got {shown(volumes)}"
+    if isinstance(volumes, dict):
+        volumes = {name: {} if is_null(one) else one for name, one in volumes.items()}
+        if (name := next((key for key in volumes if isinstance(volumes[key], str)), None)) is None:
+            return volumes
+        told = f"got {shown(volumes[name])} for {shown(name)}"
+    expected = (
+        "volumes by name, such as {data: {}, models: {host: /data/models}};"
+        " in an image or a sandbox, `at` says where one appears"
+    )
+    raise field_error(told, expected)
+
+
+class Volume(Block):
+    """A folder that outlives replicas.
+
+    Attributes:
+        host: an existing path on the node; without it, each slot gets a folder of its own, and
+            stays on that folder's node.
+        read_only: the replica can't write to it; enforced only with `image` or `sandbox`.
+        at: where the replica sees it; only with `image` or `sandbox`.
+    """
+
+    host: Annotated[AbsolutePath, AfterValidator(_plain)] | None = None
+    read_only: Switch = False
+    at: Annotated[AbsolutePath, AfterValidator(_plain)] | None = None
+
+
+Volumes = Annotated[
+    dict[Annotated[Name, AfterValidator(_without_dot)], Volume], BeforeValidator(_by_name)
+]

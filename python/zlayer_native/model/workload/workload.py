@@ -1,0 +1,179 @@
+"""The keys that services and jobs share: what is run, with what, and where."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Annotated, ClassVar, TypeAlias, TypeVar
+
+from pydantic import BeforeValidator, Field
+from pydantic_core import PydanticCustomError
+
+from zlayer_native.model.reporting.field_errors import field_error
+from zlayer_native.model.reporting.origins import Path
+from zlayer_native.model.validation.fields import Name, Switch
+from zlayer_native.model.workload.allow import Grants
+from zlayer_native.model.workload.artifact import Artifact, from_text
+from zlayer_native.model.workload.blocks import Block, Disconnect, Logs, Place, Resources, Stop
+from zlayer_native.model.workload.fields import (
+    AbsolutePath,
+    Account,
+    Arch,
+    Build,
+    Function,
+    Mode,
+    Os,
+    Port,
+    SelectorText,
+    Text,
+    Variable,
+    Words,
+)
+from zlayer_native.model.workload.files import (
+    FileName,
+    FileSource,
+    SecretName,
+    SecretVariable,
+    file_errors,
+)
+from zlayer_native.model.workload.image import Reference, image_errors
+from zlayer_native.model.workload.requirements import Requirements
+from zlayer_native.model.workload.volumes import Volumes
+
+#: Errors, each with the key that it is reported at.
+Errors: TypeAlias = Iterator[tuple[Path, PydanticCustomError]]
+
+
+def as_list(value: object) -> object:
+    """Read one text as a list of one."""
+    return [value] if isinstance(value, str) else value
+
+
+class Workload(Block):
+    """Base of `Service` and `Job`.
+
+    Attributes:
+        name: unique name; services and jobs share one set of names.
+        artifact: the folder or file that holds the program, relative to the service or job file;
+            replicas start in it. A string is short for `artifact.path`.
+        requirements: Python packages that each worker installs: a requirements file or
+            `pyproject.toml` in the artifact, or a list.
+        build: a command that each worker runs once in the artifact, after the requirements;
+            replicas get the result. Of the declared variables it gets `PATH` and those that it
+            names.
+        exec: the program and its arguments; they are not passed through a shell.
+        python: `module:function` in place of `exec`; it runs in a separate process with the
+            worker's interpreter.
+        image: the container image that replicas run in, such as `registry.example.com/redis:7`.
+            `exec` is then optional, and replaces the image's entrypoint.
+        args: arguments for the image's entrypoint, in place of its command.
+        image_secret: name of the secret with the registry's login: `USER:PASSWORD`, or Docker's
+            `config.json`.
+        image_digests: what the image's tag stood for, by architecture; the cluster fills it in.
+        sandbox: replicas see only the host's system folders, read-only, and their own.
+        user: the account that replicas run as, with its groups and home folder; by default the
+            worker's own. In an image also `USER:GROUP`.
+        workdir: working directory, as an absolute path; by default a folder for each slot.
+        umask: octal digits such as `027`.
+        needs: services that must be healthy, and jobs that must have succeeded, before it starts.
+        env: environment variables.
+        env_from_secret: variables whose values are secrets: `{DB_PASSWORD: db}`.
+        files: files in `$REPLICA_FILES`, by name: `{from: PATH}`, `{secret: NAME}`, `{text: …}` or
+            `{base64: …}`.
+        volumes: folders that outlive replicas, each in `$VOLUME_<NAME>`:
+            `{data: {}, models: {host: /data/models}}`. A job can only have those of the host.
+        allow: grants of each replica's own identity: `[services:read, "kv:rw:api/"]`.
+        select: selector of node labels, as in `zlayerd node ls --selector`.
+        os: operating system of the node, such as `linux`.
+        arch: architecture of the node, such as `x86_64` or `aarch64`; `amd64` and `arm64` mean the
+            same.
+        ports: ports by name: a number, or `auto` for a port from the worker's range.
+    """
+
+    #: What messages call it.
+    noun: ClassVar[str]
+
+    name: Name
+    kind: str
+    artifact: Annotated[
+        Artifact | None, BeforeValidator(from_text, json_schema_input_type=Artifact | str | None)
+    ] = None
+    requirements: Requirements | None = None
+    build: Build | None = None
+    exec: Words | None = None
+    python: Function | None = None
+    image: Reference | None = None
+    args: tuple[Text, ...] = ()
+    image_secret: SecretName | None = None
+    image_digests: dict[Arch, Reference] = Field(default_factory=dict)
+    sandbox: Switch = False
+    user: Account | None = None
+    workdir: AbsolutePath | None = None
+    umask: Mode | None = None
+    needs: Annotated[tuple[Name, ...], BeforeValidator(as_list)] = ()
+    env: dict[Variable, Text] = Field(default_factory=dict)
+    env_from_secret: dict[SecretVariable, SecretName] = Field(default_factory=dict)
+    files: dict[FileName, FileSource] = Field(default_factory=dict)
+    volumes: Volumes = Field(default_factory=dict)
+    allow: Grants = ()
+    select: SelectorText | None = None
+    os: Os | None = None
+    arch: Arch | None = None
+    place: Place = Place()
+    resources: Resources = Resources()
+    ports: dict[Name, Port] = Field(default_factory=dict)
+    stop: Stop = Stop()
+    disconnect: Disconnect = Disconnect()
+    logs: Logs = Logs()
+
+    def _commands(self) -> Iterator[tuple[Path, tuple[str, ...]]]:
+        """Yield each command line, with its key."""
+        if self.exec:
+            yield ("exec",), self.exec
+        if self.build:
+            yield ("build",), self.build
+        if self.args:
+            yield ("args",), self.args
+
+    def _own_variables(self) -> tuple[str, ...]:
+        """Return the variables that processes get because of their kind."""
+        return ("REPLICA_DIR",)
+
+    def _driver_errors(self, keys: tuple[str, ...], expected: str) -> Errors:
+        """Yield an error unless exactly one of the keys says what is run."""
+        drivers = [key for key in keys if getattr(self, key)]
+        if len(drivers) > 1 or not (drivers or self.image):
+            told = f"{' and '.join(drivers)} exclude each other"
+            error = field_error(told if drivers else "there is nothing to run", expected)
+            yield (drivers[-1] if drivers else "exec",), error
+
+    def _requirements_errors(self) -> Errors:
+        if isinstance(self.requirements, str) and self.artifact is None:
+            told = "a file of requirements is read from the artifact, and there is none"
+            yield ("requirements",), field_error(told, "artifact beside it, or a list of packages")
+
+    def _shared_errors(self) -> Errors:
+        if self.build and self.artifact is None:
+            told = "a build runs in the artifact, and there is none"
+            yield ("build",), field_error(told, "artifact beside it")
+        for name, volume in self.volumes.items():
+            if self.kind == "job" and volume.host is None:
+                told = "a job can't have a named volume"
+                yield ("volumes", name), field_error(told, "host: PATH, or outputs")
+            if volume.at is not None and not (self.image or self.sandbox):
+                told = "only a container can have a volume at another path"
+                yield ("volumes", name, "at"), field_error(told, "image or sandbox with it")
+        yield from image_errors(vars(self))
+        for name, port in self.ports.items():
+            other = next(one for one, same in self.ports.items() if same == port)
+            if port != "auto" and other != name:
+                yield (
+                    ("ports", name),
+                    field_error(f"{port} is the port {other}, too", "another one"),
+                )
+        if self.place.max_per_zone and self.place.over is None:
+            told = "the label that tells zones apart is missing"
+            yield ("place", "max_per_zone"), field_error(told, "over beside it, such as over: zone")
+        yield from file_errors(self.env, self.env_from_secret, self.files)
+
+
+W = TypeVar("W", bound=Workload)

@@ -1,0 +1,1 @@
+"""The thin layer around the core: configuration, certificates, `Cluster`, `Worker`, daemons."""

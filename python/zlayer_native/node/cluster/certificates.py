@@ -1,0 +1,155 @@
+"""The certificates that the cluster's servers show to others, as one of the servers sees them."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import ssl
+from collections.abc import Awaitable
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Literal, TypeAlias
+
+from cryptography import x509
+
+from zlayer_native.errors import IdentityError, ZLayerError
+from zlayer_native.model.generated.admin import Member
+from zlayer_native.model.scalars.addresses import split
+from zlayer_native.node.cluster.core import CoreCluster
+from zlayer_native.node.identity.certificate import is_issued_by
+from zlayer_native.node.identity.names import server_name
+from zlayer_native.system.network.address_race import first_address
+from zlayer_native.system.time_limits import time_limit
+
+#: Seconds for another server to show its certificate. Chosen: twice a handshake over a bad network.
+_HANDSHAKE_SECS = 3.0
+
+#: `ca`; of a server: `server` for workers and servers, `join` for enrolment, `http` of its API.
+Kind: TypeAlias = Literal["ca", "server", "join", "http"]
+
+
+@dataclass(frozen=True, kw_only=True)
+class ShownCertificate:
+    """Until when a certificate of the CA or a server is valid, or why that is not known.
+
+    Attributes:
+        kind: what it is for.
+        server_id: whose it is; None for a CA.
+        name: name of the server, or the CA's fingerprint.
+        not_after: end of its validity; None where it was not seen.
+        error: why it was not seen.
+        is_issued: whether the cluster's CA has issued it; for the kind `http`.
+    """
+
+    kind: Kind
+    server_id: int | None
+    name: str
+    not_after: datetime | None = None
+    error: str = ""
+    is_issued: bool = False
+
+
+async def shown_certificates(
+    server: CoreCluster, http_not_after: datetime | None, *, is_http_issued: bool = False
+) -> list[ShownCertificate]:
+    """Look at the CAs, and at the certificates of all servers as they show them.
+
+    Args:
+        server: this server.
+        http_not_after: end of this server's certificate for https; None where it speaks http. The
+            others are then expected to speak http, too.
+        is_http_issued: whether the cluster's CA has issued that certificate.
+    """
+    authority = server.authority
+    names = zip(authority.fingerprints(), authority.certificates, strict=True)
+    cas = [
+        ShownCertificate(kind="ca", server_id=None, name=name, not_after=ca.not_valid_after_utc)
+        for name, ca in names
+    ]
+    looks: list[Awaitable[list[ShownCertificate]]] = []
+    for member in server.core.members()["items"]:
+        if member["id"] == server.node_id:
+            looks.append(_own(server, member["name"], http_not_after, is_http_issued))
+            continue
+        looks.append(_shown(server, "server", member, _look_at_server(server, member["raft_addr"])))
+        if http_not_after is not None:
+            looks.append(_shown(server, "http", member, _look_at_api(member["api_addr"])))
+    return [*cas, *(each for found in await asyncio.gather(*looks) for each in found)]
+
+
+async def _own(
+    server: CoreCluster, name: str, http_not_after: datetime | None, is_issued: bool
+) -> list[ShownCertificate]:
+    ends: dict[Kind, datetime] = {
+        kind: pair.not_after for kind, pair in server.certificates.in_use().items()
+    }
+    if http_not_after is not None:
+        ends["http"] = http_not_after
+    return [
+        ShownCertificate(
+            kind=kind, server_id=server.node_id, name=name, not_after=end, is_issued=is_issued
+        )
+        for kind, end in ends.items()
+    ]
+
+
+async def _shown(
+    server: CoreCluster, kind: Kind, member: Member, look: Awaitable[x509.Certificate]
+) -> list[ShownCertificate]:
+    end, error, is_issued = None, "", False
+    try:
+        seen = await look
+        end = seen.not_valid_after_utc
+        is_issued = any(is_issued_by(seen, ca) for ca in server.authority.certificates)
+    except TimeoutError:
+        error = f"it showed none within {_HANDSHAKE_SECS:g} s"
+    except (OSError, ValueError, ZLayerError) as problem:
+        error = str(problem)
+    shown = ShownCertificate(
+        kind=kind,
+        server_id=member["id"],
+        name=member["name"],
+        not_after=end,
+        error=error,
+        is_issued=is_issued,
+    )
+    return [shown]
+
+
+async def _look_at_server(server: CoreCluster, addr: str) -> x509.Certificate:
+    # Its own certificate is shown, so that the other one counts no failed handshake.
+    context = await asyncio.to_thread(server.certificates.client_context)
+    seen = await _look(addr, server_name(server.authority.cluster_id), context)
+    if not any(is_issued_by(seen, ca) for ca in server.authority.certificates):
+        raise IdentityError("it presents a certificate from another CA")
+    return seen
+
+
+async def _look_at_api(addr: str) -> x509.Certificate:
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname = False
+    context.verify_mode = ssl.CERT_NONE  # Nothing is sent: an expired one is to be seen as well.
+    return await _look(addr, split(addr)[0], context)
+
+
+async def _look(addr: str, name: str, context: ssl.SSLContext) -> x509.Certificate:
+    """Return the certificate that is shown at `addr`, whoever issued it."""
+    host, port = split(addr)
+    shown: dict[str, bytes] = {}
+    connections = contextlib.AsyncExitStack()
+
+    async def shake_hands(ip: str) -> None:
+        _, writer = await asyncio.open_connection(ip, port, ssl=context, server_hostname=name)
+        connections.push_async_callback(_close, writer)
+        shown[ip] = writer.get_extra_info("ssl_object").getpeercert(binary_form=True)
+
+    async with connections, time_limit(_HANDSHAKE_SECS):
+        first = await first_address(host, port, shake_hands)
+    return x509.load_der_x509_certificate(shown[first])
+
+
+async def _close(writer: asyncio.StreamWriter) -> None:
+    writer.close()
+    with contextlib.suppress(OSError, TimeoutError):
+        async with time_limit(_HANDSHAKE_SECS):
+            await writer.wait_closed()

@@ -1,0 +1,12 @@
+"""Names of earlier releases. They stay for good, and are not documented."""
+
+from __future__ import annotations
+
+from zlayer_native.client.coordination.election import Leadership
+from zlayer_native.client.coordination.kv import KV, KeyValue
+from zlayer_native.client.library.events import EventsCompacted
+
+Entry = KeyValue
+EventsLost = EventsCompacted
+Term = Leadership
+Values = KV

@@ -1,0 +1,35 @@
+"""The address of a server that is a node itself: its session comes from loopback."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+
+from zlayer_native.model.scalars.addresses import is_loopback, split
+from zlayer_native.node.config import Config
+from zlayer_native.system.log import get_logger
+
+_log = get_logger("zlayer_native.cluster.modes.own_address")
+
+
+async def own_address(config: Config, node_id: int) -> str | None:
+    """Return the IP address at which the other servers reach this one.
+
+    With None the core chooses: this machine's address on its way to the others, if it has any.
+    """
+    own = next((one for one in getattr(config.cluster, "peers", ()) if one.id == node_id), None)
+    if own is None:
+        return None
+    host, _ = split(getattr(own, "raft_addr", None) or own.api_addr)
+    try:
+        found = await asyncio.get_running_loop().getaddrinfo(host, None, type=socket.SOCK_STREAM)
+    except OSError as error:
+        _log.warning(
+            f"{host} can't be resolved: check this node's address, or set --advertise",
+            why=str(error),
+        )
+        return None
+    # A machine's own name often stands for a loopback address, too.
+    addresses = (str(address[0]) for *_, address in found)
+    usable = (address for address in addresses if address == host or not is_loopback(address))
+    return min(usable, key=lambda address: ":" in address, default=None)

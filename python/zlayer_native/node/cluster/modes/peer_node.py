@@ -1,0 +1,109 @@
+"""Start a server without workers, which is a node itself: what `single-node` and `raft` share."""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import threading
+from pathlib import Path
+from typing import Any
+
+from zlayer_native._bridge.lease import AdaptiveTtlConfig
+from zlayer_native._bridge.server import Server
+from zlayer_native.model.generated.server_options import MemberOptions, RaftOptions, StaticOptions
+from zlayer_native.node.cluster import server_runtime
+from zlayer_native.node.cluster.bootstrap import announce_address, bootstrap_single
+from zlayer_native.node.cluster.core import CoreCluster
+from zlayer_native.node.cluster.modes.own_address import own_address
+from zlayer_native.node.cluster.port_identity import PortIdentity
+from zlayer_native.node.cluster.replica_material import serve_replica_material
+from zlayer_native.node.cluster.self_session import is_removed, run_self_session, stop_replicas
+from zlayer_native.node.config import Config
+from zlayer_native.node.config.private_paths import private_paths
+from zlayer_native.node.identity.server_certificates import ServerCertificates
+from zlayer_native.replicas.settings import ServiceSettings, runnable
+
+_STOP_SECS = 5.0
+
+#: The only sessions are those of this process with itself.
+_OWN_PORT = "127.0.0.1:0"
+
+#: How long a server may stay silent as a node. There are few, and each has a session with itself,
+#: so short times cost nothing. The next leader notices the death of the last one within that, too.
+_TTL = AdaptiveTtlConfig(min_ttl_secs=5, max_ttl_secs=5, grace_secs=5, failover_ttl_secs=10)
+
+
+async def start_peer_node(
+    config: Config,
+    mode: str,
+    node_id: int,
+    *,
+    raft: RaftOptions | None = None,
+    static: StaticOptions | None = None,
+    ttl: AdaptiveTtlConfig = _TTL,
+    kind: type[CoreCluster] = CoreCluster,
+) -> CoreCluster:
+    """Start a server; raises as `Cluster.open`.
+
+    Args:
+        config: the whole configuration.
+        mode: name of the mode.
+        node_id: id of this server.
+        raft: servers that this one agrees with; None without a vote.
+        static: nodes that this one probes; None where there are none.
+        ttl: how long a node may stay silent.
+        kind: class of the running cluster.
+    """
+    folder = config.data_dir / "cluster"
+    others = (raft["members"] if raft else ()) or (static["peers"] if static else ())
+    authority = await server_runtime.open_authority(folder, len(others), config.ca)
+    certificates = ServerCertificates(authority, folder, node_id)
+    options = server_runtime.core_options(
+        config, node_id, authority, certificates, ttl, listen=_OWN_PORT
+    )
+    options["dns"] = config.dns.bind
+    if raft is not None:
+        options["raft"] = raft
+    if static is not None:
+        options["static_cluster"] = static
+    async with contextlib.AsyncExitStack() as exits:
+        core = await server_runtime.start_core(options)
+        exits.push_async_callback(core.stop, _STOP_SECS)
+        server_runtime.use_cluster_clock(core, authority)
+        works: list[Any] = [
+            server_runtime.rotate_certificates(PortIdentity(core, authority, certificates)),
+            serve_replica_material(core, authority),
+        ]
+        if raft is not None:
+            own: MemberOptions = {
+                "id": node_id,
+                "raft_addr": raft["advertise"] or core.raft_address or "",
+                "api_addr": raft["api_addr"],
+            }
+            if not raft["members"]:
+                await bootstrap_single(core, own)
+            works.append(announce_address(core, own))
+        address = config.advertise or await own_address(config, node_id)
+        services = runnable(
+            ServiceSettings.of(config.services, advertise=address, private=private_paths(config))
+        )
+        if services is not None and not others:
+            # There is no other node that could take over what runs here.
+            services = dataclasses.replace(services, stop_secs=0.0)
+        replicas = config.data_dir.absolute() / "services"
+        exits.push_async_callback(_stop_if_removed, core, replicas, node_id)
+        keeping = threading.Event()
+        works.append(
+            run_self_session(
+                core, authority, node_id, config.name, services, replicas, keeping.is_set
+            )
+        )
+        await exits.enter_async_context(server_runtime.background_tasks(*works))
+        parts = exits.pop_all()
+        return kind(mode, node_id, core, parts, authority, certificates, keep_replicas=keeping.set)
+
+
+async def _stop_if_removed(core: Server, replicas: Path, node_id: int) -> None:
+    """A server may learn of its removal at its start, before it has taken over its replicas."""
+    if is_removed(core):
+        await stop_replicas(replicas, node_id)

@@ -1,0 +1,14 @@
+"""Start mode `single-node`: one process that leads alone, with a log of its own."""
+
+from __future__ import annotations
+
+from zlayer_native.node.cluster.core import CoreCluster
+from zlayer_native.node.cluster.modes.peer_node import start_peer_node
+from zlayer_native.node.config import Config
+
+_NODE_ID = 1
+
+
+async def start_single_node(config: Config) -> CoreCluster:
+    """Start the node; raises as `Cluster.open`."""
+    return await start_peer_node(config, "single-node", _NODE_ID)

@@ -1,0 +1,107 @@
+"""Start mode `static`: nodes of a fixed list, without a vote; the lowest healthy one leads."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from collections.abc import AsyncIterator
+from typing import NoReturn, cast
+
+from zlayer_native._bridge.lease import AdaptiveTtlConfig
+from zlayer_native.client.coordination.election import Leadership
+from zlayer_native.client.coordination.kv import KV
+from zlayer_native.client.coordination.lock import Duration, Lock
+from zlayer_native.errors import NotSupported
+from zlayer_native.model.generated.server_options import StaticOptions
+from zlayer_native.node.cluster.core import CoreCluster
+from zlayer_native.node.cluster.modes.peer_node import start_peer_node
+from zlayer_native.node.cluster.modes.static_api import StaticApi
+from zlayer_native.node.config import Config, Static, StaticPeer
+
+#: Hexadecimal digits of the hash of the list of nodes. Chosen: it tells mistakes, not attackers.
+_HASH_DIGITS = 16
+
+
+class StaticCluster(CoreCluster):
+    """A running node of mode `static`. What needs a vote is refused by name."""
+
+    def lock(self, name: str, ttl: Duration = 30, wait: Duration | None = None) -> Lock:
+        """Refuse: two parts of a cut network would each grant it."""
+        _refuse("locks")
+
+    def elect(self, name: str, ttl: Duration = 15) -> AsyncIterator[Leadership]:
+        """Refuse: two parts of a cut network would each have a winner."""
+        _refuse("elections")
+
+
+class _Missing:
+    """Stands in for a part that the mode does not have: every use of it is refused."""
+
+    def __init__(self, what: str) -> None:
+        self._what = what
+
+    def __getattr__(self, name: str) -> NoReturn:
+        _refuse(self._what)
+
+
+def _refuse(what: str) -> NoReturn:
+    raise NotSupported(f"mode static has no {what}, because they need consensus: use mode raft")
+
+
+async def start_static(
+    config: Config, cluster: Static, api: StaticApi | None = None
+) -> CoreCluster:
+    """Start one of the nodes; raises as `Cluster.open`."""
+    options = static_options(config, cluster)
+    if api is not None:
+        options["listen"] = api.listen or options["listen"]
+        options["api_socket"] = api.socket
+        options["secret_hash"] = api.secret_hash
+    started = await start_peer_node(
+        config,
+        cluster.mode,
+        cluster.node_id,
+        static=options,
+        ttl=lease_times(cluster),
+        kind=StaticCluster,
+    )
+    started.values = cast("KV", _Missing("values"))
+    return started
+
+
+def static_options(config: Config, cluster: Static) -> StaticOptions:
+    """Return `zlayer_node::StaticOptions` as a dict."""
+    own = next(peer for peer in cluster.peers if peer.id == cluster.node_id)
+    return {
+        "listen": own.api_addr,
+        "name": config.name or f"node-{own.id}",
+        "peers": [
+            {"id": peer.id, "api_addr": peer.api_addr, "labels": dict(peer.labels)}
+            for peer in cluster.peers
+        ],
+        "peers_hash": peers_hash(cluster.peers),
+        "interval_ms": cluster.heartbeat_interval * 1000,
+        "threshold_ms": cluster.failure_threshold * 1000,
+        "act_with": cluster.quorum,
+    }
+
+
+def peers_hash(peers: tuple[StaticPeer, ...]) -> str:
+    """Return a hash of what the configuration says of all nodes, in whatever order."""
+    listed = sorted(
+        (peer.id, peer.api_addr, peer.os, sorted(peer.labels.items())) for peer in peers
+    )
+    text = json.dumps(listed, separators=(",", ":"))
+    return hashlib.sha256(text.encode()).hexdigest()[:_HASH_DIGITS]
+
+
+def lease_times(cluster: Static) -> AdaptiveTtlConfig:
+    """Return TTL and grace of a node's lease: together they are the failure threshold."""
+    threshold = cluster.failure_threshold
+    grace = threshold // 3
+    return AdaptiveTtlConfig(
+        min_ttl_secs=threshold - grace,
+        max_ttl_secs=threshold - grace,
+        grace_secs=grace,
+        failover_ttl_secs=threshold,
+    )

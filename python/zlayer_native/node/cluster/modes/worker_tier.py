@@ -1,0 +1,122 @@
+"""Start a server of a worker tier: core, enrolment, and rotation of its certificates.
+
+Each part starts after what it needs, so that nothing is reachable too early; they stop in reverse.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable
+from typing import cast
+
+from zlayer_native._bridge.server import Server
+from zlayer_native.model.generated.server_options import MemberOptions, RaftOptions, ServerLimits
+from zlayer_native.node.cluster import server_runtime
+from zlayer_native.node.cluster.bootstrap import (
+    announce_address,
+    bootstrap_single,
+    raft_options,
+    reachable,
+)
+from zlayer_native.node.cluster.ca_rotation import follow_ca_rotation
+from zlayer_native.node.cluster.core import CoreCluster
+from zlayer_native.node.cluster.port_identity import PortIdentity
+from zlayer_native.node.cluster.replica_material import serve_replica_material
+from zlayer_native.node.config import Config, WorkerTierServer
+from zlayer_native.node.enroll.control_state import CoreControlState
+from zlayer_native.node.enroll.joined_server import JoinedServer
+from zlayer_native.node.enroll.serve import serve as serve_enrollment
+from zlayer_native.node.enroll.service import EnrollmentService, LeaseTerms
+from zlayer_native.node.identity.server_certificates import ServerCertificates
+from zlayer_native.system.files import private_files as files
+
+#: Seconds for closing the sessions in order and flushing the log.
+_STOP_SECS = 5.0
+
+
+async def start_worker_tier(
+    config: Config, cluster: WorkerTierServer, *, api_addr: str | None = None
+) -> CoreCluster:
+    """Start a server; it answers workers when this returns.
+
+    Args:
+        config: the whole configuration.
+        cluster: its `cluster` block.
+        api_addr: `host:port` of its HTTP API, where that is not as `peers` says.
+
+    Raises:
+        IdentityError: the CA's files, or the data directory, can't be used.
+        CoreError: the worker port or the control log can't be used.
+        NoLeader: it is alone and does not lead after some seconds.
+    """
+    files.make_private_dir(config.data_dir)
+    folder = cluster.worker_ca_dir
+    authority = await server_runtime.open_authority(folder, len(cluster.peers), config.ca)
+    certificates = ServerCertificates(authority, cluster.worker_ca_dir, cluster.node_id)
+    raft: RaftOptions = {
+        **raft_options(cluster, api_addr),
+        "worker_addr": str(cluster.worker_advertise or reachable(cluster.worker_grpc_addr)),
+    }
+    async with contextlib.AsyncExitStack() as exits:
+        core = await server_runtime.start_core(
+            {
+                **server_runtime.core_options(
+                    config,
+                    cluster.node_id,
+                    authority,
+                    certificates,
+                    cluster.adaptive_ttl_config(),
+                    listen=cluster.worker_grpc_addr,
+                ),
+                "limits": cast("ServerLimits", cluster.worker_limits.model_dump()),
+                "raft": raft,
+                "dns": config.dns.bind,
+                "node_retention_ms": cluster.node_retention * 1000,
+            }
+        )
+        exits.push_async_callback(core.stop, _STOP_SECS)
+        server_runtime.use_cluster_clock(core, authority)
+        own: MemberOptions = {
+            "id": cluster.node_id,
+            "raft_addr": raft["advertise"] or core.raft_address or "",
+            "api_addr": raft["api_addr"],
+        }
+        if not raft["members"] and JoinedServer.read(cluster.worker_ca_dir) is None:
+            await bootstrap_single(core, own)
+        service = EnrollmentService(
+            authority,
+            CoreControlState(core),
+            _lease_terms(core, cluster),
+            now=core.cluster_time_s,
+            raft_addresses=lambda: [item["raft_addr"] for item in core.members()["items"]],
+        )
+        ports = PortIdentity(core, authority, certificates)
+        socket = server_runtime.join_socket(config.data_dir)
+        enrollment = await serve_enrollment(socket, service, certificates.join)
+        exits.push_async_callback(enrollment.stop)
+        await exits.enter_async_context(
+            server_runtime.background_tasks(
+                server_runtime.rotate_certificates(ports),
+                serve_replica_material(core, authority),
+                follow_ca_rotation(core, authority, cluster.worker_ca_dir, ports, cluster.node_id),
+                announce_address(core, own),
+            )
+        )
+        return CoreCluster(
+            "worker-tier",
+            cluster.node_id,
+            core,
+            exits.pop_all(),
+            authority,
+            certificates,
+            extra_metrics=service.metrics,
+        )
+
+
+def _lease_terms(core: Server, cluster: WorkerTierServer) -> Callable[[], LeaseTerms]:
+    ttl = cluster.adaptive_ttl_config()
+
+    def terms() -> LeaseTerms:
+        return LeaseTerms(ttl.compute_ttl(core.node_count() + 1), cluster.heartbeat_grace)
+
+    return terms

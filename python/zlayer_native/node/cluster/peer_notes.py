@@ -1,0 +1,82 @@
+"""What to tell an operator when `cluster.peers` differs from the members, or between nodes."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from zlayer_native.model.generated.admin import MembersView
+from zlayer_native.node.config import ClusterMode, Raft, RaftPeer, WorkerTierServer
+
+
+def listed_servers(cluster: ClusterMode) -> Sequence[RaftPeer]:
+    """Return the peers of a configuration that is meant to name all Raft members; else none."""
+    # In a worker tier, a server that joins with a token lists only itself.
+    if isinstance(cluster, Raft) or (
+        isinstance(cluster, WorkerTierServer) and len(cluster.peers) > 1
+    ):
+        return cluster.peers
+    return ()
+
+
+def peer_notes(members: MembersView, listed: Sequence[RaftPeer]) -> list[str]:
+    """Return a line for each difference, with what to do about it.
+
+    Args:
+        members: as the core knows them.
+        listed: as `listed_servers` returns them.
+    """
+    return [*_of_raft(members, listed), *_of_static(members)]
+
+
+def _of_raft(members: MembersView, listed: Sequence[RaftPeer]) -> list[str]:
+    ids = {item["id"] for item in members["items"]}
+    if not listed or not ids:
+        return []
+    known = ids | {each["id"] for each in members.get("joining") or ()}
+    retired = members.get("retired", [])
+    notes = [_of_stranger(peer, retired) for peer in listed if peer.id not in known]
+    return notes + [
+        f"server {each} is a member, but not in cluster.peers: list it there before the next start,"
+        f" or run `zlayerd raft remove {each}`"
+        for each in sorted(ids - {peer.id for peer in listed})
+    ]
+
+
+def _of_stranger(peer: RaftPeer, retired: Sequence[int]) -> str:
+    start = f"cluster.peers lists server {peer.id}, which is not a member"
+    if peer.id in retired:
+        return (
+            f"{start} and never can be again: take it out of the list, and do not start it."
+            f" A new server needs an unused id above {max(retired)}"
+        )
+    # After a restore as a new cluster, the old servers would bring the old cluster back.
+    return (
+        f"{start}: take it out of the list. If it is a new server, which has no log of an earlier"
+        f" cluster, run `zlayerd raft add {peer.id} --raft {peer.raft_addr} --api {peer.api_addr}`"
+        " once it is up"
+    )
+
+
+def _of_static(members: MembersView) -> list[str]:
+    lists = members.get("peer_lists")
+    if not lists:
+        return []
+    if lists["excluded_by"]:
+        return [
+            f"this node is not in cluster.peers of {_nodes(lists['excluded_by'])}, so it runs no"
+            " replicas and does not lead: list it there, or stop it"
+        ]
+    if lists["too_different"]:
+        return [
+            f"cluster.peers of {_nodes(lists['too_different'])} differs by more than one node, or"
+            " is that of an earlier release: this node changes nothing as the leader until the"
+            " lists agree"
+        ]
+    return [
+        f"cluster.peers differs on {_nodes(lists['different'])}: restart every node with the same"
+        " list"
+    ]
+
+
+def _nodes(ids: Sequence[int]) -> str:
+    return f"node{'s' if len(ids) > 1 else ''} {', '.join(map(str, ids))}"

@@ -1,0 +1,44 @@
+"""The certificates that a server's ports show, and the CAs that they trust."""
+
+from __future__ import annotations
+
+import threading
+
+from zlayer_native._bridge.server import Server
+from zlayer_native.node.identity.authority import Authority
+from zlayer_native.node.identity.server_certificates import ServerCertificates
+from zlayer_native.system.log import get_logger
+
+_log = get_logger("zlayer_native.cluster.port_identity")
+
+
+class PortIdentity:
+    """Hands the certificates in use to a running core. For any thread."""
+
+    def __init__(
+        self, core: Server, authority: Authority, certificates: ServerCertificates
+    ) -> None:
+        self._core = core
+        self._authority = authority
+        self._certificates = certificates
+        self._lock = threading.Lock()
+        self._current = (certificates.server(), authority.ca_pem)
+
+    def refresh(self) -> None:
+        """Replace what is due, and what another CA has signed.
+
+        Raises:
+            IdentityError: a certificate can't be issued or written.
+            CoreStopped: the core has ended.
+        """
+        with self._lock:
+            # Also used at each handshake; replaced here, too, on the disk.
+            self._certificates.join()
+            wanted = (self._certificates.server(), self._authority.ca_pem)
+            if wanted == self._current:
+                return
+            pair, ca_pem = wanted
+            self._core.set_identity(pair.cert_pem, pair.key_pem, ca_pem)
+            if pair is not self._current[0]:
+                _log.info("the server has a new certificate", not_after=str(pair.not_after))
+            self._current = wanted

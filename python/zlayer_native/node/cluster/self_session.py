@@ -1,0 +1,227 @@
+"""The session that a server without workers keeps with its own port, so that it is a node itself.
+
+It has a worker's certificate for the server's own id, and is alive as long as the leader hears of
+it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import secrets
+from collections.abc import Awaitable, Callable
+from pathlib import Path
+
+from zlayer_native._bridge.server import Server
+from zlayer_native._bridge.session import Session
+from zlayer_native._bridge.version import VERSION
+from zlayer_native.errors import PASSING, IdentityError, NodeNotFound, RemovedFromCluster
+from zlayer_native.node.enroll.profile import inventory
+from zlayer_native.node.identity import profiles
+from zlayer_native.node.identity.authority import Authority
+from zlayer_native.node.identity.keypair import KeyPair
+from zlayer_native.node.identity.keys import new_key
+from zlayer_native.replicas.containers.support import find_support
+from zlayer_native.replicas.guarded.guard_driver import GuardDriver
+from zlayer_native.replicas.process_runner import process_runner
+from zlayer_native.replicas.runner import ServiceRunner
+from zlayer_native.replicas.settings import ServiceSettings
+from zlayer_native.system.log import get_logger
+from zlayer_native.system.machine.gpus import find_gpus
+from zlayer_native.system.supervision import restarted, start
+
+_LEAVE_SECS = 1.0
+_RETRY_SECS = 0.1
+#: Seconds between two looks at the certificate's age.
+_LOOK_SECS = 60.0
+#: Seconds between two looks whether this node is still a member.
+_MEMBERSHIP_SECS = 1.0
+
+_log = get_logger("zlayer_native.cluster.self_session")
+
+
+@restarted("own session")
+async def run_self_session(
+    core: Server,
+    authority: Authority,
+    node_id: int,
+    name: str,
+    services: ServiceSettings | None,
+    folder: Path,
+    keeps_replicas: Callable[[], bool],
+) -> None:
+    """Join as a node once there is a leader, and keep a session until cancelled.
+
+    Args:
+        core: the running core of this server.
+        authority: signs the session's certificate.
+        node_id: id of this server.
+        name: name of the node, for people.
+        services: how this node runs services; None runs none.
+        folder: of the replicas' guard, in the data folder.
+        keeps_replicas: asked at the end: whether the replicas run on for the next process, which
+            follows soon; there is no goodbye then.
+    """
+    if not await _join(core, node_id, name):
+        await stop_replicas(folder, node_id)
+        return
+    while not is_removed(core):
+        await _keep_session(core, authority, node_id, services, folder, keeps_replicas)
+        while _is_excluded(core):  # noqa: ASYNC110 - no event tells of it
+            await asyncio.sleep(_MEMBERSHIP_SECS)
+
+
+def is_removed(core: Server) -> bool:
+    """Whether the core has ended because this server was removed from its cluster."""
+    return core.failed.done() and isinstance(core.failed.result(), RemovedFromCluster)
+
+
+async def stop_replicas(folder: Path, node_id: int) -> None:
+    """Stop the replicas that an earlier session or process has left running."""
+    driver = GuardDriver(folder, node_id, data_dir=folder.parent)
+    await driver.stop_all()
+    await driver.close()
+
+
+async def _join(core: Server, node_id: int, name: str) -> bool:
+    """Record this server as a node; return False if that node was removed."""
+    while True:
+        try:
+            await core.propose({"type": "join_peer", "id": node_id, "name": name, "labels": {}})
+        except PASSING:
+            await asyncio.sleep(_RETRY_SECS)
+        except NodeNotFound:
+            _log.error(
+                f"node {node_id} was removed, so this server runs no replicas: remove it with"
+                f" `zlayerd raft remove {node_id}`, and add the machine under a new id"
+            )
+            return False
+        else:
+            return True
+
+
+def _is_excluded(core: Server) -> bool:
+    """Whether another node of mode `static` does not list this one."""
+    lists = None if core.failed.done() else core.members().get("peer_lists")
+    return bool(lists and lists["excluded_by"])
+
+
+def _is_outside(core: Server) -> bool:
+    """Whether the cluster runs this node's replicas elsewhere, without waiting for it."""
+    return is_removed(core) or _is_excluded(core)
+
+
+async def _wait_outside(core: Server) -> None:
+    while not _is_outside(core):  # noqa: ASYNC110 - no event tells of it
+        await asyncio.sleep(_MEMBERSHIP_SECS)
+
+
+async def _keep_session(
+    core: Server,
+    authority: Authority,
+    node_id: int,
+    services: ServiceSettings | None,
+    folder: Path,
+    keeps_replicas: Callable[[], bool],
+) -> None:
+    """Keep a session and run its replicas, until this node is outside the cluster."""
+    pair = await _first_certificate(authority, node_id, asyncio.sleep)
+    gpus = {} if services is None else await find_gpus()
+    containers = "no_crun" if services is None else await find_support(folder.parent)
+    session = Session.start(
+        {
+            "cluster_id": authority.cluster_id,
+            "servers": [core.address],
+            "node_id": node_id,
+            "certificate_pem": pair.cert_pem,
+            "key_pem": pair.key_pem,
+            "ca_pem": authority.ca_pem,
+            "incarnation": secrets.randbits(63) | 1,
+            "version": VERSION,
+            "inventory": None
+            if services is None
+            else inventory(services.ports, gpus, address=services.advertise, containers=containers),
+        }
+    )
+    # Also when this is cancelled again while it ends, as by an event loop that closes.
+    async with contextlib.AsyncExitStack() as exits:
+        exits.callback(session.stop)
+        runner = process_runner(
+            session, folder, node_id, gpus, data_dir=folder.parent, services=services
+        )
+        exits.push_async_callback(runner.close)
+        works = [_handle_events(session, runner), _renew(session, authority, node_id, pair)]
+        if services is not None:
+            works.append(runner.run())
+        tasks = [start(work) for work in (*works, _wait_outside(core))]
+        try:
+            ended, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+            for task in ended:
+                task.result()
+        finally:
+            for task in tasks:
+                task.cancel()
+            await asyncio.wait(tasks)
+            is_outside = _is_outside(core)
+            if keeps_replicas() and not is_outside:
+                await runner.announce_restart()
+            else:
+                await runner.stop(0.0 if services is None or is_outside else services.stop_secs)
+                await session.leave(_LEAVE_SECS)
+
+
+async def _handle_events(session: Session, runner: ServiceRunner) -> None:
+    while True:
+        event = await session.next_event()
+        if event["type"] == "assignments":
+            runner.wake()
+        runner.take(event)
+        _log.debug("own session", **{key: value for key, value in event.items() if key != "event"})
+
+
+async def _first_certificate(
+    authority: Authority, node_id: int, sleep: Callable[[float], Awaitable[None]]
+) -> KeyPair:
+    """Return the session's first certificate; waits while none can be signed."""
+    while True:
+        try:
+            return _new_certificate(authority, node_id)
+        except IdentityError as error:
+            _log.warning("can't issue a certificate for this server's own session", why=str(error))
+            await sleep(_LOOK_SECS)
+
+
+async def _renew(
+    session: Session,
+    authority: Authority,
+    node_id: int,
+    pair: KeyPair,
+    sleep: Callable[[float], Awaitable[None]] = asyncio.sleep,
+) -> None:
+    """Replace the certificate at half of its life, and when a wrong clock has made it.
+
+    The clock is looked at each minute: timers stand still while the machine is suspended.
+    """
+    while True:
+        await sleep(_LOOK_SECS)
+        if pair.not_before <= authority.now() < pair.renew_at:
+            continue
+        try:
+            pair = _new_certificate(authority, node_id)
+        except IdentityError as error:
+            _log.warning(
+                "the certificate of this server's own session can't be renewed", why=str(error)
+            )
+        else:
+            session.set_identity(pair.cert_pem, pair.key_pem, authority.ca_pem)
+
+
+def _new_certificate(authority: Authority, node_id: int) -> KeyPair:
+    key = new_key()
+    certificate = authority.sign_worker(
+        node_id,
+        key.public_key(),
+        serial=profiles.new_serial(),
+        not_after=authority.worker_not_after(),
+    )
+    return KeyPair.of(key, certificate)

@@ -1,0 +1,221 @@
+"""Parts of every server of a cluster: its authority, its certificates, its core."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import resource
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from zlayer_native._bridge.server import Server
+from zlayer_native._bridge.version import COMMIT
+from zlayer_native.errors import CoreError, CoreStopped, IdentityError, ZLayerError
+from zlayer_native.model.generated.server_options import ServerOptions
+from zlayer_native.node.cluster.port_identity import PortIdentity
+from zlayer_native.node.identity.authority import Authority
+from zlayer_native.node.identity.authority_files import CA_KEY, is_there, read_whole
+from zlayer_native.node.identity.keys import is_sealed
+from zlayer_native.node.identity.passphrase import Passphrase, read_passphrase
+from zlayer_native.node.identity.profiles import CA_LIFE
+from zlayer_native.node.identity.server_certificates import ServerCertificates, check_files
+from zlayer_native.node.identity.validity import BACKDATE
+from zlayer_native.system.files import modes
+from zlayer_native.system.files import private_files as files
+from zlayer_native.system.log import get_logger
+from zlayer_native.system.supervision import background_tasks, restarted
+
+if TYPE_CHECKING:
+    from zlayer_native._bridge.lease import AdaptiveTtlConfig
+    from zlayer_native.node.config import CaConfig, Config
+
+#: Seconds between two checks of the server certificate; it is replaced at half of its life, and
+#: when it begins in the future. Chosen: a clock that is right again is noticed soon.
+_CERTIFICATE_CHECK_SECS = 5.0
+#: Open files of a server: the worker port's connections, and as many more as its other parts take.
+_OPEN_FILES = 22_000
+
+__all__ = [
+    "background_tasks",
+    "check_authority",
+    "core_options",
+    "join_socket",
+    "open_authority",
+    "raise_open_files_limit",
+    "rotate_certificates",
+    "start_core",
+]
+
+_log = get_logger("zlayer_native.cluster.server_runtime")
+
+
+async def open_authority(folder: Path, servers: int, ca: CaConfig) -> Authority:
+    """Open the cluster's CA, or make it at the first start of a server that is alone.
+
+    Args:
+        folder: directory of the CA's files.
+        servers: number of servers that the configuration lists.
+        ca: whether and how the CA's keys are sealed there.
+
+    Raises:
+        IdentityError: the CA can't be used, or one of several servers has none: each would make
+            its own, and none would trust another.
+    """
+    _check_shared(folder, servers)
+    modes.tighten(folder)
+    passphrase = await asyncio.to_thread(read_passphrase, ca)  # Perhaps from another machine.
+    authority = Authority.open_or_create(folder, passphrase=passphrase)
+    if authority.seal(folder):
+        _log.info("encrypted the CA's keys; older copies of the folder hold them in plaintext")
+    # Its validity is backdated, so only the end shows when it was made.
+    made = authority.certificates[0].not_valid_after_utc - CA_LIFE
+    if made - datetime.now(UTC) > BACKDATE:
+        _log.warning(
+            "the CA was made in the future: a clock was ahead then, or this one is behind now",
+            made=f"{made:%F %T} UTC",
+            hint="if this machine's clock is wrong, set it; otherwise the CA is valid as it is",
+        )
+    return authority
+
+
+def check_authority(
+    folder: Path, servers: int, node_id: int, passphrase: Passphrase | None
+) -> None:
+    """Check what `open_authority` and the server's certificates need; change nothing.
+
+    Sealed keys are not opened without a passphrase: systemd may hand it to the service alone.
+
+    Raises:
+        IdentityError: as `open_authority`, or a certificate's file can't be used.
+    """
+    _check_shared(folder, servers)
+    files.check_usable_dir(folder)
+    if is_there(folder) and (passphrase or not is_sealed(read_whole(folder)[CA_KEY])):
+        Authority.open(folder, passphrase=passphrase)
+    check_files(folder, node_id)
+
+
+def _check_shared(folder: Path, servers: int) -> None:
+    if servers > 1 and not is_there(folder):
+        raise IdentityError(
+            f"{folder} holds no CA, and all servers of a cluster must share the same one: run"
+            " `zlayerd init --save-keys FILE` on one of them, and `zlayerd init --keys FILE` on"
+            " the others, each with its -c or --data-dir"
+        )
+
+
+def core_options(
+    config: Config,
+    node_id: int,
+    authority: Authority,
+    certificates: ServerCertificates,
+    ttl: AdaptiveTtlConfig,
+    *,
+    listen: str,
+) -> ServerOptions:
+    """Return `zlayer_node::ServerOptions` as a dict, without what only some modes have.
+
+    Args:
+        config: the whole configuration.
+        node_id: id of this server.
+        authority: the cluster's CA.
+        certificates: certificates of this server.
+        ttl: how long nodes may stay silent.
+        listen: `host:port` of the worker port.
+    """
+    data_dir, artifacts = config.data_dir, config.artifacts
+    files.make_private_dir(data_dir)
+    files.make_private_dir(join_socket(data_dir).parent)
+    pair = certificates.server()
+    return {
+        "cluster_id": authority.cluster_id,
+        "node_id": node_id,
+        # Only a name that was set: servers that share a host would all have the default one.
+        "name": config.name if "name" in config.model_fields_set else "",
+        "commit": COMMIT,
+        "listen": listen,
+        "join_socket": str(join_socket(data_dir)),
+        "control_dir": str(data_dir / "control"),
+        "certificate_pem": pair.cert_pem,
+        "key_pem": pair.key_pem,
+        "ca_pem": authority.ca_pem,
+        "artifacts": {
+            "bytes_max": artifacts.max_size,
+            "outputs_bytes_max": artifacts.max_outputs_per_job,
+            "keep_unused_ms": artifacts.keep_unused * 1000,
+        },
+        "ttl": {
+            "min_ttl_secs": ttl.min_ttl_secs,
+            "max_ttl_secs": ttl.max_ttl_secs,
+            "grace_secs": ttl.grace_secs,
+            "max_heartbeats_per_second": ttl.max_heartbeats_per_second,
+            "failover_ttl_secs": ttl.failover_ttl_secs,
+        },
+    }
+
+
+async def start_core(options: ServerOptions) -> Server:
+    """Start the core; a note names the setting where the port for the other servers is taken.
+
+    Raises:
+        CoreError: as `Server.start`.
+    """
+    try:
+        return await Server.start(options)
+    except CoreError as error:
+        raft = options.get("raft")
+        listen = raft["listen"] if raft else ""
+        if listen and listen in str(error):
+            error.add_note(
+                "hint: that is the port for the other servers; choose another one with --raft, or"
+                " cluster.raft_bind"
+            )
+        static = options.get("static_cluster")
+        if static and static["listen"] in str(error):
+            error.add_note(
+                "hint: that is the api_addr of this node in cluster.peers, where the others probe"
+                " it; it must be a free port at an address of this machine"
+            )
+        raise
+
+
+def use_cluster_clock(core: Server, authority: Authority) -> None:
+    """Issue certificates by the cluster's time, whatever this machine's clock says."""
+    authority.use_cluster_clock(lambda: datetime.fromtimestamp(core.cluster_time_s(), UTC))
+
+
+def join_socket(data_dir: Path) -> Path:
+    """Return the path of the Unix socket on which the Enrollment service listens."""
+    return data_dir / "run" / "join.sock"
+
+
+@restarted("certificates of the ports")
+async def rotate_certificates(ports: PortIdentity) -> None:
+    """Give the ports a new certificate at half of the old one's life, until cancelled."""
+    while True:
+        await asyncio.sleep(_CERTIFICATE_CHECK_SECS)
+        try:
+            ports.refresh()
+        except CoreStopped:
+            return
+        except ZLayerError as error:
+            _log.error("the server's certificate can't be renewed", why=str(error))
+
+
+def raise_open_files_limit() -> None:
+    """Raise the soft limit of open files to the hard one, and warn if that is not enough.
+
+    Each worker takes one.
+    """
+    _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
+    with contextlib.suppress(ValueError, OSError):  # What the kernel does not take stays as it is.
+        resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
+    limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
+    if limit != resource.RLIM_INFINITY and limit < _OPEN_FILES:
+        _log.warning(
+            "few files can be open at once, and workers beyond that limit are refused; raise the "
+            "hard limit with LimitNOFILE= in the unit or `ulimit -Hn`",
+            limit=limit,
+            wanted=_OPEN_FILES,
+        )

@@ -1,0 +1,132 @@
+"""Advice on settings that work now and cause trouble later: never an error, with a figure."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+
+from zlayer_native.model.reporting import registry
+from zlayer_native.model.reporting.origins import DEFAULT, Origin, Path, dotted, look_up
+from zlayer_native.model.reporting.problems import Advice, is_null
+from zlayer_native.node.config.cluster_mode import ClusterMode
+from zlayer_native.node.config.document import Config
+from zlayer_native.node.config.raft import VOTERS_ADVISED_MAX, Raft
+from zlayer_native.node.config.static import Static
+from zlayer_native.node.config.worker_tier import WorkerTier, WorkerTierServer
+
+#: Seconds that a worker waits for an ack before it repeats the beat over a new connection.
+_ACK_TIMEOUT_SECS = 2
+
+
+def advise(config: Config, origin_of: Callable[[Path], Origin] = lambda _: DEFAULT) -> list[Advice]:
+    """Return the advice for a configuration.
+
+    Args:
+        config: a valid configuration.
+        origin_of: returns the origin of a value, as `Resolved.origin_of`.
+    """
+    found = [(("cluster", key), text) for key, text in _cluster(config.cluster)]
+    return [Advice(dotted(path), text, origin_of(path)) for path, text in found]
+
+
+def advise_ignored(
+    cluster: ClusterMode, written: object, origin_of: Callable[[Path], Origin]
+) -> list[Advice]:
+    """Return one piece of advice for each value that is ignored, since another role has it.
+
+    Args:
+        cluster: a valid `cluster` block.
+        written: the block as it was written, in plain data.
+        origin_of: returns the origin of a value.
+    """
+    found: list[Advice] = []
+    for key in sorted(registry.ignored_keys(type(cluster))):
+        value = look_up(written, (key,))
+        if is_null(value) or (isinstance(value, list | dict) and not value):
+            continue
+        path: Path = ("cluster", key)
+        text = f"ignored, it belongs to {registry.owners(key, of_mode=type(cluster))}"
+        found.append(Advice(dotted(path), text, origin_of(path)))
+    return found
+
+
+def failover_limit(cluster: WorkerTier) -> tuple[int, int] | None:
+    """Return the fleet from which on `failover_heartbeat_ttl` is too short for a worker's lease.
+
+    Returns the smallest number of workers with `compute_ttl(n) + heartbeat_grace` above it, and
+    that sum in seconds; None when no fleet is so large. Not asked of the core, which need not be
+    loaded to read a configuration.
+    """
+    longest = cluster.failover_heartbeat_ttl - cluster.heartbeat_grace
+    rate, grace = cluster.max_heartbeats_per_second, cluster.heartbeat_grace
+    if cluster.heartbeat_max_ttl <= longest:
+        return None
+    if rate == 0:
+        return 1, cluster.heartbeat_max_ttl + grace
+    if cluster.heartbeat_min_ttl > longest:
+        return 1, cluster.heartbeat_min_ttl + grace
+    return longest * rate + 1, longest + 1 + grace
+
+
+def _cluster(cluster: ClusterMode) -> Iterator[tuple[str, str]]:
+    """Yield each piece of advice after its key in the block."""
+    if isinstance(cluster, Raft | WorkerTierServer):
+        yield from _voters(len(cluster.peers))
+    if isinstance(cluster, WorkerTierServer):
+        yield from _leases(cluster)
+    if isinstance(cluster, Static):
+        yield from _probes(cluster)
+
+
+def _voters(count: int) -> Iterator[tuple[str, str]]:
+    if count > VOTERS_ADVISED_MAX:
+        yield (
+            "peers",
+            f"{count} voters make every write wait for {count // 2 + 1} disks, and no server can be"
+            f" added to them: use at most {VOTERS_ADVISED_MAX}",
+        )
+    if count % 2 == 0:
+        lost = count // 2 - 1
+        yield (
+            "peers",
+            f"{count} voters survive the loss of {lost}, as {count - 1} do: use an odd number",
+        )
+
+
+def _leases(cluster: WorkerTierServer) -> Iterator[tuple[str, str]]:
+    limit = failover_limit(cluster)
+    if limit is not None:
+        workers, held = limit
+        count = "1 worker" if workers == 1 else f"{workers:,} workers"
+        yield (
+            "failover_heartbeat_ttl",
+            f"{cluster.failover_heartbeat_ttl} s is too short from {count} on: each may hold its "
+            f"lease for {held} s (TTL and grace), and a new leader will wait that long instead",
+        )
+    if cluster.max_heartbeats_per_second == 0:
+        silent = cluster.heartbeat_max_ttl + cluster.heartbeat_grace
+        yield (
+            "max_heartbeats_per_second",
+            f"0 gives every worker the longest TTL: a silent one is noticed after {silent} s",
+        )
+    if cluster.heartbeat_grace <= _ACK_TIMEOUT_SECS:
+        yield (
+            "heartbeat_grace",
+            f"{cluster.heartbeat_grace} s: a beat whose ack is lost is repeated after"
+            f" {_ACK_TIMEOUT_SECS} s, which is too late for its lease",
+        )
+
+
+def _probes(cluster: Static) -> Iterator[tuple[str, str]]:
+    count = len(cluster.peers)
+    if count > 1 and count % 2 == 0 and cluster.quorum <= count // 2:
+        yield (
+            "peers",
+            f"{count} nodes can be partitioned into equal halves, each with a leader of its own: "
+            "use an odd number, act_with: majority, or mode raft",
+        )
+    if cluster.failure_threshold < 2 * cluster.heartbeat_interval:
+        yield (
+            "failure_threshold",
+            f"{cluster.failure_threshold} s: one lost probe makes a healthy peer fail; use at least"
+            f" {2 * cluster.heartbeat_interval} s",
+        )

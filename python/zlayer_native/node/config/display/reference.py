@@ -1,0 +1,122 @@
+"""Reference of the configuration: every key of every mode, as the models declare it."""
+
+from __future__ import annotations
+
+import typing
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+from pydantic import BaseModel
+from pydantic.fields import FieldInfo
+
+from zlayer_native.model.reporting import registry
+from zlayer_native.model.scalars.labels import LABELS_MAX, Labels
+from zlayer_native.model.validation.fields import Items, Takes
+from zlayer_native.node.config import load as _modes  # noqa: F401 - imports every mode.
+from zlayer_native.node.config.display.docstrings import attributes
+from zlayer_native.node.config.display.plain import Data, to_data
+from zlayer_native.node.config.document import Config
+from zlayer_native.node.config.environment import PREFIX
+from zlayer_native.node.config.since import SINCE
+
+
+@dataclass(frozen=True)
+class Key:
+    """A key of the configuration.
+
+    Attributes:
+        key: dotted name; `[]` stands for an item of a list.
+        modes: the modes that have it, as `worker-tier/server`; all where there is none.
+        kind: what kind of value it takes, such as `duration`.
+        values: which of them: a range, a form, or the words.
+        required: whether it has no default.
+        default: the value where nothing is set, in angle brackets where it depends on the machine.
+        since: the version that it came with.
+        variable: the environment variable that sets it; empty within lists.
+        text: what it does.
+    """
+
+    key: str
+    modes: tuple[str, ...]
+    kind: str
+    values: str
+    required: bool
+    default: Data
+    since: str
+    variable: str
+    text: str
+
+
+def reference() -> list[Key]:
+    """Return every key in the order of the document; one that differs by mode is there for each."""
+    found: dict[tuple[object, ...], Key] = {}
+    for key in _keys(Config, ""):
+        # What it means is part of it: the peers of two modes are different things.
+        same = (key.key, key.kind, key.values, repr(key.default), key.text)
+        before = found.get(same)
+        modes = (*before.modes, *key.modes) if before else key.modes
+        found[same] = Key(**{**vars(before or key), "modes": modes})
+    # The keys of an item belong below their list, also those that another mode has.
+    order = list(dict.fromkeys(_list_of(key) for key in found.values()))
+    return sorted(found.values(), key=lambda key: order.index(_list_of(key)))
+
+
+def _list_of(key: Key) -> str:
+    return key.key.partition("[]")[0]
+
+
+def _keys(model: type[BaseModel], above: str, mode: tuple[str, ...] = ()) -> Iterator[Key]:
+    texts = attributes(model)
+    for name, field in model.model_fields.items():
+        dotted = f"{above}{name}"
+        if registry.is_union(field.annotation):
+            for (title, role), cls in registry.modes().items():
+                yield from _keys(cls, f"{dotted}.", (f"{title}/{role}" if role else title,))
+        elif registry.is_block(field.annotation):
+            yield from _keys(field.annotation, f"{dotted}.", mode)
+        else:
+            yield _key(dotted, field, mode, texts.get(name, ""))
+            if registry.is_block(item := _item(field.annotation)):
+                yield from _keys(item, f"{dotted}[].", mode)
+
+
+def _key(dotted: str, field: FieldInfo, mode: tuple[str, ...], text: str) -> Key:
+    kind, values = _type(field)
+    required, default = field.is_required(), _default(field)
+    if dotted == "cluster.mode":
+        values, default = ", ".join(registry.MODE_NAMES), registry.DEFAULT_MODE
+        text, mode = "What kind of cluster this process is part of.", ()
+    elif dotted == "cluster.role":
+        values, default, required = ", ".join(registry.ROLE_NAMES), None, True
+    in_list = "[]" in dotted
+    variable = "" if in_list else PREFIX + dotted.replace(".", "__").upper()
+    return Key(dotted, mode, kind, values, required, default, SINCE[dotted], variable, text)
+
+
+def _type(field: FieldInfo) -> tuple[str, str]:
+    """Return what kind of value a field takes, and which."""
+    for each in field.metadata:
+        if isinstance(each, Takes):
+            return each.kind, each.values
+    if field.annotation is Labels:
+        return "map", f"at most {LABELS_MAX} labels"
+    item = _item(field.annotation)
+    if item is None:
+        return "word", ""  # Of `mode` and `role`, each class of which takes its own.
+    count = next(f"{each.low}..{each.high}" for each in field.metadata if isinstance(each, Items))
+    if typing.get_origin(item) is typing.Annotated:
+        takes = next(each for each in typing.get_args(item) if isinstance(each, Takes))
+        return "list", f"{count} of {takes.values}"
+    return "list of blocks", count
+
+
+def _default(field: FieldInfo) -> Data:
+    if field.default_factory is not None and isinstance(field.json_schema_extra, dict):
+        return str(field.json_schema_extra["default"])
+    return None if field.is_required() else to_data(field.default)
+
+
+def _item(annotation: object) -> object:
+    """Return the type of a list's items; None if it is no list."""
+    is_list = typing.get_origin(annotation) is tuple
+    return typing.get_args(annotation)[0] if is_list else None

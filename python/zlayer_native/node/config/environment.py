@@ -1,0 +1,99 @@
+"""Values from variables: `ZLAYER_` and the key, in capitals, with `__` between block and key.
+
+    ZLAYER_DATA_DIR=/srv/zlayer
+    ZLAYER_HTTP__BIND=127.0.0.1:3669
+    ZLAYER_CLUSTER__HEARTBEAT_MIN_TTL=15s
+    ZLAYER_CLUSTER__SERVERS=10.0.0.1:3670,10.0.0.2:3670
+    ZLAYER_LOG=info,zlayer_raft=debug            # Short for ZLAYER_LOG__LEVEL.
+
+Variables that Kubernetes sets for Services, such as `ZLAYER_SERVICE_HOST`, are passed over, and so
+are those that the cluster gives to replicas and `zlayerd lock` to its command; any other name that
+is no key is a problem.
+
+The module `texts` describes how lists and labels are written. Labels are added to those of the
+file; lists replace it. A variable that is set to nothing is null: not set where a key may be
+left out, and a problem elsewhere.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+
+from zlayer_native.model.reporting.origins import Layer, Origin
+from zlayer_native.model.reporting.problems import PROBLEMS_MAX, ConfigProblem, nearest
+from zlayer_native.node.config.keys import kinds
+from zlayer_native.node.config.texts import put_text
+
+PREFIX = "ZLAYER_"
+#: Variables with which the command line finds a server, and a daemon its guard; they are no keys of
+#: the document.
+OTHER_VARIABLES = frozenset(
+    {
+        "ZLAYER_ADDR",
+        "ZLAYER_CACERT",
+        "ZLAYER_CONFIG",
+        "ZLAYER_CONTEXT",
+        "ZLAYER_GUARD_PROGRAM",
+        "ZLAYER_OUTPUT",
+        "ZLAYER_TIMEOUT",
+        "ZLAYER_TOKEN",
+        "ZLAYER_TOKEN_FILE",
+    }
+)
+#: Begins the variables of the command line's options: `ZLAYER_CLI_NODE_DRAIN_DEADLINE`.
+_OF_OPTIONS = "ZLAYER_CLI_"
+#: Another name of the log level's variable, which goes before it.
+_LOG_VARIABLE = "ZLAYER_LOG"
+#: Variables that Kubernetes sets in every pod for a Service called `zlayer` or `zlayer-…`.
+_SERVICE = re.compile(
+    r"ZLAYER_(?:[A-Z0-9_]+_)?"
+    r"(?:SERVICE_HOST|SERVICE_PORT(?:_[A-Z0-9_]+)?|PORT_[0-9]+_(?:TCP|UDP|SCTP)(?:_(?:PROTO|PORT|ADDR))?)"
+)
+#: One more of them, which only its value tells from a key that was misspelt.
+_SERVICE_PORT = re.compile(r"ZLAYER_(?:[A-Z0-9_]+_)?PORT")
+_SERVICE_URL = re.compile(r"(?:tcp|udp|sctp)://")
+#: Given to a process by the cluster or by `zlayerd lock`, always with the fence that it runs under.
+_FENCE = "ZLAYER_FENCE"
+_OF_REPLICA = re.compile(
+    r"ZLAYER_(?:FENCE|GUARD|REPLICA|SERVICE|SLOT|VERSION|NODE_ID|DEVICES_[A-Z0-9_]+)"
+)
+_EXPECTED = "a key of the configuration, such as ZLAYER_DATA_DIR or ZLAYER_CLUSTER__MODE"
+
+
+def read_environment(env: Mapping[str, str]) -> tuple[Layer, list[ConfigProblem]]:
+    """Read all `ZLAYER_` variables; return their values and their problems."""
+    known = {PREFIX + "__".join(map(str, path)).upper(): path for path in kinds()}
+    known[_LOG_VARIABLE] = ("log", "level")
+    layer = Layer()
+    problems: list[ConfigProblem] = []
+    for name in sorted(env):
+        if not name.startswith(PREFIX) or name.startswith(_OF_OPTIONS) or name in OTHER_VARIABLES:
+            continue
+        if len(problems) > PROBLEMS_MAX:
+            break
+        origin = Origin("env", name if name.isprintable() else ascii(name))
+        path = known.get(name)
+        if path is None and (is_of_kubernetes(name, env[name]) or _is_given(name, env)):
+            continue
+        if path is None:
+            # Compared without the prefix: what all have in common makes everything look near.
+            names = [each.removeprefix(PREFIX) for each in (*known, *OTHER_VARIABLES)]
+            near = nearest(name.removeprefix(PREFIX), names)
+            hint = f", did you mean {PREFIX}{near}?" if near else ""
+            problems.append(ConfigProblem((), f"unknown variable{hint}", _EXPECTED, origin=origin))
+            continue
+        problems += put_text(layer, path, env[name], origin)
+    return layer, problems
+
+
+def _is_given(name: str, env: Mapping[str, str]) -> bool:
+    """Whether this process is a replica, or holds a lock, and was told of it."""
+    return _FENCE in env and _OF_REPLICA.fullmatch(name) is not None
+
+
+def is_of_kubernetes(name: str, value: str) -> bool:
+    """Return whether Kubernetes sets such a variable for a Service."""
+    if _SERVICE.fullmatch(name):
+        return True
+    return _SERVICE_PORT.fullmatch(name) is not None and _SERVICE_URL.match(value) is not None

@@ -1,0 +1,238 @@
+"""Loading of a configuration: merges the layers, validates once, reports every problem."""
+
+from __future__ import annotations
+
+import os
+import pathlib
+import re
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field, replace
+from typing import Any
+
+from pydantic import ValidationError
+
+from zlayer_native._public import public
+from zlayer_native.errors import ConfigError
+from zlayer_native.model.readers.source import Source, read_file
+from zlayer_native.model.reporting import registry
+from zlayer_native.model.reporting.error_messages import problems_of
+from zlayer_native.model.reporting.origins import Layer, Origin, Path, look_up, walk
+from zlayer_native.model.reporting.problems import Advice, ConfigProblem, is_null, report, shown
+from zlayer_native.model.reporting.redaction import shown_path
+from zlayer_native.node.config import (
+    ca,
+    document,
+    peers,
+    raft,
+    single_node,
+    static,
+    worker_limits,
+    worker_tier,
+)
+from zlayer_native.node.config.advice import advise, advise_ignored
+from zlayer_native.node.config.cluster_mode import ClusterMode
+from zlayer_native.node.config.document import CONFIG_VERSION, Config
+from zlayer_native.node.config.environment import read_environment
+from zlayer_native.node.config.flags import dotted_layer
+from zlayer_native.node.config.keys import blocks
+from zlayer_native.node.config.private_paths import files_read
+
+#: Defaults that are derived from another value, and from which.
+_DERIVED: dict[Path, Origin] = {
+    ("name",): Origin("default", "host name"),
+    ("cluster", "worker_ca_dir"): Origin("default", "data_dir"),
+    ("cluster", "identity_dir"): Origin("default", "data_dir"),
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Resolved:
+    """A configuration, and where each of its values came from."""
+
+    config: Config
+    #: Title of reports, such as the file's path.
+    what: str
+    _layer: Layer = field(repr=False, compare=False)
+
+    def origin_of(self, path: Path) -> Origin:
+        """Return the origin of one value, such as `("cluster", "peers", 0, "id")`."""
+        written = self._layer.origins.get(path)
+        if written is not None and not is_null(look_up(self._layer.data, path)):
+            return written
+        return _DERIVED.get(path) or Origin("default")
+
+    def error(self, problems: Iterable[tuple[Path, str]]) -> ConfigError:
+        """Return one error for problems that were found after the load, each with its place.
+
+        Args:
+            problems: key and text of each, at least one.
+        """
+        found = [ConfigProblem(path, text) for path, text in problems]
+        return report(found, self._layer, what=self.what)
+
+    def advice(self) -> list[Advice]:
+        """Return the advice on settings that work now and cause trouble later."""
+        cluster = self.config.cluster
+        written = look_up(self._layer.data, ("cluster",))
+        return [
+            *advise(self.config, self.origin_of),
+            *advise_ignored(cluster, written, self.origin_of),
+        ]
+
+
+def load_config(
+    path: pathlib.Path | str | None = None,
+    *,
+    env: Mapping[str, str] | None = None,
+    flags: Mapping[str, Any] | None = None,
+    implied: Mapping[str, Any] | None = None,
+) -> Config:
+    """Load the configuration. Later sources win: defaults, `implied`, file, environment, flags.
+
+    Args:
+        path: a YAML, TOML or JSON file, `-` for standard input, or None for no file.
+        env: the environment, of which `ZLAYER_…` is read; None uses `os.environ`.
+        flags: values by dotted key, such as `{"cluster.heartbeat_min_ttl": "15s"}`. A value of None
+            means that the flag was not given; a `Flag` also carries the flag's name.
+        implied: like `flags`, with the lowest precedence; used only if nothing else sets
+            `cluster.mode`.
+
+    Raises:
+        ConfigError: the configuration is invalid. Each problem has a line: location, key, what is
+            wrong, what was expected.
+    """
+    return resolve(path, env=env, flags=flags, implied=implied).config
+
+
+def _load_cluster(
+    path: pathlib.Path | str | None,
+    *,
+    env: Mapping[str, str] | None,
+    flags: Mapping[str, Any] | None,
+) -> ClusterMode:
+    return load_config(path, env=env, flags=flags).cluster
+
+
+ClusterMode.loader = _load_cluster
+
+# After the last class is made: pydantic looks up their annotations in the module that they name.
+for _class in (
+    ca.CaConfig,
+    ClusterMode,
+    Config,
+    document.DnsConfig,
+    document.HttpConfig,
+    document.LogConfig,
+    document.ServicesConfig,
+    peers.RaftPeer,
+    peers.StaticPeer,
+    raft.Raft,
+    single_node.SingleNode,
+    static.Static,
+    worker_limits.WorkerLimits,
+    worker_tier.WorkerTier,
+    worker_tier.WorkerTierRole,
+    worker_tier.WorkerTierServer,
+    worker_tier.WorkerTierWorker,
+):
+    public(_class)
+
+
+def resolve(
+    path: pathlib.Path | str | None = None,
+    *,
+    env: Mapping[str, str] | None = None,
+    flags: Mapping[str, Any] | None = None,
+    implied: Mapping[str, Any] | None = None,
+) -> Resolved:
+    """Load the configuration, and keep where each value came from; see `load_config`.
+
+    Raises:
+        ConfigError: as `load_config`.
+    """
+    what = "configuration" if path is None else shown_path(os.fspath(path))
+    file = Source() if path is None else _as_document(read_file(path))
+    if path is not None:
+        files_read.add(pathlib.Path(path).absolute())
+    _check_version(file.layer, what)
+    problems = [*file.problems, *_open_blocks(file.layer)]
+    environment, wrong_variables = read_environment(os.environ if env is None else env)
+    given, wrong_flags = dotted_layer(flags or {}, "flag")
+    problems += [*wrong_variables, *wrong_flags]
+    if file.broken:
+        raise report(problems, file.layer, what=what)
+    layer = given.over(environment.over(file.layer))
+    if is_null(look_up(layer.data, ("cluster", "mode"))):
+        below, wrong_implied = dotted_layer(implied or {}, "implied")
+        layer = layer.over(below)
+        problems += wrong_implied
+    ignored = registry.ignored_keys_of(look_up(layer.data, ("cluster",)))
+    problems = [problem for problem in problems if not _is_ignored(problem, ignored)]
+    try:
+        config = Config.model_validate(layer.data)
+    except ValidationError as error:
+        # What could not be read is missing for the validation: that is reported once.
+        unread = {problem.path for problem in problems if problem.unread}
+        found = problems_of(error, Config, layer.data, layer)
+        problems += [problem for problem in found if problem.path not in unread]
+    if problems:
+        raise report(problems, layer, what=what)
+    return Resolved(config, what, layer)
+
+
+def is_document(data: Mapping[str, Any]) -> bool:
+    """Whether the data is a whole configuration rather than its `cluster` block alone."""
+    return any(key in Config.model_fields for key in data)
+
+
+def _as_document(file: Source) -> Source:
+    """Put a `cluster` block that stands alone in its file below the key `cluster`."""
+    layer = file.layer
+    if "mode" not in layer.data or is_document(layer.data):
+        return file
+    origins = {("cluster", *path): origin for path, origin in layer.origins.items()}
+    return Source(
+        Layer({"cluster": layer.data}, {(): layer.origins[()], **origins}),
+        [replace(problem, path=("cluster", *problem.path)) for problem in file.problems],
+    )
+
+
+def _check_version(layer: Layer, what: str) -> None:
+    """Refuse a document of a later version by that alone: its keys may mean other things.
+
+    Raises:
+        ConfigError: it is one.
+    """
+    path = ("config_version",)
+    version = str(look_up(layer.data, path))
+    if re.fullmatch(r"[0-9]{1,9}", version) and int(version) > CONFIG_VERSION:
+        told = f"version {version} needs a newer zlayer-native"
+        raise report([ConfigProblem(path, told, f"up to {CONFIG_VERSION}")], layer, what=what)
+
+
+def _is_ignored(problem: ConfigProblem, ignored: frozenset[str]) -> bool:
+    """Whether the problem is that of a value which another role of the mode would have."""
+    path = problem.path
+    return problem.unread and len(path) > 1 and path[0] == "cluster" and path[1] in ignored
+
+
+def _open_blocks(layer: Layer) -> list[ConfigProblem]:
+    """Put a block where another value has its place, so that layers can be merged over it.
+
+    Null is a block whose keys are all comments; everything else is a problem.
+    """
+    found: list[ConfigProblem] = []
+    for path in blocks():
+        above = look_up(layer.data, path[:-1])
+        key = path[-1]
+        if not isinstance(above, dict) or key not in above or isinstance(above[key], dict):
+            continue
+        value = above[key]
+        if not is_null(value):
+            told = f"got {shown(value)}"
+            found.append(ConfigProblem(path, told, "a block of keys", unread=True))
+        for below in walk(value, path):
+            if below != path:
+                layer.origins.pop(below, None)
+        above[key] = {}
+    return found

@@ -1,0 +1,103 @@
+"""Peers of a mode, and the checks between them."""
+
+from __future__ import annotations
+
+import contextlib
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any
+
+from pydantic import ValidationInfo, ValidatorFunctionWrapHandler, WrapValidator
+
+from zlayer_native.model.reporting.field_errors import FieldError, field_error, validated
+from zlayer_native.model.reporting.origins import UntypedText
+from zlayer_native.model.reporting.problems import shown
+from zlayer_native.model.scalars.addresses import parse_dial
+from zlayer_native.model.scalars.labels import Labels
+from zlayer_native.model.validation.fields import DialAddress, Items, LabelMap, Name, ServerId
+from zlayer_native.model.validation.model import Model
+
+
+class RaftPeer(Model):
+    """A voter of mode `raft`, or a server of a worker tier.
+
+    Attributes:
+        id: node ID, 1..999.
+        raft_addr: `host:port` at which the other voters reach this peer.
+        api_addr: `host:port` of this peer's HTTP API.
+    """
+
+    id: ServerId
+    raft_addr: DialAddress
+    api_addr: DialAddress
+
+
+class StaticPeer(Model):
+    """A node of a static cluster.
+
+    Attributes:
+        id: node ID, 1..999; the healthy node with the lowest ID is the leader.
+        api_addr: `host:port` of this peer's HTTP API, where the other nodes probe its `/health`.
+        os: operating system.
+        labels: node labels (key to value), used to place replicas.
+    """
+
+    id: ServerId
+    api_addr: DialAddress
+    os: Name = "linux"
+    labels: LabelMap = Labels()
+
+
+def peer_checks(limits: Items) -> WrapValidator:
+    """Return the validator of `peers`: their number, each peer, and each against the others.
+
+    The last check is made also when a peer is wrong itself.
+    """
+
+    def check(value: Any, handler: ValidatorFunctionWrapHandler, info: ValidationInfo) -> Any:
+        if not isinstance(value, list | tuple):
+            return handler(value)
+        if not limits.low <= len(value) <= limits.high:
+            raise field_error(f"got {len(value)} peers", f"{limits.low}..{limits.high}")
+        peers = [_fields_of(peer) for peer in value]
+        return validated(handler, value, _contradictions(peers, info.data.get("node_id")))
+
+    return WrapValidator(check)
+
+
+def _fields_of(peer: object) -> dict[str, int | str]:
+    """Return the ids and addresses of a peer that are valid themselves, for the other checks."""
+    raw = dict(peer) if isinstance(peer, Model | Mapping) else {}
+    fields: dict[str, int | str] = {}
+    given = raw.get("id")
+    if isinstance(given, UntypedText) and given.isascii() and given.isdigit() and len(given) < 20:
+        given = int(given)
+    if isinstance(given, int) and not isinstance(given, bool):
+        fields["id"] = given
+    for key in ("raft_addr", "api_addr"):
+        address = raw.get(key)
+        if isinstance(address, str):
+            with contextlib.suppress(ValueError):
+                fields[key] = parse_dial(address)
+    return fields
+
+
+def _contradictions(peers: Sequence[dict[str, int | str]], own: int | None) -> Iterator[FieldError]:
+    """Yield what is wrong between the peers; `own` is this node's id, if that is valid."""
+    for key in ("id", "raft_addr", "api_addr"):
+        seen: Counter[int | str] = Counter()
+        for index, peer in enumerate(peers):
+            if key not in peer:
+                continue
+            seen[peer[key]] += 1
+            if seen[peer[key]] == 2:
+                told = f"two peers have the {key} {shown(peer[key])}"
+                yield (index, key), field_error(told, "one each")
+    for index, peer in enumerate(peers):
+        if "raft_addr" in peer and peer["raft_addr"] == peer.get("api_addr"):
+            told = "the same address as raft_addr"
+            yield (index, "api_addr"), field_error(told, "a port for each")
+    ids = [peer["id"] for peer in peers if "id" in peer]
+    if ids and own is not None and own not in ids:
+        told = ", ".join(shown(each) for each in ids[:10])
+        yield (), field_error(f"no peer has this node's id {own}", f"{own} among {told}")

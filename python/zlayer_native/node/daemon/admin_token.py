@@ -1,0 +1,105 @@
+"""The local operator's API secret, made at the first start, mode 0600.
+
+<data_dir>/admin.token      the secret itself, which the CLI on this machine uses
+<data_dir>/api-tokens.json  its hash; taking it out revokes it
+
+The cluster records the hash, so that the secret is good at every server. This server takes it also
+while there is no leader.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from pathlib import Path
+
+from zlayer_native._bridge.server import Server
+from zlayer_native.api.security.auth import (
+    ApiToken,
+    ApiTokens,
+    Scope,
+    TokenFile,
+    new_secret,
+    secret_hash,
+)
+from zlayer_native.errors import IdentityError, ZLayerError
+from zlayer_native.system.files import private_files as files
+from zlayer_native.system.files.token_file import bare_token
+from zlayer_native.system.log import get_logger
+
+#: Seconds between the first two tries to have the secret recorded, and between two looks at it.
+_RETRY_SECS, _LOOK_SECS = 0.5, 10.0
+
+_log = get_logger("zlayer.server")
+
+_ADMIN, _TOKENS = "admin.token", "api-tokens.json"
+
+
+def api_tokens(data_dir: Path) -> TokenFile:
+    """Open the API's tokens; make an admin token if there is none.
+
+    Raises:
+        IdentityError: a file is open to others, or can't be read or written.
+    """
+    secret_path, tokens_path = data_dir / _ADMIN, data_dir / _TOKENS
+    if not files.exists(tokens_path):
+        # The secret first: tokens that nobody knows the secret of would lock everybody out.
+        secret = new_secret()
+        files.write_private(secret_path, secret.encode() + b"\n")
+        admin = ApiToken.of_secret(secret, name="admin", scope=Scope.ADMIN)
+        files.write_private(tokens_path, ApiTokens([admin]).to_json().encode())
+    _check(tokens_path)
+    return TokenFile(tokens_path)
+
+
+def check_api_tokens(data_dir: Path) -> None:
+    """Check the API's tokens, if there are any; change nothing.
+
+    Raises:
+        IdentityError: the file is open to others, or can't be read.
+    """
+    if files.exists(data_dir / _TOKENS):
+        _check(data_dir / _TOKENS)
+
+
+class AdminSecret:
+    """The secret of this machine's operators, as the cluster knows it."""
+
+    def __init__(self, data_dir: Path, tokens: TokenFile) -> None:
+        self._path = data_dir / _ADMIN
+        self._tokens = tokens
+
+    async def share(self, core: Server, own_id: int) -> None:
+        """Have the cluster record the secret's hash, or that there is none, whenever it changes.
+
+        Args:
+            core: a running core with other servers.
+            own_id: id of this server.
+        """
+        shared: str | None = None
+        wait = _RETRY_SECS
+        while not core.is_stopped:
+            sha256 = await asyncio.to_thread(self.hash)
+            try:
+                if sha256 != shared:
+                    await core.propose({"type": "note_server_secret", "id": own_id, "hash": sha256})
+                shared, wait = sha256, _LOOK_SECS
+            except ZLayerError as error:  # No leader yet, or one of an earlier version.
+                _log.debug("the cluster does not know the admin secret yet", reason=str(error))
+                wait = min(2 * wait, _LOOK_SECS)
+            await asyncio.sleep(wait)
+
+    def hash(self) -> str:
+        """Return the hash of the secret while it is good here; otherwise an empty text."""
+        try:
+            secret = bare_token(files.read_private(self._path).decode(errors="replace"))
+        except (OSError, IdentityError):
+            return ""
+        token = self._tokens.authenticate(secret)
+        return secret_hash(secret) if token is not None and token.scope is Scope.ADMIN else ""
+
+
+def _check(path: Path) -> None:
+    try:
+        ApiTokens.from_json(files.read_private(path).decode())
+    except (IdentityError, UnicodeDecodeError) as error:
+        raise IdentityError(f"{path}: {error}") from error

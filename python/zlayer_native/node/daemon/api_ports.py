@@ -1,0 +1,138 @@
+"""Opening of the HTTP API's ports at the start of a server, and what the log says of them."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+
+from zlayer_native.errors import ConfigError
+from zlayer_native.model.scalars.addresses import is_loopback, is_wildcard, split
+from zlayer_native.node.cluster.core import CoreCluster
+from zlayer_native.node.config import Config
+from zlayer_native.node.daemon.addresses import Addresses
+from zlayer_native.node.daemon.http.handover import Handover
+from zlayer_native.node.daemon.http.issued_tls import IssuedTls
+from zlayer_native.node.daemon.http.listener import HttpListener
+from zlayer_native.node.daemon.http.placement import Placement, machine_addresses
+from zlayer_native.system.files import private_files as files
+from zlayer_native.system.log import get_logger
+
+#: Addresses of a machine that are offered to clients, which try one after the other.
+_OFFERED_MAX = 3
+
+_log = get_logger("zlayer.server")
+
+
+@dataclass(frozen=True)
+class ApiPorts:
+    """The ports of the HTTP API. Made with `open`, before anything else runs.
+
+    Attributes:
+        config: the server's configuration.
+        listener: has the sockets.
+        placement: the addresses that are in use.
+        handover: brings connections from the core, in mode `static`.
+    """
+
+    config: Config
+    listener: HttpListener
+    placement: Placement
+    handover: Handover | None
+
+    @classmethod
+    def open(cls, config: Config) -> ApiPorts:
+        """Bind the ports. Where the operator has named none, one of the two is enough.
+
+        Raises:
+            ConfigError: none can be used, or this server runs already.
+        """
+        wanted = Placement.of(config)
+        listener, failure = HttpListener([], config.http), None
+        try:
+            listener = HttpListener.bind(config.http) if wanted.bind else listener
+        except ConfigError as error:
+            _check_not_running(config)
+            failure, wanted = error, replace(wanted, bind="")
+        if wanted.extra:
+            try:
+                listener.add(wanted.extra)
+            except OSError as error:
+                _log.warning(
+                    "the HTTP API can't listen at api_addr: correct it, or set http.bind to an"
+                    " address of this machine",
+                    api_addr=wanted.extra,
+                    why=error.strerror or str(error),
+                )
+                wanted = replace(wanted, extra="")
+        else:
+            _warn_if_elsewhere(config, wanted)
+        if failure is not None:
+            if not wanted.listening:
+                raise failure
+            _log.warning("commands on this machine need --addr", why=str(failure))
+        handover = None
+        if wanted.shared:
+            files.make_private_dir(config.data_dir / "run")
+            handover = Handover(config.data_dir / "run")
+            listener.add(wanted.shared, handover)
+        if wanted.is_open and "bind" not in config.http.model_fields_set:
+            _log.warning(
+                "the HTTP API is open to other machines at api_addr, with TLS and API tokens;"
+                " to keep it on this machine, set http.bind to 127.0.0.1:3669",
+                api_addr=wanted.api_addr,
+            )
+        return cls(config, listener, wanted, handover)
+
+    @property
+    def address(self) -> str:
+        """`host:port` that is announced to other servers; it may be a wildcard."""
+        return self.placement.extra or self.listener.address
+
+    def issue_certificate(self, server: CoreCluster) -> IssuedTls | None:
+        """Return TLS by the cluster's CA; None where it is not needed."""
+        config = self.config
+        if config.http.cert_file or not (self.placement.is_open or self.placement.shared):
+            return None
+        return IssuedTls(
+            server.authority,
+            getattr(config.cluster, "worker_ca_dir", None) or config.data_dir / "cluster",
+            server.node_id,
+            lambda: self.placement.certified_hosts(config),
+            config.data_dir / "run" / "api.pem",
+        )
+
+    def remote_urls(self, server: CoreCluster) -> list[str]:
+        """Return the URLs of all servers for other machines; none if this one is not open."""
+        if not (self.placement.is_open or self.config.http.advertise):
+            return []
+        placement = self.placement
+        listening = placement.api_addr if placement.is_at_api_addr else self.address
+        own = [self.config.http.advertise or listening]
+        host, port = split(own[0])
+        if placement.is_on_every_interface and (is_wildcard(host) or is_loopback(host)):
+            ips = machine_addresses()[:_OFFERED_MAX]
+            own = [f"[{ip}]:{port}" if ":" in ip else f"{ip}:{port}" for ip in ips]
+        members = server.core.members()["items"]
+        others = [one["api_addr"] for one in members if one["id"] != server.node_id]
+        addresses = dict.fromkeys(filter(None, (*own, *others)))
+        return [f"https://{one}" for one in addresses if not is_loopback(split(one)[0])]
+
+
+def _check_not_running(config: Config) -> None:
+    running = Addresses.read(config.data_dir)
+    if running is not None and running.is_served_at(split(config.http.bind)[1]):
+        raise ConfigError(
+            f"{config.data_dir} is in use by process {running.pid}, a server at {running.api}:"
+            " stop it first, or start this one with another --data-dir"
+        )
+
+
+def _warn_if_elsewhere(config: Config, placement: Placement) -> None:
+    """Say so if the configuration names an address for other machines, and keeps them out."""
+    is_named = placement.api_addr and not is_loopback(split(placement.api_addr)[0])
+    if is_named and not placement.is_open and not config.http.advertise:
+        _log.warning(
+            "the HTTP API is not listening at api_addr, because http.bind is local only;"
+            " leave http.bind out to open it",
+            api_addr=placement.api_addr,
+            bind=config.http.bind,
+        )

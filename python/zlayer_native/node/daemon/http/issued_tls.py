@@ -1,0 +1,98 @@
+"""Server TLS with a certificate that the cluster's CA issues, and renews when it is needed."""
+
+from __future__ import annotations
+
+import ssl
+import time
+from collections.abc import Callable
+from datetime import UTC, datetime
+from pathlib import Path
+
+from zlayer_native.errors import ZLayerError
+from zlayer_native.node.daemon.http.tls_files import tls_context
+from zlayer_native.node.identity import profiles
+from zlayer_native.node.identity.authority import Authority
+from zlayer_native.node.identity.certificate import parse_pem
+from zlayer_native.node.identity.keypair import KeyPair
+from zlayer_native.node.identity.next_ca import CROSS_PEM
+from zlayer_native.system.files import private_files as files
+from zlayer_native.system.log import get_logger
+
+#: Seconds between two checks of the certificate's age and names.
+_LOOK_SECS = 5.0
+
+_log = get_logger("zlayer.server")
+
+
+class IssuedTls:
+    """TLS contexts of the HTTP API.
+
+    The certificate is replaced at half of its life, when another CA signs, and when the server's
+    names have changed. Each start has a new one.
+
+    Args:
+        authority: the cluster's CA.
+        folder: of the CA's files.
+        node_id: id of this server.
+        hosts: returns the names and IP addresses that clients may use.
+        file: is written with key and certificate, because OpenSSL loads them from a file.
+    """
+
+    def __init__(
+        self,
+        authority: Authority,
+        folder: Path,
+        node_id: int,
+        hosts: Callable[[], frozenset[str]],
+        file: Path,
+    ) -> None:
+        self._authority = authority
+        self._folder = folder
+        self._node_id = node_id
+        self._hosts = hosts
+        self._file = file
+        # Without a certificate every handshake fails, until one can be issued.
+        self._context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        self._pair: KeyPair | None = None
+        self._issued_for: object = None
+        self._signer = authority.certificates[0]
+        self._next_look = 0.0
+        self._refresh()
+
+    def context(self) -> ssl.SSLContext:
+        """Return the context for a new handshake."""
+        self._refresh()
+        return self._context
+
+    @property
+    def not_after(self) -> datetime:
+        """End of the certificate's validity; in the past while there is none."""
+        self._refresh()
+        return self._pair.not_after if self._pair else datetime.fromtimestamp(0, UTC)
+
+    def _refresh(self) -> None:
+        signer = self._authority.certificates[0]
+        if time.monotonic() < self._next_look and signer is self._signer:
+            return
+        self._signer, self._next_look = signer, time.monotonic() + _LOOK_SECS
+        hosts, pair = self._hosts(), self._pair
+        is_fresh = pair is not None and pair.not_before <= self._authority.now() < pair.renew_at
+        if is_fresh and self._issued_for == (signer, hosts):
+            return
+        try:
+            pair = self._authority.issue_api(self._node_id, hosts)
+            files.write_private(self._file, (pair.key_pem + pair.cert_pem).encode() + self._chain())
+            self._context = tls_context(self._file, self._file)
+        except ZLayerError as error:
+            _log.error("the https certificate can't be issued", why=str(error))
+            return
+        self._pair, self._issued_for = pair, (signer, hosts)
+        _log.info("the cluster's CA has issued an https certificate", hosts=sorted(hosts))
+
+    def _chain(self) -> bytes:
+        """Return what leads from the signing CA to the one before it, which clients may trust."""
+        path = self._folder / CROSS_PEM
+        if not files.exists(path):
+            return b""
+        cross = parse_pem(files.read_private(path), str(path))[0]
+        return profiles.pem(cross) if cross.public_key() == self._signer.public_key() else b""

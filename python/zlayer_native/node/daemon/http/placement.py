@@ -1,0 +1,104 @@
+"""Where the HTTP API listens, and under which names, by the configuration.
+
+`http.bind` decides if it is set. Otherwise the API listens on loopback for this machine's own
+commands, and at this server's `api_addr` for everybody else.
+"""
+
+from __future__ import annotations
+
+import ipaddress
+import platform
+import socket
+from dataclasses import dataclass
+
+from zlayer_native.model.scalars.addresses import covers, is_loopback, is_wildcard, split
+from zlayer_native.node.config import Config, Static
+
+_LOCAL_HOSTS = frozenset({"localhost", "127.0.0.1", "::1"})
+
+
+@dataclass(frozen=True, kw_only=True)
+class Placement:
+    """The addresses of a server's HTTP API, each `host:port`; empty where there is none.
+
+    Attributes:
+        bind: `http.bind`, unless the core listens there.
+        api_addr: this server's in `cluster.peers`.
+        extra: `api_addr`, if it needs a socket beside `bind`.
+        shared: in mode `static`, where the core listens for both the probes and the API.
+    """
+
+    bind: str
+    api_addr: str
+    extra: str = ""
+    shared: str = ""
+
+    @classmethod
+    def of(cls, config: Config) -> Placement:
+        """Return the addresses that a configuration stands for."""
+        http, cluster = config.http, config.cluster
+        peers = getattr(cluster, "peers", ())
+        own = getattr(cluster, "node_id", None)
+        api_addr = next((peer.api_addr for peer in peers if peer.id == own), "")
+        is_static = isinstance(cluster, Static)
+        if api_addr and covers(http.bind, api_addr):
+            if is_static:
+                return cls(bind="", api_addr=api_addr, shared=http.bind)
+        elif api_addr and "bind" not in http.model_fields_set and not http.advertise:
+            if is_static:
+                return cls(bind=http.bind, api_addr=api_addr, shared=api_addr)
+            # Releases did not listen at `api_addr`, so it may name one of the core's ports.
+            taken = (getattr(cluster, key, None) for key in ("worker_grpc_addr", "raft_bind"))
+            if not any(one and covers(one, api_addr) for one in taken):
+                return cls(bind=http.bind, api_addr=api_addr, extra=api_addr)
+        return cls(bind=http.bind, api_addr=api_addr)
+
+    @property
+    def listening(self) -> list[str]:
+        """All addresses."""
+        return [address for address in (self.bind, self.extra, self.shared) if address]
+
+    @property
+    def is_open(self) -> bool:
+        """Whether other machines can connect."""
+        return not all(is_loopback(split(address)[0]) for address in self.listening)
+
+    @property
+    def is_at_api_addr(self) -> bool:
+        """Whether the API is where `cluster.peers` says."""
+        return bool(self.api_addr) and any(covers(one, self.api_addr) for one in self.listening)
+
+    @property
+    def is_on_every_interface(self) -> bool:
+        """Whether it listens on a wildcard address."""
+        return any(is_wildcard(split(address)[0]) for address in self.listening)
+
+    def hosts(self, config: Config) -> frozenset[str]:
+        """Return the host names that requests may use for this server."""
+        addresses = (*self.listening, self.api_addr, config.http.advertise)
+        names = {platform.node(), config.name, *(split(one)[0] for one in addresses if one)}
+        names.update(host.strip("[]") for host in config.http.allowed_hosts)
+        return frozenset(name.lower() for name in names if name and not is_wildcard(name))
+
+    def certified_hosts(self, config: Config) -> frozenset[str]:
+        """Return the names and IP addresses that an issued certificate must have at present."""
+        own = machine_addresses() if self.is_on_every_interface else ()
+        return _LOCAL_HOSTS.union(own, filter(str.isascii, self.hosts(config)))
+
+
+def machine_addresses() -> list[str]:
+    """Return the IP addresses at which other machines may reach this one, IPv4 first."""
+    import psutil  # Only a server that listens on every interface needs it.
+
+    try:
+        interfaces = psutil.net_if_addrs().values()
+    except OSError:  # A sandbox may forbid it.
+        return []
+    found = (
+        ipaddress.ip_address(one.address.partition("%")[0])
+        for family in (socket.AF_INET, socket.AF_INET6)
+        for interface in interfaces
+        for one in interface
+        if one.family == family
+    )
+    return [str(one) for one in found if not (one.is_loopback or one.is_link_local)]

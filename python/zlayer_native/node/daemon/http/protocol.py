@@ -1,0 +1,88 @@
+"""uvicorn's HTTP/1.1 protocol on a connection that the gate watches."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Any, cast
+
+from uvicorn.config import Config
+from uvicorn.protocols.http.h11_impl import H11Protocol
+from uvicorn.server import ServerState
+
+from zlayer_native.node.daemon.http.gate import Connection, HttpGate, Phase
+
+
+class GatedProtocol(H11Protocol):
+    """Protocol that keeps its `Connection` up to date."""
+
+    def __init__(
+        self, config: Config, state: ServerState, gate: HttpGate, connection: Connection
+    ) -> None:
+        # The application sees in its state whether the connection is of the reserve.
+        shared = {"is_reserve": connection.is_reserve, "note_progress": self._note_progress}
+        super().__init__(config, state, shared)
+        self._gate = gate
+        self._connection = connection
+        self._is_head_begun = False
+        self._requests = 0
+        self.ws_protocol_class = cast("Any", self._upgrade)
+
+    def _upgrade(self, **arguments: Any) -> asyncio.Protocol:
+        from zlayer_native.node.daemon.http.websocket import (
+            GatedSocket,  # Many servers never need it.
+        )
+
+        self.look = (upgraded := GatedSocket(self._gate, self._connection, **arguments)).look  # type: ignore[method-assign]
+        return upgraded
+
+    def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
+        """Take the connection over."""
+        super().connection_made(transport)
+        self._connection.abort = transport.abort
+        if not self._gate.is_open(self._connection):  # Replaced during its handshake.
+            transport.abort()
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        """Give the place free."""
+        self._gate.forget(self._connection)
+        super().connection_lost(exc)
+
+    def data_received(self, data: bytes) -> None:
+        """Read on; note whether a request has begun or is under way."""
+        before = self.cycle
+        self._is_head_begun = True
+        super().data_received(data)
+        if self.cycle is not before:
+            self._is_head_begun = False
+        self.look()
+
+    def on_response_complete(self) -> None:
+        """Note that the request is done."""
+        self._is_head_begun = False
+        self._requests += 1
+        super().on_response_complete()
+        self.look()
+
+    def look(self) -> None:
+        """Note the phase, and whether the client takes what it is sent."""
+        now = self.loop.time()
+        connection = self._connection
+        connection.enter(self._phase(), now)
+        unsent = self.transport.get_write_buffer_size()
+        if connection.unsent == 0 or unsent < connection.unsent:
+            connection.unsent_since = now
+        connection.unsent = unsent
+
+    def _note_progress(self) -> None:
+        """Restart the time limit of the body: an authorised upload may take long."""
+        self._connection.since = self.loop.time()
+
+    def _phase(self) -> Phase:
+        if self.transport.is_closing():
+            return Phase.CLOSING
+        cycle: Any = self.cycle
+        if cycle is not None and not cycle.response_complete:
+            return Phase.BODY if cycle.more_body else Phase.BUSY
+        if self._is_head_begun:
+            return Phase.HEAD
+        return Phase.IDLE if self._requests else Phase.OPENING

@@ -1,0 +1,143 @@
+"""Joining of a server with a token, and the configuration of a server that has joined."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from zlayer_native.errors import ConfigError
+from zlayer_native.model.scalars.addresses import is_loopback, is_wildcard, parse_dial, split
+from zlayer_native.node.cluster.bootstrap import api_address
+from zlayer_native.node.config.peers import RaftPeer
+from zlayer_native.node.daemon.settings import is_chosen
+from zlayer_native.node.enroll.joined_server import JoinedServer
+
+if TYPE_CHECKING:
+    from zlayer_native.node.config import Config, WorkerTierServer
+    from zlayer_native.node.config.load import Resolved
+    from zlayer_native.node.enroll.join_server import ServerDescription
+
+
+def as_joined(found: Resolved, cluster: WorkerTierServer, *, raft: str | None = None) -> Config:
+    """Return the configuration with the id and the addresses that the server joined with.
+
+    A server that has not joined keeps its own. Configured addresses win: the server reports
+    them to the cluster. A new Raft address is kept for later starts.
+
+    Args:
+        found: the configuration, and where each value comes from.
+        cluster: its `cluster` block.
+        raft: value of `--raft`, if it was given.
+
+    Raises:
+        ConfigError: the configuration has another server's id, its peers lack this server or
+            contradict `raft`, or the others can't dial `raft`.
+        IdentityError: the record of the join can't be read.
+    """
+    joined = JoinedServer.read(cluster.worker_ca_dir)
+    if joined is None:
+        return found.config
+    if not is_chosen(found, "cluster", "node_id"):
+        is_listed = is_chosen(found, "cluster", "peers")
+        if is_listed:
+            _check_listed(cluster, joined.node_id, raft)
+        if raft is not None:
+            joined = joined.moved(cluster.worker_ca_dir, _dialled(raft))
+        peer = RaftPeer(id=joined.node_id, raft_addr=joined.raft_addr, api_addr=joined.api_addr)
+        update = {"node_id": joined.node_id, "peers": cluster.peers if is_listed else (peer,)}
+        return found.config.model_copy(update={"cluster": cluster.model_copy(update=update)})
+    if joined.node_id != cluster.node_id:
+        raise ConfigError(
+            f"cluster.node_id is {cluster.node_id}, but this server joined as {joined.node_id}"
+            f" ({cluster.worker_ca_dir}); set cluster.node_id to {joined.node_id}, or use another"
+            " data_dir"
+        )
+    return found.config
+
+
+def join(
+    found: Resolved,
+    cluster: WorkerTierServer,
+    *,
+    token_file: str,
+    servers: Sequence[str],
+) -> None:
+    """Join a cluster, before an ordinary start; do nothing where the server has joined already.
+
+    Raises:
+        ConfigError: an address is missing, others can't dial it, or there are peers and no id.
+        TokenInvalid, IdentityError, EnrollmentError: as `join_server`.
+    """
+    if JoinedServer.read(cluster.worker_ca_dir) is not None:
+        return
+    from zlayer_native.node.enroll.join_server import join_server
+    from zlayer_native.node.identity.passphrase import read_passphrase
+    from zlayer_native.system.files.token_file import read_token_file
+
+    if not servers:
+        raise ConfigError("--join needs --server HOST:PORT: the worker port of a server")
+    is_numbered = is_chosen(found, "cluster", "node_id")
+    if is_chosen(found, "cluster", "peers") and not is_numbered:
+        raise ConfigError(
+            "--join: cluster.peers does not identify this server; set cluster.node_id, or use"
+            " --raft instead of cluster.peers"
+        )
+    line = read_token_file(Path(token_file))
+    place = _place(found.config, cluster, is_numbered=is_numbered)
+    passphrase = read_passphrase(found.config.ca)
+    asyncio.run(join_server(servers, line, cluster.worker_ca_dir, place, passphrase=passphrase))
+
+
+def _check_listed(cluster: WorkerTierServer, node_id: int, raft: str | None) -> None:
+    own = next((peer for peer in cluster.peers if peer.id == node_id), None)
+    if own is None:
+        raise ConfigError(
+            f"cluster.peers: this server joined as {node_id} ({cluster.worker_ca_dir}), and no"
+            " peer has that id; add it, or leave the peers out"
+        )
+    if raft is not None and _dialled(raft) != own.raft_addr:
+        raise ConfigError(
+            f"--raft {raft}: cluster.peers has this server at {own.raft_addr}; change it there"
+        )
+
+
+def _dialled(raft: str) -> str:
+    try:
+        return parse_dial(raft)
+    except ValueError as error:
+        raise ConfigError(
+            f"--raft {raft}: {error}; give the address that the other servers connect to"
+        ) from None
+
+
+def _api_listening(config: Config, own: RaftPeer) -> str:
+    """Return where the API is to listen: without `http.bind`, where other machines can reach it.
+
+    Clients need the API of every server, to carry on when one is lost.
+    """
+    if "bind" in config.http.model_fields_set or is_loopback(split(own.raft_addr)[0]):
+        return config.http.bind
+    if not is_loopback(split(own.api_addr)[0]):
+        return own.api_addr
+    return f"{own.raft_addr.rpartition(':')[0]}:{split(own.api_addr)[1]}"
+
+
+def _place(config: Config, cluster: WorkerTierServer, *, is_numbered: bool) -> ServerDescription:
+    from zlayer_native.node.enroll.join_server import ServerDescription
+
+    own = next(peer for peer in cluster.peers if peer.id == cluster.node_id)
+    if cluster.raft_bind and split(cluster.raft_bind)[1] == 0:
+        raise ConfigError("--raft: a joining server needs a fixed port, not 0")
+    api_addr = api_address(config, _api_listening(config, own))
+    try:
+        parse_dial(api_addr)
+    except ValueError as error:
+        raise ConfigError(f"http.advertise, or --http: {error}") from None
+    return ServerDescription(
+        name=config.name or "",
+        node_id=cluster.node_id if is_numbered else 0,
+        raft_addr=own.raft_addr,
+        api_addr=api_addr if not is_wildcard(split(api_addr)[0]) else own.api_addr,
+    )

@@ -1,0 +1,69 @@
+"""Configuration of a running daemon: what SIGHUP takes over from it, and what waits for a start."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from pathlib import Path
+from typing import Any, Generic, TypeVar
+
+from zlayer_native.errors import ZLayerError
+from zlayer_native.node.daemon import logs
+from zlayer_native.system.log import get_logger
+
+_Config = TypeVar("_Config")
+
+_log = get_logger("zlayer.daemon")
+
+#: Keys that are taken over, the last two where https is in use already.
+_LIVE = ("log.level", "http.cert_file", "http.key_file")
+
+
+class LiveConfig(Generic[_Config]):
+    """Configuration that is in force in this process.
+
+    Args:
+        config: as the start read it.
+        file: where that came from, if from a file.
+        read: reads it again, with the variables and flags of this process.
+        values_of: returns its values by key, such as `http.bind`.
+    """
+
+    def __init__(
+        self,
+        config: _Config,
+        file: Path | None,
+        read: Callable[[], _Config],
+        values_of: Callable[[_Config], Mapping[str, Any]],
+    ) -> None:
+        self._config = config
+        self._values_of = values_of
+        self._started = values_of(config)
+        # A pipe has nothing to read a second time.
+        self._is_readable = file is None or (str(file) != "-" and file.is_file())
+        self._read = read
+
+    def reload(self) -> _Config:
+        """Read the configuration again and take over the log level; return what is in force.
+
+        What can't be used is logged, and changes nothing; keys that only a start takes over are
+        named.
+        """
+        try:
+            config = self._read() if self._is_readable else self._config
+            values = self._values_of(config)
+            logs.set_level(values["log.level"])
+        except (ZLayerError, ValueError) as error:
+            _log.error("the configuration was not reloaded", why=str(error))
+            return self._config
+        self._config = config
+        _log.info("reloaded", log_level=values["log.level"])
+        if waiting := self._waiting(values):
+            _log.warning("these keys have changed, and take effect after a restart", keys=waiting)
+        return config
+
+    def _waiting(self, values: Mapping[str, Any]) -> list[str]:
+        has_https = self._started["http.cert_file"] and values["http.cert_file"]
+        live = _LIVE if has_https else _LIVE[:1]
+        keys = self._started.keys() | values.keys()
+        changed = {key for key in keys if self._started.get(key) != values.get(key)}
+        return sorted(changed.difference(live))

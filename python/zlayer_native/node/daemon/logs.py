@@ -1,0 +1,174 @@
+"""Logging of a daemon to standard error: one line a record, and no secret.
+
+Text on a terminal, one JSON object a line elsewhere. Records of plain `logging` take the same way,
+so a library's warning looks like our own.
+"""
+
+from __future__ import annotations
+
+import json
+import logging
+import os
+import re
+import sys
+from datetime import UTC, datetime
+from typing import Any, Literal, cast
+
+from zlayer_native.system.log_level import LogLevel
+
+Format = Literal["auto", "text", "json"]
+
+#: Parents of this project's loggers: of the daemon and of the library.
+_OURS = ("zlayer", "zlayer_native")
+
+#: Levels of `logging` by our words.
+_NUMBERS = {
+    "trace": 5,
+    "debug": logging.DEBUG,
+    "info": logging.INFO,
+    "warning": logging.WARNING,
+    "error": logging.ERROR,
+    "off": logging.CRITICAL + 1,
+}
+#: Loggers whose level was set last.
+_changed: list[str] = []
+
+#: Nobody should ever log one of these. The last look, on the finished line, catches who does:
+#: bootstrap tokens, API secrets, private keys.
+_SECRETS = re.compile(
+    r"(?:zlt1|zlat_)[\w-]{16,}"
+    r"|-----BEGIN [A-Z ]*PRIVATE KEY-----(?:[^\"']*?-----END [A-Z ]+-----|[^\"']*)"
+)
+
+#: Codes of a terminal: dim, bold, colours.
+_COLORS = {
+    "dim": "\x1b[2m",
+    "bold": "\x1b[1m",
+    "key": "\x1b[36m",
+    "value": "\x1b[35m",
+    "logger": "\x1b[34m\x1b[1m",
+    "debug": "\x1b[32m\x1b[1m",
+    "info": "\x1b[32m\x1b[1m",
+    "warning": "\x1b[33m\x1b[1m",
+    "error": "\x1b[31m\x1b[1m",
+    "critical": "\x1b[31m\x1b[1m",
+}
+_RESET = "\x1b[0m"
+#: Width of a level's word.
+_LEVEL_CHARACTERS = 9
+#: Characters that text needs quotes for, beside `key=`.
+_QUOTED = re.compile(r"[\s=\"']")
+
+
+def configure(level: str = "info", format: Format = "auto") -> None:
+    """Send all log records of this process to standard error, the core's too.
+
+    Args:
+        level: lowest level of the records, as `log_level` describes; of other libraries'
+            records it is `warning`, or `info` at `debug`.
+        format: `auto` is text on a terminal and JSON elsewhere.
+    """
+    as_text = format == "text" or (format == "auto" and sys.stderr.isatty())
+    handler = logging.StreamHandler(sys.stderr)
+    handler.setFormatter(_TextFormatter(_has_colors()) if as_text else _JsonFormatter())
+    logging.getLogger().handlers[:] = [handler]
+    set_level(level)
+
+
+def set_level(text: str) -> None:
+    """Change the lowest level of the records that are written; as `configure`.
+
+    Raises:
+        ValueError: the level can't be read; nothing has changed.
+    """
+    from zlayer_native._bridge import logs as core_logs  # The core is loaded by daemons alone.
+
+    level = LogLevel.parse(text)
+    core_logs.start(level.core_filter())
+    for name in _changed:
+        logging.getLogger(name).setLevel(logging.NOTSET)
+    logging.getLogger().setLevel(logging.INFO if level.base == "debug" else logging.WARNING)
+    levels = {
+        **dict.fromkeys(_OURS, level.base),
+        core_logs.LOGGER: "trace",  # The core has its own filter.
+        **level.modules,
+    }
+    for name, word in levels.items():
+        logging.getLogger(name).setLevel(_NUMBERS[word])
+    _changed[:] = levels
+
+
+def _has_colors() -> bool:
+    """Whether standard error is a terminal that takes colours, and nobody has asked for none."""
+    is_plain = os.environ.get("NO_COLOR") or os.environ.get("TERM") == "dumb"
+    return sys.stderr.isatty() and not is_plain
+
+
+def _fields(record: logging.LogRecord) -> dict[str, Any]:
+    """Return a record's fields: time, level and logger before the others."""
+    when = datetime.fromtimestamp(record.created, UTC).isoformat(timespec="milliseconds")
+    message: object = record.msg
+    has_fields = isinstance(message, dict) and "event" in message
+    own = cast("dict[str, Any]", message) if has_fields else {"event": _message(record)}
+    return {
+        "timestamp": when.replace("+00:00", "Z"),
+        "level": record.levelname.lower(),
+        "logger": record.name,
+        "event": own["event"],
+        **own,
+    }
+
+
+def _message(record: logging.LogRecord) -> str:
+    """Return the text, also where it doesn't fit its arguments.
+
+    `logging` would print both after such an error, and nothing would hide their secrets.
+    """
+    try:
+        return record.getMessage()
+    except (KeyError, TypeError, ValueError):
+        return f"{record.msg} {record.args}"
+
+
+class _JsonFormatter(logging.Formatter):
+    """One JSON object a line."""
+
+    def format(self, record: logging.LogRecord) -> str:
+        fields = _fields(record)
+        if record.exc_info:
+            fields["exception"] = self.formatException(record.exc_info)
+        return _hide_secrets(json.dumps(fields, default=repr))
+
+
+class _TextFormatter(logging.Formatter):
+    """Text for people, and below it the traceback, if there is one."""
+
+    def __init__(self, has_colors: bool) -> None:
+        super().__init__()
+        self._has_colors = has_colors
+
+    def format(self, record: logging.LogRecord) -> str:
+        fields, paint = _fields(record), self._paint
+        when, level = fields.pop("timestamp"), fields.pop("level")
+        parts = [
+            paint("dim", when),
+            f"[{paint(level, level.ljust(_LEVEL_CHARACTERS))}]",
+            paint("bold", str(fields.pop("event"))),
+            f"[{paint('logger', fields.pop('logger'))}]",
+            *(f"{paint('key', key)}={paint('value', _shown(fields[key]))}" for key in fields),
+        ]
+        lines = [" ".join(parts)]
+        if record.exc_info:
+            lines.append(self.formatException(record.exc_info))
+        return _hide_secrets("\n".join(lines))
+
+    def _paint(self, what: str, text: str) -> str:
+        return f"{_COLORS.get(what, '')}{text}{_RESET}" if self._has_colors else text
+
+
+def _shown(value: object) -> str:
+    return value if isinstance(value, str) and not _QUOTED.search(value) else repr(value)
+
+
+def _hide_secrets(line: str) -> str:
+    return _SECRETS.sub("***", line)

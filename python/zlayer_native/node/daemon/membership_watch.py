@@ -1,0 +1,107 @@
+"""What a server says while it has no leader, is no member, or has a name that leads nowhere."""
+
+from __future__ import annotations
+
+import asyncio
+import ipaddress
+import socket
+from collections.abc import Sequence
+
+from zlayer_native._bridge.server import Server
+from zlayer_native.model.generated.admin import MembersView
+from zlayer_native.model.scalars.addresses import is_loopback, split
+from zlayer_native.node.cluster.peer_notes import peer_notes
+from zlayer_native.node.config import RaftPeer
+from zlayer_native.node.daemon import notify
+from zlayer_native.system.log import get_logger
+
+#: Seconds between two looks.
+_LOOK_SECS = 1.0
+#: Seconds after which it is said: an ordinary election or join takes less.
+_PATIENCE_SECS = 5.0
+
+_log = get_logger("zlayer.server")
+
+
+async def watch_membership(
+    core: Server, node_id: int, raft_addr: str, listed: Sequence[RaftPeer]
+) -> None:
+    """Say in the log and to systemd when this server has no leader, and when it has one again.
+
+    The log also says where the configuration's servers are not the members.
+
+    Args:
+        core: a running core with other servers.
+        node_id: id of this server.
+        raft_addr: `host:port` at which the others dial this one.
+        listed: the servers that the configuration expects as members.
+    """
+    if why := await asyncio.to_thread(unreachable_name, raft_addr):
+        _log.warning(why, raft_addr=raft_addr)
+    loop = asyncio.get_running_loop()
+    since, told = loop.time(), ""
+    noted: list[str] = []
+    while not core.is_stopped and not core.failed.done():
+        members = core.members()
+        if members["leader"] is not None:
+            notes = peer_notes(members, listed)
+            for note in notes:
+                if note not in noted:
+                    _log.warning(note)
+            noted = notes
+        why = missing(members, node_id, raft_addr)
+        if not why:
+            since = loop.time()
+            if told:
+                _log.info("this server has a leader again")
+                notify.status("member of the cluster")
+            told = ""
+        elif why != told and loop.time() - since >= _PATIENCE_SECS:
+            _log.warning(why, raft_addr=raft_addr)
+            notify.status(why)
+            told = why
+        await asyncio.sleep(_LOOK_SECS)
+
+
+def missing(members: MembersView, node_id: int, raft_addr: str) -> str:
+    """Return why this server is no working part of a cluster, as one line; empty if it is.
+
+    Args:
+        members: as the core knows them.
+        node_id: id of this server.
+        raft_addr: `host:port` at which the others dial this server.
+    """
+    if members["leader"] is not None:
+        return ""
+    if not members["items"]:
+        return (
+            f"this server is not a member yet: no server has reached it at {raft_addr}; can the"
+            " others connect there? If their cluster is formed already, add this one with"
+            " `zlayerd raft add`, unless it joined with a token"
+        )
+    others = [
+        f"{item['id']} at {item['raft_addr']}"
+        + (f" ({item['refused']})" if item["refused"] else "")
+        for item in members["items"]
+        if item["id"] != node_id
+    ]
+    peers = ", ".join(others) or "itself"
+    return f"the cluster has no leader: this server needs a majority with {peers}"
+
+
+def unreachable_name(raft_addr: str) -> str:
+    """Return why no other machine reaches this one by its name; empty where they may."""
+    host, port = split(raft_addr)
+    if is_loopback(host):
+        return ""  # Chosen as such: servers on one machine.
+    try:
+        found = {entry[4][0] for entry in socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)}
+    except OSError as error:
+        return f"the name {host} can't be resolved on this machine: {error.strerror or error}"
+    local = sorted(str(address) for address in found if ipaddress.ip_address(address).is_loopback)
+    if not local:
+        return ""
+    return (
+        f"{host} resolves to {', '.join(local)} on this machine, which no other machine can reach:"
+        " correct /etc/hosts, or give --raft an address"
+    )

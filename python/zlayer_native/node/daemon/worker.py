@@ -1,0 +1,100 @@
+"""`zlayerd worker`: the daemon of a worker."""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+from collections.abc import Sequence
+from operator import attrgetter
+from typing import TYPE_CHECKING
+
+from zlayer_native.node.daemon.worker_config import WorkerConfig, read_in_subprocess
+
+if TYPE_CHECKING:
+    from zlayer_native.node.daemon.live_config import LiveConfig
+    from zlayer_native.node.worker.agent import Agent
+
+#: Seconds that systemd is asked for until the next try to enrol; tries are 15 s apart.
+_STILL_STARTING_SECS = 120.0
+
+
+def run_worker(arguments: Sequence[str]) -> None:
+    """Run a worker until it is stopped.
+
+    Args:
+        arguments: the words after `zlayerd worker`.
+    """
+    config = read_in_subprocess(arguments, is_start=True)
+    # Not before: `--help` needs none of it.
+    from zlayer_native.node.daemon.live_config import LiveConfig
+
+    def read() -> WorkerConfig:
+        return read_in_subprocess(arguments, is_start=False)
+
+    _run(config, LiveConfig(config, config.file, read, attrgetter("values")))
+
+
+def _run(config: WorkerConfig, live: LiveConfig[WorkerConfig]) -> None:
+    from zlayer_native.node.daemon import logs, loop, notify
+    from zlayer_native.node.identity.hardening import forbid_core_dumps
+    from zlayer_native.node.worker.agent import Agent
+    from zlayer_native.node.worker.registrar import SubprocessRegistrar, load_identity
+    from zlayer_native.system.processes import soft_limits
+    from zlayer_native.system.supervision import background_tasks, restarted, start
+
+    logs.configure(config.values["log.level"], config.values["log.format"])
+    soft_limits.remember()
+    forbid_core_dumps(keep_hard_limit=True)
+
+    keeping = threading.Event()
+
+    async def work(stopping: asyncio.Event) -> None:
+        folder = config.settings.identity_dir
+        registrar = SubprocessRegistrar(config.settings.servers, folder)
+        agent = Agent(
+            config.settings,
+            registrar=registrar,
+            on_wait=_report_enrol_retry,
+            on_change=lambda: _report_state(agent),
+            load_identity=lambda: load_identity(folder, registrar.enrolled or config.identity),
+        )
+        membership = start(agent.run(), "membership")
+        signal = start(stopping.wait(), "signal")
+
+        @restarted("systemd's watchdog")
+        async def feed_watchdog() -> None:
+            await notify.feed_watchdog(agent.core_answers)
+
+        try:
+            async with background_tasks(feed_watchdog()):
+                await asyncio.wait({membership, signal}, return_when=asyncio.FIRST_COMPLETED)
+        finally:
+            notify.stopping()
+            signal.cancel()
+        if keeping.is_set():
+            agent.keep_replicas()
+        membership.cancel()
+        await asyncio.wait({membership})
+        if not membership.cancelled():
+            membership.result()
+
+    loop.run(work, live.reload, keep=keeping.set, is_busy=False)
+
+
+def _report_enrol_retry(error: Exception) -> None:
+    """Report a failed try to enrol, and ask systemd for more time."""
+    from zlayer_native.node.daemon import notify
+
+    notify.still_starting(_STILL_STARTING_SECS)
+    notify.status(f"enrolling: {error}")
+
+
+def _report_state(agent: Agent) -> None:
+    """Report the worker's state; it is ready once it has an identity."""
+    from zlayer_native.node.daemon import notify
+
+    state = agent.state()
+    where = (
+        f" to {state.server}" if state.server else f": {state.last_error or 'for the first time'}"
+    )
+    notify.ready(f"node {state.node_id}, {state.phase}{where}")

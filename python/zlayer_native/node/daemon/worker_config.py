@@ -1,0 +1,226 @@
+"""Configuration of a worker daemon, read by a subprocess that ends when it has answered.
+
+What reads and checks a configuration takes more memory than a running worker: it is loaded there
+alone. `docs/decisions/0026-a-running-worker-loads-what-it-uses.md` has the figures.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import pickle
+import subprocess
+import sys
+import traceback
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, NoReturn
+
+from zlayer_native.errors import ConfigError, IdentityError, NotSupported, ZLayerError
+from zlayer_native.system.processes import collector
+from zlayer_native.system.processes.child_process import as_child, die_with_parent
+from zlayer_native.system.processes.interpreter import find_interpreter
+
+if TYPE_CHECKING:
+    from argparse import Namespace
+
+    from zlayer_native.node.config import Config
+    from zlayer_native.node.identity.store import Identity
+    from zlayer_native.node.worker.agent import Settings
+
+#: Defaults of `zlayerd worker` without a configured cluster mode.
+WORKER_DEFAULTS = {"cluster.mode": "worker-tier", "cluster.role": "worker"}
+
+#: Program of the subprocess. Its arguments: `sys.path`, then those of `main`.
+_BOOT = (
+    "import json, sys; sys.path[:] = json.loads(sys.argv.pop(1));"
+    " from zlayer_native.node.daemon.worker_config import main; main()"
+)
+#: Begins the answer, once the options are known to be right.
+_PARSED = b"+"
+
+
+@dataclass(frozen=True, kw_only=True)
+class WorkerConfig:
+    """What a worker daemon is told of its configuration.
+
+    Attributes:
+        settings: of the agent.
+        identity: the identity of this machine, checked; None if it has none, or it can't be used.
+        file: where the configuration came from, if from a file.
+        values: all values by key, such as `log.level`.
+    """
+
+    settings: Settings
+    identity: Identity | None
+    file: Path | None
+    values: Mapping[str, Any]
+
+
+def read_in_subprocess(arguments: Sequence[str], *, is_start: bool) -> WorkerConfig:
+    """Return what the words after `zlayerd worker` stand for; advice goes to standard error.
+
+    The subprocess has this one's standard input and open pipes: a configuration or a token may come
+    through them. `--help` and wrong usage end this process as they end that one.
+
+    Args:
+        arguments: the words.
+        is_start: whether a token that comes through a pipe is read, if one is needed.
+
+    Raises:
+        ConfigError: with a line for each problem.
+        NotSupported: the mode has no workers, or the role is a server's.
+        ZLayerError: as `TokenSource.read`; or the subprocess gave no answer.
+    """
+    paths = [os.path.abspath(path) for path in sys.path]  # noqa: PTH100 - "" is a path too
+    answers, writer = os.pipe()
+    os.set_inheritable(writer, True)
+    child = subprocess.Popen(  # noqa: S603 - the same interpreter, with the code above
+        [
+            *(find_interpreter(), "-I", "-c", _BOOT),
+            *(json.dumps(paths), str(writer), str(int(is_start)), *arguments),
+        ],
+        start_new_session=True,  # Ctrl-C in a terminal is handled by this process.
+        close_fds=False,
+        env=as_child(os.environ),
+    )
+    os.close(writer)
+    try:
+        with open(answers, "rb") as pipe:  # noqa: PTH123 - a descriptor
+            if is_parsed := bool(pipe.read(len(_PARSED))):
+                # Needed next, and loaded while the subprocess works: there may be another core.
+                import zlayer_native.node.worker.agent  # noqa: F401
+
+            content = pipe.read()
+        code = child.wait()
+    except BaseException:  # Ctrl-C, say.
+        child.kill()
+        child.wait()
+        raise
+    if content:
+        answer: WorkerConfig | Exception = pickle.loads(content)  # noqa: S301 - written by `main`
+        if isinstance(answer, Exception):
+            raise answer
+        return answer
+    if not is_parsed and code >= 0:
+        sys.exit(code)
+    raise ZLayerError(f"the program that reads the configuration exited with {code}")
+
+
+def main() -> NoReturn:
+    """Answer `read_in_subprocess`, through the pipe that the first argument names."""
+    collector.starting()
+    from zlayer_native.node.daemon.worker_options import parse_options
+
+    die_with_parent()
+    pipe, is_start, *arguments = sys.argv[1:]
+    os.set_inheritable(int(pipe), False)
+    with contextlib.suppress(BrokenPipeError), open(int(pipe), "wb") as output:  # noqa: PTH123
+        options = parse_options(arguments)
+        output.write(_PARSED)
+        output.flush()
+        answer: WorkerConfig | Exception
+        try:
+            answer = _read(options, is_start=is_start == "1")
+        except Exception as error:
+            if not isinstance(error, ZLayerError):
+                error.add_note(traceback.format_exc())  # It is raised elsewhere.
+            answer = error
+        pickle.dump(answer, output)
+    collector.exiting()
+    sys.exit(0)
+
+
+def _read(options: Namespace, *, is_start: bool) -> WorkerConfig:
+    from zlayer_native.node.config.display.plain import to_values
+    from zlayer_native.node.daemon.settings import resolved
+    from zlayer_native.node.identity.store import IdentityStore
+    from zlayer_native.system.files import private_files as files
+
+    flags: dict[str, Any] = {
+        "name": options.name,
+        "advertise": options.advertise,
+        "data_dir": options.data_dir,
+        "log.level": options.log_level,
+        "cluster.servers": options.servers,
+        "cluster.token_file": options.token_file,
+        "cluster.labels": labels_of(options.labels or ()) or None,
+    }
+    file = Path(options.config) if options.config else None
+    config = resolved(file, flags, options.settings, implied=WORKER_DEFAULTS).config
+    settings = settings_of(config)
+    identity = None
+    if is_start:
+        settings = _with_piped_token(settings)
+        # What is wrong with it is said by the worker, which has the folder for itself.
+        with files.judged_as_after_start(), contextlib.suppress(IdentityError):
+            identity = IdentityStore(settings.identity_dir).peek()
+    return WorkerConfig(settings=settings, identity=identity, file=file, values=to_values(config))
+
+
+def labels_of(texts: Sequence[str]) -> dict[str, str]:
+    """Return the labels that `--label` options stand for.
+
+    Raises:
+        ConfigError: one is not KEY=VALUE.
+    """
+    labels: dict[str, str] = {}
+    for text in texts:
+        key, equals, value = text.partition("=")
+        if not equals:
+            raise ConfigError(f"--label {text!r}: expected KEY=VALUE, such as zone=a")
+        labels[key] = value
+    return labels
+
+
+def settings_of(config: Config) -> Settings:
+    """Return the agent's settings.
+
+    Raises:
+        NotSupported: the mode has no workers, or the role is a server's.
+    """
+    from zlayer_native.node.config import WorkerTierWorker
+    from zlayer_native.node.config.private_paths import private_paths
+    from zlayer_native.node.worker.agent import Settings
+    from zlayer_native.node.worker.token_source import TokenSource
+    from zlayer_native.replicas.settings import ServiceSettings
+
+    cluster = config.cluster
+    if cluster.is_worker_tier_server():
+        raise NotSupported("this configuration is for a server: run `zlayerd server`")
+    if not isinstance(cluster, WorkerTierWorker):
+        raise NotSupported(f"mode {cluster.mode} has no workers; use mode worker-tier")
+    return Settings(
+        servers=cluster.servers,
+        identity_dir=cluster.identity_dir,
+        data_dir=config.data_dir,
+        name=config.name,
+        is_host_name="name" not in config.model_fields_set,
+        labels=dict(cluster.labels),
+        token=TokenSource(file=cluster.token_file),
+        enrol_secs=None,
+        services=ServiceSettings.of(
+            config.services, advertise=config.advertise, private=private_paths(config)
+        ),
+    )
+
+
+def _with_piped_token(settings: Settings) -> Settings:
+    """Read a token that comes through a pipe, if one is needed.
+
+    The agent would read it on the event loop, which could not end before the writer does.
+    """
+    from zlayer_native.node.identity.store import IdentityStore
+    from zlayer_native.node.worker.token_source import TokenSource
+    from zlayer_native.system.files import private_files as files
+    from zlayer_native.system.files.token_file import read_token_file
+
+    file = settings.token.file
+    if file is None or not (str(file) == "-" or (file.exists() and not file.is_file())):
+        return settings
+    with files.judged_as_after_start():
+        if IdentityStore(settings.identity_dir).check():
+            return settings
+    return replace(settings, token=TokenSource(line=read_token_file(file)))

@@ -1,0 +1,135 @@
+"""Options of `zlayerd worker`, read by the standard library: a worker's machine has no typer."""
+
+from __future__ import annotations
+
+import argparse
+import os
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from zlayer_native.node.config.option_variables import UNKNOWN, unknown_variable, variable_of
+from zlayer_native.node.config.repeated_options import warn_of_repeats
+
+SUMMARY = "Run a worker. The first start enrols with a token; later starts use the saved identity."
+DETAILS = """\
+On SIGTERM or Ctrl-C, the worker lets the cluster move its replicas, then leaves.
+SIGUSR2 stops only this process, and the next one takes over the running replicas.
+SIGHUP reloads the log level. Unreachable servers are retried indefinitely.
+
+Any configuration key can be set with --set or an environment variable; for example,
+ZLAYER_NAME is equivalent to --name, and ZLAYER_CLUSTER__SERVERS to --server.
+`zlayerd config reference` lists the keys.
+"""
+EXAMPLE = "zlayerd worker --server 10.0.0.1:3670 --token-file join.token --label gpu=a100"
+
+_VERB = "worker"
+_CONFIG_VARIABLE = "ZLAYER_CONFIG"
+
+
+@dataclass(frozen=True)
+class Option:
+    """One option. One that `is_repeated` gives a list.
+
+    Its variable is named after it, unless it has another one.
+    """
+
+    flags: tuple[str, ...]
+    name: str
+    metavar: str
+    help: str
+    is_repeated: bool = False
+    variable: str | None = None
+
+
+OPTIONS = (
+    Option(
+        ("--config", "-c"),
+        "config",
+        "FILE",
+        f"Configuration file (YAML, TOML or JSON); defaults to the file in {_CONFIG_VARIABLE}.",
+        variable=_CONFIG_VARIABLE,
+    ),
+    Option(
+        ("--server",),
+        "servers",
+        "HOST:PORT",
+        "Address of a server's worker port; repeatable.",
+        is_repeated=True,
+    ),
+    Option(
+        ("--token-file",),
+        "token_file",
+        "FILE",
+        "File with the join token, - for standard input; first start only.",
+    ),
+    Option(
+        ("--label",),
+        "labels",
+        "KEY=VALUE",
+        "Node label, used to place replicas; repeatable.",
+        is_repeated=True,
+    ),
+    Option(("--name",), "name", "NAME", "Name of this worker."),
+    Option(
+        ("--advertise",),
+        "advertise",
+        "IP",
+        "Address at which others reach this worker's replicas; defaults to its own address on"
+        " the way to the servers.",
+    ),
+    Option(("--data-dir",), "data_dir", "DIR", "Directory for the worker's state."),
+    Option(
+        ("--set",),
+        "settings",
+        "KEY=VALUE",
+        "Set any configuration key; repeatable.",
+        is_repeated=True,
+    ),
+    Option(
+        ("--log-level",),
+        "log_level",
+        "LEVEL",
+        "Log level: debug, info, warning or error, optionally with levels per module, such as"
+        " info,zlayer_raft=debug.",
+    ),
+)
+
+
+def parse_options(arguments: Sequence[str]) -> argparse.Namespace:
+    """Parse the words after `zlayerd worker`; an option that was not given is None.
+
+    What is not among them is taken from the option's variable; an empty one is none.
+    Wrong usage ends the process with a remark and exit code 2, `--help` with the help text.
+    """
+    parser = argparse.ArgumentParser(
+        prog="zlayerd worker",
+        usage="zlayerd worker [OPTIONS]",
+        description=f"{SUMMARY}\n\n{DETAILS}\nExample:\n  {EXAMPLE}\n",
+        formatter_class=argparse.RawDescriptionHelpFormatter,
+        allow_abbrev=False,
+    )
+    variables = {option: _variable(option) for option in OPTIONS}
+    for option, variable in variables.items():
+        is_told = option.variable is None and variable in os.environ
+        parser.add_argument(
+            *option.flags,
+            dest=option.name,
+            action="append",
+            metavar=option.metavar,
+            help=f"{option.help} [env var: {variable}]" if is_told else option.help,
+        )
+    parsed = parser.parse_args(arguments)
+    if unknown := unknown_variable(_VERB, variables.values(), os.environ):
+        parser.error(f"{unknown}: {UNKNOWN}")
+    for option, variable in variables.items():
+        given, value = getattr(parsed, option.name), os.environ.get(variable)
+        if given and not option.is_repeated:
+            warn_of_repeats(option.flags[0], len(given))
+            setattr(parsed, option.name, given[-1])
+        elif value and not given:
+            setattr(parsed, option.name, value.split() if option.is_repeated else value)
+    return parsed
+
+
+def _variable(option: Option) -> str:
+    return option.variable or variable_of((_VERB,), option.flags[0])

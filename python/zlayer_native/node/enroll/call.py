@@ -1,0 +1,29 @@
+"""A call on one server, which is verified first."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from typing import TypeVar
+
+import grpc.aio
+
+from zlayer_native.node.enroll.dial import Trust, check_server, open_channel
+from zlayer_native.node.enroll.rpc_errors import error_from_rpc
+
+_Result = TypeVar("_Result")
+
+
+async def call_server(
+    address: str, trust: Trust, work: Callable[[grpc.aio.Channel], Awaitable[_Result]]
+) -> _Result:
+    """Run `work` on a channel to the server.
+
+    Raises:
+        EnrollmentError: it is not this cluster's, can't be reached, or refused.
+    """
+    verified = await check_server(address, trust)
+    try:
+        async with open_channel(verified, trust) as channel:
+            return await work(channel)
+    except grpc.aio.AioRpcError as error:
+        raise error_from_rpc(error, address) from None

@@ -1,0 +1,108 @@
+"""Asks the cluster for other labels or another name of this machine's node."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from typing import TypedDict, TypeVar
+
+import grpc.aio
+
+from zlayer_native._proto.zlayer.cluster.v1 import enrollment_pb2, member_pb2
+from zlayer_native._proto.zlayer.cluster.v1.enrollment_pb2_grpc import EnrollmentServiceStub
+from zlayer_native._proto.zlayer.cluster.v1.member_pb2_grpc import MemberServiceStub
+from zlayer_native.node.enroll.call import call_server
+from zlayer_native.node.enroll.dial import Trust, normal_address
+from zlayer_native.node.enroll.retry import OnFailure, RetryPolicy, try_servers
+from zlayer_native.node.identity import profiles, proof
+from zlayer_native.node.identity.certificate import parse_pem
+from zlayer_native.node.identity.keys import load_key
+from zlayer_native.node.identity.store import Identity
+
+_Answer = TypeVar("_Answer")
+
+
+class _Signed(TypedDict):
+    """The fields of a request that prove who sends it."""
+
+    certificate_der: bytes
+    nonce: bytes
+    signature: bytes
+
+
+async def change_labels(
+    servers: Sequence[str],
+    identity: Identity,
+    new: Mapping[str, str],
+    unset: Sequence[str],
+    *,
+    retry: RetryPolicy | None = None,
+    on_failure: OnFailure = lambda _: None,
+) -> dict[str, str]:
+    """Change labels of the node; return all that it has then.
+
+    Args:
+        servers: `host:port` each; tried in turn.
+        identity: of this machine.
+        new: labels to set.
+        unset: keys of the labels to remove.
+        retry: how long and how often to try.
+        on_failure: called with the last error of each round that is repeated.
+
+    Raises:
+        EnrollmentError: the cluster refused, or no server answered; `retryable` says which.
+    """
+
+    async def send(channel: grpc.aio.Channel, signed: _Signed) -> dict[str, str]:
+        request = member_pb2.ChangeLabelsRequest(set=dict(new), unset=unset, **signed)
+        return dict((await MemberServiceStub(channel).ChangeLabels(request)).labels)
+
+    change = proof.label_change(new, unset)
+    return await _ask(servers, identity, (proof.LABELS, change), send, retry, on_failure)
+
+
+async def change_name(
+    servers: Sequence[str],
+    identity: Identity,
+    name: str,
+    *,
+    retry: RetryPolicy | None = None,
+    on_failure: OnFailure = lambda _: None,
+) -> None:
+    """Change the name of the node. Other arguments and errors are those of `change_labels`."""
+
+    async def send(channel: grpc.aio.Channel, signed: _Signed) -> None:
+        request = member_pb2.ChangeNameRequest(name=name, **signed)
+        await MemberServiceStub(channel).ChangeName(request)
+
+    await _ask(servers, identity, (proof.NAME, name.encode()), send, retry, on_failure)
+
+
+async def _ask(
+    servers: Sequence[str],
+    identity: Identity,
+    change: tuple[bytes, bytes],
+    send: Callable[[grpc.aio.Channel, _Signed], Awaitable[_Answer]],
+    retry: RetryPolicy | None,
+    on_failure: OnFailure,
+) -> _Answer:
+    """Sign a change (its domain and content) for one server after another, and send it."""
+    trust = Trust(identity.cluster_id, identity.ca_pem)
+    certificate = profiles.der(parse_pem(identity.cert_pem.encode(), "cert.pem")[0])
+    key = load_key(identity.key_pem.encode(), "key.pem")
+    domain, content = change
+
+    async def ask(channel: grpc.aio.Channel) -> _Answer:
+        challenge = await EnrollmentServiceStub(channel).Challenge(
+            enrollment_pb2.ChallengeRequest()
+        )
+        nonce = challenge.nonce
+        text = proof.signed_bytes(identity.cluster_id, certificate, content, nonce, domain)
+        signed = _Signed(certificate_der=certificate, nonce=nonce, signature=proof.sign(key, text))
+        return await send(channel, signed)
+
+    return await try_servers(
+        [normal_address(server) for server in servers],
+        retry or RetryPolicy(),
+        lambda address: call_server(address, trust, ask),
+        on_failure,
+    )

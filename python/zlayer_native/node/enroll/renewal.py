@@ -1,0 +1,142 @@
+"""Renewal of worker certificates on proof of the old key.
+
+A certificate that expired while the machine was off is renewed within a grace window; one of a
+removed node never. A certificate has one successor: a second key that asks for one proves that the
+identity was copied.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
+
+from zlayer_native.errors import EnrollmentError, KeyInUse, KeyUnknown, NodeNotFound, ProofRefused
+from zlayer_native.model.generated.commands import RenewCertificate
+from zlayer_native.node.enroll.admission import certificate_record
+from zlayer_native.node.enroll.control_state import ControlState
+from zlayer_native.node.enroll.node_proof import NodeProofs
+from zlayer_native.node.enroll.rpc_status import IdentityCopied
+from zlayer_native.node.identity import profiles, proof
+from zlayer_native.node.identity.authority import Authority
+from zlayer_native.node.identity.certificate import WorkerCertificate
+from zlayer_native.node.identity.csr import CSR_BYTES_MAX, check_csr
+from zlayer_native.node.identity.keys import key_hash
+from zlayer_native.system.log import get_logger
+
+#: Feature level from which the servers know `note_certificate`.
+_NOTE_LEVEL = 3
+
+_log = get_logger("zlayer_native.enroll.renewal")
+
+
+@dataclass(frozen=True, kw_only=True)
+class RenewalRequest:
+    """A renewal request, not yet checked. Certificate and CSR are DER."""
+
+    old_certificate: bytes
+    csr: bytes
+    nonce: bytes
+    signature: bytes
+
+
+class CertificateRenewer:
+    """Renews certificates for machines that prove their old key."""
+
+    def __init__(
+        self,
+        authority: Authority,
+        state: ControlState,
+        proofs: NodeProofs,
+        *,
+        life: timedelta,
+        grace: timedelta,
+        now: Callable[[], float],
+    ) -> None:
+        self._authority = authority
+        self._state = state
+        self._proofs = proofs
+        self._life = life
+        self._grace = grace
+        self._now = now
+
+    async def renew(self, request: RenewalRequest) -> bytes:
+        """Return the new certificate (DER). A repeat with the same keys changes nothing.
+
+        Raises:
+            ProofRefused: the certificate is not this cluster's, or the proof is invalid.
+            EnrollmentError: code ABORTED for a stale nonce, FAILED_PRECONDITION for a certificate
+                that expired too long ago.
+            RateLimited: this node renews too often.
+            NodeNotFound: the node was removed.
+            InvalidRequest: the CSR is invalid.
+            KeyInUse: the new key is the old one, the CA's, or another node's.
+            KeyUnknown: the old key is none of the node's recorded ones, and not newer than they.
+            IdentityCopied: the certificate was renewed before, with another key.
+            IdentityError: this server can't sign certificates now.
+        """
+        if len(request.csr) > CSR_BYTES_MAX:
+            raise ProofRefused("the CSR is too long", code="UNAUTHENTICATED")
+        old = self._proofs.check(
+            request.old_certificate, request.csr, request.nonce, request.signature, proof.RENEWAL
+        )
+        self._check_age(old)
+        public_key = check_csr(request.csr)
+        hashed = key_hash(public_key)
+        if hashed == old.key_hash or self._authority.is_own_key(hashed):
+            raise KeyInUse("a renewal needs a new key", code="key_in_use")
+        self._check_node(old.node_id)
+        serial = profiles.new_serial()
+        not_after = self._authority.worker_not_after(self._life)
+        renewal: RenewCertificate = {
+            "type": "renew_certificate",
+            "node_id": old.node_id,
+            "old_key_hash": old.key_hash,
+            "certificate": certificate_record(serial, hashed, not_after),
+        }
+        try:
+            outcome = await self._state.propose(renewal)
+        except KeyUnknown:
+            await self._state.read_barrier()
+            if self._state.feature_level() < _NOTE_LEVEL:
+                raise  # Final. That the level is too low would have the worker try for ever.
+            # The certificate is newer than the backup from which the cluster went on, or refused.
+            await self._state.propose(
+                {
+                    "type": "note_certificate",
+                    "node_id": old.node_id,
+                    "certificate": certificate_record(
+                        int(old.serial, 16), old.key_hash, old.not_after
+                    ),
+                }
+            )
+            outcome = await self._state.propose(renewal)
+        if outcome["type"] == "identity_copied":
+            raise IdentityCopied(
+                f"node {old.node_id} has already renewed its certificate with another key; its"
+                " identity may have been copied",
+                node_id=old.node_id,
+            )
+        certificate = self._authority.sign_worker(
+            old.node_id, public_key, serial=serial, not_after=not_after
+        )
+        _log.info("a certificate was renewed", node_id=old.node_id, serial=format(serial, "x"))
+        return profiles.der(certificate)
+
+    def _check_age(self, old: WorkerCertificate) -> None:
+        now = datetime.fromtimestamp(self._now(), UTC)
+        if now > old.not_after + self._grace:
+            raise EnrollmentError(
+                f"the certificate of node {old.node_id} expired too long ago;"
+                " enrol again with a token",
+                code="FAILED_PRECONDITION",
+            )
+
+    def _check_node(self, node_id: int) -> None:
+        if (node := self._state.node(node_id)) is not None:
+            recorded_ms = node["since_ms"]
+        elif (client := self._state.client(node_id)) is not None:
+            recorded_ms = client["enrolled_ms"]
+        else:
+            raise NodeNotFound(f"there is no node {node_id}", code="node_not_found")
+        self._authority.check_clock(datetime.fromtimestamp(recorded_ms / 1000, UTC))

@@ -1,0 +1,134 @@
+"""Retries over several servers: round robin, jittered back-off, server hints, a total time."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+import time
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass
+from typing import TypeVar
+
+from zlayer_native.errors import EnrollmentError
+from zlayer_native.system.time_limits import time_limit
+
+_Result = TypeVar("_Result")
+
+#: Seconds between two looks whether the clock was set, and the least step that counts.
+_CLOCK_CHECK_SECS, _CLOCK_STEP_SECS = 1.0, 5.0
+
+
+class WrongServer(EnrollmentError):
+    """The address does not belong to a server of this cluster."""
+
+
+class ClockSkew(EnrollmentError):
+    """This machine's clock and the cluster's differ too much for certificates. Nothing was used."""
+
+    def __init__(
+        self, message: str, *, code: str = "FAILED_PRECONDITION", retryable: bool = True
+    ) -> None:
+        super().__init__(message, code=code, retryable=retryable)
+
+
+class RetryAfter(EnrollmentError):
+    """The server asks for a retry after `retry_after_s` seconds."""
+
+    def __init__(self, message: str, *, code: str = "UNKNOWN", retry_after_s: float = 0.0) -> None:
+        super().__init__(message, code=code, retryable=True)
+        self.retry_after_s = retry_after_s
+
+
+@dataclass(frozen=True, kw_only=True)
+class RetryPolicy:
+    """How long and how often to try. All times are in seconds.
+
+    Attributes:
+        total_secs: limit of the whole; None retries for ever.
+        attempt_secs: limit of one attempt on one server.
+        pause_secs: longest pause after the first round; doubles with each round.
+        pause_secs_max: upper limit of the longest pause. Each pause is drawn evenly from 0 to it.
+        sleep: waits, seconds.
+        draw: returns a random number within 0..1.
+        monotonic: returns seconds.
+        wall: returns the wall clock, Unix seconds.
+    """
+
+    total_secs: float | None = 60.0
+    attempt_secs: float = 10.0
+    pause_secs: float = 0.5
+    pause_secs_max: float = 15.0
+    sleep: Callable[[float], Awaitable[None]] = asyncio.sleep
+    draw: Callable[[], float] = random.random
+    monotonic: Callable[[], float] = time.monotonic
+    wall: Callable[[], float] = time.time
+
+
+#: Called with the last error of each round that will be repeated.
+OnFailure = Callable[[EnrollmentError], None]
+
+
+async def try_servers(
+    servers: Sequence[str],
+    retry: RetryPolicy,
+    attempt: Callable[[str], Awaitable[_Result]],
+    on_failure: OnFailure = lambda _: None,
+) -> _Result:
+    """Run `attempt` on one server after another until one succeeds.
+
+    A failure that is not retryable is raised at once, and so is a round in which no address was a
+    server of this cluster. After a round that failed for the clock the next one begins as soon as
+    the clock is set.
+
+    Args:
+        servers: `host:port` each, at least one. The first one is drawn, so that a fleet spreads.
+        retry: how long and how often to try.
+        attempt: raises EnrollmentError.
+        on_failure: called with the last error of each round that is repeated.
+
+    Raises:
+        EnrollmentError: of the last attempt.
+    """
+    start_s = retry.monotonic()
+    first = int(retry.draw() * len(servers)) % len(servers)
+    rotated = [*servers[first:], *servers[:first]]
+    rounds = 0
+    while True:
+        pause_least_s, are_wrong, is_clock_wrong = 0.0, True, False
+        for server in rotated:
+            try:
+                async with time_limit(retry.attempt_secs):
+                    return await attempt(server)
+            except TimeoutError:
+                text = f"{server}: no answer within {retry.attempt_secs:g} s"
+                error = EnrollmentError(text, code="DEADLINE_EXCEEDED", retryable=True)
+            except EnrollmentError as failed:
+                error = failed
+            is_wrong = isinstance(error, WrongServer)
+            if not error.retryable and not is_wrong:
+                raise error
+            are_wrong = are_wrong and is_wrong
+            is_clock_wrong = is_clock_wrong or isinstance(error, ClockSkew)
+            pause_least_s = max(pause_least_s, getattr(error, "retry_after_s", 0.0))
+        if are_wrong:
+            raise error
+        longest_s = min(retry.pause_secs_max, retry.pause_secs * 2**rounds)
+        pause_s = pause_least_s + retry.draw() * longest_s
+        elapsed_s = retry.monotonic() - start_s
+        if retry.total_secs is not None and elapsed_s + pause_s > retry.total_secs:
+            raise error
+        on_failure(error)
+        if is_clock_wrong:
+            await _sleep_unless_clock_is_set(retry, pause_s)
+        else:
+            await retry.sleep(pause_s)
+        rounds += 1
+
+
+async def _sleep_unless_clock_is_set(retry: RetryPolicy, seconds: float) -> None:
+    """Sleep, but return soon after the wall clock was set."""
+    end_s, offset_s = retry.monotonic() + seconds, retry.wall() - retry.monotonic()
+    while (left_s := end_s - retry.monotonic()) > 0:
+        await retry.sleep(min(left_s, _CLOCK_CHECK_SECS))
+        if abs(retry.wall() - retry.monotonic() - offset_s) > _CLOCK_STEP_SECS:
+            return

@@ -1,0 +1,58 @@
+"""Client-side errors for failed calls."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+import grpc
+import grpc.aio
+
+from zlayer_native.errors import EnrollmentError, ProofRefused
+from zlayer_native.node.enroll.reasons import PASSING, Reason
+from zlayer_native.node.enroll.retry import ClockSkew, RetryAfter
+from zlayer_native.node.enroll.rpc_status import REASON_KEY, RETRY_AFTER_KEY, printable
+
+#: Codes that are worth a retry when the response has no reason.
+_PASSING_CODES = {
+    grpc.StatusCode.UNAVAILABLE,
+    grpc.StatusCode.DEADLINE_EXCEEDED,
+    grpc.StatusCode.CANCELLED,
+    grpc.StatusCode.INTERNAL,
+}
+#: Longest wait that is accepted from a server, seconds. Chosen.
+_RETRY_AFTER_SECS_MAX = 300.0
+
+
+class CallRefused(EnrollmentError):
+    """The service refused the call. `reason` is a stable name."""
+
+    def __init__(self, message: str, *, code: str = "UNKNOWN", reason: str = "") -> None:
+        super().__init__(message, code=code)
+        self.reason = reason
+
+
+def error_from_rpc(error: grpc.aio.AioRpcError, address: str) -> EnrollmentError:
+    """Return the error for a call that failed at `address`."""
+    metadata = _texts(error.trailing_metadata() or ())
+    reason, hint = metadata.get(REASON_KEY, ""), metadata.get(RETRY_AFTER_KEY)
+    code = error.code()
+    text = f"{address}: {printable(error.details() or code.name)}"
+    if code is grpc.StatusCode.UNIMPLEMENTED:
+        text = (
+            f"{address}: this server's version does not know the call; it may run release "
+            "2d6d296: upgrade the servers first"
+        )
+    if reason == Reason.CLOCK_SKEW:
+        return ClockSkew(text)
+    if hint is not None and hint.isascii() and hint.isdigit():
+        wait_s = min(int(hint) / 1000, _RETRY_AFTER_SECS_MAX)
+        return RetryAfter(text, code=code.name, retry_after_s=wait_s)
+    if reason in PASSING or (not reason and code in _PASSING_CODES):
+        return EnrollmentError(text, code=code.name, retryable=True)
+    if reason == Reason.PROOF_REFUSED:
+        return ProofRefused(text, code=code.name)
+    return CallRefused(text, code=code.name, reason=reason)
+
+
+def _texts(metadata: Iterable[tuple[str, str | bytes]]) -> dict[str, str]:
+    return {key: value for key, value in metadata if isinstance(value, str)}

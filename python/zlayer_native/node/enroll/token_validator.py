@@ -1,0 +1,83 @@
+"""Checks of a token before its redemption is proposed: the line, then the record."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from datetime import UTC, datetime
+from typing import Any
+
+from zlayer_native.errors import KeyInUse, TokenUsedUp
+from zlayer_native.node.enroll import compat
+from zlayer_native.node.enroll.control_state import ControlState
+from zlayer_native.node.identity.authority import Authority
+from zlayer_native.node.identity.claims import SignedClaims
+from zlayer_native.node.identity.token import expired, not_admitted
+
+
+class TokenValidator:
+    """Checks tokens on the server, so that an invalid one costs no log entry.
+
+    The redemption itself checks again: records here may be stale.
+    """
+
+    def __init__(
+        self,
+        authority: Authority,
+        state: ControlState,
+        *,
+        now: Callable[[], float],
+    ) -> None:
+        self._authority = authority
+        self._state = state
+        self._now = now
+
+    async def validate(self, line: str, *roles: str) -> tuple[SignedClaims, dict[str, Any]]:
+        """The token of a line and its record.
+
+        Raises:
+            TokenInvalid: the token does not admit a machine of one of these roles.
+            IdentityError: this server's clock is behind.
+        """
+        token, is_first = self._authority.token_signer.verify_with_format(line, self._now())
+        if is_first:
+            await compat.check_token(self._state, token.jti)
+        record = await self._record(token)
+        if record["revoked"]:
+            raise not_admitted(token.jti, "was revoked")
+        created = datetime.fromtimestamp(record["created_ms"] / 1000, UTC)
+        self._authority.check_clock(created)
+        if self._now() * 1000 >= record["expires_ms"]:
+            raise expired(token.jti, record["expires_ms"] / 1000, self._now())
+        if record["role"] not in roles:
+            wanted = " or ".join(roles)
+            raise not_admitted(
+                token.jti, f"is for a {record['role']}, but a {wanted} tried to use it"
+            )
+        return token, record
+
+    async def _record(self, token: SignedClaims) -> dict[str, Any]:
+        """The record of a genuine token. One that was made a moment ago may be on its way here."""
+        record = self._state.token(token.jti)
+        if record is None:
+            await self._state.read_barrier()
+            record = self._state.token(token.jti)
+        if record is None:
+            raise not_admitted(token.jti, "is not known to the cluster, or is no longer kept")
+        return record
+
+    def check_key(self, token: SignedClaims, record: dict[str, Any], hashed: str) -> None:
+        """Checks that the token admits one more key, or knows this one.
+
+        Raises:
+            KeyInUse: the key belongs to the cluster's CA.
+            TokenUsedUp: the token has no uses left.
+        """
+        if self._state.token_node(token.jti, hashed) is not None:
+            return  # The same machine again: it gets the same result.
+        if self._authority.is_own_key(hashed):
+            raise KeyInUse(
+                "a machine tried to enrol with one of the cluster's own keys", code="key_in_use"
+            )
+        # A record with all uses can't change any more, so a stale one decides as well.
+        if record["use_count"] >= record["uses_max"]:
+            raise TokenUsedUp(f"token {token.jti} has no uses left", code="token_used_up")

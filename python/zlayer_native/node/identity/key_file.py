@@ -1,0 +1,72 @@
+"""The keys file: a cluster's authority as one file, to carry to another machine or to a backup.
+
+It has the authority's files as they are on disk, so sealed keys stay sealed.
+"""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+
+from zlayer_native.errors import IdentityError
+from zlayer_native.node.identity.authority import Authority
+from zlayer_native.node.identity.authority_files import (
+    exported_contents,
+    is_there,
+    read_cluster_id,
+    read_whole,
+)
+from zlayer_native.node.identity.passphrase import Passphrase
+from zlayer_native.system.files import private_files as files
+
+#: Largest keys file, bytes. One has some 2,000.
+KEY_FILE_BYTES_MAX = 64 << 10
+
+
+def key_file_of(folder: Path) -> bytes:
+    """Return the contents of a keys file for the authority in `folder`. A secret.
+
+    Raises:
+        IdentityError: the authority's files can't be read.
+    """
+    contents = {name: content.decode() for name, content in read_whole(folder).items()}
+    return json.dumps(contents).encode() + b"\n"
+
+
+def open_key_file(content: bytes, source: Path, passphrase: Passphrase | None) -> Authority:
+    """Return the authority of a keys file; see `install_key_file`. Writes nothing."""
+    try:
+        contents = exported_contents(content)
+    except IdentityError:
+        raise IdentityError(
+            f"{source} is not a keys file, or is truncated; `zlayerd init --save-keys FILE` writes"
+            " one on a machine of the cluster"
+        ) from None
+    return Authority.of_contents(contents, source, passphrase=passphrase)
+
+
+def install_key_file(
+    content: bytes, source: Path, folder: Path, passphrase: Passphrase | None
+) -> Authority:
+    """Write the authority of a keys file into `folder`, unless that cluster's is there already.
+
+    Args:
+        content: of the keys file.
+        source: its name, for errors.
+        folder: directory of the CA's files; made if it is missing.
+        passphrase: opens sealed keys, and seals them on disk.
+
+    Raises:
+        IdentityError: it is not a keys file, its keys can't be opened, or the folder is of another
+            cluster. Nothing is written then.
+    """
+    authority = open_key_file(content, source, passphrase)
+    if not is_there(folder):
+        return Authority.install(folder, authority.export(), passphrase=passphrase)
+    files.make_private_dir(folder)
+    if (there := read_cluster_id(folder)) != authority.cluster_id:
+        raise IdentityError(
+            f"{folder} belongs to cluster {there}, but {source} belongs to {authority.cluster_id};"
+            " to move this machine to that cluster, empty its data folder first"
+        )
+    return Authority.open(folder, passphrase=passphrase)

@@ -1,0 +1,101 @@
+"""Private keys: made and read here, never printed. P-256 for everything in TLS."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Callable
+from typing import Any
+
+from cryptography.exceptions import UnsupportedAlgorithm
+from cryptography.hazmat.primitives import serialization
+from cryptography.hazmat.primitives.asymmetric import ec, ed25519
+
+from zlayer_native.errors import IdentityError
+from zlayer_native.node.identity.passphrase import Passphrase
+
+
+def new_key() -> ec.EllipticCurvePrivateKey:
+    """Make a new P-256 key."""
+    return ec.generate_private_key(ec.SECP256R1())
+
+
+def key_pem(
+    key: ec.EllipticCurvePrivateKey | ed25519.Ed25519PrivateKey,
+    passphrase: Passphrase | None = None,
+) -> bytes:
+    """Return the key as PKCS #8 PEM: encrypted with the passphrase, or a secret without one."""
+    return key.private_bytes(
+        serialization.Encoding.PEM,
+        serialization.PrivateFormat.PKCS8,
+        serialization.BestAvailableEncryption(passphrase.value)
+        if passphrase
+        else serialization.NoEncryption(),
+    )
+
+
+def is_sealed(pem: bytes) -> bool:
+    """Whether a key in PKCS #8 PEM is encrypted."""
+    return b"-----BEGIN ENCRYPTED PRIVATE KEY-----" in pem
+
+
+def load_key(
+    pem: bytes, what: str, passphrase: Passphrase | None = None
+) -> ec.EllipticCurvePrivateKey:
+    """Read a P-256 key.
+
+    Args:
+        pem: PEM.
+        what: the file or the thing, for the message.
+        passphrase: opens it if it is encrypted.
+
+    Raises:
+        IdentityError: no such key; the message never holds the bytes.
+    """
+    key = _load(pem, what, passphrase)
+    if not (isinstance(key, ec.EllipticCurvePrivateKey) and is_p256(key.public_key())):
+        raise IdentityError(f"{what} is not a P-256 key")
+    return key
+
+
+def load_signer_key(
+    pem: bytes, what: str, passphrase: Passphrase | None = None
+) -> ed25519.Ed25519PrivateKey:
+    """Read an Ed25519 key; otherwise as `load_key`."""
+    key = _load(pem, what, passphrase)
+    if not isinstance(key, ed25519.Ed25519PrivateKey):
+        raise IdentityError(f"{what} is not an Ed25519 key")
+    return key
+
+
+def _load(pem: bytes, what: str, passphrase: Passphrase | None) -> object:
+    read: Callable[..., Any] = serialization.load_pem_private_key
+    opener = passphrase if is_sealed(pem) else None
+    try:
+        return read(pem, password=opener and opener.value)
+    except TypeError:
+        raise IdentityError(f"{what} is encrypted, and there is no passphrase configured") from None
+    except (ValueError, UnsupportedAlgorithm):
+        if opener is not None:
+            raise IdentityError(
+                f"{what}: the passphrase of {opener.source} does not open it: the passphrase is"
+                " wrong, or the key is damaged"
+            ) from None
+        # The library's own message may quote what it read.
+        raise IdentityError(f"{what} holds no readable private key (truncated?)") from None
+
+
+def is_p256(key: object) -> bool:
+    """Whether it is an EC public key on the curve P-256."""
+    return isinstance(key, ec.EllipticCurvePublicKey) and isinstance(key.curve, ec.SECP256R1)
+
+
+def public_der(key: ec.EllipticCurvePublicKey) -> bytes:
+    """Return the SubjectPublicKeyInfo: named curve, uncompressed point."""
+    return key.public_bytes(
+        serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo
+    )
+
+
+def key_hash(key: ec.EllipticCurvePublicKey) -> str:
+    """Return the SHA-256 of the SubjectPublicKeyInfo, lower-case hex: the key's name in the log."""
+    return hashlib.sha256(public_der(key)).hexdigest()

@@ -1,0 +1,117 @@
+"""The passphrase that seals the keys of a cluster's authority on a server's disk."""
+
+from __future__ import annotations
+
+import os
+import selectors
+import shlex
+import stat
+import subprocess
+import time
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import IO, TYPE_CHECKING, cast
+
+from zlayer_native.errors import IdentityError
+
+if TYPE_CHECKING:
+    from zlayer_native.node.config.ca import CaConfig
+
+#: Name of the systemd credential.
+CREDENTIAL = "zlayerd.ca-passphrase"
+#: Shortest and longest passphrase in bytes. PKCS #8 makes guesses cheap, so it has to be random:
+#: 20 characters of base64 are 120 bits.
+_BYTES_MIN, _BYTES_MAX = 20, 1000
+#: Seconds for a command to print it. Chosen: a key management service answers within one.
+_COMMAND_SECS = 60.0
+#: Most bytes that the command may print. Chosen: a passphrase, and room for empty lines after it.
+_PRINTED_BYTES_MAX = 4096
+
+
+@dataclass(frozen=True)
+class Passphrase:
+    """A passphrase and its origin, for messages. Its value is never printed."""
+
+    value: bytes = field(repr=False)
+    source: str
+
+
+def read_passphrase(config: CaConfig) -> Passphrase | None:
+    """Read the passphrase that is configured; None where the keys are not to be sealed.
+
+    Raises:
+        IdentityError: it can't be read, others can read it, or it is too short.
+    """
+    if config.passphrase_file is not None:
+        return _checked(_content(config.passphrase_file), str(config.passphrase_file))
+    if config.passphrase_command is not None:
+        return _checked(_printed(config.passphrase_command), "ca.passphrase_command")
+    credentials = os.environ.get("CREDENTIALS_DIRECTORY")
+    if credentials and (credential := Path(credentials) / CREDENTIAL).exists():
+        return _checked(_content(credential), str(credential))
+    return None
+
+
+def _content(path: Path) -> bytes:
+    try:
+        with path.open("rb") as file:
+            # systemd gives a service its credentials by an access list, which shows as the group's.
+            if os.fstat(file.fileno()).st_mode & stat.S_IRWXO:
+                raise IdentityError(
+                    f"{path}: other users can read this passphrase: chmod 600 {path}"
+                )
+            return file.read(_BYTES_MAX + 3)
+    except OSError as error:
+        raise IdentityError(f"{path}: the CA's passphrase: {error.strerror}") from error
+
+
+def _printed(command: str) -> bytes:
+    what = f"ca.passphrase_command {shlex.split(command)[0]}"
+    deadline = time.monotonic() + _COMMAND_SECS
+    try:
+        with subprocess.Popen(  # noqa: S603 - the operator's own command
+            shlex.split(command),
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,  # What it says of errors goes to the log of this process.
+        ) as process:
+            try:
+                printed = _read_limited(process, deadline)
+                if len(printed) > _PRINTED_BYTES_MAX:
+                    raise IdentityError(
+                        f"{what}: printed more than {_PRINTED_BYTES_MAX} bytes: it must print only"
+                        f" the passphrase, one line of at most {_BYTES_MAX} characters"
+                    )
+                code = process.wait(max(0, deadline - time.monotonic()))
+            finally:
+                process.kill()
+    except OSError as error:
+        raise IdentityError(f"{what}: {error.strerror}") from error
+    except subprocess.TimeoutExpired:
+        raise IdentityError(f"{what}: did not finish within {_COMMAND_SECS:g} s") from None
+    if code != 0:
+        raise IdentityError(f"{what}: exited with code {code}")
+    return printed
+
+
+def _read_limited(process: subprocess.Popen[bytes], deadline: float) -> bytes:
+    """Read a command's output until it ends, or is longer than the limit."""
+    printed, output = b"", cast("IO[bytes]", process.stdout)
+    with selectors.DefaultSelector() as selector:
+        selector.register(output, selectors.EVENT_READ)
+        while len(printed) <= _PRINTED_BYTES_MAX:
+            if not selector.select(deadline - time.monotonic()):
+                raise subprocess.TimeoutExpired(process.args, _COMMAND_SECS)
+            if not (piece := os.read(output.fileno(), _PRINTED_BYTES_MAX)):
+                break
+            printed += piece
+    return printed
+
+
+def _checked(content: bytes, source: str) -> Passphrase:
+    value = content.rstrip(b"\r\n")
+    if not _BYTES_MIN <= len(value) <= _BYTES_MAX or b"\n" in value:
+        raise IdentityError(
+            f"{source} holds no passphrase for the CA: expected one line of {_BYTES_MIN} to"
+            f" {_BYTES_MAX} random characters, as `openssl rand -base64 32` prints it"
+        )
+    return Passphrase(value, source)

@@ -1,0 +1,51 @@
+"""Encryption of a secret for the holder of one P-256 key, by HPKE (RFC 9180).
+
+    box   = 0x01 | encapsulated key (65) | ciphertext with its tag
+    suite = DHKEM(P-256, HKDF-SHA256), HKDF-SHA256, AES-256-GCM; base mode, no associated data
+    info  = "zlayer-sealed-authority-v1" 0x00 context
+
+A box opens with its key and in its context only.
+"""
+
+from __future__ import annotations
+
+from cryptography.exceptions import InvalidTag
+from cryptography.hazmat.primitives.asymmetric import ec
+
+from zlayer_native.errors import IdentityError
+from zlayer_native.node.identity import hpke
+
+_VERSION = b"\x01"
+_PURPOSE = b"zlayer-sealed-authority-v1"
+_AEAD = hpke.Aead.AES_256_GCM
+
+
+def seal(recipient: ec.EllipticCurvePublicKey, secret: bytes, context: str) -> bytes:
+    """Encrypt a secret for the holder of a P-256 key.
+
+    Args:
+        recipient: public key; its private half opens the box.
+        secret: content of the box.
+        context: text that names the use of the box; opening needs the same.
+    """
+    return _VERSION + hpke.encrypt(recipient, secret, aead=_AEAD, info=_info(context))
+
+
+def open_sealed(key: ec.EllipticCurvePrivateKey, box: bytes, context: str) -> bytes:
+    """Decrypt a box that `seal` made for this key and context.
+
+    Raises:
+        IdentityError: the box is for another key or context, or was changed.
+    """
+    if box.startswith(_VERSION):
+        try:
+            return hpke.decrypt(key, box[len(_VERSION) :], aead=_AEAD, info=_info(context))
+        except (ValueError, InvalidTag):
+            pass
+    raise IdentityError(
+        "the CA's keys can't be decrypted: they were encrypted for another server, or were modified"
+    )
+
+
+def _info(context: str) -> bytes:
+    return _PURPOSE + b"\0" + context.encode()

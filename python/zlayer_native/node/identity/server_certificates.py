@@ -1,0 +1,134 @@
+"""Certificates of a server on disk: kept over restarts, replaced at half of their life."""
+
+from __future__ import annotations
+
+import ssl
+import threading
+from collections.abc import Callable
+from datetime import datetime
+from pathlib import Path
+from typing import Literal, TypeAlias
+
+from cryptography import x509
+
+from zlayer_native.errors import IdentityError
+from zlayer_native.node.identity.authority import Authority
+from zlayer_native.node.identity.certificate import is_issued_by
+from zlayer_native.node.identity.keypair import KeyPair
+from zlayer_native.node.identity.names import join_name, server_name
+from zlayer_native.system.files import private_files as files
+
+#: `server`: for workers and other servers; `join`: for machines that enrol.
+Kind: TypeAlias = Literal["server", "join"]
+
+
+class ServerCertificates:
+    """The certificates of the server `node_id`, in `folder` (mode 0700), for any thread."""
+
+    def __init__(
+        self,
+        authority: Authority,
+        folder: Path,
+        node_id: int,
+        now: Callable[[], datetime] | None = None,
+    ) -> None:
+        self._authority = authority
+        self._folder = folder
+        self._node_id = node_id
+        self._now = now or authority.now
+        self._current: dict[Kind, KeyPair] = {}
+        self._issuer = authority.certificates[0]
+        self._lock = threading.Lock()
+
+    def server(self) -> KeyPair:
+        """Return the pair for `server.<cluster>`: the same one until half of its life is over.
+
+        One that begins in the future was issued by a wrong clock, and is replaced at once.
+
+        Raises:
+            IdentityError: its file is open to others, a link, or can't be written.
+        """
+        name = server_name(self._authority.cluster_id)
+        return self._get("server", name, self._authority.issue_server)
+
+    def join(self) -> KeyPair:
+        """Return the pair for `join.<cluster>`; otherwise as `server`."""
+        return self._get("join", join_name(self._authority.cluster_id), self._authority.issue_join)
+
+    def in_use(self) -> dict[Kind, KeyPair]:
+        """Return the pairs that were handed out last, by kind."""
+        return self._current.copy()
+
+    def client_context(self) -> ssl.SSLContext:
+        """Make a context that shows the server's certificate and takes any from the other side.
+
+        Raises:
+            IdentityError: as `server`.
+        """
+        self.server()
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        context.check_hostname = False
+        context.verify_mode = ssl.CERT_NONE
+        context.set_alpn_protocols(["h2"])
+        context.load_cert_chain(_path(self._folder, "server", self._node_id))
+        return context
+
+    def metrics(self) -> dict[str, float]:
+        """Return when each certificate in use ends, and the CA's, as gauges in Unix seconds."""
+        ends: dict[str, datetime] = {kind: pair.not_after for kind, pair in self.in_use().items()}
+        ends["ca"] = self._authority.certificates[0].not_valid_after_utc
+        return {
+            f"certificate_{kind}_expires_seconds": end.timestamp() for kind, end in ends.items()
+        }
+
+    def _get(self, kind: Kind, dns_name: str, issue: Callable[[int], KeyPair]) -> KeyPair:
+        # Of two handshakes at once each would issue a certificate and write the same file.
+        with self._lock:
+            return self._get_locked(kind, dns_name, issue)
+
+    def _get_locked(self, kind: Kind, dns_name: str, issue: Callable[[int], KeyPair]) -> KeyPair:
+        if self._issuer != self._authority.certificates[0]:  # Another CA signs now.
+            self._issuer = self._authority.certificates[0]
+            self._current.clear()
+        pair = self._current.get(kind)
+        path = _path(self._folder, kind, self._node_id)
+        if pair is None and files.exists(path):
+            pair = self._read(path, dns_name)
+        if pair is None or not pair.not_before <= self._now() < pair.renew_at:
+            pair = issue(self._node_id)
+            pair.save(path)
+        self._current[kind] = pair
+        return pair
+
+    def _read(self, path: Path, dns_name: str) -> KeyPair | None:
+        """Read the stored pair; None where another CA or another cluster made it."""
+        pair, certificate = KeyPair.load(path)
+        issuer = self._authority.certificates[0]
+        if not is_issued_by(certificate, issuer) or _dns_names(certificate) != [dns_name]:
+            return None
+        self._authority.note_own_key(certificate)
+        return pair
+
+
+def check_files(folder: Path, node_id: int) -> None:
+    """Check that the stored certificates can be read and belong to their keys; change nothing.
+
+    Raises:
+        IdentityError: a file is open to others, a link, or no pair.
+    """
+    for kind in ("server", "join"):
+        path = _path(folder, kind, node_id)
+        if files.exists(path):
+            KeyPair.load(path)
+
+
+def _path(folder: Path, kind: str, node_id: int) -> Path:
+    return folder / f"{kind}-{node_id}.pem"
+
+
+def _dns_names(certificate: x509.Certificate) -> list[str]:
+    try:
+        names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName)
+    except (ValueError, x509.ExtensionNotFound) as error:
+        raise IdentityError("a server's certificate has no names") from error
+    return names.value.get_values_for_type(x509.DNSName)

@@ -1,0 +1,69 @@
+"""Signing and verification of one cluster's bootstrap tokens."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Sequence
+
+from cryptography.hazmat.primitives.asymmetric import ed25519
+
+from zlayer_native.node.identity.claims import Claims, SignedClaims
+from zlayer_native.node.identity.token import check_time, decode, encode, verify
+
+#: Genuine tokens that are remembered. Chosen: a fleet enrols with few tokens at a time.
+_REMEMBERED_MAX = 16
+
+
+class TokenSigner:
+    """The signer of a cluster's bootstrap tokens. One for each `Authority`."""
+
+    def __init__(
+        self, cluster_id: str, key: ed25519.Ed25519PrivateKey, ca_ders: Sequence[bytes]
+    ) -> None:
+        self._cluster_id = cluster_id
+        self._key = key
+        self._ca_ders = ca_ders
+        #: What `verify` returned under these CAs, by the line's hash: the line itself is a secret.
+        self._genuine: dict[bytes, tuple[SignedClaims, bool]] = {}
+
+    def __repr__(self) -> str:
+        return f"TokenSigner({self._cluster_id!r})"
+
+    @property
+    def cluster_id(self) -> str:
+        """Id of the cluster that the tokens are for."""
+        return self._cluster_id
+
+    def trust(self, ca_ders: Sequence[bytes]) -> None:
+        """Name these CAs in new tokens, in place of those before; the signing one first."""
+        self._ca_ders = ca_ders
+        self._genuine = {}
+
+    def issue(self, claims: Claims) -> str:
+        """Return the line of a token with a new id: a secret, returned once and stored nowhere.
+
+        Raises:
+            InvalidRequest: the claims are out of their ranges, or do not fit into a line.
+        """
+        return encode(claims, self._cluster_id, self._key, self._ca_ders)
+
+    def jti_of(self, line: str) -> str:
+        """Return the id of a token that `issue` returned."""
+        return decode(line).claims.jti
+
+    def verify(self, line: str, now_s: float) -> SignedClaims:
+        """Verify a presented line; see `zlayer_native.node.identity.token.verify`."""
+        return self.verify_with_format(line, now_s)[0]
+
+    def verify_with_format(self, line: str, now_s: float) -> tuple[SignedClaims, bool]:
+        """As `verify`; also return whether the line has the format of release 2d6d296."""
+        genuine = self._genuine  # Before the CAs are read: `trust` replaces both.
+        hashed = hashlib.sha256(line.encode(errors="surrogatepass")).digest()
+        if (found := genuine.get(hashed)) is not None:
+            check_time(found[0], now_s)
+            return found
+        found = verify(line, self._key, self._cluster_id, self._ca_ders, now_s)
+        if len(genuine) >= _REMEMBERED_MAX:
+            genuine.clear()
+        genuine[hashed] = found
+        return found

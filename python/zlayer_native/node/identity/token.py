@@ -1,0 +1,269 @@
+"""Bootstrap tokens: one line with which a machine finds the right cluster and enrols.
+
+    line    = URL-safe base64, no padding, of
+    bytes   = magic and version (3) | claims | CA certificates | secret (32) | signature (32)
+    claims  = u16 length | JSON
+    CAs     = u8 count | (u16 length | DER) …
+    signature = HMAC-SHA256 over "zlayer-bootstrap-token" 0x00 and every byte before it
+    id      = 16 bytes of SHA-256 over "zlayer-token-id" 0x00 | CAs | secret
+
+The secret is random and in the line alone, so no key of a server makes a token of an id, or gives a
+token other CAs. The signature only keeps lines of strangers away from the control state.
+
+The magic makes every line of this version begin with `zlt1`. The version fixes the algorithm: there
+is no field for it that could be changed. The line is a secret; the control state, not the line,
+decides whether it still admits.
+"""
+
+from __future__ import annotations
+
+import base64
+import binascii
+import hashlib
+import hmac
+import re
+import secrets
+from collections.abc import Sequence
+from dataclasses import dataclass
+from datetime import UTC, datetime
+
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes
+from cryptography.hazmat.primitives.asymmetric import ed25519
+
+from zlayer_native.errors import IdentityError, InvalidRequest, TokenInvalid
+from zlayer_native.node.identity.certificate import CA_CERTIFICATES_MAX, check_cas
+from zlayer_native.node.identity.claims import (
+    Claims,
+    SignedClaims,
+    claims_json,
+    fault,
+    parse_claims,
+)
+from zlayer_native.node.identity.names import check_cluster_id
+from zlayer_native.system.files.token_file import TOKEN_CHARACTERS_MAX
+
+#: Seconds that a token may be from the future: servers' clocks differ a little.
+_SKEW_SECS = 60
+
+_MAGIC = base64.b64decode("zlt1")
+_DOMAIN = b"zlayer-bootstrap-token\0"
+_ID_DOMAIN = b"zlayer-token-id\0"
+_ID_BYTES, _SECRET_BYTES, _SIGNATURE_BYTES = 16, 32, 32
+_LINE = re.compile(r"[A-Za-z0-9_-]+")
+
+_REFUSED = "the token is not valid"
+
+
+@dataclass(frozen=True)
+class UnverifiedToken:
+    """A token line as read without a check of its signature; `cas` are the CAs to trust."""
+
+    claims: SignedClaims
+    cas: tuple[x509.Certificate, ...]
+
+    def fingerprints(self) -> tuple[str, ...]:
+        """Return the SHA-256 of each CA certificate, lower-case hex, for an operator to compare."""
+        return tuple(ca.fingerprint(hashes.SHA256()).hex() for ca in self.cas)
+
+
+def encode(
+    claims: Claims, cluster_id: str, signer: ed25519.Ed25519PrivateKey, ca_ders: Sequence[bytes]
+) -> str:
+    """Return the line of a token with a new id. It is a secret: show it once, store it nowhere.
+
+    Raises:
+        InvalidRequest: the claims are out of their ranges, or too many labels for a line.
+    """
+    secret = secrets.token_bytes(_SECRET_BYTES)
+    body = claims_json(claims, check_cluster_id(cluster_id), _jti(ca_ders, secret))
+    parse_claims(body)
+    content = _MAGIC + len(body).to_bytes(2, "big") + body + _encode_cas(ca_ders) + secret
+    content += _signature(signer, content)
+    line = base64.urlsafe_b64encode(content).rstrip(b"=").decode()
+    if len(line) > TOKEN_CHARACTERS_MAX:
+        raise InvalidRequest(
+            f"the token would have {len(line)} characters, and the limit is"
+            f" {TOKEN_CHARACTERS_MAX}: give it fewer or shorter labels",
+            code="invalid",
+        )
+    return line
+
+
+def decode(line: str) -> UnverifiedToken:
+    """Read a line without checking its signature, on the machine that was given it.
+
+    Raises:
+        TokenInvalid: it is not a whole token; the message says what is wrong with it.
+    """
+    try:
+        claims, ca_ders, _ = _split(_decode_base64(line))
+        return UnverifiedToken(parse_claims(claims), tuple(check_cas(ca_ders, "the token")))
+    except (InvalidRequest, IdentityError) as error:
+        raise TokenInvalid(f"this is not a usable token: {error}", code="token_invalid") from None
+
+
+def verify(
+    line: str,
+    signer: ed25519.Ed25519PrivateKey,
+    cluster_id: str,
+    ca_ders: Sequence[bytes],
+    now_s: float,
+) -> tuple[SignedClaims, bool]:
+    """Verify a presented line: form, signature, id, cluster, CA, time.
+
+    Returns its claims, and whether it `has_first_format`: then its id can't be verified here.
+
+    Args:
+        line: as it came.
+        signer: key of the cluster's token signer.
+        cluster_id: of this cluster.
+        ca_ders: CA certificates of this cluster, the signing one first.
+        now_s: Unix seconds.
+
+    Raises:
+        TokenInvalid: of a line that this cluster has not signed, with one text for every cause;
+            `__cause__` has the reason, for the log only. The holder of a genuine one is told. The
+            code is `wrong_cluster` where it names another cluster, and either carries that one's
+            CA or was signed by this one's signer.
+    """
+    try:
+        content = _decode_base64(line)
+        claims, carried, secret = _split(content)
+        token = parse_claims(claims)
+        # The signature of another cluster can't be checked here. One of our tokens with a changed
+        # cluster id carries our CA, and has no name of its own.
+        if token.cluster_id != cluster_id and not set(carried) & set(ca_ders):
+            raise _wrong_cluster()
+        signed, signature = content[:-_SIGNATURE_BYTES], content[-_SIGNATURE_BYTES:]
+        is_first = token.jti != _jti(carried, secret)
+        if not hmac.compare_digest(signature, _signature(signer, signed)):
+            from zlayer_native.node.identity import (
+                compat,  # Only an old or a forged token loads it.
+            )
+
+            if not compat.is_signed_token(signer, content):
+                raise fault("it was not signed by this cluster")
+        elif is_first:
+            raise fault(
+                "the token has this cluster's signature, but its id does not match its content"
+            )
+    except InvalidRequest as error:
+        raise refused() from error
+    if token.cluster_id != cluster_id:
+        raise _wrong_cluster()
+    if ca_ders[0] not in carried:
+        raise not_admitted(token.jti, "belongs to a CA that has been replaced: make a new token")
+    check_time(token, now_s)
+    return token, is_first
+
+
+def has_first_format(line: str) -> bool:
+    """Whether a whole line has the format of release 2d6d296: no secret in it gives its id."""
+    claims, ca_ders, secret = _split(_decode_base64(line))
+    return parse_claims(claims).jti != _jti(ca_ders, secret)
+
+
+def refused() -> TokenInvalid:
+    """Return the error for a line that is not genuine. Its text is the same for every cause."""
+    return TokenInvalid(_REFUSED, code="token_invalid")
+
+
+def not_admitted(jti: str, why: str) -> TokenInvalid:
+    """Return the error for a genuine token that admits nobody, or not this machine.
+
+    Args:
+        jti: id of the token.
+        why: continues a sentence that begins with the token.
+    """
+    return TokenInvalid(f"{_REFUSED}: {jti} {why}", code="token_invalid")
+
+
+def expired(jti: str, expires_s: float, now_s: float) -> TokenInvalid:
+    """Return the error for a genuine token whose time is over. Times are Unix seconds."""
+    ended, now = (datetime.fromtimestamp(each, UTC) for each in (expires_s, now_s))
+    return not_admitted(jti, f"expired at {ended:%F %T}, and it is {now:%F %T} UTC in the cluster")
+
+
+def _encode_cas(ca_ders: Sequence[bytes]) -> bytes:
+    return bytes([len(ca_ders)]) + b"".join(len(ca).to_bytes(2, "big") + ca for ca in ca_ders)
+
+
+def _jti(ca_ders: Sequence[bytes], secret: bytes) -> str:
+    return hashlib.sha256(_ID_DOMAIN + _encode_cas(ca_ders) + secret).digest()[:_ID_BYTES].hex()
+
+
+def _signature(signer: ed25519.Ed25519PrivateKey, content: bytes) -> bytes:
+    # An Ed25519 key is 32 random bytes, in a form that a passphrase can seal (PKCS #8).
+    return hmac.digest(signer.private_bytes_raw(), _DOMAIN + content, "sha256")
+
+
+def _wrong_cluster() -> TokenInvalid:
+    return TokenInvalid("the token is for another cluster", code="wrong_cluster")
+
+
+def check_time(token: SignedClaims, now_s: float) -> None:
+    """Check that a genuine token is valid at this time, in Unix seconds.
+
+    Raises:
+        TokenInvalid: it is not valid yet, or has expired.
+    """
+    if token.created_s > now_s + _SKEW_SECS:
+        made = datetime.fromtimestamp(token.created_s, UTC)
+        raise not_admitted(
+            token.jti, f"is not valid before {made:%F %T} UTC by the cluster's clock"
+        )
+    if now_s >= token.expires_s:
+        raise expired(token.jti, token.expires_s, now_s)
+
+
+def _decode_base64(line: str) -> bytes:
+    if len(line) > TOKEN_CHARACTERS_MAX:
+        raise fault(f"it is longer than {TOKEN_CHARACTERS_MAX} characters")
+    if not _LINE.fullmatch(line):
+        raise fault("it has characters that are not URL-safe base64 (white space, padding?)")
+    try:
+        content = base64.urlsafe_b64decode(line + "=" * (-len(line) % 4))
+    except binascii.Error:
+        raise fault("it is truncated") from None
+    # The last character may carry bits that decoding ignores: one token has one line.
+    if base64.urlsafe_b64encode(content).rstrip(b"=") != line.encode():
+        raise fault("its last character was altered")
+    return content
+
+
+def _split(content: bytes) -> tuple[bytes, list[bytes], bytes]:
+    """Split the bytes into claims, CA certificates and secret, whose lengths must add up."""
+    if not content.startswith(_MAGIC):
+        raise fault("it does not begin with zlt1: not a token, or of a newer version")
+    reader = _Reader(content[len(_MAGIC) : -_SIGNATURE_BYTES])
+    claims = reader.take(reader.number(2))
+    count = reader.number(1)
+    if not 1 <= count <= CA_CERTIFICATES_MAX:
+        raise fault("it carries no CA certificate, or too many")
+    ca_ders = [reader.take(reader.number(2)) for _ in range(count)]
+    secret = reader.take(_SECRET_BYTES)
+    if reader.rest():
+        raise fault("it has unexpected trailing bytes")
+    return claims, ca_ders, secret
+
+
+class _Reader:
+    """A reader that takes bytes from the front."""
+
+    def __init__(self, content: bytes) -> None:
+        self._content = content
+        self._at = 0
+
+    def take(self, count: int) -> bytes:
+        taken = self._content[self._at : self._at + count]
+        if len(taken) != count:
+            raise fault("it is truncated")
+        self._at += count
+        return taken
+
+    def number(self, width: int) -> int:
+        return int.from_bytes(self.take(width), "big")
+
+    def rest(self) -> bytes:
+        return self._content[self._at :]

@@ -1,0 +1,123 @@
+"""The folder of a temporary cluster, and the clean-up after an owner that was killed."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import fcntl
+import os
+import shutil
+import signal
+import subprocess
+import sys
+import tempfile
+from collections.abc import Iterable
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import psutil
+
+from zlayer_native.replicas.guard import end_guard
+from zlayer_native.system.time_limits import time_limit
+
+_PREFIX = "zlayer-"
+#: File with the id of the process that a folder belongs to, which also holds a lock on it.
+_OWNER = "owner.pid"
+#: Seconds for a killed process to be gone, and for a guard to end its replicas. Chosen.
+_END_SECS = 30.0
+#: The cleaner's program. It imports nothing until its input ends, which is when its owner has died.
+_CLEANER = """\
+import sys
+started = sys.stdin.readlines()
+from zlayer_native.node.temporary.leftovers import clean_up
+clean_up(sys.argv[1], started)
+"""
+
+
+class OwnedFolder:
+    """A private temporary folder that is removed, with its daemons, however this process ends."""
+
+    def __init__(self) -> None:
+        remove_leftovers(Path(tempfile.gettempdir()))
+        self.path = Path(tempfile.mkdtemp(prefix=_PREFIX))
+        self._owner = (self.path / _OWNER).open("w")
+        fcntl.flock(self._owner, fcntl.LOCK_EX)
+        print(os.getpid(), file=self._owner, flush=True)
+        # It holds none of our output open, and signals to our process group do not reach it.
+        self._cleaner = subprocess.Popen(  # noqa: S603 - our own program
+            [sys.executable, "-c", _CLEANER, str(self.path)],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.DEVNULL,
+            stderr=subprocess.DEVNULL,
+            bufsize=0,
+            pass_fds=[self._owner.fileno()],  # The lock lasts until it has cleaned up.
+            start_new_session=True,
+        )
+
+    def adopt(self, pid: int) -> None:
+        """Have a child's process group killed if this process dies."""
+        with contextlib.suppress(BrokenPipeError, psutil.NoSuchProcess):
+            if self._cleaner.stdin is not None:
+                self._cleaner.stdin.write(f"{pid} {_start_ticks(pid)}\n".encode())
+
+    def remove(self) -> None:
+        """End the guards and remove the folder; the daemons must have ended."""
+        end_guards(self.path.iterdir() if self.path.is_dir() else ())
+        shutil.rmtree(self.path, ignore_errors=True)
+        self._cleaner.kill()
+        self._cleaner.wait()
+        if self._cleaner.stdin is not None:
+            self._cleaner.stdin.close()
+        self._owner.close()
+
+
+def end_guards(data_dirs: Iterable[Path]) -> None:
+    """Kill the replicas of workers that have ended: a guard would wait for the next daemon."""
+    folders = [path for one in data_dirs if (path := one / "worker" / "services").is_dir()]
+
+    async def end() -> None:
+        with contextlib.suppress(TimeoutError):
+            async with time_limit(_END_SECS):
+                await asyncio.gather(*(end_guard(folder, timeout_ms=0) for folder in folders))
+
+    if folders:
+        with ThreadPoolExecutor(1) as thread:  # The caller's may have an event loop.
+            thread.submit(asyncio.run, end()).result()
+
+
+def clean_up(folder: str, started: Iterable[str]) -> None:
+    """Kill the processes that `OwnedFolder.adopt` has named, and remove their folder."""
+    killed = []
+    for line in started:
+        pid, ticks = line.split()
+        with contextlib.suppress(OSError, psutil.NoSuchProcess):
+            if _start_ticks(int(pid)) == ticks:  # Otherwise another process has the id by now.
+                killed.append(psutil.Process(int(pid)))
+                os.killpg(int(pid), signal.SIGKILL)
+    # Not for long: without an init process that reaps them, they stay as zombies.
+    psutil.wait_procs(killed, 1)
+    try:
+        end_guards(Path(folder).iterdir())
+    finally:
+        shutil.rmtree(folder, ignore_errors=True)
+
+
+def _start_ticks(pid: int) -> str:
+    """Return when a process started. Unlike psutil's time, it does not move with the wall clock."""
+    try:
+        return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[19]
+    except OSError:
+        raise psutil.NoSuchProcess(pid) from None
+
+
+def remove_leftovers(temporary: Path) -> None:
+    """Remove the folders whose owner and cleaner were both killed: each holds the key of a CA."""
+    for owner in temporary.glob(f"{_PREFIX}*/{_OWNER}"):
+        with contextlib.suppress(OSError, ValueError):
+            if owner.lstat().st_uid != os.geteuid() or not owner.parent.is_dir():
+                continue
+            with owner.open() as file:
+                # An owner in another container has an id that means nothing here.
+                fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
+                if not psutil.pid_exists(int(file.read())):
+                    shutil.rmtree(owner.parent)

@@ -1,0 +1,209 @@
+"""A server or worker on this machine: starting, killing and pausing it, and asking a server."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import signal
+from collections.abc import Callable, Iterable, Sequence
+from pathlib import Path
+from typing import Any
+
+import httpx
+import psutil
+
+from zlayer_native.errors import ConfigError, CoreError
+from zlayer_native.node.temporary.waiting import wait_until
+from zlayer_native.system.processes.child_process import ChildProcess, LoggedProcess
+
+#: Seconds for a signal to take effect, also on a busy machine.
+_SIGNAL_SECS = 30.0
+#: Seconds for an answer to `/health`, after which the process is checked again.
+_HEALTH_SECS = 2.0
+
+
+class Daemon:
+    """A `zlayerd` with a data directory and a log, which can be started any number of times."""
+
+    def __init__(self, name: str, data: Path, log: Path) -> None:
+        self.name = name
+        self.data = data
+        self.log = log
+        #: The verb and the arguments of its next start.
+        self.args: list[str] = []
+        #: Its latest process.
+        self.process: LoggedProcess | None = None
+
+    def start(self, spawn: Callable[[Sequence[str], Path], LoggedProcess] = ChildProcess) -> None:
+        """Start a process, which `spawn` makes of the arguments and the log; do not wait."""
+        self.process = spawn(self.args, self.log)
+
+    @property
+    def _started(self) -> LoggedProcess:
+        if self.process is None:
+            raise CoreError(f"{self.name} has not been started")
+        return self.process
+
+    @property
+    def pid(self) -> int:
+        """Id of its latest process."""
+        return self._started.pid
+
+    @property
+    def is_up(self) -> bool:
+        """Whether it has a process, which may be paused."""
+        return self.process is not None and self.process.is_running
+
+    @property
+    def is_active(self) -> bool:
+        """Whether it is up and not paused."""
+        with contextlib.suppress(psutil.NoSuchProcess):
+            return self.is_up and psutil.Process(self.pid).status() != psutil.STATUS_STOPPED
+        return False
+
+    def log_tail(self, lines: int = 5) -> str:
+        """Return the last lines of its log."""
+        return self._started.log_tail(lines)
+
+    def check_up(self) -> None:
+        """Raise `CoreError`, with the last lines of its log, if it has ended."""
+        if not self.is_up:
+            raise CoreError(f"{self.name} exited:\n{self.log_tail()}")
+
+    def signal(self, number: int) -> None:
+        """Send a signal, unless it has ended."""
+        self._started.signal(number)
+
+    def kill(self) -> None:
+        """Kill it, and the helpers in a process group that it leads; a guard is not among them."""
+        if self.is_up:
+            with contextlib.suppress(ProcessLookupError):
+                os.killpg(self.pid, signal.SIGKILL)
+        self._started.kill()
+
+    def pause(self) -> None:
+        """Freeze it with SIGSTOP; raises `ConfigError` if it is down."""
+        if not self.is_up:
+            raise ConfigError(
+                f"{self.name} can't be paused, because it is down: restart() it first"
+            )
+        self.signal(signal.SIGSTOP)
+        wait_until(lambda: not self.is_active, _SIGNAL_SECS, f"{self.name} to be paused")
+
+    def resume(self) -> None:
+        """Let it continue after a pause."""
+        self.signal(signal.SIGCONT)
+
+
+class LocalWorker(Daemon):
+    """A worker with the data directory `folder/NAME` and the log `folder/NAME.log`.
+
+    Args:
+        folder: the folder of its cluster.
+        name: its name.
+        servers: the `host:port` for workers of each server that it dials.
+        token: file with its token; it needs none once it has enrolled.
+        more: further arguments of `zlayerd worker`.
+    """
+
+    def __init__(
+        self,
+        folder: Path,
+        name: str,
+        servers: Iterable[str],
+        token: Path | None,
+        more: Iterable[str] = (),
+    ) -> None:
+        super().__init__(name, folder / name, folder / f"{name}.log")
+        self.args = ["worker", "--data-dir", str(self.data), "--name", name]
+        self.args += [word for address in servers for word in ("--server", address)]
+        self.args += more
+        if token is not None:
+            self.args += ["--token-file", str(token)]
+        #: A worker that runs no services has no inventory.
+        self.runs_services = True
+        #: Incarnation of an earlier process, whose node may still be shown as Ready.
+        self.former = 0
+
+    def is_settled(self, nodes: Iterable[dict[str, Any]]) -> bool:
+        """Whether these nodes of the API show its latest process as Ready, with its inventory."""
+        return any(
+            node["state"] in ("Ready", "Draining")
+            and int(node["incarnation"]) not in (0, self.former)
+            and (node["inventory"] or not self.runs_services)
+            for node in nodes
+            if node["name"] == self.name
+        )
+
+
+class LocalServer(Daemon):
+    """A server, and its HTTP API as the local operator sees it.
+
+    `http`, `workers` and `raft` are the `host:port` of its three ports.
+    """
+
+    #: Seconds for each request of `client`.
+    request_secs = 60.0
+
+    def __init__(self, name: str, data: Path, log: Path, addresses: Iterable[str]) -> None:
+        super().__init__(name, data, log)
+        self.http, self.workers, self.raft = addresses
+        self._client: httpx.Client | None = None
+
+    def flags(self, *more: str) -> list[str]:
+        """Return the arguments that start it without a configuration file."""
+        ports = ["--http", self.http, "--workers", self.workers, "--raft", self.raft]
+        return ["server", "--data-dir", str(self.data), *ports, *more]
+
+    @property
+    def url(self) -> str:
+        """URL of its API."""
+        return f"http://{self.http}"
+
+    @property
+    def admin_token(self) -> Path:
+        """File with the local operator's API secret."""
+        return self.data / "admin.token"
+
+    @property
+    def client(self) -> httpx.Client:
+        """A client that lasts until `forget_client`, also through restarts."""
+        if self._client is None:
+            self._client = self.new_client(self.request_secs)
+        return self._client
+
+    def new_client(self, timeout: float) -> httpx.Client:
+        """Make a client with the secret that the server has now; `timeout` is in seconds."""
+        secret = self.admin_token.read_text().strip()
+        return self._connect(timeout, {"Authorization": f"Bearer {secret}"})
+
+    def forget_client(self) -> None:
+        """Close `client`; the next one reads the address and the secret again."""
+        if self._client is not None:
+            self._client.close()
+            self._client = None
+
+    def _connect(self, timeout: float, headers: dict[str, str]) -> httpx.Client:
+        return httpx.Client(
+            base_url=self.url,
+            headers=headers,
+            timeout=timeout,
+            transport=self.transport(),
+            trust_env=False,  # A proxy has no business with the loopback.
+            verify=False,  # noqa: S501 - our own child on loopback; loading the CAs takes 50 ms
+        )
+
+    def transport(self) -> httpx.BaseTransport | None:
+        """Make a client's transport, for a server whose loopback is not this process's."""
+        return None
+
+    def answers(self) -> bool:
+        """Whether its API answers; raises as `check_up`."""
+        self.check_up()
+        with contextlib.suppress(httpx.HTTPError), self._connect(_HEALTH_SECS, {}) as client:
+            return client.get("/health").is_success
+        return False
+
+    def wait_answering(self, timeout: float) -> None:
+        """Wait until its API answers, with a leader or without; raises as `check_up`."""
+        wait_until(self.answers, timeout, f"{self.name} to answer")

@@ -1,0 +1,115 @@
+"""Waiting until a cluster on this machine has a leader, and until it has settled."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Mapping, Sequence
+from typing import Any, TypeVar
+
+import httpx
+
+from zlayer_native._bridge.levels import feature_levels
+from zlayer_native.node.temporary.local_daemons import LocalServer, LocalWorker
+from zlayer_native.node.temporary.waiting import WaitTimeout, polls, wait_until
+
+_Server = TypeVar("_Server", bound=LocalServer)
+
+#: The highest feature level that this version supports.
+LEVEL_MAX = feature_levels()[1]
+_STATUS = "/api/v1/status"
+#: Seconds for an answer; after that the server is asked again.
+_ANSWER_SECS = 20.0
+#: The most nodes in one answer of the API.
+_PAGE = 1000
+
+
+def wait_leader(servers: Sequence[_Server], timeout: float) -> _Server:
+    """Wait until those of the servers that answer follow one of themselves; return it."""
+
+    def agreed() -> _Server | None:
+        said = {}
+        for server in servers:
+            if server.is_active:
+                with contextlib.suppress(httpx.HTTPError, FileNotFoundError):
+                    said[server] = _get(server, _STATUS)
+        return _leader(said)
+
+    return wait_until(agreed, timeout, "a leader")
+
+
+def wait_settled(
+    servers: Sequence[LocalServer],
+    workers: Sequence[LocalWorker],
+    timeout: float,
+    level: int = LEVEL_MAX,
+) -> None:
+    """Wait until the servers agree on a leader, vote, have the level and know the workers.
+
+    Args:
+        servers: the servers that have to answer; a majority of the cluster.
+        workers: those that each server has to show as Ready, with their inventories.
+        timeout: seconds for all of it.
+        level: the feature level to reach, unless it is held; 0 for any.
+
+    Raises:
+        CoreError: one of them has ended.
+        WaitTimeout: it takes too long; the message says what is missing.
+    """
+    missing = None
+    for _ in polls(timeout):
+        for daemon in (*servers, *workers):
+            daemon.check_up()
+        try:
+            missing = _missing(servers, workers, level)
+        except httpx.HTTPError as error:
+            missing = f"an answer from {error.request.url}: {error}"
+        if missing is None:
+            return
+    raise WaitTimeout.after(timeout, str(missing))
+
+
+def _missing(
+    servers: Sequence[LocalServer], workers: Sequence[LocalWorker], level: int
+) -> str | None:
+    """Return the first thing that the cluster lacks; None if it has settled."""
+    for server in servers:
+        if not server.answers():
+            return f"{server.name} to answer"
+    said = {server: _get(server, _STATUS) for server in servers}
+    if (leader := _leader(said)) is None:
+        return "a leader"
+    # Nobody votes in mode `static`, and nobody is a learner.
+    members = _get(leader, "/api/v1/raft/peers")["items"] if len(servers) > 1 else []
+    full = {one["id"] for one in members if one["role"] != "learner"}
+    for server, status in said.items():
+        if server is not leader and status["node_id"] not in full:
+            return f"{server.name} to vote"
+        if level and (now := status["feature_level"])["level"] < level and not now["held"]:
+            return f"feature level {level} at {server.name}, which has {now['level']}"
+        nodes = _nodes(server) if workers else []
+        for worker in workers:
+            if not worker.is_settled(nodes):
+                return f"{worker.name} to be Ready, with its inventory, at {server.name}"
+    return None
+
+
+def _nodes(server: LocalServer) -> list[dict[str, Any]]:
+    """Return all nodes as one server has them; raises httpx's errors."""
+    nodes: list[dict[str, Any]] = []
+    while True:
+        after = nodes[-1]["id"] if nodes else 0
+        page = _get(server, "/api/v1/cluster/nodes", after=after, limit=_PAGE)["items"]
+        nodes += page
+        if len(page) < _PAGE:
+            return nodes
+
+
+def _leader(said: Mapping[_Server, Mapping[str, Any]]) -> _Server | None:
+    leaders = {status["leader"] for status in said.values()}
+    return next((server for server, status in said.items() if leaders == {status["node_id"]}), None)
+
+
+def _get(server: LocalServer, path: str, **query: int) -> Any:
+    # Not the server's lasting client: a restore may have changed the secret.
+    with server.new_client(_ANSWER_SECS) as client:
+        return client.get(path, params=query).raise_for_status().json()

@@ -1,0 +1,431 @@
+"""The agent: one run of a worker, from enrolment to goodbye.
+
+    Enroller ──> Identity ──> session (Rust: dials, heartbeats, reconnects by itself)
+                              ├── SessionMonitor   what the session tells
+                              ├── CertificateRenewer   a new certificate, in time
+                              ├── ResourceSampler    cpu, memory, disk
+                              └── ServiceRunner      what the cluster assigns, with a driver
+
+Runs on any event loop. Heartbeats are sent by Rust: a blocked loop delays log lines, resource
+samples and renewals, and no heartbeat.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from random import SystemRandom
+from typing import TYPE_CHECKING, Protocol
+
+from zlayer_native._bridge.session import Session
+from zlayer_native._bridge.version import BUILD
+from zlayer_native.errors import ForkedProcess, IdentityInUse, WorkerRemoved, ZLayerError
+from zlayer_native.model.generated.session import (
+    LogsAnswer,
+    NodeReport,
+    Plan,
+    SessionEvent,
+    SessionOptions,
+    SessionState,
+    StreamAsked,
+)
+from zlayer_native.node.enroll import profile as machine
+from zlayer_native.node.identity.store import Identity, IdentityStore
+from zlayer_native.node.worker.enroll_subprocess import FailureCallback
+from zlayer_native.node.worker.enrollment import Enroller, LoadIdentity, Membership
+from zlayer_native.node.worker.guard_folder import GuardFolder
+from zlayer_native.node.worker.instance_lock import InstanceLock
+from zlayer_native.node.worker.registrar import Registrar, SubprocessRegistrar
+from zlayer_native.node.worker.renewal import CertificateRenewer, Timing
+from zlayer_native.node.worker.resources import ResourceSampler, set_resources
+from zlayer_native.node.worker.server_list import ServerList
+from zlayer_native.node.worker.session_monitor import SessionMonitor
+from zlayer_native.node.worker.state import Phase, WorkerState
+from zlayer_native.node.worker.token_source import TokenSource
+from zlayer_native.replicas.attached.attached_driver import AttachedDriver
+from zlayer_native.replicas.containers.support import find_support
+from zlayer_native.replicas.process_runner import process_runner
+from zlayer_native.replicas.runner import ServiceRunner
+from zlayer_native.replicas.settings import ServiceSettings, runnable
+from zlayer_native.system.log import get_logger
+from zlayer_native.system.machine.gpus import Gpus, find_gpus
+from zlayer_native.system.supervision import start
+
+if TYPE_CHECKING:
+    from zlayer_native._bridge.client import Client
+    from zlayer_native.model.generated.inventory import ContainerSupport
+    from zlayer_native.node.cluster.access import ClusterAccess
+
+#: Limit of one call of the registrar for a renewal, seconds; later retries are scheduled.
+_RENEW_SECS = 60.0
+#: Seconds to wait for the answer to a goodbye while the session is not connected.
+_LEAVE_DISCONNECTED_SECS = 1.0
+
+#: Phase after an error that ended the membership.
+_PHASES: dict[type | None, Phase] = {WorkerRemoved: Phase.REMOVED, IdentityInUse: Phase.REFUSED}
+
+_log = get_logger("zlayer_native.worker.agent")
+
+
+@dataclass(frozen=True, kw_only=True)
+class Settings:
+    """Settings of one worker.
+
+    Attributes:
+        servers: `host:port` each; the cluster tells of the others.
+        identity_dir: folder of cert.pem, key.pem and ca.pem.
+        data_dir: folder on the disk that is reported.
+        name: name of the node; None takes the host's name.
+        is_host_name: `name` was not configured but made from the host's, and renames no node.
+        labels: requested at enrolment, and whenever others are configured.
+        token: bootstrap token, used while there is no identity.
+        enrol_secs: how long to retry an enrolment while servers can't be reached; None retries for
+            ever.
+        leave_secs: how long to wait for the answer to the goodbye.
+        services: how this worker runs services; None runs none.
+    """
+
+    servers: tuple[str, ...]
+    identity_dir: Path
+    data_dir: Path
+    name: str | None = None
+    is_host_name: bool = False
+    labels: Mapping[str, str] = field(default_factory=dict)
+    token: TokenSource = field(default_factory=TokenSource)
+    enrol_secs: float | None = None
+    leave_secs: float = 5.0
+    services: ServiceSettings | None = None
+
+
+class SessionLike(Protocol):
+    """The used part of `zlayer_native._bridge.session.Session`."""
+
+    def state(self) -> SessionState: ...  # noqa: D102 - see Session
+    def set_resources(  # noqa: D102
+        self, cpu_millicores: int, memory_bytes: int, disk_bytes: int, disk_free_bytes: int
+    ) -> None: ...
+    def set_identity(self, certificate_pem: str, key_pem: str, ca_pem: str) -> None: ...  # noqa: D102
+    def set_replicas(self, report: NodeReport) -> None: ...  # noqa: D102
+    def plan(self, running: Sequence[int]) -> Plan | None: ...  # noqa: D102
+    def send_logs(self, answer: LogsAnswer, data: bytes) -> None: ...  # noqa: D102
+    def open_stream(self, asked: StreamAsked) -> int: ...  # noqa: D102
+    async def next_event(self) -> SessionEvent: ...  # noqa: D102
+    async def leave(self, timeout: float = 5.0) -> bool: ...  # noqa: D102
+    def leave_blocking(self, timeout: float = 5.0) -> bool: ...  # noqa: D102
+    def stop(self) -> None: ...  # noqa: D102
+    def client(self) -> Client: ...  # noqa: D102
+    async def thread_answers(self) -> None: ...  # noqa: D102
+
+
+class Agent:
+    """One run of one worker. Cancel `run` to leave.
+
+    Args:
+        settings: what to run.
+        registrar: calls the Enrollment service; None uses subprocesses.
+        start_session: starts a session from its options.
+        timing: clocks and randomness.
+        on_wait: called with the error of every failed round of enrolment.
+        on_change: called when it has enrolled, and whenever the session's state has changed.
+        load_identity: as `load` of the `Enroller`.
+    """
+
+    def __init__(
+        self,
+        settings: Settings,
+        *,
+        registrar: Registrar | None = None,
+        start_session: Callable[[SessionOptions], SessionLike] = Session.start,
+        timing: Timing | None = None,
+        on_wait: FailureCallback = lambda _: None,
+        on_change: Callable[[], None] = lambda: None,
+        load_identity: LoadIdentity | None = None,
+    ) -> None:
+        self._settings = replace(settings, services=runnable(settings.services))
+        self._timing = timing or Timing()
+        self._start_session = start_session
+        self._store = IdentityStore(settings.identity_dir)
+        self._server_list = ServerList(settings.identity_dir)
+        self._enroller = Enroller(
+            self._store,
+            registrar or SubprocessRegistrar(settings.servers, settings.identity_dir),
+            settings.token,
+            machine.describe(settings.name, settings.labels, settings.data_dir),
+            secs=settings.enrol_secs,
+            on_wait=on_wait,
+            load=load_identity,
+        )
+        self._renewer = CertificateRenewer(self._renew, self._use, self._timing)
+        self._monitor = SessionMonitor(
+            settings.identity_dir,
+            on_change,
+            self._server_list.save,
+            self._wake_runner,
+            self._take_request,
+            self._renewer.hurry,
+        )
+        self._guard_folder = GuardFolder(settings.data_dir)
+        self._runner: ServiceRunner | None = None
+        self._gpus: Gpus = {}
+        self._containers: ContainerSupport = "no_crun"
+        self._keeps_replicas = False
+        self._hurries = False
+        self._on_change = on_change
+        self._session: SessionLike | None = None
+        self._left_by_thread = False
+        self.member: Membership | None = None
+        self.enrolled = asyncio.Event()
+        self.error: Exception | None = None
+
+    @property
+    def is_connected(self) -> asyncio.Event:
+        """Event that is set while a server answers."""
+        return self._monitor.is_connected
+
+    async def run(self) -> None:
+        """Enrol, keep the session until cancelled, then leave.
+
+        Raises:
+            ZLayerError: the machine was not admitted, or was removed; see `Enroller.ensure_member`,
+                `SessionMonitor.run` and `CertificateRenewer.run`.
+        """
+        try:
+            await self._run_session()
+        except ForkedProcess:
+            return  # A forked child leaves the program's blocks; the parent's worker goes on.
+        except Exception as error:
+            if self._left_by_thread:  # The session ended under the tasks here, as intended.
+                return
+            self.error = error
+            if self.enrolled.is_set():
+                _log.error("this worker is no longer a member", why=str(error))
+            raise
+
+    async def _run_session(self) -> None:
+        lock = InstanceLock(self._settings.identity_dir)
+        with contextlib.ExitStack() as exits:
+            exits.callback(lock.release)
+            exits.callback(self._guard_folder.release)
+            if self._uses_guard and not self._guard_folder.claim():
+                self._settings = replace(self._settings, services=None)
+            self.member = await self._enrol_and_test()
+            if self._uses_guard and self.member.is_new:
+                await self._guard_folder.end_former_replicas()
+            identity = self.member.identity
+            sampler = ResourceSampler(self._settings.data_dir)
+            use = sampler.sample()
+            if self._settings.services is not None:
+                self._gpus = await find_gpus()
+            session = self._session = self._start_session(self._options(identity))
+            exits.callback(session.stop)
+            set_resources(session, use)  # Before the first dial, for the first report.
+            try:
+                self.enrolled.set()
+                self._on_change()
+                async with asyncio.TaskGroup() as group:
+                    group.create_task(self._monitor.run(session))
+                    group.create_task(self._monitor.report_disconnection(session))
+                    group.create_task(self._renewer.run(identity))
+                    group.create_task(sampler.report(session))
+                    group.create_task(self._update_node(identity))
+                    if (services := self._settings.services) is not None:
+                        self._runner = self._new_runner(session, identity.node_id, services)
+                        group.create_task(self._runner.run())
+            except BaseExceptionGroup as errors:
+                raise _first(errors) from None
+            finally:
+                await self._stop_services(session)
+                await self._leave(session)
+
+    async def _enrol_and_test(self) -> Membership:
+        """Start a test container during the enrolment, so that it adds no time."""
+        if not self._uses_guard:
+            return await self._enroller.ensure_member(self._timing.now())
+        test = start(find_support(self._guard_folder.path.parent))
+        try:
+            member = await self._enroller.ensure_member(self._timing.now())
+            self._containers = await test
+        finally:
+            if test.cancel():
+                await asyncio.wait([test])
+        return member
+
+    @property
+    def _uses_guard(self) -> bool:
+        services = self._settings.services
+        return services is not None and not services.handlers
+
+    def _new_runner(
+        self, session: SessionLike, node_id: int, services: ServiceSettings
+    ) -> ServiceRunner:
+        if services.handlers:
+            return ServiceRunner(session, AttachedDriver(services.handlers, node_id, self._gpus))
+        folder, data_dir = self._guard_folder.path, self._settings.data_dir.absolute()
+        return process_runner(
+            session, folder, node_id, self._gpus, data_dir=data_dir, services=services
+        )
+
+    def _wake_runner(self) -> None:
+        if self._runner is not None:
+            self._runner.wake()
+
+    def _take_request(self, request: SessionEvent) -> None:
+        if self._runner is not None:
+            self._runner.take(request)
+
+    def keep_replicas(self) -> None:
+        """Let the replicas run on when this worker ends, for another process that follows soon.
+
+        There is no goodbye then: the node is lost for a moment, and its replicas are adopted.
+        """
+        self._keeps_replicas = True
+
+    def hurry(self) -> None:
+        """Stop the replicas at once when this worker ends: nobody waits until they have moved."""
+        self._hurries = True
+
+    async def _stop_services(self, session: SessionLike) -> None:
+        services = self._settings.services
+        if self._runner is None or services is None:
+            return
+        # What a removed node runs is wanted no more, and nobody takes it over.
+        secs = 0.0 if self._hurries or _is_refused(session) else services.stop_secs
+        try:
+            if self._keeps_replicas:
+                await self._runner.announce_restart()
+            else:
+                await self._runner.stop(secs)
+                # Told of a goodbye, the cluster would take for ended what is not.
+                self._keeps_replicas = self._runner.has_replicas
+        finally:
+            await self._runner.close()
+
+    def _options(self, identity: Identity) -> SessionOptions:
+        services = self._settings.services
+        return {
+            "cluster_id": identity.cluster_id,
+            "servers": list(self._settings.servers),
+            "learned": self._server_list.read(),
+            "node_id": identity.node_id,
+            "certificate_pem": identity.cert_pem,
+            "key_pem": identity.key_pem,
+            "ca_pem": identity.ca_pem,
+            "incarnation": SystemRandom().getrandbits(63) | 1,
+            "version": BUILD,
+            "inventory": None
+            if services is None
+            else machine.inventory(
+                services.ports,
+                self._gpus,
+                services.handlers,
+                address=services.advertise,
+                containers=self._containers,
+            ),
+        }
+
+    async def _renew(self) -> Identity:
+        return await self._enroller.renew(_RENEW_SECS)
+
+    async def _update_node(self, identity: Identity) -> None:
+        """Ask for the name and the labels that are configured now, once a server answers."""
+        await self._monitor.is_connected.wait()
+        labels = await self._enroller.change_labels(identity)
+        if labels is not None and self.member is not None:
+            self.member = Membership(self.member.identity, labels)
+            self._on_change()
+        if self._settings.name is None or self._settings.is_host_name:
+            self._enroller.note_name(identity)
+        else:
+            await self._enroller.change_name(identity)
+
+    def _use(self, identity: Identity) -> None:
+        """Pass a new certificate to the session, which stays connected."""
+        if self._session is not None:
+            self._session.set_identity(identity.cert_pem, identity.key_pem, identity.ca_pem)
+        if self.member is not None:
+            self.member = Membership(identity, self.member.labels)
+
+    async def _leave(self, session: SessionLike) -> None:
+        # A removed node needs no goodbye, and the session of a copy is not this one's to end.
+        if not self._left_by_thread and not _is_refused(session) and not self._keeps_replicas:
+            _log_goodbye(await session.leave(self._leave_secs(session)))
+
+    def leave_blocking(self, secs: float) -> None:
+        """Say goodbye from another thread, also when the event loop has ended; then cancel `run`.
+
+        Args:
+            secs: longest wait for the answer.
+        """
+        session = self._session
+        if session is not None and self.error is None and not self._left_by_thread:
+            self._left_by_thread = True
+            _log_goodbye(session.leave_blocking(min(secs, self._leave_secs(session))))
+
+    def _leave_secs(self, session: SessionLike) -> float:
+        is_connected = session.state()["state"] == Phase.CONNECTED.value
+        return self._settings.leave_secs if is_connected else _LEAVE_DISCONNECTED_SECS
+
+    def access(self) -> ClusterAccess:
+        """Return locks, values and nodes for the running loop, on the session's connection.
+
+        Raises:
+            ZLayerError: it has no session yet, or no longer.
+        """
+        from zlayer_native.client.coordination.lifetime import NodeLifetime
+        from zlayer_native.node.cluster.access import (
+            ClusterAccess,  # Not of the daemon, which asks nothing.
+        )
+
+        session, member = self._session, self.member
+        if session is None or member is None:
+            raise ZLayerError("the worker has not enrolled yet")
+        node_id = member.identity.node_id
+        return ClusterAccess(session.client(), node_id, NodeLifetime(node_id))
+
+    async def core_answers(self) -> None:
+        """Wait until the session's thread has answered; there is none before it has enrolled."""
+        if self._session is not None:
+            await self._session.thread_answers()
+
+    def state(self) -> WorkerState:
+        """Return the current state. Any thread."""
+        member, session = self.member, self._session
+        error = None if self.error is None else str(self.error)
+        ended = _PHASES.get(type(self.error), Phase.STOPPED)
+        if member is None or session is None:
+            phase = Phase.ENROLLING if self.error is None else ended
+            return WorkerState(phase=phase, last_error=error)
+        view = session.state()
+        phase = Phase(view["state"]) if self.error is None else ended
+        return WorkerState(
+            phase=phase,
+            node_id=member.identity.node_id,
+            server=view["server"],
+            is_draining=view["draining"],
+            ttl_ms=view["ttl_ms"] or None,
+            next_beat_in_ms=view["next_beat_in_ms"],
+            lease_left_ms=None if phase == Phase.STOPPED else view["lease_remaining_ms"],
+            beats=view["beats"],
+            acks=view["acks"],
+            reconnects=view["reconnects"],
+            certificate_not_after=member.identity.not_after,
+            last_error=error or view["last_error"],
+        )
+
+
+def _log_goodbye(heard: bool) -> None:
+    _log.info("left" if heard else "stopped; the cluster may not know that this worker has left")
+
+
+def _is_refused(session: SessionLike) -> bool:
+    """Whether the cluster wants this worker no more: it was removed, or its identity is in use."""
+    return session.state()["state"] in (Phase.REMOVED.value, Phase.REFUSED.value)
+
+
+def _first(errors: BaseExceptionGroup) -> BaseException:
+    """Return the error that ended the group: the other tasks were cancelled."""
+    first = errors.exceptions[0]
+    return _first(first) if isinstance(first, BaseExceptionGroup) else first

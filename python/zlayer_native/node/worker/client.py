@@ -1,0 +1,259 @@
+"""`Client`: locks, elections, values and nodes for a program that is no node of the cluster."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import time
+from collections.abc import AsyncIterator, Sequence
+from pathlib import Path
+from typing import NoReturn, Self
+
+from zlayer_native._bridge.client import Client as Core
+from zlayer_native._public import public
+from zlayer_native.client.coordination.lifetime import LockLifetime
+from zlayer_native.errors import ConfigError, FolderInUse, IdentityError, ZLayerError
+from zlayer_native.node.cluster.access import ClusterAccess
+from zlayer_native.node.enroll import profile as machine
+from zlayer_native.node.identity.store import Identity, IdentityStore
+from zlayer_native.node.worker.agent import Settings
+from zlayer_native.node.worker.enrollment import Enroller
+from zlayer_native.node.worker.instance_lock import InstanceLock
+from zlayer_native.node.worker.options import settings_of
+from zlayer_native.node.worker.registrar import SubprocessRegistrar
+from zlayer_native.node.worker.renewal import CertificateRenewer, Timing
+from zlayer_native.node.worker.replica_client import ReplicaClient, identity_folder, read_identity
+from zlayer_native.node.worker.server_list import ServerList
+from zlayer_native.system.files.data_dir import default_data_dir
+from zlayer_native.system.log import get_logger
+from zlayer_native.system.supervision import spawn
+
+#: Seconds between two tries to have the identity folder for itself. Chosen.
+_LOCK_RETRY_SECS = 0.05
+#: Seconds between two looks at the identity folder. Chosen: a rotation of the CA goes on soon after
+#: the first process has followed.
+_FOLLOW_SECS = 5.0
+#: Limit of one call for a renewal, seconds; later retries are scheduled.
+_RENEW_SECS = 60.0
+
+_log = get_logger("zlayer_native.worker.client")
+
+
+@public
+class Client(ClusterAccess):
+    """A client of the cluster, used as an asynchronous context manager.
+
+    ```python
+    async with zl.Client(servers=["10.0.0.1:3670"], token_file="/etc/zlayer/token") as client:
+        async with client.lock("reports/daily", wait=5) as lock:
+            await client.values.put("reports/last", str(lock.fence))
+    ```
+
+    The first start redeems a token of `zlayerd token create --role client`; later ones need none.
+    Any number of processes can use one identity; each opens a connection of its own. A client is
+    not a node: it sends no heartbeats and gets no work. `zlayer_native.blocking.Client` is for code
+    without asyncio.
+
+    In a replica of a service with `allow`, `zl.Client()` needs no arguments: it uses the replica's
+    own identity.
+
+    Args:
+        servers: server addresses, as `host:port`; None to use the replica's identity.
+        token_file: file with the join token; `-` is standard input. Read only if there is no
+            identity yet.
+        token: the join token itself, instead of a file.
+        name: name of the client; this host's name unless set.
+        identity_dir: `<data_dir>/client/identity` unless set.
+        data_dir: `/var/lib/zlayerd` for root, `~/.local/share/zlayerd` for everybody else.
+        enrol_timeout: seconds to keep trying to enrol, or to renew an expired certificate, while
+            servers can't be reached; None retries indefinitely.
+
+    Raises:
+        ConfigError: an address or the name can't be used; or two tokens were given.
+    """
+
+    def __init__(
+        self,
+        *,
+        servers: Sequence[str] | None = None,
+        token_file: Path | str | None = None,
+        token: str | None = None,
+        name: str | None = None,
+        identity_dir: Path | str | None = None,
+        data_dir: Path | str | None = None,
+        enrol_timeout: float | None = 60.0,
+    ) -> None:
+        self._own: Core | None = None
+        self._tasks: list[asyncio.Task[None]] = []
+        self._replica_folder: Path | None = None
+        if servers is None:
+            if any(one is not None for one in (token_file, token, name, identity_dir, data_dir)):
+                raise ConfigError("a Client with a token, a name or a folder also needs `servers`")
+            self._replica_folder = identity_folder()
+            return
+        data = default_data_dir() if data_dir is None else Path(data_dir)
+        self._settings: Settings = settings_of(
+            servers=servers,
+            token_file=token_file,
+            token=token,
+            labels={},
+            name=name,
+            identity_dir=data / "client" / "identity" if identity_dir is None else identity_dir,
+            data_dir=data,
+            enrol_secs=enrol_timeout,
+            leave_secs=0,
+            ports=(20_000, 29_999),
+        )
+
+    def __getattr__(self, name: str) -> NoReturn:
+        if name in ("_core", "values", "node_id"):
+            raise ZLayerError(
+                "the client was not started: use `async with`, or `await client.start()`"
+            )
+        raise AttributeError(f"{type(self).__name__!r} object has no attribute {name!r}")
+
+    def _describe(self) -> str:
+        return super()._describe() if "node_id" in vars(self) else "not started"
+
+    async def start(self) -> None:
+        """Enrol if needed; the connection is opened by the first request.
+
+        Raises:
+            ZLayerError: it is already running.
+            ConfigError: there is neither an identity nor a token.
+            IdentityError: the identity folder or the token file can't be used.
+            TokenInvalid: the token is malformed, or is not for clients.
+            EnrollmentError: the cluster did not admit this client, or not in time.
+        """
+        if self._own is not None:
+            raise ZLayerError("the client is already running")
+        if self._replica_folder is None:
+            await self._start_enrolled()
+            return
+        found = read_identity(self._replica_folder)
+        core = self._own = ReplicaClient.of(found)
+        super().__init__(core, found.node_id, LockLifetime(core, found.node_id, found.fence))
+        self._tasks = [spawn(core.follow(self._replica_folder, found), "zlayer-client-identity")]
+
+    async def _start_enrolled(self) -> None:
+        settings = self._settings
+        folder = settings.identity_dir
+        enroller = Enroller(
+            IdentityStore(folder),
+            SubprocessRegistrar(settings.servers, folder, role="client"),
+            settings.token,
+            machine.describe(settings.name, {}, settings.data_dir),
+            secs=settings.enrol_secs,
+        )
+        timing = Timing()
+        async with _alone(folder, settings.enrol_secs):
+            identity = (await enroller.ensure_member(timing.now())).identity
+            enroller.note_name(identity)
+        server_list = ServerList(folder)
+        core = self._own = Core.start(
+            {
+                "cluster_id": identity.cluster_id,
+                "servers": list(settings.servers),
+                "learned": server_list.read(),
+                "node_id": identity.node_id,
+                "certificate_pem": identity.cert_pem,
+                "key_pem": identity.key_pem,
+                "ca_pem": identity.ca_pem,
+            }
+        )
+        super().__init__(core, identity.node_id, LockLifetime(core, identity.node_id))
+
+        async def renew() -> Identity:
+            async with _alone(folder, None):
+                # Another process with this identity may have renewed it.
+                found = IdentityStore(folder).load()
+                if found is not None and found.not_after > current[0].not_after:
+                    return found
+                return await enroller.renew(_RENEW_SECS)
+
+        def use(new: Identity) -> None:
+            current[0] = new
+            core.set_identity(new.cert_pem, new.key_pem, new.ca_pem)
+
+        async def follow() -> None:
+            """Take over what another process with this identity has renewed."""
+            while True:
+                await asyncio.sleep(_FOLLOW_SECS)
+                with contextlib.suppress(IdentityError):  # `renew` says what is wrong.
+                    # Not `load`, which would rename the files that a renewal is about to rename.
+                    found = await asyncio.to_thread(IdentityStore(folder).peek)
+                    if found is not None and found.not_after > current[0].not_after:
+                        use(found)
+
+        current = [identity]
+        renewer = CertificateRenewer(renew, use, timing)
+        self._tasks = [
+            spawn(follow(), "zlayer-client-identity"),
+            spawn(_keep_renewing(renewer, identity), "zlayer-client-renewal"),
+            spawn(_renew_when_asked(core, renewer), "zlayer-client-rotation"),
+            spawn(_keep_servers(core, server_list), "zlayer-client-servers"),
+        ]
+
+    async def close(self) -> None:
+        """Close the client; its locks expire after their TTL. Does nothing in a forked child."""
+        core, self._own = self._own, None
+        tasks, self._tasks = self._tasks, []
+        if core is not None and core.is_inherited:
+            return
+        running = [task for task in tasks if not task.done()]  # None once the event loop has ended.
+        for task in running:
+            task.cancel()
+        await asyncio.gather(*running, return_exceptions=True)
+        if core is not None:
+            core.close()
+
+    async def __aenter__(self) -> Self:
+        await self.start()
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()
+
+
+async def _keep_renewing(renewer: CertificateRenewer, identity: Identity) -> None:
+    try:
+        await renewer.run(identity)
+    except ZLayerError as error:
+        _log.error("this client's certificate can't be renewed any more", why=str(error))
+
+
+async def _renew_when_asked(core: Core, renewer: CertificateRenewer) -> None:
+    """Follow a rotation of the CA."""
+    while True:
+        renewer.hurry(await core.next_renewal())
+
+
+async def _keep_servers(core: Core, server_list: ServerList) -> None:
+    """Write down the servers that the cluster tells of, for the next start."""
+    known = server_list.read()
+    while True:
+        known = await core.next_servers(known)
+        await asyncio.to_thread(server_list.save, known)
+
+
+@contextlib.asynccontextmanager
+async def _alone(folder: Path, secs: float | None) -> AsyncIterator[None]:
+    """Keep other processes from enrolling or renewing with this folder meanwhile.
+
+    Raises:
+        FolderInUse: another one does for `secs` seconds, or runs a worker with it; None waits.
+    """
+    give_up = None if secs is None else time.monotonic() + secs
+    while True:
+        try:
+            lock = InstanceLock(folder)
+        except FolderInUse:
+            if give_up is not None and time.monotonic() >= give_up:
+                raise
+            await asyncio.sleep(_LOCK_RETRY_SECS)
+        else:
+            break
+    try:
+        yield
+    finally:
+        lock.release()

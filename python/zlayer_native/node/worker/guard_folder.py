@@ -1,0 +1,60 @@
+"""The folder of a worker's guard, which belongs to one daemon and one node at a time."""
+
+from __future__ import annotations
+
+import contextlib
+import shutil
+from pathlib import Path
+
+from zlayer_native.errors import FolderInUse, IdentityError, ZLayerError
+from zlayer_native.node.worker.instance_lock import REPLICAS, InstanceLock
+from zlayer_native.replicas.guard import empty_guard
+from zlayer_native.system.log import get_logger
+
+_log = get_logger("zlayer_native.worker.guard_folder")
+
+
+class GuardFolder:
+    """The folder of the guard, its logs and the replicas' working directories."""
+
+    def __init__(self, data_dir: Path) -> None:
+        self.path = data_dir.absolute() / "worker" / "services"
+        self._lock: InstanceLock | None = None
+
+    def claim(self) -> bool:
+        """Keep other workers from the folder until `release`; return whether replicas may run.
+
+        Workers may share a data folder in which no replica has ever run. Only the first runs any.
+
+        Raises:
+            FolderInUse: another worker runs its replicas there.
+        """
+        try:
+            self._lock = InstanceLock(self.path.parent, REPLICAS)
+        except FolderInUse as error:
+            if self.path.exists():
+                raise
+            _log.warning("this node can't run replicas, so none are placed on it", why=str(error))
+            return False
+        except IdentityError as error:
+            # Such as a read-only folder. A replica's start reports it as a fault of the node.
+            _log.warning("the folder of the replicas can't be locked", why=str(error))
+        return True
+
+    def release(self) -> None:
+        """Let another worker have the folder."""
+        if self._lock is not None:
+            self._lock.release()
+
+    async def end_former_replicas(self) -> None:
+        """Stop what the machine ran under its former identity, and wait for the end.
+
+        A new node can't adopt them: its cluster may use their fences for other replicas.
+        """
+        if (self.path / "guard.sock").exists():
+            _log.info("stopping any replicas of this machine's former identity")
+            # What is left is not assigned, so the runner stops it.
+            with contextlib.suppress(ZLayerError, OSError):
+                await empty_guard(self.path)
+        # What its lanes have finished says nothing about the tasks of another cluster.
+        shutil.rmtree(self.path / "lanes", ignore_errors=True)

@@ -1,0 +1,212 @@
+"""Schedule of certificate renewals, and of retries when they fail.
+
+A certificate is renewed at half of its life, give or take a tenth, so that a fleet that started
+together does not renew together; the other half is left for retries. The session goes on meanwhile.
+
+Waits are measured on a monotonic clock that counts suspended time. The wall clock decides only how
+old an identity from the disk is, and it can make a renewal due, at most once in a pause: a clock
+that is wrong for a while leaves no renewal behind that never comes, and none that never ends.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+import random
+import time
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, field
+from datetime import UTC, datetime
+
+from zlayer_native.errors import EnrollmentError, WorkerRemoved, ZLayerError
+from zlayer_native.node.identity.store import Identity
+from zlayer_native.node.identity.validity import BACKDATE
+from zlayer_native.system.log import get_logger
+from zlayer_native.system.supervision import start
+
+#: Longest sleep, seconds: a suspended machine, or one whose clock was corrected, notices within it.
+_LOOK_SECS = 60.0
+#: An overdue renewal is spread over this share of the rest, at most this many seconds.
+_LATE_SPREAD_SECS, _LATE_SHARE = 15.0, 0.05
+#: A renewal waits for this share of the rest: a certificate so short that half of its life is over
+#: on arrival must not be renewed in a loop.
+_PAUSE_SHARE = 0.25
+#: Pauses after failures: the first, and where the doubling ends, as shares of the whole life; and
+#: the bounds of both, seconds. For a day that is a minute and an hour.
+_BACKOFF_SHARE, _BACKOFF_SHARE_MAX = 1 / 1440, 1 / 24
+_BACKOFF_SECS = (1.0, 60.0)
+_BACKOFF_SECS_MAX = (5.0, 3600.0)
+
+_log = get_logger("zlayer_native.worker.renewal")
+
+
+def _monotonic() -> float:
+    return time.clock_gettime(time.CLOCK_BOOTTIME)
+
+
+@dataclass(frozen=True, kw_only=True)
+class Timing:
+    """Clocks and randomness, replaceable in tests.
+
+    Attributes:
+        now: returns the wall clock in UTC.
+        monotonic: returns seconds that go on while the machine is suspended.
+        sleep: waits, seconds.
+        draw: returns a random number within 0..1.
+    """
+
+    now: Callable[[], datetime] = field(default=lambda: datetime.now(UTC))
+    monotonic: Callable[[], float] = _monotonic
+    sleep: Callable[[float], Awaitable[None]] = asyncio.sleep
+    draw: Callable[[], float] = random.random
+
+
+class CertificateRenewer:
+    """Renews one identity again and again.
+
+    Args:
+        renew: replaces the identity in the store; returns the new one.
+        use: passes it to the session.
+        timing: clocks and randomness.
+    """
+
+    def __init__(
+        self,
+        renew: Callable[[], Awaitable[Identity]],
+        use: Callable[[Identity], None],
+        timing: Timing | None = None,
+    ) -> None:
+        self._renew = renew
+        self._use = use
+        self._timing = timing or Timing()
+        #: A renewal that somebody asked for; monotonic seconds.
+        self._asked_s = math.inf
+        self._asked = asyncio.Event()
+
+    def hurry(self, within_s: float) -> None:
+        """Renew at a random time within some seconds, if that is not due before."""
+        at_s = self._timing.monotonic() + within_s * self._timing.draw()
+        self._asked_s = min(self._asked_s, at_s)
+        self._asked.set()
+
+    async def run(self, identity: Identity) -> None:
+        """Renew for ever, beginning with `identity`.
+
+        Raises:
+            WorkerRemoved: the cluster has removed this node.
+            EnrollmentError: the certificate has expired and no retry can renew it.
+        """
+        plan = self._first_plan(identity)
+        failures = 0
+        while True:
+            await self._wait_until_due(plan)
+            self._asked_s = math.inf
+            try:
+                identity = await self._renew()
+                self._use(identity)
+            except WorkerRemoved:
+                raise
+            except ZLayerError as error:
+                self._raise_if_final(error, identity)
+                pause_s = self._backoff_s(identity, failures)
+                failures += 1
+                plan = _Plan.after(self._timing.monotonic(), pause_s)
+                _log.warning(
+                    "the certificate could not be renewed",
+                    why=str(error),
+                    expires=f"{identity.not_after:%F %T} UTC",
+                    again_in_s=round(pause_s, 1),
+                )
+            else:
+                failures = 0
+                plan = self._next_plan(identity)
+                _log.info("the certificate is new", expires=f"{identity.not_after:%F %T} UTC")
+
+    def _first_plan(self, identity: Identity) -> _Plan:
+        """Plan the renewal of an identity from the disk: only the wall clock knows its age."""
+        now, start_s = self._timing.now(), self._timing.monotonic()
+        renew_at = identity.renew_at(self._spread())
+        if identity.not_before <= now < renew_at:
+            return _Plan(renew_at, start_s, start_s + (renew_at - now).total_seconds())
+        left_s = max(0.0, (identity.not_after - now).total_seconds())
+        # A certificate from the future was made by a wrong clock, or this machine's is wrong.
+        late_s = min(_LATE_SPREAD_SECS, left_s * _LATE_SHARE)
+        return _Plan.after(start_s, late_s * self._timing.draw())
+
+    def _next_plan(self, identity: Identity) -> _Plan:
+        """Plan the renewal of a new identity: its age is known without the wall clock."""
+        now, start_s = self._timing.now(), self._timing.monotonic()
+        if not identity.not_before <= now < identity.not_after:
+            now = identity.not_before + BACKDATE
+        renew_at = identity.renew_at(self._spread())
+        pause_s = (identity.not_after - now).total_seconds() * _PAUSE_SHARE
+        wait_s = max(pause_s, (renew_at - now).total_seconds())
+        return _Plan(renew_at, start_s + pause_s, start_s + wait_s)
+
+    def _spread(self) -> float:
+        return 2 * self._timing.draw() - 1
+
+    def _backoff_s(self, identity: Identity, failures: int) -> float:
+        life_s = (identity.not_after - identity.not_before).total_seconds()
+        first_s = _within(life_s * _BACKOFF_SHARE, _BACKOFF_SECS)
+        longest_s = _within(life_s * _BACKOFF_SHARE_MAX, _BACKOFF_SECS_MAX)
+        pause_s = min(longest_s, first_s * 2 ** min(failures, 16))
+        return float(pause_s * (0.5 + 0.5 * self._timing.draw()))
+
+    def _raise_if_final(self, error: ZLayerError, identity: Identity) -> None:
+        """Raise the error if the certificate has expired and a retry can't help."""
+        is_final = isinstance(error, EnrollmentError) and not error.retryable
+        if is_final and self._timing.now() >= identity.not_after:
+            raise error
+
+    async def _wait_until_due(self, plan: _Plan) -> None:
+        while left_s := self._left_s(plan):
+            self._asked.clear()
+            sleeping = start(self._sleep(min(left_s, _LOOK_SECS)))
+            asked = start(self._asked.wait())
+            try:
+                await asyncio.wait((sleeping, asked), return_when=asyncio.FIRST_COMPLETED)
+                if sleeping.done():
+                    await sleeping
+            finally:
+                sleeping.cancel()
+                asked.cancel()
+
+    async def _sleep(self, seconds: float) -> None:
+        await self._timing.sleep(seconds)
+
+    def _left_s(self, plan: _Plan) -> float:
+        monotonic_s = self._timing.monotonic()
+        asked_s = max(0.0, self._asked_s - monotonic_s)
+        return min(asked_s, plan.left_s(self._timing.now(), monotonic_s))
+
+
+@dataclass(frozen=True)
+class _Plan:
+    """When a renewal is due.
+
+    Attributes:
+        renew_at: by the wall clock; None leaves it out.
+        earliest_s: not before that, whatever the wall clock says; monotonic seconds.
+        latest_s: at the latest, whatever the wall clock says; monotonic seconds.
+    """
+
+    renew_at: datetime | None
+    earliest_s: float
+    latest_s: float
+
+    @classmethod
+    def after(cls, start_s: float, seconds: float) -> _Plan:
+        return cls(None, start_s + seconds, start_s + seconds)
+
+    def left_s(self, now: datetime, monotonic_s: float) -> float:
+        """Return the seconds until it is due, as far as the clocks go on evenly; 0.0 if it is."""
+        left_s = self.latest_s - monotonic_s
+        if self.renew_at is not None:
+            by_wall_s = (self.renew_at - now).total_seconds()
+            left_s = min(left_s, max(self.earliest_s - monotonic_s, by_wall_s))
+        return max(0.0, left_s)
+
+
+def _within(value: float, bounds: tuple[float, float]) -> float:
+    return max(bounds[0], min(bounds[1], value))

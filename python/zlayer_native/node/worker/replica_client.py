@@ -1,0 +1,131 @@
+"""The connection of a `Client` inside a replica, whose worker supplies and renews its identity."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+import os
+import re
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, NamedTuple, cast
+
+from zlayer_native._bridge.client import Client
+from zlayer_native.errors import ConfigError, IdentityError, NotGranted, WorkerRemoved, ZLayerError
+from zlayer_native.replicas.supplying.identities import IDENTITY_FILE, SERVERS_FILE, VARIABLE
+
+if TYPE_CHECKING:
+    from zlayer_native._bridge.coordination import LockLease
+    from zlayer_native._bridge.values import ValueWrite
+    from zlayer_native.model.generated.coordination import LockRequest
+
+#: Seconds between two reads of the files. Chosen: far less than a call waits for a connection.
+_FOLLOW_SECS = 1.0
+
+
+class ReplicaIdentity(NamedTuple):
+    """The content of a replica's identity folder."""
+
+    cluster_id: str
+    node_id: int
+    fence: int
+    #: Certificate, key and CA.
+    pems: tuple[str, str, str]
+    servers: list[str]
+
+    def __repr__(self) -> str:
+        return f"ReplicaIdentity(fence={self.fence})"
+
+
+def identity_folder() -> Path:
+    """Return the identity folder of the replica that this process belongs to.
+
+    Raises:
+        ConfigError: there is none.
+    """
+    if folder := os.environ.get(VARIABLE):
+        return Path(folder)
+    raise ConfigError(
+        f"a Client needs `servers`, because {VARIABLE} is not set: to use Client() without"
+        " arguments in a replica, add `allow` to its service"
+    )
+
+
+def read_identity(folder: Path) -> ReplicaIdentity:
+    """Read a replica's identity folder.
+
+    Raises:
+        IdentityError: it is gone, belongs to another user, or is damaged.
+    """
+    try:
+        found = json.loads((folder / IDENTITY_FILE).read_bytes())
+        servers = json.loads((folder / SERVERS_FILE).read_bytes())["servers"]
+        pems = (found["certificate_pem"], found["key_pem"], found["ca_pem"])
+        return ReplicaIdentity(found["cluster_id"], found["node_id"], found["fence"], pems, servers)
+    except (OSError, ValueError, KeyError, TypeError) as error:
+        raise IdentityError(
+            f"{folder}: can't read the replica's identity ({error}): only the replica's user can"
+            " read it, and only while the replica runs"
+        ) from None
+
+
+class ReplicaClient(Client):
+    """A client whose refusals point to the service file."""
+
+    @classmethod
+    def of(cls, identity: ReplicaIdentity) -> ReplicaClient:
+        """Start a client with this identity."""
+        certificate, key, ca = identity.pems
+        started = cls.start(
+            {
+                "cluster_id": identity.cluster_id,
+                "servers": identity.servers,
+                "node_id": identity.node_id,
+                "certificate_pem": certificate,
+                "key_pem": key,
+                "ca_pem": ca,
+            }
+        )
+        return cast("ReplicaClient", started)
+
+    async def follow(self, folder: Path, current: ReplicaIdentity) -> None:
+        """Use whatever the worker writes to the folder, until cancelled."""
+        while True:
+            await asyncio.sleep(_FOLLOW_SECS)
+            # The folder is removed with the replica; calls then get the cluster's refusal.
+            with contextlib.suppress(ZLayerError):
+                found = read_identity(folder)
+                if found.servers != current.servers:
+                    self.set_servers(found.servers)
+                if found.pems != current.pems:
+                    self.set_identity(*found.pems)
+                current = found
+
+    async def _call(self, send: Callable[[int], None]) -> Any:
+        with _explained():
+            return await super()._call(send)
+
+    async def _write(self, write: ValueWrite) -> int:
+        with _explained():
+            return await super()._write(write)
+
+    async def acquire_lock(self, wanted: LockRequest) -> LockLease:
+        """Acquire a lock; see `Coordination.acquire_lock`."""
+        with _explained():
+            return await super().acquire_lock(wanted)
+
+
+@contextlib.contextmanager
+def _explained() -> Iterator[None]:
+    try:
+        yield
+    except WorkerRemoved:
+        raise WorkerRemoved("this replica has ended, so its identity is no longer valid") from None
+    except NotGranted as error:
+        if (named := re.search(r"grant (\S+): ", str(error))) is None:
+            raise
+        raise NotGranted(
+            f"this replica lacks the grant {named[1]}: add it to `allow` in the service file",
+            code=error.code,
+        ) from None

@@ -1,0 +1,149 @@
+"""Use of this machine's CPU, memory and disk: sampled every few seconds, sent with heartbeats."""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Protocol
+
+import psutil
+
+from zlayer_native.node.enroll.profile import disk_bytes, usable_cores
+from zlayer_native.system.machine import cgroup
+
+#: Seconds to the second sample. It comes soon: the use of the CPU needs two samples.
+_SECOND_SECS = 1.0
+#: Seconds between samples. Chosen: the shortest default TTL. A sample takes some 200 µs.
+_PERIOD_SECS = 10.0
+#: Least core seconds between two samples for a use of the CPU: the kernel counts hundredths.
+_CORE_SECS_MIN = 0.2
+#: Wait for a reading of the disk, seconds: one that answers takes some 20 µs.
+_QUICK_SECS = 0.005
+#: The same for the first reading, which has no earlier one to stand in for it. Chosen.
+_FIRST_SECS = 1.0
+
+
+@dataclass(frozen=True)
+class ResourceUsage:
+    """Use of the machine, or of the cgroup that limits this process.
+
+    `cpu_millicores` is the mean since the last sample, or 0.
+    """
+
+    cpu_millicores: int
+    memory_bytes: int
+    disk_bytes: int
+    disk_free_bytes: int = 0
+
+
+class ResourceSink(Protocol):
+    """The receiver of the samples: a session."""
+
+    def set_resources(
+        self, cpu_millicores: int, memory_bytes: int, disk_bytes: int, disk_free_bytes: int
+    ) -> None:
+        """Replace the use that the next reports carry."""
+
+
+class _BackgroundReading:
+    """Figures that are read on a thread of their own: a mount that hangs blocks only briefly.
+
+    There is one thread at most; while it hangs, the last figures stay. It is a daemon thread, so
+    that it keeps no program from ending.
+    """
+
+    def __init__(self, read: Callable[[], tuple[int, int]]) -> None:
+        self._read = read
+        self._value = 0, 0
+        self._thread: threading.Thread | None = None
+
+    def value(self) -> tuple[int, int]:
+        """Return the last figures that were read, 0 before there are any, and read them anew."""
+        if self._thread is None or not self._thread.is_alive():
+            secs = _FIRST_SECS if self._thread is None else _QUICK_SECS
+            self._thread = threading.Thread(target=self._update, name="zlayer-disk", daemon=True)
+            self._thread.start()
+            self._thread.join(secs)
+        return self._value
+
+    def _update(self) -> None:
+        self._value = self._read()
+
+
+class ResourceSampler:
+    """Samples the machine's counters.
+
+    Args:
+        data_dir: folder on the disk that is counted.
+        cpu: returns busy core seconds and all core seconds since some start.
+        memory: returns bytes in use.
+        disk: returns bytes in use, and bytes that are free.
+        cores: cores that can be used; None counts them.
+    """
+
+    def __init__(
+        self,
+        data_dir: Path,
+        *,
+        cpu: Callable[[], tuple[float, float]] | None = None,
+        memory: Callable[[], int] | None = None,
+        disk: Callable[[], tuple[int, int]] | None = None,
+        cores: float | None = None,
+    ) -> None:
+        self._cpu = cpu or _cpu_reader()
+        self._memory = memory or _memory_reader()
+        self._disk = _BackgroundReading(disk or (lambda: disk_bytes(data_dir)[1:]))
+        self._cores = cores or usable_cores()
+        self._last = self._cpu()
+
+    def sample(self) -> ResourceUsage:
+        """Return the use since the last sample, or since the sampler was made."""
+        last, self._last = self._last, self._cpu()
+        busy_s, all_s = self._last[0] - last[0], self._last[1] - last[1]
+        # Counters may step back a little, as idle time does on Linux.
+        share = min(1.0, max(0.0, busy_s / all_s)) if all_s >= _CORE_SECS_MIN else 0.0
+        return ResourceUsage(round(share * self._cores * 1000), self._memory(), *self._disk.value())
+
+    async def report(
+        self, sink: ResourceSink, sleep: Callable[[float], Awaitable[None]] = asyncio.sleep
+    ) -> None:
+        """Pass samples to `sink` from time to time, beginning soon, until cancelled."""
+        await sleep(_SECOND_SECS)
+        while True:
+            set_resources(sink, self.sample())
+            await sleep(_PERIOD_SECS)
+
+
+def set_resources(sink: ResourceSink, usage: ResourceUsage) -> None:
+    """Pass a sample to `sink`."""
+    sink.set_resources(
+        usage.cpu_millicores, usage.memory_bytes, usage.disk_bytes, usage.disk_free_bytes
+    )
+
+
+def _cpu_reader() -> Callable[[], tuple[float, float]]:
+    """Return what reads the use of the CPU: of the machine, or of the cgroup that limits it."""
+    limit = cgroup.cpu_limit()
+    return limit.seconds if limit and limit.cores < (psutil.cpu_count() or 1) else _cpu_seconds
+
+
+def _cpu_seconds() -> tuple[float, float]:
+    times = psutil.cpu_times()
+    # The kernel counts a guest's time in `user` and `nice` as well.
+    total = sum(times) - getattr(times, "guest", 0.0) - getattr(times, "guest_nice", 0.0)
+    return total - times.idle - getattr(times, "iowait", 0.0), total
+
+
+def _memory_reader() -> Callable[[], int]:
+    """Return what reads the use of memory: of the machine, or of the cgroup that limits it."""
+    limit = cgroup.memory_limit()
+    is_limited = limit is not None and limit.limit_bytes < psutil.virtual_memory().total
+    return limit.used_bytes if limit is not None and is_limited else _memory_bytes
+
+
+def _memory_bytes() -> int:
+    memory = psutil.virtual_memory()
+    return int(memory.total - memory.available)

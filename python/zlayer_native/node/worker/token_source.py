@@ -1,0 +1,46 @@
+"""Source of the bootstrap token."""
+
+from __future__ import annotations
+
+import contextlib
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from zlayer_native.errors import ConfigError, IdentityError
+from zlayer_native.system.files.token_file import bare_token, read_token_file
+
+
+@dataclass(frozen=True, kw_only=True)
+class TokenSource:
+    """A token file (`-` is standard input) or the line itself. Nothing is read before `read`."""
+
+    file: Path | None = None
+    line: str | None = field(default=None, repr=False)
+
+    def read(self, identity_dir: Path) -> str:
+        """Return the token's line.
+
+        Args:
+            identity_dir: named in the error.
+
+        Raises:
+            ConfigError: there is neither a file nor a line.
+            IdentityError: the file can't be read.
+        """
+        if self.line is not None:
+            return bare_token(self.line)
+        if self.file is not None:
+            return read_token_file(self.file)
+        raise ConfigError(
+            f"{identity_dir} holds no identity, and no token was given to join with: create one"
+            " with `zlayerd token create` and pass it with --token-file (token_file)"
+        )
+
+    def read_newer(self, line: str) -> str | None:
+        """Return the line that the token file holds now; None unless it is another one."""
+        if self.line is not None or self.file is None or not self.file.is_file():
+            return None  # A pipe would be waited for.
+        with contextlib.suppress(IdentityError):
+            newer = read_token_file(self.file)
+            return newer if newer != line else None
+        return None

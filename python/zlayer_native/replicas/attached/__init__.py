@@ -1,0 +1,1 @@
+"""Replicas that are handlers of the program that embeds the worker."""

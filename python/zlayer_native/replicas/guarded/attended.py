@@ -1,0 +1,314 @@
+"""Lanes whose tasks need this process before they start, or before their end is reported.
+
+* An interactive task waits for its caller.
+* A task with outputs gets a clean folder, and its outcome is held back until the servers have the
+  files. The next task is handed to the guard only when the cluster has recorded that outcome.
+* The only task of a lane in an image gets a folder for its changes to the image, which is kept.
+
+`tasks/FENCE.json` has what the next process of this worker needs to go on.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import functools
+import json
+import os
+import time
+from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, cast
+
+from zlayer_native.errors import ZLayerError
+from zlayer_native.replicas import workdir
+from zlayer_native.replicas.assigned import is_contained, name_of
+from zlayer_native.replicas.lanes import keeps_changes
+from zlayer_native.system.supervision import first_of, spawn
+
+if TYPE_CHECKING:
+    from zlayer_native._bridge.session import Session
+    from zlayer_native.model.generated.session import (
+        AssignedLane,
+        NewReplica,
+        ReplicaCause,
+        TaskOutcome,
+        TaskRange,
+    )
+    from zlayer_native.replicas.kept.lanes import KeptFiles
+
+#: Seconds that an interactive task waits for its caller; then the guard refuses to start it.
+CALLER_SECS = 30.0
+#: Seconds between two tries of a step that may succeed later: at first, and at most.
+_RETRY_SECS_MIN, _RETRY_SECS_MAX = 0.25, 10.0
+#: Ends of an attempt that has not run.
+_WITHOUT_OUTPUTS = ("returned", "not_started")
+
+
+@dataclass
+class _Lane:
+    #: What is in its file.
+    facts: dict[str, Any]
+    has_caller: bool = False
+    work: asyncio.Task[None] | None = None
+    #: The sequence number of the last task that was attended to, and its outcome's additions.
+    done: tuple[int, dict[str, Any]] = field(default=(-1, {}))
+    #: The `cause` and the `detail` of its status, while a step is tried again.
+    trouble: dict[str, Any] = field(default_factory=dict)
+    #: Is set once the guard has ended it, as after a cancellation.
+    stopped: asyncio.Event = field(default_factory=asyncio.Event)
+
+    @property
+    def is_fresh(self) -> bool:
+        """Whether each task gets a folder of its own."""
+        return bool(self.facts.get("is_fresh", self.facts["outputs"] and self.facts["is_own"]))
+
+
+class AttendedLanes:
+    """The lanes of one guard that need attention.
+
+    Args:
+        folder: of the guard.
+        session: stores outputs.
+        kept: keeps the folders of tasks.
+        max_bytes: of the outputs of one task.
+        wake: has the runner take a step.
+        write_log: appends a line to the log of a lane, given its fence.
+    """
+
+    def __init__(
+        self,
+        folder: Path,
+        session: Session | None,
+        kept: KeptFiles,
+        max_bytes: int,
+        wake: Callable[[], None],
+        write_log: Callable[[int, str], Awaitable[None]],
+    ) -> None:
+        self._files, self._folders = folder / "tasks", workdir.work_folder(folder) / "tasks"
+        self._session, self._kept, self._max_bytes = session, kept, max_bytes
+        self._wake, self._write_log = wake, write_log
+        self._lanes: dict[int, _Lane] = {}
+        for file in self._files.glob("*.json"):
+            with contextlib.suppress(OSError, ValueError):
+                self._lanes[int(file.stem)] = _Lane(json.loads(file.read_bytes()))
+
+    def add(
+        self,
+        replica: NewReplica,
+        spec: dict[str, Any],
+        artifact: Path | None,
+        place: tuple[str | None, str] | None = None,
+    ) -> str | None:
+        """Take note of a lane that is about to start. Its `spec` may get another folder.
+
+        `place` is where the outputs of a task in an image are: see `outputs_place`.
+
+        Returns:
+            The folder in which its tasks start, if they share one that the worker has made.
+        """
+        job, fence = replica["spec"].get("job") or {}, replica["fence"]
+        own, outputs = replica["spec"]["workdir"] is None, job.get("outputs", [])
+        if place is not None:
+            own, artifact, spec["workdir"] = place[0] is None, None, place[0] or spec["workdir"]
+        is_fresh = own and bool(outputs or (place is not None and keeps_changes(replica)))
+        shared = spec["workdir"] if own and place is None and not is_fresh else None
+        if not (outputs or job.get("interactive") or is_fresh):
+            return shared
+        if is_fresh:
+            self._folders.mkdir(exist_ok=True)
+            self._folders.chmod(0o711)
+            (self._folders / str(fence)).mkdir(0o700, exist_ok=True)
+            spec["workdir"] = os.path.realpath(self._folders / str(fence))
+        facts = {"outputs": outputs, "folder": spec["workdir"], "is_own": own, "ids": spec["user"]}
+        facts |= {"artifact": artifact and str(artifact), "since": time.time(), "clean_for": None}
+        facts |= {"lane": name_of(replica), "version": replica["version"], "is_fresh": is_fresh}
+        facts |= {"is_contained": is_contained(replica)}
+        facts |= {"below": place[1]} if place else {}
+        self._lanes[fence] = _Lane(facts | {"interactive": job.get("interactive", False)})
+        self._save(fence)
+        if job.get("interactive"):
+            asyncio.get_running_loop().call_later(CALLER_SECS + 0.1, self._wake)
+        return shared
+
+    def note_caller(self, fence: int) -> None:
+        """Let an interactive task start."""
+        if fence in self._lanes:
+            self._lanes[fence].has_caller = True
+            self._wake()
+
+    def uid_of(self, fence: int) -> int | None:
+        """Return the user of a lane, if it is known and is not this process's."""
+        ids = self._lanes[fence].facts["ids"] if fence in self._lanes else None
+        return ids and ids["uid"]
+
+    def is_busy(self, fence: int) -> bool:
+        """Whether a step is under way for a lane."""
+        work = self._lanes[fence].work if fence in self._lanes else None
+        return work is not None and not work.done()
+
+    def trouble(self, fence: int) -> dict[str, Any]:
+        """Return the fields of a lane's status that say why it does not get on; none if it does."""
+        return self._lanes[fence].trouble if fence in self._lanes else {}
+
+    def startable(
+        self, assigned: Sequence[AssignedLane], states: Mapping[int, Mapping[str, Any]]
+    ) -> list[AssignedLane]:
+        """Return the lanes with the tasks that may start; forget those that are gone."""
+        for fence in self._lanes.keys() - states.keys() - {one["fence"] for one in assigned}:
+            self._drop(fence)
+        for fence in self._lanes.keys() & states.keys():
+            if states[fence]["phase"] == "ended":
+                self._lanes[fence].stopped.set()
+        return [self._limited(one, states.get(one["fence"])) for one in assigned]
+
+    def _limited(self, assigned: AssignedLane, state: Mapping[str, Any] | None) -> AssignedLane:
+        fence, tasks = assigned["fence"], assigned["lane"]["tasks"]
+        if (lane := self._lanes.get(fence)) is None or state is None or not tasks:
+            return assigned
+        facts, first = lane.facts, tasks[0]["seq"]
+        may_start = True
+        if lane.is_fresh and facts["clean_for"] != first:
+            may_start = any(one["seq"] == first for one in state["outcomes"])
+            if not may_start and state["phase"] == "idle":
+                self._begin(lane, lambda: self._clean(fence, tasks[0]))
+        if facts["interactive"] and not lane.has_caller:
+            may_start &= time.time() - facts["since"] >= CALLER_SECS
+        if may_start and not (facts["outputs"] or lane.is_fresh):
+            return assigned
+        end = max(first + may_start, assigned["lane"]["recall_below"])
+        kept: list[Any] = [{**one, "count": min(one["count"], end - one["seq"])} for one in tasks]
+        limited = {**assigned["lane"], "tasks": [one for one in kept if one["count"] > 0]}
+        return cast("AssignedLane", {"fence": fence, "lane": limited})
+
+    def completed(self, outcomes: Sequence[TaskOutcome]) -> list[TaskOutcome]:
+        """Return the outcomes that may be reported, with their outputs; attend to the others."""
+        ready: list[Any] = []
+        for outcome in outcomes:
+            lane, end = self._lanes.get(outcome["fence"]), outcome["end"]
+            if lane is None or any(
+                one in _WITHOUT_OUTPUTS for one in ([end] if isinstance(end, str) else end)
+            ):
+                ready.append(outcome)
+            elif lane.done[0] == outcome["seq"]:
+                ready.append({**outcome, **lane.done[1]})
+            else:
+                self._begin(lane, functools.partial(self._finish, lane, outcome))
+        return ready
+
+    def close(self) -> None:
+        """End the steps that are under way. The next process takes them again."""
+        for lane in self._lanes.values():
+            if lane.work is not None:
+                lane.work.cancel()
+
+    def _begin(self, lane: _Lane, step: Callable[[], Coroutine[Any, Any, None]]) -> None:
+        async def work() -> None:
+            try:
+                await step()
+            finally:
+                lane.trouble = {}
+
+        if lane.work is None or lane.work.done():
+            lane.work = spawn(work(), "zlayer-outputs")
+            lane.work.add_done_callback(lambda work: work.cancelled() or self._wake())
+
+    def _set_trouble(self, lane: _Lane, cause: ReplicaCause, detail: str) -> None:
+        lane.trouble = {"cause": cause, "detail": detail[:250]}
+        self._wake()
+
+    async def _clean(self, fence: int, task: TaskRange) -> None:
+        """Make the folder of the next task, unless the lane is stopped first."""
+        from zlayer_native.replicas.preparing.failure import Failure
+
+        lane = self._lanes[fence]
+
+        async def until_done() -> bool:
+            pause = _RETRY_SECS_MIN
+            while True:
+                try:
+                    await self._make_folder(fence, task)
+                except (Failure, ZLayerError, OSError) as error:
+                    self._set_trouble(lane, "node", f"a task's folder: {error}; trying again")
+                    await asyncio.sleep(pause)
+                    pause = min(2 * pause, _RETRY_SECS_MAX)
+                else:
+                    return True
+
+        await first_of(until_done(), lane.stopped.wait())
+
+    async def _make_folder(self, fence: int, task: TaskRange) -> None:
+        from zlayer_native.replicas.preparing.helper import run_step
+
+        facts = self._lanes[fence].facts
+        folder, ids = Path(facts["folder"]), facts["ids"]
+        self._kept.end_task(fence)
+        await asyncio.to_thread(workdir.delete_tree, folder)
+        await asyncio.to_thread(folder.mkdir, 0o700)
+        if facts["artifact"]:
+            await run_step("clone", {"code": facts["artifact"], "target": folder, "ids": ids})
+        elif ids is not None:
+            os.chown(folder, ids["uid"], ids["gid"])
+        if "lane" in facts:  # Not in those of 0.2.0.
+            top, _, start = facts.get("below", "").partition("/")
+            await self._kept.begin_task(
+                facts["lane"],
+                path=str(folder),
+                seen_as="/" if top else str(folder),
+                ids=ids,
+                version=facts["version"],
+                task=task["first"],
+                start=start,
+                top=top,
+                has_copy=bool(facts["artifact"]),
+            )
+        facts["clean_for"] = task["seq"]
+        self._save(fence)
+
+    async def _finish(self, lane: _Lane, outcome: TaskOutcome) -> None:
+        additions = await self._store(lane, outcome) if lane.facts["outputs"] else {}
+        stored = lane.facts["outputs"] if "output" in additions else ()
+        await self._kept.count_task(outcome["fence"], stored)
+        lane.done = (outcome["seq"], additions)
+
+    async def _store(self, lane: _Lane, outcome: TaskOutcome) -> dict[str, Any]:
+        from zlayer_native.replicas.storing import Storing
+
+        facts, fence = lane.facts, outcome["fence"]
+        storing = Storing(
+            outcome,
+            self._files / f"{fence}.tar",
+            lane.stopped,
+            functools.partial(self._set_trouble, lane, "outputs_wait"),
+            lambda line: self._write_log(fence, f"{line}\n"),
+        )
+        arguments = {
+            "folder": facts["folder"],
+            "below": facts.get("below", ""),
+            "patterns": facts["outputs"],
+            "ids": facts["ids"],
+            "artifact": facts["artifact"] if facts["is_own"] else None,
+            "is_contained": facts.get("is_contained", False),
+            "max_bytes": self._max_bytes,
+        }
+        return await storing.run(self._session, arguments)
+
+    def _save(self, fence: int) -> None:
+        self._files.mkdir(0o700, exist_ok=True)
+        new = self._files / f"{fence}.new"
+        new.write_text(json.dumps(self._lanes[fence].facts))
+        new.replace(new.with_suffix(".json"))
+
+    def _drop(self, fence: int) -> None:
+        work = self._lanes.pop(fence).work
+        self._kept.end_task(fence)
+
+        async def delete() -> None:
+            if work is not None and work.cancel():
+                await asyncio.wait([work])
+            await asyncio.to_thread(workdir.remove_workdir, self._files.parent, f"tasks/{fence}")
+            for file in self._files.glob(f"{fence}.*"):
+                file.unlink()
+
+        spawn(delete(), "zlayer-outputs")

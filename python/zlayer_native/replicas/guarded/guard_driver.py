@@ -1,0 +1,361 @@
+"""Replicas that are processes: the guard runs them, and they outlive this process."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from zlayer_native.errors import ZLayerError
+from zlayer_native.model.generated.session import LogsAnswer, LogsAsked, NewReplica, ReplicaStatus
+from zlayer_native.replicas.additions import NOTHING, Additions
+from zlayer_native.replicas.assigned import is_contained, name_of, slot_of
+from zlayer_native.replicas.cause import Unsupported
+from zlayer_native.replicas.driver import CannotStart, no_logs
+from zlayer_native.replicas.guard import GuardClient, GuardGone, GuardRefused, end_guard
+from zlayer_native.replicas.guard_program import find_guard, is_run_by
+from zlayer_native.replicas.guarded.attended import AttendedLanes
+from zlayer_native.replicas.guarded.guard_spec import guard_spec
+from zlayer_native.replicas.guarded.leftovers import Leftovers
+from zlayer_native.replicas.guarded.logs import keep_ms, read_logs
+from zlayer_native.replicas.kept.lanes import KeptFiles
+from zlayer_native.replicas.lanes import Lanes
+from zlayer_native.replicas.status import NODE_FAULT, status_of
+from zlayer_native.replicas.storage.volume_disk import VolumeDisk
+from zlayer_native.replicas.storage.volumes import uncovered
+from zlayer_native.replicas.workdir import let_users_through, remove_empty_workdir
+from zlayer_native.system.log import get_logger
+from zlayer_native.system.machine.gpus import Gpus
+from zlayer_native.system.supervision import spawn, start
+
+if TYPE_CHECKING:
+    from zlayer_native._bridge.session import Session
+    from zlayer_native.model.generated.session import AssignedLane, LeftFiles, TaskOutcome
+
+_log = get_logger("zlayer_native.replicas.guard_driver")
+
+
+class GuardDriver:
+    """Runs replicas with the guard; a `Driver`. The guard is started with the first replica.
+
+    Args:
+        folder: of the guard, its logs and the replicas' working directories.
+        node_id: id of this worker.
+        gpus: all that this worker counts.
+        data_dir: the outermost folder around `folder` whose mode may be changed.
+        user: account of the replicas whose service names none; None for this process's own.
+        session: for asking which lanes are still listed; without one, all that they leave stays.
+        outputs_bytes: most bytes of the outputs of one task.
+        kept_bytes: most bytes of the files that ended tasks have left.
+    """
+
+    def __init__(
+        self,
+        folder: Path,
+        node_id: int,
+        gpus: Gpus | None = None,
+        *,
+        data_dir: Path | None = None,
+        user: str | None = None,
+        session: Session | None = None,
+        outputs_bytes: int = 2 << 30,
+        kept_bytes: int = 50 << 30,
+    ) -> None:
+        self.changed = asyncio.Event()
+        self.folder = folder
+        self._node_id = node_id
+        self._gpus = gpus
+        self._data_dir = data_dir or folder
+        self._user = user
+        self._guard: GuardClient | None = None
+        #: Both a step and a request for output may need the guard first.
+        self._connecting = asyncio.Lock()
+        self._follower: asyncio.Task[None] | None = None
+        #: The guard's states, by fence.
+        self._states: dict[int, dict[str, Any]] = {}
+        #: What a healthy replica shows as its detail, by fence.
+        self._warnings: dict[int, str] = {}
+        self._lanes = Lanes()
+        self._leftovers = Leftovers(folder, self, session)
+        self.disk = VolumeDisk(folder, self.changed.set)
+        self._is_ending = False
+        wake = self.changed.set
+        self.kept = KeptFiles(folder, kept_bytes, self._leftovers.is_jobs_own, wake)
+        self.attended = AttendedLanes(folder, session, self.kept, outputs_bytes, wake, self._note)
+
+    def statuses(self) -> Mapping[int, ReplicaStatus]:  # noqa: D102 - see Driver
+        self.outcomes()  # Begins to store the outputs of tasks that have just ended.
+        found = {fence: status_of(state) for fence, state in self._states.items()}
+        for fence, status in found.items():
+            # Its end would make the cluster run the task again.
+            if self.attended.is_busy(fence) or self.kept.is_counting(fence):
+                busy: Any = {"state": "healthy", "detail": "", **self.attended.trouble(fence)}
+                status.update(busy)
+            elif fence in self._warnings and status["state"] == "healthy":
+                status["detail"] = status.get("detail") or self._warnings[fence]
+        return found
+
+    @property
+    def spec_version(self) -> int:
+        """The latest version of a specification that the guard reads; 0 without a guard."""
+        return 0 if self._guard is None else self._guard.spec_version
+
+    def main_pids(self) -> dict[int, int]:
+        """Return the id of the main process of each replica that has one, by fence."""
+        return {fence: one["pid"] for fence, one in self._states.items() if one.get("pid")}
+
+    def uid_of(self, fence: int) -> int | None:
+        """Return the user that a replica runs as, where this process may give it a file."""
+        with contextlib.suppress(OSError, KeyError):
+            if os.geteuid() == 0:
+                return Path(f"/proc/{self._states[fence]['pid']}").stat().st_uid
+        return self.attended.uid_of(fence)
+
+    async def _note(self, fence: int, text: str) -> None:
+        with contextlib.suppress(ZLayerError):
+            if self._guard is not None and fence in self._states:
+                await self._guard.write(self._states[fence]["replica"], fence, "guard", text)
+
+    def live_names(self) -> Mapping[int, str]:  # noqa: D102 - see Driver
+        states = self._states.items()
+        return {fence: state["replica"] for fence, state in states if state["phase"] != "ended"}
+
+    async def adopt(self) -> None:  # noqa: D102 - see Driver
+        if self._guard is None and (self.folder / "guard.sock").exists():
+            await self._connect()
+            # A service manager may have closed the data folder again.
+            await asyncio.to_thread(let_users_through, self.folder, self._data_dir)
+        await self.kept.adopt(self.live_names)
+        self._leftovers.begin()
+
+    def needs_lease(self) -> bool:
+        """Go by the guard's word: it may have the replicas of an earlier process."""
+        # A guard of an earlier version does not say: then any may need it. Every lane does.
+        return any(
+            (state.get("fence_after_ms", 0) is not None or "outcomes" in state)
+            and state["phase"] != "ended"
+            for state in self._states.values()
+        )
+
+    async def hold_lease(self, until: int) -> None:
+        """Tell the guard, which goes by the last word also when this process hangs."""
+        if until:
+            guard = self._guard or await self._connect()
+            await guard.renew_lease(until)
+
+    async def start(self, replica: NewReplica, additions: Additions = NOTHING) -> None:  # noqa: D102
+        try:
+            guard = self._guard or await self._connect()
+        except (ZLayerError, OSError) as error:
+            raise CannotStart(f"{NODE_FAULT}{error}", is_early=True, cause="node") from error
+        try:
+            await self._leftovers.claim(replica)
+            await self.kept.leave_earlier_runs(replica)
+            spec = await asyncio.to_thread(self._prepare, replica, additions, guard.spec_version)
+            spec["logs"] = {**spec["logs"], "keep_stopped_ms": keep_ms(replica, guard)}
+            if is_contained(replica):
+                await self._contain(replica, spec, additions)
+            else:
+                await self.kept.begin(
+                    replica, spec, self.attended.add(replica, spec, additions.folder)
+                )
+            state = await guard.start(spec)
+            # The watch may have told of a later state already, such as the end of a short run.
+            self._states.setdefault(replica["fence"], state)
+            self._note_log(replica)
+            root = additions.account and additions.account.root
+            if root and (warning := uncovered(replica, root.image)):
+                self._warnings[replica["fence"]] = warning
+                await self._note(replica["fence"], f"{warning}\n")
+        except (GuardGone, CannotStart):
+            raise
+        except Unsupported as error:
+            raise CannotStart(str(error), cause="unsupported") from error
+        except (ZLayerError, OSError) as error:
+            code = error.code if isinstance(error, GuardRefused) else ""
+            if isinstance(error, OSError) or code in ("ending", "too_many"):
+                raise CannotStart(f"{NODE_FAULT}{error}", is_early=True, cause="node") from error
+            raise CannotStart(str(error), is_early=code in ("no_lease", "busy")) from error
+
+    def _prepare(self, replica: NewReplica, additions: Additions, version: int) -> dict[str, Any]:
+        """Return the guard's specification of a replica, and make its folder. Blocks."""
+        spec = guard_spec(
+            replica,
+            self.folder,
+            self._node_id,
+            self._gpus,
+            version=version,
+            user=self._user,
+            additions=additions,
+        )
+        is_other = spec["user"] is not None and spec["user"]["uid"] != os.geteuid()
+        if is_other and (replica["spec"]["workdir"] is None or "volumes" in replica["spec"]):
+            let_users_through(self.folder, self._data_dir, always=True)
+        return spec
+
+    async def _contain(
+        self, replica: NewReplica, spec: dict[str, Any], additions: Additions
+    ) -> None:
+        from zlayer_native.replicas.containers.replica import contain, outputs_place
+
+        if additions.account is None or (root := additions.account.root) is None:
+            raise Unsupported("this worker runs no containers")
+        shared = self.attended.add(
+            replica, spec, additions.folder, outputs_place(replica, self.folder, root, additions)
+        )
+        await self.kept.begin(replica, spec, shared)
+        await asyncio.to_thread(
+            contain, spec, replica, root, additions, folder=self.folder, gpus=self._gpus or {}
+        )
+
+    def _note_log(self, replica: NewReplica) -> None:
+        if replica.get("lane") is not None:
+            self._leftovers.note_log(slot_of(replica), replica["fence"])
+
+    async def hand_tasks(self, lanes: Sequence[AssignedLane]) -> None:  # noqa: D102 - see Driver
+        self.kept.keep_only(self._states.keys() | {one["fence"] for one in lanes})
+        await self._lanes.hand(
+            self._guard, self._states, self.attended.startable(lanes, self._states)
+        )
+
+    def outcomes(self) -> list[TaskOutcome]:  # noqa: D102 - see Driver
+        completed = self.attended.completed(self._lanes.outcomes(self._states))
+        return self.kept.released(completed, self._states)
+
+    def left_files(self) -> list[LeftFiles]:  # noqa: D102 - see Driver
+        return self.kept.reports()
+
+    async def stop(self, fence: int) -> None:  # noqa: D102 - see Driver
+        if self._guard is not None and fence in self._states:
+            await self._guard.stop(self._states[fence]["replica"], fence)
+
+    async def forget(self, fence: int) -> None:  # noqa: D102 - see Driver
+        if self._guard is not None and fence in self._states:
+            state = self._states[fence]
+            await self._guard.forget(state["replica"], fence)
+            self._states.pop(fence, None)
+            self._warnings.pop(fence, None)
+            slot = state["replica"].rpartition(".")[0]
+            if "outcomes" in state:
+                self._leftovers.note_log(slot, fence)  # An earlier process may have started it.
+            if not self.is_in_use(slot):
+                remove_empty_workdir(self.folder, slot)
+
+    def is_in_use(self, slot: str) -> bool:  # noqa: D102 - see LaneHost
+        return any(one["replica"].rpartition(".")[0] == slot for one in self._states.values())
+
+    def drop_files(self, name: str) -> None:  # noqa: D102 - see LaneHost
+        self.kept.drop(name)
+
+    def make_room(self) -> None:  # noqa: D102 - see LaneHost
+        self.kept.store.make_room()
+
+    async def release_log(self, name: str, fence: int) -> bool:  # noqa: D102 - see LaneHost
+        guard = self._guard or await self._connect()
+        if fence not in self._states:
+            await guard.release(name, fence)
+        return self._guard is guard and fence not in self._states
+
+    async def read_logs(self, asked: LogsAsked, **options: Any) -> tuple[LogsAnswer, bytes]:  # noqa: D102
+        guard = self._guard
+        if guard is None and (self.folder / "logs").is_dir():
+            # Of replicas that ended, maybe before this process began.
+            try:
+                guard = await self._connect()
+            except (ZLayerError, OSError) as error:
+                return {**no_logs(asked, str(error)), "ended": False}, b""
+        had_log = self._leftovers.had_log(f"{asked['service']}.{asked['slot']}", asked["fence"])
+        return await read_logs(guard, asked, had_log=had_log, **options)
+
+    async def write_log(self, replica: NewReplica, stream: str, text: str) -> None:
+        """Append to a replica's log, also before its start. Without a guard the text is lost."""
+        with contextlib.suppress(ZLayerError, OSError):
+            # A preparation that is cancelled must not leave a connection half made.
+            guard = self._guard
+            if guard is None:
+                connecting = start(self._connect())
+                guard = await asyncio.shield(connecting)
+            name, fence = name_of(replica), replica["fence"]
+            await guard.write(name, fence, stream, text, keep_ms(replica, guard))
+            self._note_log(replica)
+
+    async def stop_all(self) -> None:
+        """End the guard with all its replicas."""
+        self._is_ending = True
+        self._leftovers.end()
+        if self._guard is not None:
+            with contextlib.suppress(ZLayerError):
+                await self._guard.shutdown()
+                # It ends with the last replica, and the connection with it.
+                if self._follower is not None:
+                    await asyncio.wait({self._follower})
+        else:
+            # A guard that was started a moment ago, and not connected to yet.
+            with contextlib.suppress(ZLayerError, OSError):
+                await end_guard(self.folder)
+        self._states.clear()
+
+    async def close(self) -> None:
+        """End the connection to the guard. It and its replicas go on."""
+        self.attended.close()
+        self.kept.close()
+        self._leftovers.end()
+        if self._follower is not None:
+            self._follower.cancel()
+        if self._guard is not None:
+            await self._guard.close()
+            self._guard = None
+
+    async def _connect(self) -> GuardClient:
+        async with self._connecting:
+            if self._guard is not None:
+                return self._guard
+            guard = await GuardClient.open(self.folder)
+            await _keep_up_to_date(guard)
+            self._states = {state["fence"]: state for state in await guard.list()}
+            self._guard = guard
+            self._follower = spawn(self._follow(guard), "zlayer-guard-states")
+            return guard
+
+    async def _follow(self, guard: GuardClient) -> None:
+        """Keep the states up to date until the guard ends."""
+        try:
+            async for name, state in guard.watch():
+                if state is None:
+                    fence = int(name.rpartition(".")[2])
+                    self._states.pop(fence, None)
+                else:
+                    self._states[state["fence"]] = state
+                    if state["phase"] == "ended":
+                        self.kept.end(state["fence"])
+                self.changed.set()
+        except GuardGone:
+            if not self._is_ending:
+                _log.warning("the guard exited, which stopped all replicas")
+            # It takes all of them along.
+            self._guard = None
+            self._lanes.outlive_guard(self._states)
+            for fence in self._states:
+                self.kept.lose(fence)
+            self._states.clear()
+            await guard.close()
+            self.changed.set()
+
+
+async def _keep_up_to_date(guard: GuardClient) -> None:
+    """Have a guard go on as the installed program, if it runs another one. Replicas run on."""
+    try:
+        program = find_guard()
+        if not is_run_by(guard.hello["pid"], program):
+            await guard.upgrade(program)
+            _log.info("upgraded the guard", program=str(program))
+    except GuardGone:
+        await guard.close()
+        raise
+    except ZLayerError as error:
+        _log.warning(
+            "the guard can't be upgraded, and keeps running its old version", why=str(error)
+        )

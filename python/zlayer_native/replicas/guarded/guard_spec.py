@@ -1,0 +1,131 @@
+"""From an assignment to what the guard runs: the core's fields, and those of this machine."""
+
+from __future__ import annotations
+
+import dataclasses
+import os
+from pathlib import Path
+from typing import Any
+
+from zlayer_native._bridge.spec import fields_for_guard
+from zlayer_native.errors import CoreError
+from zlayer_native.model.generated.session import NewReplica
+from zlayer_native.model.workload.private_parts import program_name
+from zlayer_native.model.workload.variables import fill
+from zlayer_native.replicas import inherited
+from zlayer_native.replicas.account import account_of, is_kept_apart
+from zlayer_native.replicas.additions import NOTHING, Additions
+from zlayer_native.replicas.assigned import is_contained, name_of, slot_of, variables_of
+from zlayer_native.replicas.cause import Unsupported
+from zlayer_native.replicas.lanes import INPUTS_FILE, filled_command
+from zlayer_native.replicas.status import NODE_FAULT
+from zlayer_native.replicas.storage.volumes import prepare_volumes
+from zlayer_native.replicas.workdir import make_workdir, without_own_links
+from zlayer_native.system.machine.gpus import Gpus
+from zlayer_native.system.processes.interpreter import find_interpreter
+
+#: Version of the specification that this daemon writes for a guard that reads it.
+SPEC_VERSION = 3
+
+
+def guard_spec(
+    replica: NewReplica,
+    folder: Path,
+    node_id: int,
+    gpus: Gpus | None = None,
+    *,
+    version: int = SPEC_VERSION,
+    user: str | None = None,
+    additions: Additions = NOTHING,
+) -> dict[str, Any]:
+    """Return the guard's specification of a replica: rust/zlayer-guard/README.md.
+
+    Args:
+        replica: the assignment.
+        folder: replicas without a working directory of their own get one below it.
+        node_id: id of this worker.
+        gpus: all that this worker counts.
+        version: the latest version of a specification that the guard reads.
+        user: its account if its service names none; None for the worker's own.
+        additions: what was prepared for it.
+
+    Raises:
+        Unsupported: this worker can't run it; the message says why.
+        OSError: its folder can't be made.
+    """
+    spec, lane = replica["spec"], replica.get("lane")
+    try:
+        fields = fields_for_guard(spec, replica["ports"], lane["run"] if lane else None, version)
+    except CoreError as error:
+        raise Unsupported(f"{NODE_FAULT}{error}") from None
+    account = additions.account or account_of(spec["user"] or user)
+    words, of_command = _command(spec["run"], additions.environment)
+    # An image has its own variables, and its `workdir` is not the host's.
+    is_image = bool(spec.get("image"))
+    base = of_command | ({} if is_image else inherited.worker_variables()) | account.variables
+    workdir = None if is_image else spec["workdir"]
+    own_folder = workdir or str(make_workdir(folder, slot_of(replica), account.ids))
+    if account.root and not is_image:
+        base["HOME"] = own_folder
+    prepared = {"REPLICA_DIR": own_folder, **additions.variables}
+    prepared |= prepare_volumes(replica, folder, account.ids)
+    if additions.folder is not None:
+        prepared["REPLICA_ARTIFACT"] = str(additions.folder)
+    if is_contained(replica) or is_kept_apart(spec, account.ids):
+        # `NAME: ${NAME}` must not give it the worker's logins.
+        base = dict.fromkeys(spec["env"], "") | base
+    env = variables_of(replica, node_id, gpus or {}, base, prepared) | dict(additions.variables)
+    if (venv := additions.environment) is not None:
+        env |= {"VIRTUAL_ENV": str(venv), "PATH": f"{venv}/bin:{env.get('PATH', os.defpath)}"}
+    if (packages := additions.packages) is not None:
+        env |= {"REPLICA_PACKAGES": str(packages), "PATH": f"{packages}/bin:{env['PATH']}"}
+    if (spec.get("job") or {}).get("each"):
+        fields["tasks"]["inputs"] = env.pop(INPUTS_FILE)
+    probe = (fields["health"] or {}).get("probe", {})
+    # What the guard's errors call the programs: without the values of variables.
+    names = {
+        fill(word, env): program_name(word) for word in (*words[:1], *probe.get("argv", ())[:1])
+    }
+    if version >= 2 and (
+        written := {real: shown for real, shown in names.items() if real != shown}
+    ):
+        fields["written"] = written
+    if "argv" in probe:
+        probe["argv"] = [fill(word, env) for word in probe["argv"]]
+    elif probe.get("kind") == "https":
+        program = Path(__file__).with_name("https_probe.py").read_text()
+        # Not the link in a virtual environment, which may be replaced while the replica runs.
+        probe["client"] = [str(Path(find_interpreter()).resolve()), "-S", "-P", "-c", program]
+    if lane and version >= 3 and "TMPDIR" not in {*spec["env"], *additions.variables}:
+        # Short, since programs put sockets there. The guard makes it exclusively.
+        fields["tasks"]["tmp_prefix"] = f"/tmp/zlayer-{os.urandom(5).hex()}-"  # noqa: S108
+    if workdir:
+        start = additions.host_paths.get(workdir, workdir)
+    else:
+        start = without_own_links(additions.folder or os.path.realpath(own_folder))
+    return {
+        **fields,
+        "replica": name_of(replica),
+        "fence": replica["fence"],
+        "argv": filled_command(words, env),
+        "env": env,
+        "workdir": start,
+        "user": None if account.ids is None else dataclasses.asdict(account.ids),
+    }
+
+
+def _command(run: Any, venv: Path | None) -> tuple[list[str], dict[str, str]]:
+    """Return the words of a replica's command, and the variables that it needs."""
+    match run:
+        case {"exec": list(words)}:
+            return [str(word) for word in words], {}
+        case {"python": str(function)} if venv is not None:  # Which need not have this package.
+            program = (Path(__file__).parents[1] / "run_function.py").read_text()
+            return [f"{venv}/bin/python", "-c", program, function], {}
+        case {"python": str(function)}:
+            words = ["-m", "zlayer_native.replicas.run_function", function]
+            return [*inherited.interpreter_command(), *words], inherited.interpreter_variables()
+    raise Unsupported(
+        f"{NODE_FAULT}this worker's version does not support this kind of replica: upgrade the"
+        " worker"
+    )

@@ -1,0 +1,250 @@
+"""What lanes leave on a worker, a log and folders, is deleted once no run lists the lane.
+
+The worker asks the cluster about its lanes in turn, so it also learns what was removed while it
+was down. Empty files in `leftovers/` record what there is:
+
+    JOB.SLOT.FENCE     this lane has had a log here
+    JOB.SLOT.folder    `work/JOB.SLOT` holds nothing but what tasks have put there
+
+A folder without such a file is never deleted: it may have a service's data.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import itertools
+from collections import OrderedDict
+from collections.abc import Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING, Protocol
+
+from zlayer_native.errors import ZLayerError
+from zlayer_native.model.generated.session import NewReplica
+from zlayer_native.replicas import workdir
+from zlayer_native.replicas.assigned import slot_of
+from zlayer_native.replicas.driver import CannotStart
+from zlayer_native.system.log import get_logger
+from zlayer_native.system.supervision import restarted, spawn
+
+if TYPE_CHECKING:
+    from zlayer_native._bridge.session import Session
+
+_FOLDER = "folder"
+#: Stands for the unknown lane that left a folder. No replica has this fence.
+_UNKNOWN = 0
+#: Slots of one turn, and lanes of one request. A turn costs the same however much is kept.
+_BATCH = 256
+#: Seconds between two turns: at least, and at most after errors.
+_PERIOD_SECS_MIN, _RETRY_SECS_MAX = 1.0, 60.0
+#: Seconds that a start waits to learn whether the files in its folder are those of a removed job.
+_START_WAIT_SECS = 1.0
+
+_log = get_logger("zlayer_native.replicas.leftovers")
+
+
+class LaneHost(Protocol):
+    """What runs the lanes, and has their logs."""
+
+    async def release_log(self, name: str, fence: int) -> bool:
+        """Let the log of a lane go; return False if the lane is still there."""
+
+    def is_in_use(self, slot: str) -> bool:
+        """Return whether a replica of this slot is there."""
+
+    def drop_files(self, name: str) -> None:
+        """Delete the folders that were moved aside when the tasks of a lane had ended."""
+
+    def make_room(self) -> None:
+        """Delete the oldest of those folders if the disk needs their room."""
+
+
+class Leftovers:
+    """Keeps track of the logs and folders of lanes, and deletes those that are not needed.
+
+    Args:
+        folder: of the guard.
+        host: runs the lanes.
+        session: for asking the cluster; without one nothing is deleted.
+    """
+
+    def __init__(self, folder: Path, host: LaneHost, session: Session | None) -> None:
+        self._folder, self._records = folder, folder / "leftovers"
+        self._host, self._session = host, session
+        #: Fences of the lanes by slot. The slot that is asked about next comes first.
+        self._fences: OrderedDict[str, list[int]] = OrderedDict()
+        #: Those of them that have no log yet.
+        self._without_log: set[int] = set()
+        #: Slots whose folder is being deleted.
+        self._removing: set[str] = set()
+        self._loading, self._is_loaded = asyncio.Lock(), False
+        self._has_lanes = asyncio.Event()
+        self._tasks: set[asyncio.Task[object]] = set()
+
+    def begin(self) -> None:
+        """Begin to ask the cluster, unless that is under way."""
+        if self._session is not None and not self._tasks:
+            self._keep(spawn(self._run(self._session), "zlayer-leftovers"))
+
+    def end(self) -> None:
+        """Stop asking the cluster, for good."""
+        self._session = None
+        for task in self._tasks:
+            task.cancel()
+
+    async def claim(self, replica: NewReplica) -> None:
+        """Record whose folder a replica will use. Call it before the folder is made.
+
+        Raises:
+            CannotStart: that folder is being deleted.
+            OSError: it can't be recorded.
+        """
+        slot, fence, chosen = slot_of(replica), replica["fence"], replica["spec"]["workdir"]
+        chosen = None if replica["spec"].get("image") else chosen  # No path of the host.
+        is_lane = replica.get("lane") is not None
+        # Without records no folder is deleted, so a replica can start all the same.
+        with contextlib.suppress(OSError):
+            await self._load()
+        if is_lane and fence not in self._fences.get(slot, ()):
+            await self._clear(slot)
+            self._add(slot, fence)
+            self._without_log.add(fence)
+        used = slot if chosen is None else workdir.slot_around(self._folder, chosen)
+        if used in self._removing:
+            raise CannotStart(
+                f"waiting for a removed job's folder {used} to be deleted", is_early=True
+            )
+        if used is not None and (chosen is not None or not is_lane):
+            self._record(used, _FOLDER).unlink(missing_ok=True)
+        elif used is not None and self._is_loaded and workdir.is_empty(self._folder, used):
+            self._record(used, _FOLDER).touch(0o600)
+
+    def note_log(self, slot: str, fence: int) -> None:
+        """Record that a lane has a log."""
+        self._add(slot, fence)
+        self._without_log.discard(fence)
+        with contextlib.suppress(OSError):  # Then only this process knows.
+            self._record(slot, fence).touch(0o600)
+
+    def is_jobs_own(self, slot: str) -> bool:
+        """Return whether a slot's folder has only what tasks have put there, and is not in use."""
+        is_free = slot not in self._removing and not self._host.is_in_use(slot)
+        path = workdir.work_folder(self._folder).resolve() / slot
+        return is_free and self._record(slot, _FOLDER).exists() and not workdir.has_mount(path)
+
+    def had_log(self, slot: str, fence: int) -> bool:
+        """Return whether a lane is known to have had a log here."""
+        is_known = fence in self._fences.get(slot, ()) and fence not in self._without_log
+        return is_known or self._record(slot, fence).exists()
+
+    def _record(self, slot: str, what: int | str) -> Path:
+        return self._records / f"{slot}.{what}"
+
+    def _add(self, slot: str, fence: int) -> None:
+        if fence not in (fences := self._fences.setdefault(slot, [])):
+            fences.append(fence)
+        self._has_lanes.set()
+
+    def _keep(self, task: asyncio.Task[object]) -> asyncio.Task[object]:
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+        return task
+
+    async def _load(self) -> None:
+        async with self._loading:
+            if not self._is_loaded and self._folder.is_dir():
+                for name in await asyncio.to_thread(self._read_records):
+                    slot, _, what = name.rpartition(".")
+                    if what.isdecimal() or what == _FOLDER:
+                        self._add(slot, _UNKNOWN if what == _FOLDER else int(what))
+                self._is_loaded = True
+
+    def _read_records(self) -> list[str]:
+        """Return the names of the records; the first time, make those of an earlier release."""
+        if not self._records.is_dir():
+            from zlayer_native.replicas.compat import find_leftovers
+
+            lanes, folders = find_leftovers(self._folder)
+            new = self._records.with_suffix(".new")
+            workdir.delete_tree(new)
+            new.mkdir(0o700)
+            for name in (*lanes, *(f"{slot}.{_FOLDER}" for slot in folders)):
+                (new / name).touch(0o600)
+            new.rename(self._records)
+        kept = (path.name.partition("@")[0] for path in self._folder.glob("kept/*.json"))
+        return [*(path.name for path in self._records.iterdir()), *kept]
+
+    @restarted("deleting what ended jobs have left")
+    async def _run(self, session: Session) -> None:
+        retry_secs = 0.0
+        while True:
+            has_found = False
+            try:
+                await self._load()
+                self._host.make_room()
+                if not self._fences:
+                    self._has_lanes.clear()
+                    await self._has_lanes.wait()
+                elif session.state()["state"] == "connected":
+                    has_found = await self._check(session, self._next_slots())
+                retry_secs = 0
+            except (ZLayerError, OSError) as error:  # Such as servers older than 0.2.0.
+                _log.debug("can't check what ended jobs have left", why=str(error))
+                retry_secs = min(2 * retry_secs + _PERIOD_SECS_MIN, _RETRY_SECS_MAX)
+            if not has_found or len(self._fences) < _BATCH:
+                # The TTL grows with the fleet, so the servers' load does not.
+                period = max(session.state()["ttl_ms"] / 2000, _PERIOD_SECS_MIN)
+                await asyncio.sleep(period + retry_secs)
+
+    def _next_slots(self) -> list[str]:
+        slots = [*itertools.islice(self._fences, _BATCH)]
+        for slot in slots:
+            self._fences.move_to_end(slot)
+        return slots
+
+    async def _clear(self, slot: str) -> None:
+        """Keep a job from finding the files of a removed job that had its name."""
+        session = self._session
+        if session and slot in self._fences and not workdir.is_empty(self._folder, slot):
+
+            async def check() -> None:
+                with contextlib.suppress(ZLayerError, OSError):
+                    await self._check(session, [slot])
+
+            task = self._keep(spawn(check(), "zlayer-leftovers"))
+            await asyncio.wait({task}, timeout=_START_WAIT_SECS)
+
+    async def _check(self, session: Session, slots: Sequence[str]) -> bool:
+        """Delete what the unlisted lanes of these slots have left; return whether it was much."""
+        lanes = [(slot, fence) for slot in slots for fence in self._fences.get(slot, ())]
+        for first in range(0, len(lanes), _BATCH):
+            batch = lanes[first : first + _BATCH]
+            with contextlib.closing(session.client()) as client:
+                asked = [(slot.rpartition(".")[0], fence) for slot, fence in batch]
+                found = await client.unlisted_lanes(asked)
+            for at in found["of_services"]:
+                self._record(batch[at][0], _FOLDER).unlink(missing_ok=True)
+            for at in found["unlisted"]:
+                await self._drop(*batch[at])
+        return sum(slot not in self._fences for slot in slots) > _BATCH // 8
+
+    async def _drop(self, slot: str, fence: int) -> None:
+        """Delete the log of a lane, and the folder if no other lane is left of its slot."""
+        if not await self._host.release_log(f"{slot}.{fence}", fence) or slot in self._removing:
+            return
+        self._host.drop_files(f"{slot}.{fence}")
+        if self._fences.get(slot) == [fence] and self._record(slot, _FOLDER).exists():
+            if self._host.is_in_use(slot):
+                return
+            self._removing.add(slot)
+            try:
+                await asyncio.to_thread(workdir.remove_workdir, self._folder, slot)
+                self._record(slot, _FOLDER).unlink(missing_ok=True)
+            finally:
+                self._removing.discard(slot)
+        self._record(slot, fence).unlink(missing_ok=True)
+        self._without_log.discard(fence)
+        if left := [other for other in self._fences.get(slot, ()) if other != fence]:
+            self._fences[slot] = left
+        else:
+            self._fences.pop(slot, None)

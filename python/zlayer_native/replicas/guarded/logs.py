@@ -1,0 +1,81 @@
+"""Output of replicas, for who asks the cluster for it."""
+
+from __future__ import annotations
+
+import dataclasses
+import functools
+from typing import Any
+
+from zlayer_native.errors import ZLayerError
+from zlayer_native.model.generated.session import LogsAnswer, LogsAsked, NewReplica
+from zlayer_native.model.output.missing_logs import DELETED, KEEP_DEFAULT_MS
+from zlayer_native.model.scalars.projects import local_name
+from zlayer_native.replicas.driver import no_logs
+from zlayer_native.replicas.guard import GuardClient, GuardRefused, LogChunk
+
+#: Bytes of output in one answer. Chosen: with its records it stays below the limit of a message.
+_ANSWER_BYTES = 192 << 10
+
+
+def keep_ms(replica: NewReplica, guard: GuardClient) -> int:
+    """Return how long a replica's log is kept. By default, a lane's lasts until it is released."""
+    declared = replica["spec"]["logs"]["keep_stopped_ms"]
+    if replica.get("lane") is None or declared != KEEP_DEFAULT_MS:
+        return declared
+    return guard.until_released_ms or declared
+
+
+async def read_logs(
+    guard: GuardClient | None, asked: LogsAsked, *, had_log: bool = False, **options: Any
+) -> tuple[LogsAnswer, bytes]:
+    """Return the part of a replica's output that is asked for, and its data.
+
+    Args:
+        guard: has the logs; None if there is no guard.
+        asked: the request.
+        had_log: the replica is known to have had a log.
+        options: further arguments of `GuardClient.logs`.
+    """
+    answer = no_logs(asked, "")
+    slot = f"{asked['service']}.{asked['slot']}"
+    if guard is None:
+        why = DELETED if had_log else f"no log of {local_name(slot)} is here"
+        return {**answer, "error": why}, b""
+    try:
+        chunk = await _read(guard, f"{slot}.{asked['fence']}", asked, options)
+    except GuardRefused as error:
+        is_deleted = had_log and error.code == "not_found"
+        why = str(error).replace(slot, local_name(slot), 1)  # The guard knows no projects.
+        return {**answer, "error": DELETED if is_deleted else why}, b""
+    except ZLayerError as error:  # The guard is away, and the next read may succeed.
+        return {**answer, "error": str(error), "ended": False}, b""
+    found: LogsAnswer = {
+        **answer,
+        "fence": chunk.fence,
+        "next": chunk.next,
+        "skipped": chunk.skipped,
+        "ended": chunk.ended,
+        "records": [(one.unix_ms, one.stream, len(one.data)) for one in chunk.records],
+    }
+    if any(one.task is not None for one in chunk.records):
+        found["tasks"] = [one.task for one in chunk.records]
+    return found, b"".join(one.data for one in chunk.records)
+
+
+async def _read(
+    guard: GuardClient, name: str, asked: LogsAsked, options: dict[str, Any]
+) -> LogChunk:
+    """Read on until there are records, or the log is at its end."""
+    read = functools.partial(
+        guard.logs,
+        name,
+        fence=asked["fence"],
+        since_unix_ms=asked["since_ms"],
+        task=asked.get("task"),
+        **{"max_bytes": _ANSWER_BYTES, **options},
+    )
+    chunk = first = await read(cursor=asked["cursor"])
+    while chunk.paused and not chunk.records:
+        chunk = await read(cursor=chunk.next)
+    # What was rotated away may have been this task's only if it has no later beginning.
+    return chunk if chunk.records else dataclasses.replace(chunk, skipped=first.skipped)

@@ -1,0 +1,1 @@
+"""Volumes and host paths of replicas."""

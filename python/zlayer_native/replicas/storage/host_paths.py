@@ -1,0 +1,142 @@
+"""Resolves the paths of the host that a replica names: its `workdir` and its volumes.
+
+That is done once, before the replica starts. Afterwards no link in them is followed.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+import os
+import threading
+from collections.abc import Iterable, Mapping
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from zlayer_native.errors import InvalidRequest, ZLayerError
+from zlayer_native.model.generated.session import NewReplica
+from zlayer_native.replicas.account import Ids
+from zlayer_native.replicas.assigned import is_contained
+from zlayer_native.replicas.cause import Unsupported
+from zlayer_native.replicas.driver import CannotStart
+from zlayer_native.replicas.workdir import volumes_folder, work_folder
+
+if TYPE_CHECKING:
+    from zlayer_native._bridge.session import Session
+
+#: Folders that containers have had, of which the latest are remembered.
+_MOUNTED_MAX = 1000
+
+
+def host_paths_of(replica: NewReplica) -> dict[str, bool]:
+    """Return the paths to resolve for a replica, each with whether it may write there.
+
+    A plain process of the project `default` has none: it follows links with its own rights.
+    """
+    spec = replica["spec"]
+    if not (spec.get("project") or is_contained(replica)):
+        return {}
+    volumes = spec.get("volumes", {}).values()
+    paths: dict[str, bool] = {}
+    for one in volumes:
+        if host := one.get("host"):
+            paths[host] = paths.get(host, False) or not one.get("read_only")
+    if (workdir := spec["workdir"]) and not spec.get("image"):
+        places = filter(None, (one.get("at") or one.get("host") for one in volumes))
+        if not any(map(Path(workdir).is_relative_to, places)):
+            paths[workdir] = True
+        elif spec.get("project") or (spec.get("job") or {}).get("outputs"):
+            paths.setdefault(workdir, False)  # Otherwise only the sandbox follows it.
+    return paths
+
+
+class HostPaths:
+    """Resolves paths, and remembers in `mounted.json` which folders containers could write.
+
+    Args:
+        folder: of the guard.
+        session: for asking which folders the projects may use.
+    """
+
+    def __init__(self, folder: Path, session: Session) -> None:
+        self._folder, self._session = folder, session
+        self._file = folder / "mounted.json"
+        self._lock = threading.Lock()
+
+    async def resolve(self, replica: NewReplica, ids: Ids | None) -> dict[str, str]:
+        """Return where each of a replica's paths leads; `ids` is its user, if not this process's.
+
+        Raises:
+            Unsupported: a path has a link that a replica could have made.
+            CannotStart: the servers can't be asked yet.
+        """
+        if not (paths := host_paths_of(replica)):
+            return {}
+        has_all_rights = ids is None or ids.uid == os.geteuid()
+        written = [path for path in paths if paths[path] and is_contained(replica)]
+        found = {path: path for path in paths}
+        if await asyncio.to_thread(_has_link, paths):
+            allowed = await self._allowed_paths(replica["fence"])
+            folders = [*(allowed or {}).items(), *((path, has_all_rights) for path in written)]
+            is_complete = allowed is not None or not replica["spec"].get("project")
+            found = await asyncio.to_thread(self._follow, paths, folders, ids, is_complete)
+        if written:
+            await asyncio.to_thread(self._remember, [found[one] for one in written], has_all_rights)
+        return found
+
+    def _follow(
+        self,
+        paths: Iterable[str],
+        folders: list[tuple[str, bool]],
+        ids: Ids | None,
+        is_complete: bool,
+    ) -> dict[str, str]:
+        from zlayer_native.replicas.reach import Reach  # Few workers ever need it.
+
+        own = [(str(one(self._folder)), True) for one in (work_folder, volumes_folder)]
+        reach = Reach([*folders, *own, *self._mounted().items()], ids, is_complete=is_complete)
+        try:
+            return {path: reach.resolve(path) for path in paths}
+        except OSError as error:
+            raise Unsupported(f"{error}: name the path that it leads to") from None
+
+    async def _allowed_paths(self, fence: int) -> dict[str, bool] | None:
+        """Return the folders of all projects; None if the server is too old to say."""
+        paths: dict[str, bool] = {}
+        try:
+            with contextlib.closing(self._session.client()) as client:
+                while True:
+                    after = max(paths, default="")
+                    page = json.loads(
+                        await client.replica_material(fence, {"allowed_paths": after})
+                    )
+                    paths |= page["paths"]
+                    if not page["more"]:
+                        return paths
+        except InvalidRequest:
+            return None
+        except ZLayerError as error:
+            why = f"can't check the links in its paths yet: {error}"
+            raise CannotStart(why, is_early=True) from None
+
+    def _mounted(self) -> dict[str, bool]:
+        try:
+            return dict(json.loads(self._file.read_bytes()))
+        except (FileNotFoundError, ValueError):
+            return {}
+
+    def _remember(self, paths: list[str], has_all_rights: bool) -> None:
+        with self._lock:
+            known = self._mounted()
+            added = {path: has_all_rights or known.get(path, False) for path in paths}
+            if not added.items() <= known.items():
+                self._folder.mkdir(0o700, parents=True, exist_ok=True)
+                (new := self._file.with_suffix(".new")).touch(0o600)
+                new.write_text(json.dumps([*(known | added).items()][-_MOUNTED_MAX:]))
+                new.replace(self._file)
+
+
+def _has_link(paths: Mapping[str, bool]) -> bool:
+    parts = (part for path in map(Path, paths) for part in (path, *path.parents))
+    return any(os.path.islink(part) or part.name == ".." for part in parts)  # noqa: PTH114 - it never raises

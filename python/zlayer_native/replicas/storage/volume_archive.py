@@ -1,0 +1,305 @@
+"""A volume as a tar archive, with owners, modes, times and links. Both ways block, and stream.
+
+`tar` itself would follow the archive's wishes for devices and setuid files, and takes an archive
+that is cut between two entries for a whole one.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import ctypes
+import errno
+import os
+import stat
+import tarfile
+from collections.abc import Callable, Generator, Iterator
+from pathlib import Path
+from typing import IO, Any, cast
+
+from zlayer_native.errors import Refused
+from zlayer_native.model.streams.frames import CHUNK_BYTES
+from zlayer_native.system.files.folders import Entry, Folder
+
+#: What makes an archive whole. Whoever knows that the copy is good appends it.
+END = bytes(2 * tarfile.BLOCKSIZE)
+#: Bytes of one entry's extended header, which `tarfile` reads at once.
+_HEADER_BYTES_MAX = 1 << 20
+#: Bytes that an unpacked copy leaves free for the programs that use the same disk.
+_RESERVE_BYTES = 32 << 20
+#: In the comment of a file with holes. Other readers ignore it.
+_SPARSE = "sparse"
+_TYPES = {
+    stat.S_IFREG: tarfile.REGTYPE,
+    stat.S_IFDIR: tarfile.DIRTYPE,
+    stat.S_IFLNK: tarfile.SYMTYPE,
+    stat.S_IFIFO: tarfile.FIFOTYPE,
+}
+
+
+def pack(path: Path) -> Generator[bytes]:
+    """Yield the archive of a folder without its `END`, in chunks. Sockets and devices are left out.
+
+    A file that changes meanwhile keeps the size that it had.
+    """
+    chunk = bytearray()
+    with Folder.own(path) as folder:
+        for piece in _pieces(folder):
+            if len(chunk) + len(piece) > CHUNK_BYTES and chunk:
+                yield bytes(chunk)
+                chunk.clear()
+            if len(piece) == CHUNK_BYTES:
+                yield piece
+            else:
+                chunk += piece
+    yield bytes(chunk)
+
+
+def _pieces(folder: Folder) -> Iterator[bytes]:
+    yield _header(_member(".", folder.status()))
+    linked: dict[tuple[int, int], str] = {}
+    for entry in folder.walk():
+        if stat.S_IFMT(entry.status.st_mode) in _TYPES:
+            yield from _entry(folder, entry, linked)
+
+
+def _entry(folder: Folder, entry: Entry, linked: dict[tuple[int, int], str]) -> Iterator[bytes]:
+    member = _member(f"./{entry.name}", status := entry.status)
+    try:
+        if member.issym():
+            member.linkname = os.readlink(entry.base, dir_fd=entry.parent)
+        elif first := linked.get((status.st_dev, status.st_ino)):
+            member.type, member.linkname = tarfile.LNKTYPE, first
+        file = folder.read(entry.name) if member.isreg() else None
+    except FileNotFoundError:
+        return  # Its program has removed it meanwhile.
+    if file is None:
+        yield _header(member)
+        return
+    with file:
+        status = os.fstat(file.fileno())
+        if status.st_nlink > 1:
+            linked[status.st_dev, status.st_ino] = member.name
+        if status.st_blocks * 512 + CHUNK_BYTES <= status.st_size:
+            member.pax_headers = {"comment": _SPARSE}
+        member.size = left = status.st_size
+        yield _header(member)
+        while left:
+            size = min(left, CHUNK_BYTES)
+            yield file.read(size).ljust(size, b"\0")
+            left -= size
+        yield bytes(-member.size % tarfile.BLOCKSIZE)
+
+
+def _member(name: str, status: os.stat_result) -> tarfile.TarInfo:
+    member = tarfile.TarInfo(name)
+    member.type, member.mode = _TYPES[stat.S_IFMT(status.st_mode)], stat.S_IMODE(status.st_mode)
+    member.uid, member.gid, member.mtime = status.st_uid, status.st_gid, int(status.st_mtime)
+    return member
+
+
+def _header(member: tarfile.TarInfo) -> bytes:
+    return member.tobuf(tarfile.PAX_FORMAT, "utf-8", "surrogateescape")
+
+
+def _bad(why: str) -> Refused:
+    return Refused(f"{why}; nothing was changed", code="invalid")
+
+
+class _Source:
+    """A file for `tarfile` that only goes forward. `pull` returns no bytes at the end."""
+
+    def __init__(self, pull: Callable[[], bytes]) -> None:
+        self._pull, self._rest, self._position = pull, memoryview(b""), 0
+        #: What was read last.
+        self.last = b""
+
+    def piece(self, most: int) -> memoryview:
+        """Return the next bytes, without copying them; none at the end."""
+        if not self._rest:
+            self._rest = memoryview(self._pull())
+        piece, self._rest = self._rest[:most], self._rest[most:]
+        self._position += len(piece)
+        return piece
+
+    def pieces(self, size: int) -> Iterator[memoryview]:
+        """Yield exactly so many bytes."""
+        while size > 0:
+            if not (piece := self.piece(size)):
+                raise _bad(
+                    f"the archive is cut, or is no tar archive: it ends at byte {self.tell()}"
+                )
+            size -= len(piece)
+            yield piece
+
+    def read(self, size: int) -> bytes:
+        if not 0 <= size <= _HEADER_BYTES_MAX:
+            raise _bad(f"the archive has a header of more than {_HEADER_BYTES_MAX} bytes")
+        self.last = b"".join(self.pieces(size))
+        return self.last
+
+    def tell(self) -> int:
+        return self._position
+
+    def seek(self, position: int) -> None:
+        if position < self._position:
+            raise _bad(f"the archive is damaged before byte {self._position}")
+        for _ in self.pieces(position - self._position):
+            pass
+
+
+def unpack(pull: Callable[[], bytes], path: Path, owner: tuple[int, int] | None) -> None:
+    """Unpack an archive into an empty folder that nobody else can enter, and make it durable.
+
+    Args:
+        pull: returns the next bytes of the archive; none at its end.
+        path: the folder.
+        owner: uid and gid of all entries; None for those of the archive. Only root sets owners.
+
+    Raises:
+        Refused: it is cut, damaged or no tar archive, or has an entry that a volume must not get.
+        OSError: it can't be written.
+    """
+    source = _Source(pull)
+    with Folder.own(path) as folder:
+        writer = _Writer(folder, source, owner)
+        try:
+            with tarfile.TarFile(fileobj=cast("IO[bytes]", source), encoding="utf-8") as archive:
+                count = 0
+                while (member := archive.next()) is not None:
+                    cast("Any", archive).members.clear()  # It would keep them all.
+                    writer.add(member)
+                    count += 1
+        except (tarfile.TarError, RecursionError, ValueError, OverflowError):
+            if source.tell() > tarfile.BLOCKSIZE:
+                raise _bad(f"the archive is damaged before byte {source.tell()}") from None
+            raise _bad("this is no tar archive; decompress it first if it is compressed") from None
+        is_end = source.last == bytes(tarfile.BLOCKSIZE)
+        while is_end and (piece := source.piece(CHUNK_BYTES)):
+            is_end = piece.tobytes() == bytes(len(piece))
+        if not is_end:
+            raise _bad(f"the archive is damaged before byte {source.tell()}")
+        if not count:
+            raise _bad("the archive has no entries")
+        writer.finish()
+
+
+class _Writer:
+    """Makes the entries of one archive."""
+
+    def __init__(self, folder: Folder, source: _Source, owner: tuple[int, int] | None) -> None:
+        self._folder, self._source, self._owner = folder, source, owner
+        #: Owner, mode and time of each folder. They come last: a folder may be read-only.
+        self._folders: dict[str, tuple[int, int, int, float | None]] = {}
+        self._folders[""] = (os.geteuid(), os.getegid(), 0o700, None)
+        self._unchecked = 0
+
+    def add(self, member: tarfile.TarInfo) -> None:
+        name = self._name(member.name)
+        try:
+            self._make_parents(name, member)
+            if member.isdir():
+                self._make_folder(name, (member.uid, member.gid, member.mode, member.mtime))
+            elif name in self._folders:
+                raise _bad(f"the archive has {member.name!r} as a folder and as a file")
+            else:
+                self._make(name, member)
+        except OSError as error:
+            if error.errno in (errno.EEXIST, errno.ELOOP, errno.ENOENT, errno.ENAMETOOLONG):
+                why = f"the archive's entry {member.name[:200]!r} can't be made: {error.strerror}"
+                raise _bad(why) from None
+            raise
+
+    def _name(self, written: str) -> str:
+        parts = [part for part in written.split("/") if part not in ("", ".")]
+        if written.startswith("/") or ".." in parts:
+            raise _bad(f"the archive names {written[:200]!r}, which is outside the volume")
+        return "/".join(parts)
+
+    def _make_parents(self, name: str, member: tarfile.TarInfo) -> None:
+        missing = []
+        while (name := name.rpartition("/")[0]) not in self._folders:
+            missing.append(name)
+        for parent in reversed(missing):
+            self._make_folder(parent, (member.uid, member.gid, 0o755, None))
+
+    def _make_folder(self, name: str, facts: tuple[int, int, int, float | None]) -> None:
+        if name not in self._folders:
+            with self._folder.at(name) as (parent, base):
+                os.mkdir(base, 0o700, dir_fd=parent)
+        self._folders[name] = facts
+
+    def _make(self, name: str, member: tarfile.TarInfo) -> None:
+        facts = (member.uid, member.gid, member.mode & 0o1777, member.mtime)
+        with self._folder.at(name) as (parent, base):
+            with contextlib.suppress(FileNotFoundError):
+                os.unlink(base, dir_fd=parent)  # Of two entries with one name, the later counts.
+            if member.isreg():
+                with self._folder.create(name) as file:
+                    self._fill(file, member)
+                    self._set(file.fileno(), *facts)
+            elif member.islnk():
+                with self._folder.at(self._name(member.linkname)) as (other, first):
+                    os.link(first, base, src_dir_fd=other, dst_dir_fd=parent, follow_symlinks=False)
+            elif member.issym():
+                os.symlink(member.linkname, base, dir_fd=parent)
+                if os.geteuid() == 0:
+                    ids = self._owner or (member.uid, member.gid)
+                    os.chown(base, *ids, dir_fd=parent, follow_symlinks=False)
+                os.utime(base, (member.mtime,) * 2, dir_fd=parent, follow_symlinks=False)
+            elif member.isfifo():
+                os.mkfifo(base, 0o600, dir_fd=parent)
+                self._set_by_name(name, facts)
+            else:
+                raise _bad(
+                    f"the archive's entry {member.name[:200]!r} is a device, or of no known kind"
+                )
+
+    def _fill(self, file: IO[bytes], member: tarfile.TarInfo) -> None:
+        # Of GNU tar's sparse files, the archive has only the parts that are no holes.
+        parts = cast("Any", member).sparse or [(0, member.size)]
+        has_holes = member.pax_headers.get("comment") == _SPARSE
+        self._source.seek(member.offset_data)
+        for offset, size in parts:
+            file.seek(offset)
+            for piece in self._source.pieces(size):
+                if has_holes and piece.tobytes() == bytes(len(piece)):
+                    file.seek(len(piece), os.SEEK_CUR)
+                else:
+                    file.write(piece)
+                    self._check_room(len(piece))
+        file.truncate(member.size)
+        file.flush()
+
+    def _check_room(self, written: int) -> None:
+        self._unchecked += written
+        if self._unchecked >= _RESERVE_BYTES // 2:
+            self._unchecked, room = 0, os.fstatvfs(self._folder.fd)
+            if room.f_bavail * room.f_frsize < _RESERVE_BYTES:
+                raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
+
+    def _set(self, descriptor: int, uid: int, gid: int, mode: int, mtime: float | None) -> None:
+        if os.geteuid() == 0:
+            os.fchown(descriptor, *(self._owner or (uid, gid)))
+        os.fchmod(descriptor, mode & 0o3777)
+        if mtime is not None:
+            os.utime(descriptor, (mtime, mtime))
+
+    def _set_by_name(self, name: str, facts: tuple[int, int, int, float | None]) -> None:
+        descriptor = self._folder.open(name, os.O_RDONLY | os.O_NONBLOCK)
+        try:
+            self._set(descriptor, *facts)
+        finally:
+            os.close(descriptor)
+
+    def finish(self) -> None:
+        """Give the folders their owners and modes, the outermost last, and sync the file system."""
+        top = self._folder.open("", os.O_RDONLY)
+        try:
+            for name, facts in reversed(self._folders.items()):
+                self._set_by_name(name, facts)
+            if ctypes.CDLL(None, use_errno=True).syncfs(top):
+                raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+        except OverflowError:
+            raise _bad("a folder of the archive has an owner or a time that can't be") from None
+        finally:
+            os.close(top)

@@ -1,0 +1,250 @@
+"""The copies of named volumes on this machine, and their identities. All functions block.
+
+    work/volumes/SERVICE.SLOT/NAME/                the data
+                              .NAME.id             its id, and whether a move has superseded it
+                              .NAME.staged-ID/     a whole copy that the cluster may switch to
+                              .NAME.partial-ID/    a copy that is being received
+                              .removed-*/          data that is being deleted
+
+Each change is a rename, in an order in which a crash leaves no id beside other data.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import re
+import threading
+from collections.abc import Collection, Iterator
+from pathlib import Path
+from typing import NamedTuple
+
+from zlayer_native.model.generated.session import DiskVolume
+from zlayer_native.replicas.workdir import delete_tree, has_mount, volumes_folder
+
+_SLOT = r"(\w[\w.-]*)\.(\d{1,10})"
+_NAME = re.compile(rf"({_SLOT})\.([\w-]+)", re.ASCII)
+_ENTRY = re.compile(r"(\w[\w-]*)|\.([\w-]+)\.(staged|partial)-(\d{1,18})", re.ASCII)
+_REMOVED = ".removed-"
+#: An extended attribute of a volume's folder, where the file system has those.
+_TAG = "user.zlayer.volume"
+
+#: Held while an identity is read or changed: starts, streams and scans run in threads of their own.
+changing = threading.RLock()
+#: Held while a tree is deleted, which a stream and the worker itself may both set out to do.
+_sweeping = threading.Lock()
+
+
+class Identity(NamedTuple):
+    """What is kept beside a volume's data."""
+
+    id: int
+    #: If it is the source of a move: the slot's number of failed moves at that time.
+    superseded_at: int | None = None
+
+    def is_stale(self, failed_moves: int) -> bool:
+        """Return whether the move that has superseded it may have been completed."""
+        return self.superseded_at is not None and self.superseded_at >= failed_moves
+
+
+class StoredVolume:
+    """The place of one volume on this machine, whether or not it has data.
+
+    Args:
+        folder: the guard's.
+        name: `SERVICE.SLOT.NAME`, with the qualified name of the service.
+
+    Raises:
+        ValueError: that is no such name.
+    """
+
+    def __init__(self, folder: Path, name: str) -> None:
+        if not (parts := _NAME.fullmatch(name)):
+            raise ValueError(name)
+        self.path = volumes_folder(folder) / parts[1] / parts[4]
+        self._id_file = self.path.with_name(f".{parts[4]}.id")
+        #: Says `disk` or `folder`. It is outside `work/`, so it stays when that is not mounted.
+        self._record = folder / "volumes-made" / name
+        #: Says that the folder has `_TAG`, which an empty one in its place would lack.
+        self._tagged = self._id_file.with_suffix(".tagged")
+
+    def copy(self, kind: str, number: int) -> Path:
+        """Return the path of a `staged` or `partial` copy."""
+        return self.path.with_name(f".{self.path.name}.{kind}-{int(number)}")
+
+    def loss(self) -> str | None:
+        """Return what a volume that was once used here has lost: its `folder` or its `disk`."""
+        if not self._record.exists():
+            return None
+        before = self._record.read_text() or "folder"
+        if not self.path.is_dir():
+            return before
+        # A folder with files may be a copy that an administrator has put there.
+        if not self._is_empty():
+            return None
+        is_other = self._tagged.exists() and _TAG not in os.listxattr(self.path)
+        return before if is_other or (before == "disk" and not self.is_mounted()) else None
+
+    def is_mounted(self) -> bool:
+        """Return whether a file system is mounted in it."""
+        return has_mount(self.path.resolve())
+
+    def _is_empty(self) -> bool:
+        with os.scandir(self.path) as entries:
+            return all(entry.name == "lost+found" for entry in entries)
+
+    def identity(self) -> Identity | None:
+        """Return the identity of its data; None if it has no data. Data without one gets one."""
+        with changing:
+            if not self.path.is_dir() or self.loss():
+                return None
+            with contextlib.suppress(FileNotFoundError, ValueError, TypeError):
+                stored = json.loads(self._id_file.read_bytes())
+                return Identity(int(stored["id"]), stored["superseded_at"])
+            if not self._record.exists() and self._is_empty():
+                return None  # An administrator has prepared the place.
+            self.mark(new := Identity(int.from_bytes(os.urandom(6)) + 1))
+            return new
+
+    def mark(self, identity: Identity) -> None:
+        """Write its identity, durably."""
+        with changing:
+            new = self._id_file.with_suffix(".new")
+            new.unlink(missing_ok=True)
+            with new.open("x") as file:
+                os.fchmod(file.fileno(), 0o600)
+                json.dump(identity._asdict(), file)
+                file.flush()
+                os.fsync(file.fileno())
+            new.replace(self._id_file)
+            sync_folder(self.path.parent)
+
+    def make_parents(self) -> None:
+        """Make the folders above it, which other accounts may pass through."""
+        self.path.parents[2].mkdir(0o700, parents=True, exist_ok=True)
+        for shared in (self.path.parents[1], self.path.parent):
+            if not shared.is_dir():
+                shared.mkdir(exist_ok=True)
+                sync_folder(shared.parent)
+            shared.chmod(0o711)
+
+    def make(self, number: int | None) -> None:
+        """Make its folder, with this id; without one, it gets one when it is next looked at."""
+        with changing:
+            self.make_parents()
+            if number is not None:
+                self.mark(Identity(number))
+            self.path.mkdir(0o700, exist_ok=True)
+            sync_folder(self.path.parent)
+            self.note_use()
+
+    def note_use(self) -> None:
+        """Record what it is, so that a bare mount point or a new disk is never taken for it."""
+        now = "disk" if self.is_mounted() else "folder"
+        if not self._record.exists() or self._record.read_text() != now:
+            self._record.parent.mkdir(0o700, exist_ok=True)
+            self._record.write_text(now)
+        try:
+            os.setxattr(self.path, _TAG, b"")
+        except OSError:
+            self._tagged.unlink(missing_ok=True)
+        else:
+            self._tagged.touch(0o600)
+
+    def activate(self, number: int) -> None:
+        """Put the staged copy with this id in the place of the data, if there is such a copy."""
+        with changing:
+            if (staged := self.copy("staged", number)).is_dir():
+                self.set_aside()
+                self.mark(Identity(number))
+                staged.rename(self.path)
+                sync_folder(self.path.parent)
+                self.note_use()
+
+    def rename(self, other: StoredVolume) -> None:
+        """Make its data that of another slot, which has none here."""
+        with changing:
+            if (identity := self.identity()) is not None:
+                other.make_parents()
+                other.mark(identity)
+                self.path.rename(other.path)
+                sync_folder(other.path.parent)
+                other.note_use()
+                self.set_aside()
+
+    def set_aside(self, staged: int | None = None) -> None:
+        """Leave its data, or a staged copy, to `sweep`. Nobody finds a part of it after that."""
+        with changing:
+            path = self.path if staged is None else self.copy("staged", staged)
+            with contextlib.suppress(FileNotFoundError):
+                path.rename(path.with_name(f"{_REMOVED}{os.urandom(8).hex()}"))
+                sync_folder(path.parent)
+            if staged is None:
+                for file in (self._id_file, self._tagged, self._record):
+                    file.unlink(missing_ok=True)
+
+
+def sync_folder(path: Path) -> None:
+    """Make the names in a folder durable."""
+    descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        os.fsync(descriptor)
+    finally:
+        os.close(descriptor)
+
+
+def _entries(folder: Path) -> Iterator[Path]:
+    for slot in sorted(volumes_folder(folder).glob("*")):
+        if re.fullmatch(_SLOT, slot.name, re.ASCII) and int(slot.suffix[1:]) < 1 << 32:
+            with contextlib.suppress(OSError):
+                yield from sorted(slot.iterdir())
+
+
+def scan(folder: Path) -> list[DiskVolume]:
+    """Return all whole copies on this machine, as far as they can be read."""
+    copies: list[DiskVolume] = []
+    for path in _entries(folder):
+        if not (entry := _ENTRY.fullmatch(path.name)) or entry[3] == "partial":
+            continue
+        service, _, slot = path.parent.name.rpartition(".")
+        copy: DiskVolume = {
+            "service": service,
+            "slot": int(slot),
+            "name": entry[1] or entry[2],
+            "id": int(entry[4] or 0),
+        }
+        if entry[3]:
+            copies.append({**copy, "is_staged": True})
+            continue
+        with contextlib.suppress(OSError, KeyError):
+            if identity := StoredVolume(folder, f"{path.parent.name}.{path.name}").identity():
+                copy["id"] = identity.id
+                if identity.superseded_at is not None:
+                    copy["superseded_at"] = identity.superseded_at
+                copies.append(copy)
+    return copies
+
+
+def rubbish(folder: Path, receiving: Collection[Path]) -> list[Path]:
+    """Return what was set aside, and the partial copies but for those that are being received."""
+    return [
+        path
+        for path in _entries(folder)
+        if path.name.startswith(_REMOVED)
+        or (
+            (entry := _ENTRY.fullmatch(path.name))
+            and entry[3] == "partial"
+            and path not in receiving
+        )
+    ]
+
+
+def sweep(paths: Collection[Path]) -> None:
+    """Delete rubbish, and the folders of slots that have nothing else."""
+    for path in paths:
+        with _sweeping:
+            if not has_mount(path.parent.resolve() / path.name):
+                delete_tree(path)
+        with changing, contextlib.suppress(OSError):
+            path.parent.rmdir()

@@ -1,0 +1,135 @@
+"""The volumes of replicas on this machine: named ones in `work/volumes/`, and paths of the host."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from zlayer_native.model.generated.session import AssignedVolume, NewReplica
+from zlayer_native.model.workload.variables import volume_variable
+from zlayer_native.replicas.account import Ids
+from zlayer_native.replicas.assigned import slot_of
+from zlayer_native.replicas.cause import Unsupported
+from zlayer_native.replicas.driver import CannotStart
+from zlayer_native.replicas.storage.volume_store import Identity, StoredVolume, changing, scan
+from zlayer_native.replicas.workdir import give_tree, volumes_folder
+
+
+class Mount(NamedTuple):
+    """A volume of a replica."""
+
+    variable: str
+    #: Its path on this machine.
+    source: Path
+    #: Where a container sees it; None for the same path.
+    at: str | None
+    read_only: bool
+    is_named: bool
+
+
+def mounts_of(replica: NewReplica, folder: Path) -> list[Mount]:
+    """Return a replica's volumes; `folder` is the guard's."""
+    return [
+        Mount(
+            volume_variable(name),
+            Path(one.get("host") or volumes_folder(folder) / slot_of(replica) / name),
+            one.get("at"),
+            one.get("read_only", False),
+            not one.get("host"),
+        )
+        for name, one in replica["spec"].get("volumes", {}).items()
+    ]
+
+
+def prepare_volumes(replica: NewReplica, folder: Path, ids: Ids | None) -> dict[str, str]:
+    """Make a replica's named volumes, give them to its user, and return all volumes' variables.
+
+    Raises:
+        Unsupported: a path of the host can't be used.
+        CannotStart: a named volume's own data is not here, or has only just been made.
+        OSError: a folder can't be made.
+    """
+    mounts = mounts_of(replica, folder)
+    for mount in mounts:
+        if mount.is_named:
+            continue
+        if not mount.source.exists():
+            # It is never made: it may be on a disk that is not mounted.
+            raise Unsupported(f"the volume's host path {mount.source} is not on this machine")
+    _claim_named(replica, folder, ids)
+    return {mount.variable: mount.at or str(mount.source) for mount in mounts}
+
+
+def uncovered(replica: NewReplica, image: Mapping[str, Any]) -> str:
+    """Return the warning for an image's `VOLUME` paths that no volume covers; empty for none."""
+    declared = replica["spec"].get("volumes", {}).values()
+    places = [Path(at) for one in declared if (at := one.get("at"))]
+    paths = [
+        path
+        for path in map(Path, sorted(image.get("Volumes") or ()))
+        if not any(path.is_relative_to(at) or at.is_relative_to(path) for at in places)
+    ]
+    if not paths or replica.get("lane") is not None:
+        return ""
+    named = "".join(filter(str.isprintable, ", ".join(map(str, paths))))[:100]
+    return (
+        f"warning: no volume covers the image's VOLUME {named}, so what is written there is lost"
+        " at each restart: add a volume with that path as its `at`"
+    )
+
+
+def _claim_named(replica: NewReplica, folder: Path, ids: Ids | None) -> None:
+    """Check that each named volume is the slot's own, and make those that never were."""
+    is_new = False
+    for name, declared in replica["spec"].get("volumes", {}).items():
+        if not declared.get("host"):
+            volume = StoredVolume(folder, f"{slot_of(replica)}.{name}")
+            assigned = replica.get("volumes", {}).get(name)
+            if assigned and not assigned["made"] and replica["spec"].get("kind") == "per_node":
+                _check_no_former_slot(replica, folder, volume)
+            with changing:
+                _claim(volume, assigned)
+            is_new |= assigned is not None and not assigned["made"]
+            # A program that starts as root chooses the owners itself.
+            if ids is not None and ids.uid != 0:
+                give_tree(volume.path, ids)
+    if is_new:
+        # Until then, a disk that is lost would be taken for one that never had the volume.
+        raise CannotStart("waiting for the cluster to record its new volume", is_early=True)
+
+
+def _check_no_former_slot(replica: NewReplica, folder: Path, volume: StoredVolume) -> None:
+    """A machine that enrols again gets another slot, maybe before it has reported its disk."""
+    for one in scan(folder):
+        is_same = (one["service"], one["name"]) == (replica["service"], volume.path.name)
+        if is_same and one["slot"] != replica["slot"] and volume.identity() is None:
+            why = f"has data from when this machine was node {one['slot']}, so it does not make"
+            raise _waits(volume, why)
+
+
+def _claim(volume: StoredVolume, assigned: AssignedVolume | None) -> None:
+    """A database takes an empty folder for a new start, so none stands in for lost data."""
+    number, failed_moves = (assigned["id"], assigned["failed_moves"]) if assigned else (0, 0)
+    volume.activate(number)
+    identity = volume.identity()
+    if identity is None:
+        # Servers before 0.3.0 do not know whether it was made; this machine may.
+        if assigned["made"] if assigned else volume.loss():
+            raise _waits(volume, f"has lost its {volume.loss() or 'folder'}: mount or restore")
+        volume.make(number or None)
+    elif number not in (0, identity.id):
+        raise _waits(volume, "is not the data that is in")
+    elif identity.is_stale(failed_moves):
+        raise _waits(volume, "was moved to another node, which has superseded")
+    else:
+        if identity.superseded_at is not None:
+            volume.mark(Identity(identity.id))
+        volume.make_parents()
+        volume.note_use()
+
+
+def _waits(volume: StoredVolume, why: str) -> CannotStart:
+    return CannotStart(
+        f"volume {volume.path.name} {why} {volume.path}", is_early=True, cause="node"
+    )

@@ -1,0 +1,1 @@
+"""What a replica gets before its start: secrets, identity, needs and its root folder."""

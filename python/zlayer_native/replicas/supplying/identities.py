@@ -1,0 +1,146 @@
+"""Gives each replica of a service with `allow` its own identity, and keeps it renewed."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+import time
+from collections.abc import Mapping, Set
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from zlayer_native.errors import ZLayerError
+from zlayer_native.model.generated.session import NewReplica
+from zlayer_native.replicas.account import Ids
+from zlayer_native.replicas.driver import CannotStart
+from zlayer_native.replicas.workdir import private_link
+from zlayer_native.system.log import get_logger
+from zlayer_native.system.supervision import spawn
+
+if TYPE_CHECKING:
+    from zlayer_native._bridge.session import Session
+    from zlayer_native.replicas.private_folders import PrivateFolders
+
+#: Names the replica's folder, which has the two files.
+VARIABLE = "REPLICA_IDENTITY"
+IDENTITY_FILE = "identity.json"
+SERVERS_FILE = "servers.json"
+
+_KIND = "identity"
+#: Seconds between two checks. Chosen: a CA rotation may end right after the worker has renewed.
+_CHECK_SECS = 0.5
+#: Seconds until a failed renewal is repeated. Chosen: well below a lock's default TTL.
+_RETRY_SECS = 2.0
+#: Requests at a time. Chosen: with those for secrets, below what a server takes from one worker.
+_REQUESTS_MAX = 8
+
+_log = get_logger("zlayer_native.replicas.identities")
+
+
+class IdentityProvider:
+    """Fetches identities over the worker's session, and writes them to files; a `Provider`.
+
+    Args:
+        session: of this worker.
+        folder: of the guard.
+        data_dir: the outermost folder around `folder` whose mode may be changed.
+    """
+
+    def __init__(self, session: Session, folder: Path, data_dir: Path) -> None:
+        self._session = session
+        self._folder, self._data_dir = folder, data_dir
+        self._requests = asyncio.Semaphore(_REQUESTS_MAX)
+        self._folders: PrivateFolders | None = None
+        #: When each replica's identity is renewed. The wall clock also runs during a suspend.
+        self._due: dict[int, float] = {}
+        self._failing: set[int] = set()
+        self._task: asyncio.Task[None] | None = None
+        self._has_looked = False
+
+    def wants(self, replica: NewReplica) -> bool:  # noqa: D102 - see Provider
+        return bool(replica["spec"].get("allow"))
+
+    async def provide(self, replica: NewReplica, ids: Ids | None) -> Mapping[str, str]:  # noqa: D102
+        fence, before = replica["fence"], self._renewals_and_servers()
+        try:
+            identity, due = await self._fetch(fence)
+        except ZLayerError as error:
+            raise CannotStart(
+                f"waiting for the replica's certificate: {error}", is_early=True
+            ) from None
+        files = {IDENTITY_FILE: identity, SERVERS_FILE: before[1]}
+        path = await asyncio.to_thread(self._open_folders().write, fence, files, ids)
+        self._schedule(fence, due if self._renewals_and_servers() == before else 0.0)
+        return {VARIABLE: str(path)}
+
+    def keep_only(self, fences: Set[int]) -> None:  # noqa: D102 - see Provider
+        if not self._has_looked:
+            self._has_looked = True
+            self._adopt(fences)
+        if self._folders is not None:
+            self._folders.keep_only(fences)
+            self._due = {fence: due for fence, due in self._due.items() if fence in fences}
+            self._failing &= self._due.keys()
+
+    def _adopt(self, fences: Set[int]) -> None:
+        """Renew the identities of an earlier process at once: the CA or a port may have changed."""
+        # An idle worker does without what `PrivateFolders` imports.
+        if private_link(self._folder, _KIND).is_symlink():
+            for fence in self._open_folders().fences() & fences:
+                self._schedule(fence, 0.0)
+
+    def _open_folders(self) -> PrivateFolders:
+        from zlayer_native.replicas.private_folders import PrivateFolders
+
+        self._folders = self._folders or PrivateFolders(self._folder, _KIND, self._data_dir)
+        return self._folders
+
+    def _renewals_and_servers(self) -> tuple[int, bytes]:
+        """Return what outdates the files: the worker's own renewals, and the content of one."""
+        current = self._session.state()["server"]
+        servers = dict.fromkeys([*([current] if current else []), *self._session.servers])
+        return self._session.renewals, json.dumps({"servers": list(servers)}).encode()
+
+    def _schedule(self, fence: int, due: float) -> None:
+        self._due[fence] = due
+        if self._task is None or self._task.done():
+            work = self._keep_renewed(*self._renewals_and_servers())
+            self._task = spawn(work, "zlayer-replica-identities")
+
+    async def _keep_renewed(self, renewals: int, servers: bytes) -> None:
+        while self._due and self._session.state()["state"] != "stopped":
+            new_renewals, new_servers = self._renewals_and_servers()
+            if new_renewals != renewals:
+                # A CA rotation makes the worker renew at each stage, and its replicas follow.
+                self._due = dict.fromkeys(self._due, 0.0)
+            elif new_servers != servers:
+                for fence in self._due:
+                    with contextlib.suppress(OSError):  # The next renewal reports it.
+                        self._open_folders().replace(fence, SERVERS_FILE, new_servers)
+            renewals, servers = new_renewals, new_servers
+            due = [fence for fence, at in self._due.items() if at <= time.time()]
+            await asyncio.gather(*(self._renew(fence, servers) for fence in due))
+            await asyncio.sleep(_CHECK_SECS)
+
+    async def _renew(self, fence: int, servers: bytes) -> None:
+        folders = self._open_folders()
+        try:
+            folders.replace(fence, SERVERS_FILE, servers)
+            identity, due = await self._fetch(fence)
+            folders.replace(fence, IDENTITY_FILE, identity)
+            self._failing.discard(fence)
+        except (ZLayerError, OSError) as error:
+            due = time.time() + _RETRY_SECS
+            if fence in self._due and fence not in self._failing:
+                self._failing.add(fence)
+                _log.warning("can't renew a replica's identity", fence=fence, why=str(error))
+        if fence in self._due:
+            self._due[fence] = due
+
+    async def _fetch(self, fence: int) -> tuple[bytes, float]:
+        """Return a new identity, and the time of its renewal."""
+        async with self._requests:
+            with contextlib.closing(self._session.client()) as client:
+                identity = await client.replica_material(fence, "identity")
+        return identity, time.time() + json.loads(identity)["renew_after_secs"]

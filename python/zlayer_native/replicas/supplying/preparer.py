@@ -1,0 +1,246 @@
+"""The stage before a replica's start: one task for each replica that needs something first.
+
+A version that will replace a running replica is prepared in the same way, so that the leader can
+keep the old one until the new one is able to start.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import functools
+from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Set as AbstractSet
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from zlayer_native.errors import ZLayerError
+from zlayer_native.model.generated.session import NewReplica, ReplicaStatus
+from zlayer_native.replicas.account import Account, account_of
+from zlayer_native.replicas.additions import NOTHING, Additions, Provider
+from zlayer_native.replicas.assigned import is_contained
+from zlayer_native.replicas.cause import Unsupported
+from zlayer_native.replicas.driver import CannotStart
+from zlayer_native.replicas.guarded.guard_driver import GuardDriver
+from zlayer_native.replicas.progress import Progress
+from zlayer_native.replicas.status import NODE_FAULT
+from zlayer_native.replicas.storage.host_paths import HostPaths, host_paths_of
+from zlayer_native.replicas.supplying.needs import reads_stored_files
+from zlayer_native.replicas.workdir import cache_folder
+from zlayer_native.system.log import get_logger
+from zlayer_native.system.supervision import start
+
+if TYPE_CHECKING:
+    from zlayer_native.replicas.preparing.programs import Programs
+    from zlayer_native.replicas.supplying.roots import Roots
+
+#: Seconds between two attempts: at first, and at most. Chosen.
+_RETRY_FIRST_SECS, _RETRY_MAX_SECS = 1.0, 10.0
+
+_log = get_logger("zlayer_native.replicas.preparer")
+
+_Work = Callable[[Progress], Awaitable[Additions]]
+
+
+class _Job:
+    """Repeats a preparation until it succeeds, or fails for good."""
+
+    def __init__(self, work: _Work, progress: Progress, *, never_gives_up: bool) -> None:
+        self.progress = progress
+        self.result: Additions | None = None
+        #: Of the last attempt. A node's fault stays during the next: the leader times it.
+        self.error: CannotStart | None = None
+        self.task = start(self._run(work, never_gives_up), "zlayer-prepare")
+
+    async def _run(self, work: _Work, never_gives_up: bool) -> None:
+        delay = _RETRY_FIRST_SECS
+        while True:
+            try:
+                self.result = await work(self.progress)
+                return
+            except Exception as error:
+                self.error = failure = _sorted(error)
+                await self.progress.note(str(failure))
+                self.progress.begin_again()
+            finally:
+                self.progress.changed.set()
+            if not (failure.is_early or never_gives_up):
+                return
+            await asyncio.sleep(delay if failure.is_early else _RETRY_MAX_SECS)
+            delay = min(2 * delay, _RETRY_MAX_SECS)
+            if not failure.is_early:
+                self.error = None
+                self.progress.changed.set()
+
+
+def _sorted(error: Exception) -> CannotStart:
+    if isinstance(error, CannotStart):
+        return error
+    if isinstance(error, Unsupported):
+        return CannotStart(str(error), cause="unsupported")
+    if not isinstance(error, ZLayerError | OSError):
+        _log.error("preparing a replica has failed unexpectedly", exc_info=error)
+    return CannotStart(f"{NODE_FAULT}{error}", is_early=True, cause="node")
+
+
+class Preparer:
+    """Prepares replicas in the background, and wakes the runner when one gets further.
+
+    Args:
+        driver: keeps the replicas' logs.
+        folder: of the guard.
+        programs: makes what fetches and installs; called when it is first needed.
+        providers: add variables and files.
+        user: account of the replicas whose service names none; None for this process's own.
+        roots: prepares images and sandboxes.
+        host_paths: resolves the links of an administrator.
+    """
+
+    def __init__(
+        self,
+        driver: GuardDriver,
+        folder: Path,
+        programs: Callable[[], Programs],
+        providers: Sequence[Provider] = (),
+        *,
+        user: str | None = None,
+        roots: Roots | None = None,
+        host_paths: HostPaths | None = None,
+    ) -> None:
+        self._driver = driver
+        self._programs = functools.cache(programs)
+        self._has_cache = cache_folder(folder).is_dir()
+        self._providers = providers
+        self._user, self._roots, self._host_paths = user, roots, host_paths
+        self._jobs: dict[int, _Job] = {}
+        #: About the installation of running replicas, by their fences.
+        self._warnings: dict[int, str] = {}
+        #: By the fence of the running replica, and the version that will replace it.
+        self._successors: dict[tuple[int, int], _Job] = {}
+
+    def prepare(self, replica: NewReplica) -> Additions | ReplicaStatus:
+        """Return what a replica starts with, or its status while that is under way.
+
+        Raises:
+            CannotStart: its preparation has failed for good.
+        """
+        fence = replica["fence"]
+        if fence not in self._jobs:
+            is_special = _has_program(replica) or is_contained(replica) or host_paths_of(replica)
+            if not (is_special or any(one.wants(replica) for one in self._providers)):
+                return NOTHING
+            work = functools.partial(self._prepare, replica)
+            self._jobs[fence] = _Job(work, self._progress(replica), never_gives_up=False)
+        job = self._jobs[fence]
+        if job.result is not None:
+            return job.result
+        if job.error is not None and not job.error.is_early:
+            raise job.error
+        status: ReplicaStatus = {
+            "fence": fence,
+            "state": job.progress.state,
+            "restarts": 0,
+            "detail": str(job.error or job.progress.detail())[:250],
+        }
+        return status if job.error is None else {**status, "cause": job.error.cause}
+
+    def prepare_successors(self, successors: Sequence[NewReplica]) -> bool:
+        """Prepare these versions beside running replicas, and no others; return whether any is."""
+        wanted = {(one["fence"], one["version"]): one for one in successors}
+        for key in self._successors.keys() - wanted.keys():
+            self._successors.pop(key).task.cancel()
+        for key, replica in wanted.items():
+            if key not in self._successors:
+                work = functools.partial(self._prepare_ahead, replica)
+                progress = self._progress(replica, prefix=f"version {replica['version']}: ")
+                self._successors[key] = _Job(work, progress, never_gives_up=True)
+        return any(job.result is None for job in self._successors.values())
+
+    def add_successors(self, statuses: Sequence[ReplicaStatus]) -> list[ReplicaStatus]:
+        """Return the statuses, with warnings, and how far the versions that replace them are."""
+        found = {status["fence"]: status for status in statuses}
+        for fence, warning in self._warnings.items():
+            if (status := found.get(fence)) and status["state"] == "healthy":
+                found[fence] = {**status, "detail": status["detail"] or warning}
+        for (fence, version), job in self._successors.items():
+            if (status := found.get(fence)) is None or status["state"] != "healthy":
+                continue
+            if job.result is not None:
+                found[fence] = {**status, "successor": {"version": version, "state": "ready"}}
+                continue
+            has_failed = job.error is not None and job.error.cause == "version"
+            doing = ": ".join(filter(None, (job.progress.state, job.progress.detail())))
+            found[fence] = {
+                **status,
+                "successor": {"version": version, "state": "failed" if has_failed else "under_way"},
+                "detail": f"version {version}: {job.error or doing}"[:250],
+            }
+        return [*found.values()]
+
+    def keep_only(self, starting: AbstractSet[int], alive: AbstractSet[int]) -> None:
+        """End the preparation of all but `starting`; release what neither they nor `alive` use."""
+        for fence in self._jobs.keys() - starting:
+            self._jobs.pop(fence).task.cancel()
+        fences = {*starting, *alive}
+        self._warnings = {fence: one for fence, one in self._warnings.items() if fence in fences}
+        for provider in self._providers:
+            provider.keep_only(fences)
+        if self._roots is not None:
+            self._roots.keep_only(fences)
+        if self._has_cache:
+            self._programs().keep_only(fences)
+
+    async def close(self) -> None:
+        """End all preparations. What is complete stays in the cache."""
+        tasks = [job.task for job in (*self._jobs.values(), *self._successors.values())]
+        self._jobs.clear()
+        self._successors.clear()
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
+        if self._roots is not None:
+            await self._roots.close()
+        if self._has_cache:
+            await self._programs().close()
+
+    def _progress(self, replica: NewReplica, prefix: str = "") -> Progress:
+        write = functools.partial(self._driver.write_log, replica)
+        progress = Progress(self._driver.changed, write, prefix)
+        self._has_cache |= reads_stored_files(replica)
+        if _has_program(replica):
+            self._has_cache = True
+            progress.state = "fetching" if replica["spec"].get("artifact") else "installing"
+        return progress
+
+    async def _account(
+        self, replica: NewReplica, progress: Progress, *, is_successor: bool = False
+    ) -> Account:
+        if self._roots is not None and is_contained(replica):
+            return await self._roots.account(replica, self._user, progress, is_successor)
+        return await asyncio.to_thread(account_of, replica["spec"]["user"] or self._user)
+
+    async def _prepare_ahead(self, replica: NewReplica, progress: Progress) -> Additions:
+        account = await self._account(replica, progress, is_successor=True)
+        if _has_program(replica):
+            await self._programs().ahead(replica, account, progress)
+        return NOTHING
+
+    async def _prepare(self, replica: NewReplica, progress: Progress) -> Additions:
+        account, additions = await self._account(replica, progress), NOTHING
+        paths = await self._host_paths.resolve(replica, account.ids) if self._host_paths else {}
+        if _has_program(replica):
+            additions = await self._programs().for_replica(replica, account, progress)
+        variables: dict[str, str] = {}
+        for provider in self._providers:
+            if provider.wants(replica):
+                progress.enter("starting")
+                variables |= await provider.provide(replica, account.ids)
+        for warning in additions.warnings:
+            await progress.output(f"warning: {warning}\n")
+            self._warnings[replica["fence"]] = f"warning: {warning}"[:250]
+        return additions._replace(
+            variables=variables, account=account if account.root else None, host_paths=paths
+        )
+
+
+def _has_program(replica: NewReplica) -> bool:
+    return bool(replica["spec"].get("artifact") or replica["spec"].get("requirements"))

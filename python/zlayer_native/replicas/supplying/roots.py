@@ -1,0 +1,80 @@
+"""Prepares what replicas run in: an image, or a sandbox. A node without any loads none of that."""
+
+from __future__ import annotations
+
+import asyncio
+import functools
+import os
+from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Set as AbstractSet
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from zlayer_native.replicas.workdir import images_folder
+
+if TYPE_CHECKING:
+    from zlayer_native.model.generated.session import NewReplica
+    from zlayer_native.replicas.account import Account
+    from zlayer_native.replicas.preparing.images import Images
+    from zlayer_native.replicas.progress import Progress
+
+_ONE_USER = (
+    "this worker is not root, so the container has one user: if its program fails to change user"
+    " or owner, set `user` to the account that it changes to"
+)
+
+
+class Roots:
+    """Gives each replica in a container its account, and with that its `Root`.
+
+    Args:
+        folder: of the guard.
+        private: the daemon's files and folders.
+        max_bytes: of the images.
+        secret: gets a secret, by a replica's fence, whether it is its successor's, and its name.
+    """
+
+    def __init__(
+        self,
+        folder: Path,
+        private: Sequence[str],
+        max_bytes: int,
+        secret: Callable[[int, bool, str], Awaitable[str]],
+    ) -> None:
+        self._folder, self._max_bytes = images_folder(folder), max_bytes
+        self._private, self._secret = private, secret
+        self._had_images = os.access(self._folder, os.F_OK)
+        self._images: Images | None = None
+
+    async def account(
+        self, replica: NewReplica, user: str | None, progress: Progress, is_successor: bool
+    ) -> Account:
+        """Return a replica's account, once its image is here; `user` is the node's default."""
+        from zlayer_native.replicas.containers.accounts import in_image, in_sandbox
+
+        spec, fence = replica["spec"], replica["fence"]
+        if not spec.get("image"):
+            return await asyncio.to_thread(in_sandbox, spec["user"] or user, self._private)
+        secret = functools.partial(self._secret, fence, is_successor)
+        image = await self._open().get(spec, fence, secret, progress)
+        account = await asyncio.to_thread(in_image, spec, image, self._private)
+        if os.geteuid() != 0 and account.root and account.root.user.uid == 0 and not is_successor:
+            await progress.note(_ONE_USER)
+        return account
+
+    def keep_only(self, fences: AbstractSet[int]) -> None:
+        """Release the images of all other replicas."""
+        if self._had_images or self._images is not None:
+            self._open().keep_only(fences)
+
+    async def close(self) -> None:
+        """End the work in the background."""
+        self._had_images = False
+        if self._images is not None:
+            await self._images.close()
+
+    def _open(self) -> Images:
+        from zlayer_native.replicas.preparing.images import Images
+
+        self._images = self._images or Images(self._folder, self._max_bytes)
+        return self._images

@@ -1,0 +1,114 @@
+"""Gives a replica its `env_from_secret` and its `files`."""
+
+from __future__ import annotations
+
+import asyncio
+import base64
+import contextlib
+from collections.abc import Mapping, Set
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from zlayer_native.errors import ZLayerError
+from zlayer_native.model.generated.session import NewReplica
+from zlayer_native.replicas.account import Ids
+from zlayer_native.replicas.assigned import name_of
+from zlayer_native.replicas.driver import CannotStart
+from zlayer_native.replicas.status import NODE_FAULT
+from zlayer_native.replicas.workdir import private_link
+from zlayer_native.system.log import get_logger
+
+if TYPE_CHECKING:
+    from zlayer_native._bridge.session import Session
+    from zlayer_native.replicas.private_folders import PrivateFolders
+
+_KIND = "files"
+#: Requests at a time. Chosen: below what a server takes from one worker.
+_REQUESTS_MAX = 8
+
+_log = get_logger("zlayer_native.replicas.secrets")
+
+
+class SecretsProvider:
+    """Fetches secrets over the worker's session, and writes files; a `Provider`.
+
+    Args:
+        session: of this worker.
+        folder: of the guard.
+        data_dir: the outermost folder around `folder` whose mode may be changed.
+    """
+
+    def __init__(self, session: Session, folder: Path, data_dir: Path) -> None:
+        self._session = session
+        self._folder, self._data_dir = folder, data_dir
+        self._requests = asyncio.Semaphore(_REQUESTS_MAX)
+        self._folders = self._open_folders() if private_link(folder, _KIND).is_symlink() else None
+
+    def wants(self, replica: NewReplica) -> bool:  # noqa: D102 - see Provider
+        return bool(replica["spec"].get("env_from_secret") or replica["spec"].get("files"))
+
+    async def provide(self, replica: NewReplica, ids: Ids | None) -> Mapping[str, str]:  # noqa: D102
+        spec, fence = replica["spec"], replica["fence"]
+        named = spec.get("env_from_secret", {})
+        files: Mapping[str, Any] = spec.get("files", {})
+        names = {*named.values(), *(file["secret"] for file in files.values() if "secret" in file)}
+        values = {name: await self._fetch(fence, name) for name in sorted(names)}
+        variables = {variable: _text(name, values[name]) for variable, name in named.items()}
+        if not files:
+            return variables
+        contents = {
+            name: values[file["secret"]] if "secret" in file else base64.b64decode(file["content"])
+            for name, file in files.items()
+        }
+        folders = self._folders = self._folders or self._open_folders()
+        try:
+            if spec.get("image") and ids is None:  # Its entrypoint may change to another user.
+                path = await asyncio.to_thread(folders.write_for_image, fence, contents)
+            else:
+                path = await asyncio.to_thread(folders.write, fence, contents, ids)
+        except OSError as error:
+            told = f"{NODE_FAULT}its files can't be written: {error}"
+            raise CannotStart(told, is_early=True, cause="node") from None
+        if any("secret" in file for file in files.values()) and folders.is_on_disk(path):
+            _log.warning(
+                "a replica's secret files are on disk: this machine has no writable tmpfs",
+                replica=name_of(replica),
+                folder=str(path),
+                hint="mount one at /dev/shm",
+            )
+        return {**variables, "REPLICA_FILES": str(path)}
+
+    async def text(self, fence: int, of_successor: bool, name: str) -> str:
+        """Return a secret of a replica, or of the version that will replace it, as a variable."""
+        return _text(name, await self._fetch(fence, name, of_successor=of_successor))
+
+    def keep_only(self, fences: Set[int]) -> None:  # noqa: D102 - see Provider
+        if self._folders is not None:
+            self._folders.keep_only(fences)
+
+    def _open_folders(self) -> PrivateFolders:
+        # An idle worker does without what this module imports.
+        from zlayer_native.replicas.private_folders import PrivateFolders
+
+        return PrivateFolders(self._folder, _KIND, self._data_dir)
+
+    async def _fetch(self, fence: int, name: str, *, of_successor: bool = False) -> bytes:
+        try:
+            async with self._requests:
+                with contextlib.closing(self._session.client()) as client:
+                    if of_successor:
+                        return await client.replica_material(fence, {"successor_secret": name})
+                    return await client.replica_material(fence, {"secret": name})
+        except ZLayerError as error:
+            told = f"waits for secret {name}: {str(error).removeprefix('request: ')}"
+            raise CannotStart(told, is_early=True) from None
+
+
+def _text(name: str, value: bytes) -> str:
+    """Return a variable's value. Line breaks at the end, as `echo` adds one, are dropped."""
+    try:
+        if "\0" not in (text := value.decode()):
+            return text.rstrip("\r\n")
+    except UnicodeDecodeError:
+        pass
+    raise CannotStart(f"secret {name} is not UTF-8 text, or has a NUL byte: pass it as a file")

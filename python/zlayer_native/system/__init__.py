@@ -1,0 +1,1 @@
+"""What any process needs of its operating system and of asyncio. Knows nothing of clusters."""

@@ -1,0 +1,1 @@
+"""Tar archives of folders, for copies, outputs and volumes."""

@@ -1,0 +1,71 @@
+"""What a copy or an archive lacks: each name with the reason, and the rule for links."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator, Mapping
+from typing import TypeAlias
+
+from zlayer_native.system.files.folders import LINKS_MAX
+
+#: Names, each with the reason why it was left out.
+LeftOut: TypeAlias = dict[str, str]
+
+SHRANK = "it became shorter while it was read"
+#: Names that a message lists; the others are counted.
+_NAMED_MAX = 10
+
+
+def why_not(error: OSError) -> str:
+    """Return the reason for something that can't be read or written."""
+    if isinstance(error, FileNotFoundError):
+        return "it was deleted before it was read"
+    return error.strerror or str(error)
+
+
+def printable(name: str) -> str:
+    """Return a name with its control characters, and bytes that are not UTF-8, escaped."""
+    text = os.fsencode(name).decode(errors="backslashreplace")
+    return "".join(one if one.isprintable() else ascii(one)[1:-1] for one in text)
+
+
+def describe(left_out: Mapping[str, str]) -> Iterator[str]:
+    """Yield a line for each of the first names, and one that counts the others."""
+    for name, why in [*left_out.items()][:_NAMED_MAX]:
+        yield printable(f"left out {name}: {why}")
+    if len(left_out) > _NAMED_MAX:
+        yield f"left out {len(left_out) - _NAMED_MAX} more"
+
+
+def outward_links(links: Mapping[str, str], depth: int = 0) -> LeftOut:
+    """Return the links that are absolute or lead outside, also by way of other links.
+
+    Args:
+        links: the target of each link, by its name.
+        depth: how many parts of each name are the folder that they must stay in.
+    """
+    return {
+        name: f"it is a link to {target}, which is absolute or leads outside"
+        for name, target in links.items()
+        if _leads_outside(name, links, depth)
+    }
+
+
+def _leads_outside(name: str, links: Mapping[str, str], depth: int) -> bool:
+    *done, last = name.split("/")
+    left, followed = [last], 0
+    if len(done) < depth:
+        return True
+    while left and followed <= LINKS_MAX:  # A circle leads nowhere.
+        if (part := left.pop()) == "..":
+            if len(done) <= depth:
+                return True
+            done.pop()
+        elif (target := links.get("/".join([*done, part]))) is not None:
+            if target.startswith("/"):
+                return True
+            left += reversed(target.split("/"))
+            followed += 1
+        elif part not in ("", "."):
+            done.append(part)
+    return False

@@ -1,0 +1,203 @@
+"""Which files of a folder go into an archive: patterns, exclusions, and all below a name."""
+
+from __future__ import annotations
+
+import contextlib
+import fnmatch
+import os
+import re
+import stat
+from collections.abc import Iterator, Mapping, Sequence
+from typing import NamedTuple
+
+from zlayer_native.errors import InvalidRequest, Refused
+from zlayer_native.system.archives.left_out import LeftOut, outward_links, why_not
+from zlayer_native.system.files.folders import Entry, Folder, LinkRefused
+
+#: Most files, folders and links of an archive.
+ENTRIES_MAX = 1_000_000
+#: Most patterns that exclude files, and most characters of one.
+EXCLUDES_MAX = 100
+_EXCLUDE_CHARACTERS_MAX = 1024
+
+
+class Item(NamedTuple):
+    """A file, folder or link that is to be packed."""
+
+    #: Its name in the folder, with no link before the last part.
+    real: str
+    mode: int
+    size: int
+    mtime: int
+    #: Of a link.
+    target: str
+
+
+class Excludes:
+    """Patterns for what a copy leaves out. Each matches the end of a name, as in `tar`.
+
+    Raises:
+        InvalidRequest: there are too many, or one can match nothing.
+    """
+
+    def __init__(self, patterns: Sequence[str] = ()) -> None:
+        self.patterns = [one.removeprefix("./").rstrip("/").replace("[^", "[!") for one in patterns]
+        if len(patterns) > EXCLUDES_MAX:
+            raise InvalidRequest(f"exclude: at most {EXCLUDES_MAX} patterns", code="invalid")
+        for given, one in zip(patterns, self.patterns, strict=True):
+            is_plain = one.isprintable() and len(one) <= _EXCLUDE_CHARACTERS_MAX
+            if not is_plain or {"", ".", ".."}.intersection(one.split("/")):
+                expected = "a name or pattern within the copied folder, such as .venv or '*.log'"
+                why = f"exclude: expected {expected}, got {given[:80]!r}"
+                raise InvalidRequest(why, code="invalid")
+        each = (fnmatch.translate(f"*/{one}{end}") for one in self.patterns for end in ("", "/*"))
+        self._matches = re.compile("|".join(each)).match
+
+    def __contains__(self, name: str) -> bool:
+        """Whether a name below the copied folder is excluded, or a folder that it is in."""
+        return bool(self.patterns and name and self._matches(f"/{name}"))
+
+
+NO_EXCLUDES = Excludes()
+
+
+def has_wildcard(pattern: str) -> bool:
+    """Whether it may stand for other names than itself."""
+    return any(one in pattern for one in "*?[")
+
+
+def matches(root: Folder, pattern: str, left_out: LeftOut) -> dict[str, str]:
+    """Return the names that a name or pattern stands for, each with its `Item.real`.
+
+    A wildcard never leads through a link. A link that is spelt out does, if it stays in the folder.
+    A name without wildcards that leads outside is added to `left_out`.
+    """
+    parts = [part for part in pattern.split("/") if part not in ("", ".")]
+    name = "/".join(parts)
+    try:
+        real = _join(root.resolve("/".join(parts[:-1])), *parts[-1:])
+        with contextlib.suppress(LinkRefused):  # `entries` leaves the link out.
+            root.status(root.resolve(real))
+        return {name: real}
+    except LinkRefused:
+        if not has_wildcard(pattern):
+            left_out[name] = "it is below a link that leads outside"
+    except OSError:
+        pass
+    if not has_wildcard(pattern):
+        return {}
+    found = dict(_expand(root, parts))
+    return {a: b for a, b in found.items() if not pattern.endswith("/") or _is_folder(root, b)}
+
+
+def _expand(root: Folder, parts: Sequence[str]) -> Iterator[tuple[str, str]]:
+    waiting, seen = [("", "", 0)], set[tuple[str, int]]()
+    while waiting:
+        name, real, at = waiting.pop()
+        if (name, at) in seen:
+            continue
+        seen.add((name, at))
+        part, is_last = parts[at], at + 1 == len(parts)
+        with contextlib.suppress(OSError):  # No folder, or one that can't be read.
+            if not has_wildcard(part):
+                root.status(inner := _join(real, part))
+                if is_last:
+                    yield _join(name, part), inner
+                else:
+                    waiting.append((_join(name, part), root.resolve(inner), at + 1))
+                continue
+            children = _children(root, real)
+            if part == "**" and is_last and name == real:
+                yield name, real
+                continue
+            if part == "**" and not is_last:
+                waiting.append((name, real, at + 1))
+            for base in fnmatch.filter(children, part):
+                if is_last:
+                    yield _join(name, base), _join(real, base)
+                elif children[base]:
+                    waiting.append((_join(name, base), _join(real, base), at + (part != "**")))
+
+
+def _children(root: Folder, real: str) -> dict[str, bool]:
+    """Return the names in a folder, each with whether it is a folder itself."""
+    descriptor = root.open(real, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        with os.scandir(descriptor) as listed:
+            return {one.name: one.is_dir(follow_symlinks=False) for one in listed}
+    finally:
+        os.close(descriptor)
+
+
+def _is_folder(root: Folder, real: str) -> bool:
+    with contextlib.suppress(OSError):
+        return stat.S_ISDIR(root.status(real).st_mode)
+    return False
+
+
+def _join(*names: str) -> str:
+    return "/".join(filter(None, names))
+
+
+def entries(
+    root: Folder, names: Mapping[str, str], left_out: LeftOut, excludes: Excludes = NO_EXCLUDES
+) -> dict[str, Item]:
+    """List these names, given as `matches` returns them, with all that is below them.
+
+    Sockets, pipes, devices and what is excluded are skipped. What can't be read, and links that
+    lead outside, are added to `left_out`.
+
+    Raises:
+        Refused: there are too many.
+    """
+    found: dict[str, Item] = {}
+    for name, real in sorted(names.items()):
+        if name not in found:
+            try:
+                _add_tree(root, name, real, found, left_out, excludes)
+            except OSError as error:
+                left_out[name] = why_not(error)
+    links = {name: one.target for name, one in found.items() if stat.S_ISLNK(one.mode)}
+    left_out |= (outward := outward_links(links))
+
+    def is_below_link(name: str) -> bool:
+        return any(name[:at] in links for at, one in enumerate(name) if one == "/")
+
+    # A link that is listed stands for what is below it.
+    return {
+        name: one
+        for name, one in found.items()
+        if name not in outward and (name == one.real or not is_below_link(name))
+    }
+
+
+def _add_tree(
+    root: Folder, top: str, real: str, found: dict[str, Item], left_out: LeftOut, skipped: Excludes
+) -> None:
+    def name_of(inner: str) -> str:
+        return _join(top, inner[len(real) :].lstrip("/"))
+
+    def add(entry: Entry) -> None:
+        mode, name = entry.status.st_mode, name_of(entry.name)
+        if name in skipped or not (stat.S_ISREG(mode) or stat.S_ISDIR(mode) or stat.S_ISLNK(mode)):
+            return
+        target = os.readlink(entry.base, dir_fd=entry.parent) if stat.S_ISLNK(mode) else ""
+        size = entry.status.st_size if stat.S_ISREG(mode) else 0
+        found[name] = Item(entry.name, mode, size, int(entry.status.st_mtime), target)
+        if len(found) > ENTRIES_MAX:
+            raise Refused(
+                f"there are more than {ENTRIES_MAX} files: pack them with tar first", code="invalid"
+            )
+
+    def note(inner: str, error: OSError) -> None:
+        left_out[name_of(inner)] = why_not(error)
+
+    with root.at(real) as (parent, base):
+        add(first := Entry(real, os.lstat(base, dir_fd=parent), parent, base))
+    if stat.S_ISDIR(first.status.st_mode):
+        walk = root.walk(real, enters=lambda one: name_of(one.name) not in skipped, on_error=note)
+        for entry in walk:
+            try:
+                add(entry)
+            except OSError as error:
+                note(entry.name, error)

@@ -1,0 +1,40 @@
+"""What GNU tar says on standard error of the files that it could not pack whole."""
+
+from __future__ import annotations
+
+import os
+import re
+
+from zlayer_native.system.archives.left_out import SHRANK, LeftOut
+
+#: tar's highest exit code of its own; after it, the archive may still be complete.
+EXIT_CODE_MAX = 2
+
+_ABOUT_A_FILE = re.compile(rb"^tar: \./((?:\\.|[^:\\\n])*): (.*)$", re.MULTILINE)
+_ESCAPE = re.compile(rb"\\([0-3][0-7][0-7]|.)")
+_LETTERS = dict(zip(b"abfnrtv", b"\a\b\f\n\r\t\v", strict=True))
+#: Of a file that has grown, the archive has what was there when tar began to read it.
+_HARMLESS = ("file changed as we read it", "socket ignored")
+_REASONS = {"File shrank": SHRANK, "File removed": "it was deleted before it was read"}
+
+
+def left_out_by_tar(errors: bytes, exit_code: int) -> LeftOut:
+    """Return what is missing from a complete archive, or is not whole in it."""
+    said = [
+        (os.fsdecode(_ESCAPE.sub(_unescaped, name)), why.decode(errors="replace"))
+        for name, why in _ABOUT_A_FILE.findall(errors)
+    ]
+    left_out = {
+        name.rstrip("/"): _REASONS.get(" ".join(why.split()[:2]), why)
+        for name, why in said
+        if why not in _HARMLESS
+    }
+    if exit_code and not left_out and (exit_code == EXIT_CODE_MAX or not said):
+        first = errors.decode(errors="replace").strip().partition("\n")[0]
+        return {"some files": first or f"tar has ended with {exit_code}"}
+    return left_out
+
+
+def _unescaped(found: re.Match[bytes]) -> bytes:
+    code = found[1]
+    return bytes([int(code, 8) if len(code) == 3 else _LETTERS.get(code[0], code[0])])

@@ -1,0 +1,198 @@
+"""Modes of the files and folders that hold a server's or a worker's state.
+
+Volumes and service managers set modes of their own at each start: 0755 on a state folder, group
+bits on all below it. What lets this user's group in, or others into a folder, is set right with a
+word in the log: keys that only their owner could read were never at risk. A file that everybody can
+read or write is refused, all such files at once: what it holds may be known by now.
+
+Only folders with nothing but state of ours are touched: a home directory is not. Other processes
+may be at work in them, so any entry may be gone by the next look at it.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import re
+import shlex
+import stat
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from zlayer_native.errors import IdentityError
+from zlayer_native.system.log import get_logger
+
+_log = get_logger("zlayer_native.identity.modes")
+
+_GROUP_AND_OTHERS = stat.S_IRWXG | stat.S_IRWXO
+
+#: Names of the temporary files of `files.write_private`.
+TEMPORARY = re.compile(r"\..+\.[0-9a-f]{16}")
+
+#: The file system's own, such as `lost+found`, `.snapshot` and `.nfs…`: passed over.
+_FOREIGN = re.compile(rf"lost\+found|(?!{TEMPORARY.pattern}$)\..+")
+#: Folder of the replicas' guard. What is in it may be of any kind, and of any user.
+_REPLICAS = "services"
+#: Names in a data folder, and in the folders of an identity.
+_DATA = (
+    *("admin.token", "api-tokens.json", "client", "cluster", "control", "run", "worker"),
+    _REPLICAS,
+)
+_IDENTITY = ("ca.pem", "cert.pem", "key.pem", "labels.json", "lock", "servers.json")
+_CLUSTER = (
+    *("ca.key", "ca-cross.pem", "cluster.json", "creating", "join.key", "server.json"),
+    "token.key",
+)
+_OURS = re.compile(
+    "|".join(re.escape(name) for name in (*_DATA, *_IDENTITY, *_CLUSTER))
+    # Copies of a log, leaves of a server, staged and temporary files.
+    + rf"|control\..+|(server|join)-[0-9]+\.pem|next[.-].+|{TEMPORARY.pattern}"
+)
+#: Certificates: others may read them.
+_PUBLIC = ("ca.pem", "cert.pem")
+
+
+@dataclass
+class Survey:
+    """What is not as it should be below a folder; nothing if the folder holds other things."""
+
+    #: What can be set right, and the mode that it should have.
+    mendable: list[tuple[Path, int]] = field(default_factory=list)
+    #: Files that everybody can read or write, and their modes.
+    exposed: list[tuple[Path, int]] = field(default_factory=list)
+    #: Symbolic links.
+    links: list[Path] = field(default_factory=list)
+    #: What belongs to other users, with their ids.
+    foreign: list[tuple[Path, int]] = field(default_factory=list)
+
+    def check(self) -> None:
+        """Check that a start can set everything right.
+
+        Raises:
+            IdentityError: it can't; with all that is wrong and the command that mends it.
+        """
+        faults = [f"{path} is a symbolic link: replace it with its target" for path in self.links]
+        if self.foreign:
+            each = ", ".join(f"{path} belongs to user {owner}" for path, owner in self.foreign)
+            user = os.geteuid()
+            command = f"chown -R {user} {_quoted(self.foreign)}"
+            faults.append(f"{each}, and this process is user {user}: {command}")
+        if self.exposed:
+            each = ", ".join(f"{path}: mode {mode:04o} is too open" for path, mode in self.exposed)
+            faults.append(f"{each}: chmod 600 {_quoted(self.exposed)}")
+        if faults:
+            raise IdentityError("; ".join(faults))
+
+
+def _quoted(found: list[tuple[Path, int]]) -> str:
+    return " ".join(shlex.quote(str(path)) for path, _ in found)
+
+
+def survey(folder: Path) -> Survey:
+    """Look at the modes of a folder of this user and of all below it; change nothing."""
+    found = Survey()
+    if _is_own_dir(folder) and _holds_ours_alone(folder):
+        for path in (folder, *_below(folder)):
+            with contextlib.suppress(FileNotFoundError):
+                _judge(path, found)
+    return found
+
+
+def closed_bits(folder: Path) -> int:
+    """Return the bits that the mode of a private folder must not have.
+
+    Replicas of other users may pass through the folders above their own, but not list them.
+    """
+    ways = (folder / "worker" / _REPLICAS, folder / _REPLICAS, folder)
+    if any(way.name == _REPLICAS and os.path.isdir(way / "work") for way in ways):  # noqa: PTH112 - never raises
+        return _GROUP_AND_OTHERS & ~(stat.S_IXGRP | stat.S_IXOTH)
+    return _GROUP_AND_OTHERS
+
+
+def is_mendable(folder: Path) -> bool:
+    """Whether a start sets the mode of this folder right."""
+    return folder in (path for path, _ in survey(folder).mendable)
+
+
+def tighten(folder: Path) -> None:
+    """Set the modes of a folder of ours and of all below it right.
+
+    Raises:
+        IdentityError: something there can't be set right; nothing was changed.
+    """
+    found = survey(folder)
+    found.check()
+    for path, mode in found.mendable:
+        if (was := _set_mode(path, mode)) is None:
+            continue
+        _log.warning(
+            "other users could access this path; its mode was corrected",
+            path=str(path),
+            was=f"{was:04o}",
+            now=f"{mode:04o}",
+        )
+
+
+def _set_mode(path: Path, mode: int) -> int | None:
+    """Set the mode of the very file that has the name; return its old mode, None if it is gone."""
+    try:
+        flags = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
+        descriptor = os.open(path, flags)
+        try:
+            was = stat.S_IMODE(os.fstat(descriptor).st_mode)
+            os.fchmod(descriptor, mode)
+        finally:
+            os.close(descriptor)
+    except FileNotFoundError:
+        return None
+    except OSError as error:
+        raise IdentityError(f"{path}: its mode can't be set: {error.strerror}") from error
+    return was
+
+
+def _holds_ours_alone(folder: Path) -> bool:
+    try:
+        names = [path.name for path in folder.iterdir()]
+        ours = all(_OURS.fullmatch(name) or _FOREIGN.fullmatch(name) for name in names)
+    except OSError:
+        return False
+    return ours
+
+
+def _is_own_dir(path: Path) -> bool:
+    try:
+        status = path.lstat()
+    except (OSError, ValueError):
+        return False
+    return stat.S_ISDIR(status.st_mode) and status.st_uid == os.geteuid()
+
+
+def _below(folder: Path) -> Iterator[Path]:
+    for path in sorted(folder.iterdir()):
+        if _FOREIGN.fullmatch(path.name):
+            continue
+        yield path
+        if _is_own_dir(path) and path.name != _REPLICAS:
+            with contextlib.suppress(FileNotFoundError):
+                yield from _below(path)
+
+
+def _judge(path: Path, found: Survey) -> None:
+    status = path.lstat()
+    mode = stat.S_IMODE(status.st_mode)
+    if stat.S_ISLNK(status.st_mode):
+        # `identity_dir` may be a link, like `data_dir`; what it leads to is checked on its use.
+        if path.name != "identity":
+            found.links.append(path)
+    elif status.st_uid != os.geteuid():
+        found.foreign.append((path, status.st_uid))
+    elif stat.S_ISDIR(status.st_mode):
+        if mode & closed_bits(path):
+            found.mendable.append((path, 0o700))
+    elif stat.S_ISREG(status.st_mode):
+        allowed = stat.S_IROTH if path.name in _PUBLIC else 0
+        if mode & stat.S_IRWXO & ~allowed:
+            found.exposed.append((path, mode))
+        elif mode & stat.S_IRWXG & ~(stat.S_IRGRP if allowed else 0):
+            found.mendable.append((path, mode & ~stat.S_IRWXG & 0o777))

@@ -1,0 +1,274 @@
+"""Files that hold keys: private from the first byte, durable on return, refused if not private.
+
+Every name is opened with `O_NOFOLLOW`, and what is checked is the open file, not the name.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import os
+import stat
+from collections.abc import Iterator
+from contextvars import ContextVar
+from pathlib import Path
+
+from zlayer_native.errors import IdentityError
+from zlayer_native.system.files import modes
+
+_PRIVATE_DIR = 0o700
+_PRIVATE_FILE = 0o600
+_OTHERS = stat.S_IRWXG | stat.S_IRWXO
+
+#: No key, certificate or bundle of ours is longer. Chosen.
+FILE_BYTES_MAX = 64 * 1024
+
+
+#: Whether modes are judged as a start leaves them, which sets some of them right.
+_as_after_start: ContextVar[bool] = ContextVar("as_after_start", default=False)
+
+
+@contextlib.contextmanager
+def judged_as_after_start() -> Iterator[None]:
+    """Take modes that a start sets right for right, within the block."""
+    token = _as_after_start.set(True)
+    try:
+        yield
+    finally:
+        _as_after_start.reset(token)
+
+
+def make_private_dir(path: Path) -> None:
+    """Make the directory `path` with mode 0700 and missing parents, or set its modes right.
+
+    A link to a directory is followed, if it is this user's or root's.
+
+    Raises:
+        IdentityError: it can't be made, or is not private to us.
+    """
+    path = behind_link(path)
+    try:
+        for folder in reversed(_missing(path)):
+            with contextlib.suppress(FileExistsError):
+                folder.mkdir(mode=_PRIVATE_DIR)
+                sync_dir(folder.parent)
+    except OSError as error:
+        raise IdentityError(f"{path}: can't be created: {error.strerror}") from error
+    modes.tighten(path)
+    check_private_dir(path)
+
+
+def check_usable_dir(path: Path) -> None:
+    """Check that `make_private_dir` would succeed and files can be made; change nothing.
+
+    Raises:
+        IdentityError: `path` can't be made, is not private to us, or can't be written to.
+    """
+    path = behind_link(path)
+    above = _missing(path)[-1].parent
+    if exists(path):
+        modes.survey(path).check()
+        with judged_as_after_start():
+            check_private_dir(path)
+        above = path
+    elif not above.is_dir():
+        raise IdentityError(f"{path}: can't be created: {os.strerror(errno.ENOTDIR)}")
+    if not os.access(above, os.W_OK | os.X_OK, effective_ids=True):
+        verb = "used" if above is path else "made"
+        raise IdentityError(f"{path}: can't be {verb}: {os.strerror(errno.EACCES)}: {above}")
+
+
+def behind_link(path: Path) -> Path:
+    """Return the directory that a link of this user's, or of root's, leads to; else `path`."""
+    if path.is_symlink() and path.is_dir() and path.lstat().st_uid in (0, os.geteuid()):
+        return path.resolve()
+    return path
+
+
+def _missing(path: Path) -> list[Path]:
+    """Return the directories to be made, the innermost first: `path`, and what lacks above it."""
+    missing = [path]
+    while not exists(missing[-1].parent):
+        missing.append(missing[-1].parent)
+    return missing
+
+
+def check_private_dir(path: Path) -> None:
+    """Check that `path` is a directory of this user that nobody else may enter.
+
+    Raises:
+        IdentityError: it is missing, a symbolic link, no folder, another user's, or open to others.
+    """
+    try:
+        status = path.lstat()
+    except OSError as error:
+        raise IdentityError(f"{path}: {error.strerror}") from error
+    if stat.S_ISLNK(status.st_mode):
+        if path.exists():
+            raise IdentityError(f"{path} is a symbolic link: use {path.resolve()} instead")
+        raise IdentityError(f"{path} is a symbolic link to {path.readlink()}, which does not exist")
+    if not stat.S_ISDIR(status.st_mode):
+        raise IdentityError(f"{path} is not a folder")
+    _check_owner(path, status)
+    is_open = status.st_mode & modes.closed_bits(path)
+    if is_open and not (_as_after_start.get() and modes.is_mendable(path)):
+        mode = stat.S_IMODE(status.st_mode)
+        raise IdentityError(f"{path}: mode {mode:04o} gives other users access: chmod 700 {path}")
+
+
+def read_private(path: Path) -> bytes:
+    """Read a file that only this user may read.
+
+    Raises:
+        IdentityError: it is missing, not a plain file, another user's, open to others, or too long.
+    """
+    return _read(path, forbidden=_OTHERS, wanted="600")
+
+
+def read_public(path: Path) -> bytes:
+    """Read a file that others may read but only this user may write, such as a certificate.
+
+    Raises:
+        IdentityError: as `read_private`.
+    """
+    return _read(path, forbidden=stat.S_IWGRP | stat.S_IWOTH, wanted="644")
+
+
+def _read(path: Path, *, forbidden: int, wanted: str) -> bytes:
+    # O_NONBLOCK: opening a pipe that somebody put there must not wait.
+    flags = os.O_RDONLY | os.O_NOFOLLOW | os.O_CLOEXEC | os.O_NONBLOCK
+    try:
+        descriptor = os.open(path, flags)
+    except OSError as error:
+        if path.is_symlink():
+            raise IdentityError(f"{path} is a symbolic link") from error
+        raise IdentityError(f"{path}: {error.strerror}") from error
+    try:
+        status = os.fstat(descriptor)
+        if not stat.S_ISREG(status.st_mode):
+            raise IdentityError(f"{path} is not a regular file")
+        _check_owner(path, status)
+        if _as_after_start.get():
+            forbidden &= ~stat.S_IRWXG
+        if status.st_mode & forbidden:
+            mode = stat.S_IMODE(status.st_mode)
+            raise IdentityError(f"{path}: mode {mode:04o} is too open: chmod {wanted} {path}")
+        if status.st_size > FILE_BYTES_MAX:
+            raise IdentityError(f"{path} is longer than {FILE_BYTES_MAX} bytes")
+        # One read returns the whole of a plain file; one that grows meanwhile is cut and unusable.
+        return os.read(descriptor, FILE_BYTES_MAX)
+    except OSError as error:
+        raise IdentityError(f"{path}: can't be read: {error.strerror}") from error
+    finally:
+        os.close(descriptor)
+
+
+def _check_owner(path: Path, status: os.stat_result) -> None:
+    user = os.geteuid()
+    if status.st_uid == user:
+        return
+    way_out = f"chown -R {user} {path}"
+    is_folder = stat.S_ISDIR(status.st_mode)
+    if user == 0 and (is_folder or path.parent.stat().st_uid == status.st_uid):
+        # Most likely a service's state: given to root, the service would not start any more.
+        way_out = _advice_to_run_as(status.st_uid)
+    elif is_folder and os.access(path, os.W_OK | os.X_OK):
+        # The root of a volume, which stays its owner's.
+        way_out = f"use a folder in it, such as {path / 'zlayer'}"
+    raise IdentityError(
+        f"{path} belongs to user {status.st_uid}, but this process runs as user {user}: {way_out}"
+    )
+
+
+def _advice_to_run_as(owner: int) -> str:
+    import pwd
+
+    advice = "run this as the owner"
+    try:
+        return f"{advice}: runuser -u {pwd.getpwuid(owner).pw_name} -- COMMAND"
+    except KeyError:
+        return advice  # runuser takes names alone.
+
+
+def write_private(path: Path, content: bytes) -> None:
+    """Replace `path` by a file of mode 0600 with this content, at once and durably.
+
+    A crash leaves the old content or the new, never a mixture.
+
+    Raises:
+        IdentityError: it can't be written; the old content is still there.
+    """
+    temporary = path.with_name(f".{path.name}.{os.urandom(8).hex()}")
+    try:
+        _create(temporary, content)
+        temporary.replace(path)
+        sync_dir(path.parent)
+    except OSError as error:
+        with contextlib.suppress(OSError):
+            temporary.unlink()
+        raise IdentityError(f"{path}: can't be written: {error.strerror}") from error
+
+
+def _create(path: Path, content: bytes) -> None:
+    flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
+    with os.fdopen(os.open(path, flags, _PRIVATE_FILE), "wb") as file:
+        # The umask may have removed bits that are needed; it can't have added any.
+        os.fchmod(file.fileno(), _PRIVATE_FILE)
+        file.write(content)
+        file.flush()
+        os.fsync(file.fileno())
+
+
+def clear_temporaries(folder: Path) -> None:
+    """Remove what a crash in `write_private` left. Only for the one process that writes there.
+
+    Raises:
+        IdentityError: a file can't be removed.
+    """
+    for path in folder.iterdir():
+        if modes.TEMPORARY.fullmatch(path.name):
+            remove(path)
+
+
+def rename(old: Path, new: Path) -> None:
+    """Rename within one folder, durably.
+
+    Raises:
+        IdentityError: it can't be renamed.
+    """
+    try:
+        old.replace(new)
+        sync_dir(new.parent)
+    except OSError as error:
+        raise IdentityError(f"{new}: can't be replaced: {error.strerror}") from error
+
+
+def remove(path: Path) -> None:
+    """Remove a file if it is there, durably.
+
+    Raises:
+        IdentityError: it can't be removed.
+    """
+    try:
+        path.unlink(missing_ok=True)
+        sync_dir(path.parent)
+    except OSError as error:
+        raise IdentityError(f"{path}: can't be removed: {error.strerror}") from error
+
+
+def exists(path: Path) -> bool:
+    """Whether there is anything by that name, also a link that leads nowhere."""
+    return os.path.lexists(path)
+
+
+def sync_dir(path: Path) -> None:
+    """Make a directory's entries durable."""
+    descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+    try:
+        os.fsync(descriptor)
+    except OSError as error:
+        # SMB and 9p can't sync a directory: their servers make its entries durable.
+        if error.errno not in (errno.EINVAL, errno.ENOTSUP, errno.ENOSYS):
+            raise
+    finally:
+        os.close(descriptor)

@@ -1,0 +1,116 @@
+"""NVIDIA GPUs of this machine, by NVML, where the extra `gpu` is installed."""
+
+from __future__ import annotations
+
+import asyncio
+import importlib.util
+import json
+import os
+from collections.abc import Iterator, Mapping, Sequence
+from pathlib import Path
+from typing import Any, TypeAlias
+
+from zlayer_native.errors import ZLayerError
+from zlayer_native.system.log import get_logger
+from zlayer_native.system.processes.interpreter import find_interpreter
+from zlayer_native.system.supervision import end_process, start_process
+from zlayer_native.system.time_limits import time_limit
+
+#: Wait for the driver, seconds. Chosen: it may take two for each GPU that nobody uses yet.
+_DRIVER_SECS = 30.0
+#: Is there where the driver is loaded.
+_CONTROL_DEVICE = Path("/dev/nvidiactl")
+
+#: The id of each GPU, with its index in the order of the PCI bus; an instance of a divided GPU has
+#: no index.
+Gpus: TypeAlias = Mapping[str, int | None]
+
+_log = get_logger("zlayer_native.machine.gpus")
+
+
+async def find_gpus(*, secs: float = _DRIVER_SECS) -> Gpus:
+    """Return the GPUs that this process may use: all, or those of its `CUDA_VISIBLE_DEVICES`.
+
+    Whatever is wrong with the driver is logged; GPUs that are not known are left out.
+
+    Args:
+        secs: longest wait for the driver.
+    """
+    if not _has_extra():
+        return {}
+    try:
+        answer = json.loads(await _ask(secs))
+    except (ZLayerError, OSError, ValueError) as error:
+        _log.warning("GPU detection failed, so services get no GPUs on this node", why=str(error))
+        return {}
+    for problem in answer["problems"]:
+        _log.warning("NVML could not query some GPUs", why=problem)
+    gpus, visible = answer["gpus"], os.environ.get("CUDA_VISIBLE_DEVICES")
+    if visible is None:
+        return {name: index for gpu in gpus for name, index in _devices(gpu).items()}
+    return {name: index for found in _visible(gpus, visible) for name, index in found.items()}
+
+
+def _devices(gpu: Mapping[str, Any]) -> Gpus:
+    """Return a GPU, or the instances that it is divided into.
+
+    Programs see only one instance of a divided GPU, unless they are given another one by its id.
+    """
+    instances = gpu["instances"]
+    return {gpu["uuid"]: gpu["index"]} if instances is None else dict.fromkeys(instances)
+
+
+def _visible(gpus: Sequence[Mapping[str, Any]], visible: str) -> Iterator[Gpus]:
+    """Yield what each entry of a `CUDA_VISIBLE_DEVICES` names; NVML itself ignores the variable.
+
+    An entry is an index or the beginning of a UUID. As in CUDA, the first wrong one ends the list.
+    """
+    by_index = {str(gpu["index"]): _devices(gpu) for gpu in gpus}
+    by_id = {gpu["uuid"]: _devices(gpu) for gpu in gpus}
+    by_id |= {name: {name: None} for gpu in gpus for name in gpu["instances"] or ()}
+    for entry in map(str.strip, visible.split(",")):
+        named = [found for name, found in by_id.items() if entry and name.startswith(entry)]
+        if entry in by_index:
+            yield by_index[entry]
+        elif len(named) == 1:
+            yield named[0]
+        else:
+            if entry not in ("", "-1"):
+                _log.warning("CUDA_VISIBLE_DEVICES names an unknown GPU", entry=entry)
+            return
+
+
+def _has_extra() -> bool:
+    """Whether the extra is installed; where it is missing beside a driver, the log says so."""
+    if importlib.util.find_spec("pynvml") is not None:
+        return True
+    if _CONTROL_DEVICE.exists():
+        _log.warning(
+            "this machine has GPUs that services can't use: install zlayer-native[gpu], and"
+            " start again"
+        )
+    return False
+
+
+async def _ask(secs: float) -> bytes:
+    child = await start_process(
+        find_interpreter(),
+        *("-m", "zlayer_native.system.machine.nvml"),
+        stdin=asyncio.subprocess.DEVNULL,
+        stdout=asyncio.subprocess.PIPE,
+        stderr=asyncio.subprocess.PIPE,
+    )
+    try:
+        async with time_limit(secs):
+            answer, errors = await child.communicate()
+    except TimeoutError:
+        raise ZLayerError(
+            f"the GPU driver has not answered for {secs:g} s; check that `nvidia-smi` works, then"
+            " restart"
+        ) from None
+    finally:
+        await end_process(child)
+    if child.returncode != 0:
+        last = errors.decode(errors="replace").strip().rpartition("\n")[2]
+        raise ZLayerError(f"the NVML helper process exited with {child.returncode}: {last}")
+    return answer

@@ -1,0 +1,1 @@
+"""Reaching a host: all its addresses, and the proxy that the environment names."""

@@ -1,0 +1,172 @@
+"""Tasks in the background whose end somebody sees.
+
+A task of an asyncio program that fails is heard of when its result is asked for, if ever. Those
+that run beside everything else are started here: their errors are logged when they happen, and
+what should run for ever is started again.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import functools
+import os
+import signal
+from asyncio.subprocess import Process
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
+from os import PathLike
+from typing import Any, ParamSpec, TypeVar
+
+from zlayer_native.errors import CoreStopped
+from zlayer_native.system.log import get_logger
+from zlayer_native.system.time_limits import time_limit
+
+#: Seconds until a task that failed is started again: the first time, and at most.
+_RESTART_FIRST_SECS, _RESTART_MAX_SECS = 1.0, 60.0
+
+_P = ParamSpec("_P")
+_T = TypeVar("_T")
+
+_log = get_logger("zlayer_native.supervision")
+
+
+def spawn(work: Coroutine[Any, Any, _T], name: str) -> asyncio.Task[_T]:
+    """Start a task whose error is logged when it ends; the caller keeps, awaits or cancels it.
+
+    Args:
+        work: the coroutine.
+        name: what it does, for the log.
+    """
+    task = asyncio.get_running_loop().create_task(work, name=name)
+    task.add_done_callback(_note_end)
+    return task
+
+
+def start(work: Coroutine[Any, Any, _T], name: str | None = None) -> asyncio.Task[_T]:
+    """Start a task whose result the caller awaits; an error is the caller's alone."""
+    task = asyncio.get_running_loop().create_task(work, name=name)
+    task.add_done_callback(_retrieve)
+    return task
+
+
+def restarted(
+    what: str, sleep: Callable[[float], Awaitable[None]] = asyncio.sleep
+) -> Callable[[Callable[_P, Coroutine[Any, Any, None]]], Callable[_P, Coroutine[Any, Any, None]]]:
+    """Decorate a background coroutine function to start again after an unexpected error.
+
+    Each error is logged. It ends when the function returns, is cancelled or the core has stopped.
+
+    Args:
+        what: what it does, for the log.
+        sleep: waits before a restart, for tests.
+    """
+
+    def decorate(
+        function: Callable[_P, Coroutine[Any, Any, None]],
+    ) -> Callable[_P, Coroutine[Any, Any, None]]:
+        @functools.wraps(function)
+        async def run(*args: _P.args, **kwargs: _P.kwargs) -> None:
+            wait = _RESTART_FIRST_SECS
+            while True:
+                try:
+                    return await function(*args, **kwargs)
+                except CoreStopped:
+                    return  # Whoever owns the core sees that.
+                except Exception as error:
+                    _log.error(
+                        "a background task has failed; restarting it",
+                        exc_info=error,
+                        task=what,
+                        seconds=wait,
+                    )
+                    task = asyncio.current_task()
+                    if task is not None and task.cancelling():
+                        raise asyncio.CancelledError from error  # It failed while it ended.
+                await sleep(wait)
+                wait = min(wait * 2, _RESTART_MAX_SECS)
+
+        return run
+
+    return decorate
+
+
+@contextlib.asynccontextmanager
+async def background_tasks(*works: Coroutine[Any, Any, None]) -> AsyncIterator[None]:
+    """Run coroutines beside the block, log the error of one that ends, end them with the block."""
+    tasks = [spawn(work, getattr(work, "__qualname__", "background task")) for work in works]
+    try:
+        yield
+    finally:
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
+
+
+def _note_end(task: asyncio.Task[Any]) -> None:
+    if not task.cancelled() and (error := task.exception()) is not None:
+        _log.error("a background task has failed", exc_info=error, task=task.get_name())
+
+
+def _retrieve(task: asyncio.Task[Any]) -> None:
+    """Take the error: a caller that was cancelled meanwhile does not ask for it any more."""
+    if not task.cancelled():
+        task.exception()
+
+
+async def first_of(*works: Coroutine[Any, Any, _T]) -> _T:
+    """Run coroutines until one ends; cancel the others, and return or raise as that one did."""
+    tasks = [start(work) for work in works]
+    try:
+        done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+    finally:
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
+    return next(task for task in tasks if task in done).result()
+
+
+async def all_of(*works: Coroutine[Any, Any, None]) -> None:
+    """Run coroutines until all have ended. The first error cancels the others, and is raised."""
+    tasks = [start(work) for work in works]
+    try:
+        await asyncio.gather(*tasks)
+    finally:
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
+
+
+async def start_process(*command: str | PathLike[str], **options: Any) -> Process:
+    """Do what `asyncio.create_subprocess_exec` does, without hanging at the end of `asyncio.run`.
+
+    That cancels asyncio's own task that connects the pipes, and the start then waits for ever
+    unless it is cancelled a second time.
+    """
+    starting = start(asyncio.create_subprocess_exec(*command, **options))
+    try:
+        return await asyncio.shield(starting)
+    except asyncio.CancelledError:
+        if not starting.cancelling():
+            starting.cancel()
+        while not (await asyncio.wait([starting], timeout=0.5))[0]:
+            starting.cancel()
+        if not starting.cancelled() and starting.exception() is None:
+            await end_process(starting.result())
+        raise
+
+
+async def end_process(child: Process) -> None:
+    """Kill a process unless it has ended, and close its pipes.
+
+    Pipes that outlive their event loop print an error when they are collected. A process that the
+    kernel holds, as a GPU driver can, is not waited for beyond a second.
+    """
+    try:
+        if child.returncode is None:
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(child.pid, signal.SIGKILL)  # `kill` could reap it ahead of asyncio.
+            with contextlib.suppress(TimeoutError):
+                async with time_limit(1):
+                    await child.wait()
+    finally:
+        child._transport.close()  # type: ignore[attr-defined]

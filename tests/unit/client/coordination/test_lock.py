@@ -1,0 +1,266 @@
+"""Whom the loss of a lock cancels, and whom it does not."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Any
+
+import pytest
+
+from tests.patience import PATIENCE
+from zlayer_native._bridge.coordination import LockLease
+from zlayer_native.client.coordination.election import campaign
+from zlayer_native.client.coordination.lock import Lock
+from zlayer_native.errors import (
+    CoreStopped,
+    LockHeld,
+    LockLost,
+    LockTimeout,
+    NoLeader,
+    OutcomeUnknown,
+    Overloaded,
+    ZLayerError,
+)
+
+
+class FakeCore:
+    """Grants locks; a test ends them."""
+
+    def __init__(self) -> None:
+        self.asked: list[dict[str, Any]] = []
+        self.asked_often = asyncio.Event()  # Three times.
+        self.held: list[LockLease] = []
+        self.released: list[tuple[str, int]] = []
+        self.refusal: Exception | None = None
+
+    async def acquire_lock(self, wanted: dict[str, Any]) -> LockLease:
+        await asyncio.sleep(0)
+        self.asked.append(wanted)
+        if len(self.asked) == 3:
+            self.asked_often.set()
+        if self.refusal is not None:
+            raise self.refusal
+        held = LockLease(len(self.held) + 1, asyncio.get_running_loop().create_future())
+        self.held.append(held)
+        return held
+
+    async def release(self, name: str, fence: int) -> None:
+        self.released.append((name, fence))
+        ended = self.held[fence - 1].ended
+        if not ended.done():
+            ended.set_result(None)
+
+    def lose(self) -> None:
+        self.held[-1].ended.set_result("it could not be renewed")
+
+
+@pytest.fixture
+async def core() -> FakeCore:
+    return FakeCore()
+
+
+def lock(core: FakeCore, **times: Any) -> Lock:
+    return Lock(core, "a", **{"ttl": 30, "wait": None, **times})  # type: ignore[arg-type]
+
+
+async def test_what_is_asked_for(core: FakeCore) -> None:
+    async with lock(core, ttl="1m", wait=0.5) as held:
+        assert held.fence == 1
+    (asked,) = core.asked
+    assert (asked["name"], asked["ttl_ms"], asked["wait_ms"]) == ("a", 60_000, 500)
+    assert len(asked["holder"]) == 32
+    assert core.released == [("a", 1)]
+    assert held.fence == 1
+    with pytest.raises(ZLayerError, match="is not held"):
+        _ = held.held
+    with pytest.raises(ZLayerError, match="is not held"):
+        _ = lock(core).fence
+
+
+@pytest.mark.parametrize("bad", ["soon", -1, float("nan")])
+def test_a_time_that_is_none_is_named(bad: Any) -> None:
+    with pytest.raises(ValueError, match=r"^ttl: "):
+        lock(FakeCore(), ttl=bad)
+
+
+async def test_a_loss_cancels_the_body_and_not_the_task(core: FakeCore) -> None:
+    async def body() -> None:
+        async with lock(core):
+            core.lose()
+            await asyncio.Event().wait()
+
+    task = asyncio.current_task()
+    assert task is not None
+    with pytest.raises(LockLost, match="could not be renewed"):
+        await body()
+    assert task.cancelling() == 0
+    assert core.released == []
+    await asyncio.sleep(0)  # It would be raised here.
+
+
+async def test_another_cancellation_goes_through(core: FakeCore) -> None:
+    async def body() -> None:
+        async with lock(core):
+            await asyncio.Event().wait()
+
+    task = asyncio.create_task(body())
+    await asyncio.sleep(0.01)
+    task.cancel()
+    with pytest.raises(asyncio.CancelledError):
+        await task
+    assert core.released == [("a", 1)]
+
+
+async def test_both_at_once_end_the_task(core: FakeCore) -> None:
+    async def body() -> None:
+        async with lock(core):
+            await asyncio.Event().wait()
+
+    task = asyncio.create_task(body())
+    await asyncio.sleep(0.01)
+    core.lose()
+    await asyncio.sleep(0)
+    task.cancel()
+    with pytest.raises((asyncio.CancelledError, LockLost)):
+        await task
+    assert task.done()
+
+
+async def test_what_the_body_raises_says_more_than_the_loss(core: FakeCore) -> None:
+    async def body() -> None:
+        async with lock(core):
+            core.lose()
+            try:
+                await asyncio.Event().wait()
+            except asyncio.CancelledError:
+                raise KeyError("half done") from None
+
+    with pytest.raises(KeyError):
+        await body()
+    task = asyncio.current_task()
+    assert task is not None
+    assert task.cancelling() == 0
+
+
+async def test_somebody_else_has_it(core: FakeCore) -> None:
+    core.refusal = LockHeld("lock a is held by me", owner="host:7", fence=3)
+    with pytest.raises(LockTimeout) as late:
+        async with lock(core, wait=0):
+            pytest.fail("it is not free")
+    assert (late.value.owner, late.value.fence) == ("host:7", 3)
+
+
+async def test_terms_follow_each_other_and_a_loss_just_ends_one(core: FakeCore) -> None:
+    fences = []
+    async for term in campaign(core, "reports", 15):  # type: ignore[arg-type]
+        async with term:
+            fences.append(term.fence)
+            if len(fences) == 3:
+                break
+            if len(fences) == 1:
+                core.lose()
+                await asyncio.Event().wait()
+    assert fences == [1, 2, 3]
+    assert [asked["name"] for asked in core.asked] == ["elect/reports"] * 3
+    assert core.released[0] == ("elect/reports", 2)
+
+
+async def test_a_term_that_is_not_entered_is_given_up(core: FakeCore) -> None:
+    terms = campaign(core, "reports", 15)  # type: ignore[arg-type]
+    await anext(terms)
+    core.refusal = CoreStopped("closed")
+    with pytest.raises(CoreStopped):
+        await anext(terms)
+    assert core.released == [("elect/reports", 1)]
+
+
+@pytest.mark.parametrize("error", [NoLeader("none"), OutcomeUnknown("?"), Overloaded("busy")])
+async def test_a_campaign_outlives_a_time_without_a_leader(
+    core: FakeCore, error: Exception, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("zlayer_native.client.coordination.election._RETRY_SECS", 0)
+    core.refusal = error
+    terms = campaign(core, "reports", 15)  # type: ignore[arg-type]
+    elected = asyncio.ensure_future(anext(terms))
+    await core.asked_often.wait()
+    core.refusal = None
+    assert (await elected).fence == 1
+    await terms.aclose()  # type: ignore[attr-defined]
+
+
+async def test_a_loss_before_a_body_that_awaits_nothing_leaves_no_cancellation(
+    core: FakeCore,
+) -> None:
+    terms = campaign(core, "reports", 15)  # type: ignore[arg-type]
+    term = await anext(terms)
+    core.lose()
+    await asyncio.sleep(0)
+    await asyncio.sleep(0)
+    async with term:
+        pass
+    await asyncio.sleep(0)  # It would be cancelled here.
+    task = asyncio.current_task()
+    assert task is not None
+    assert task.cancelling() == 0
+    await terms.aclose()  # type: ignore[attr-defined]
+
+
+async def test_a_cancellation_by_somebody_else_is_not_swallowed_with_it(core: FakeCore) -> None:
+    async def body() -> None:
+        held = lock(core)
+        await held.acquire()
+        core.lose()
+        await asyncio.sleep(0)
+        await asyncio.sleep(0)
+        held.guard()
+        task = asyncio.current_task()
+        assert task is not None
+        task.cancel()
+        await held.__aexit__(None, None, None)
+        await asyncio.Event().wait()
+
+    with pytest.raises(asyncio.CancelledError):
+        await asyncio.wait_for(asyncio.ensure_future(body()), PATIENCE)
+
+
+async def test_an_object_is_for_one_use_at_a_time(core: FakeCore) -> None:
+    held = lock(core)
+    for _ in range(2):
+        async with held:
+            with pytest.raises(ZLayerError, match="is already in use"):
+                await held.acquire()
+
+
+async def test_an_object_that_lost_its_lock_begins_anew(core: FakeCore) -> None:
+    held = lock(core)
+
+    async def lose() -> None:
+        async with held:
+            assert not held.is_lost
+            core.lose()
+            await asyncio.Event().wait()
+
+    for _ in range(2):
+        with pytest.raises(LockLost):
+            await lose()
+    async with held:
+        assert held.fence == 3
+    assert core.released == [("a", 3)]
+
+
+async def test_one_that_was_not_granted_may_be_tried_again(core: FakeCore) -> None:
+    held = lock(core)
+    core.refusal = NoLeader("none")
+    with pytest.raises(NoLeader):
+        await held.acquire()
+    core.refusal = None
+    async with held:
+        assert held.fence == 1
+
+
+async def test_an_endless_wait_is_for_ever(core: FakeCore) -> None:
+    async with lock(core, wait=float("inf")):
+        pass
+    assert core.asked[0]["wait_ms"] is None
+    with pytest.raises(ValueError, match=r"ttl: expected seconds, .*; got inf"):
+        lock(core, ttl=float("inf"))

@@ -1,0 +1,39 @@
+"""A lock that a command acquires over the HTTP API."""
+
+from __future__ import annotations
+
+from typing import Any, cast
+
+import pytest
+
+from zlayer_native.client.http.client import Api
+from zlayer_native.client.http.held_lock import acquire
+
+
+class Queue:
+    """The API of a cluster in which somebody else holds the lock."""
+
+    def __init__(self, interrupted: int) -> None:
+        self.places: dict[str, int] = {}
+        self._interrupted = interrupted
+
+    def post(self, path: str, body: dict[str, Any]) -> dict[str, Any]:
+        fence = self.places.setdefault(body["holder"], len(self.places) + 2)
+        if self._interrupted:
+            self._interrupted -= 1
+            raise SystemExit(143)
+        return {"claim": "waiting", "fence": fence}
+
+    def put_repeatable(self, path: str, body: dict[str, Any]) -> dict[str, Any]:
+        raise SystemExit(143)
+
+    def delete(self, path: str, body: dict[str, Any]) -> None:
+        self.places = {name: at for name, at in self.places.items() if at != body["fence"]}
+
+
+@pytest.mark.parametrize("interrupted", [0, 1], ids=["while it waits", "before the answer"])
+def test_one_that_is_told_to_end_leaves_the_queue(interrupted: int) -> None:
+    queue = Queue(interrupted)
+    with pytest.raises(SystemExit):
+        acquire(cast("Api", queue), "job", ttl=600, wait=None)
+    assert queue.places == {}

@@ -1,0 +1,97 @@
+"""The job file: its keys, its errors, the core's form of it, and its page in the docs."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from tests.unit.model.services.test_docs import defaults, documented
+from zlayer_native.errors import ConfigError
+from zlayer_native.model.generated.spec import JobSpec
+from zlayer_native.model.jobs.declaration import Job
+from zlayer_native.model.jobs.reading import read_jobs
+from zlayer_native.model.jobs.spec import _fields, job_declaration_of, job_to_spec
+from zlayer_native.model.services import read_services
+from zlayer_native.model.services.advice import advise
+
+PAGE = (Path(__file__).parents[4] / "docs/jobs.md").read_text()
+HEAD = "name: a\nkind: job\nexec: [a]\n"
+
+
+def written(tmp_path: Path, text: str) -> str:
+    (file := tmp_path / "job.yaml").write_text(text)
+    return str(file)
+
+
+@pytest.mark.parametrize(
+    ("text", "told"),
+    [
+        (f"{HEAD}count: 10000001", "4: count: 10000001 is out of range"),
+        (f"{HEAD}count: 0", "4: count: 0 is out of range"),
+        (f"{HEAD}gang: true\ncount: 2001", "5: count: a gang of 2001 tasks is too large"),
+        (f"{HEAD}gang: true\ncount: 4\nparallel: 2", "6: parallel: all 4 tasks of a gang"),
+        (f"{HEAD}timeout: 0", "4: timeout: "),
+        (f"{HEAD}replicas: 3", "4: replicas: unknown key, did you mean count?"),
+        (f"{HEAD}backoffLimit: 3", "4: backoffLimit: unknown key, did you mean retries?"),
+        (f"{HEAD}restart: never", "4: restart: only a service has it"),
+        (f"{HEAD}schedule: {{zone: UTC}}", "4: schedule.cron: missing"),
+        (f"{HEAD}schedule: {{cron: x, timeZone: UTC}}", "did you mean zone?"),
+        (f"{HEAD}schedule: '@daily'\ntemporary: true", "5: temporary: a job with a schedule"),
+        (f"{HEAD}place: {{affinity: pin}}", "4: place.affinity: tasks can't be pinned"),
+        ("name: a\nkind: job", "exec: there is nothing to run"),
+        ("name: a\nexec: [a]\nreplicas: 2", "1: kind: missing (expected kind: job; use `zlayerd"),
+        ("name: a\nkind: per_node\nhealth: {tcp: true}", "2: kind: this is a service"),
+    ],
+)
+def test_a_mistake_is_one_problem_with_its_line(tmp_path: Path, text: str, told: str) -> None:
+    with pytest.raises(ConfigError) as raised:
+        read_jobs(written(tmp_path, text))
+    (problem,) = raised.value.problems
+    assert told in problem
+
+
+def test_a_job_is_no_service_whatever_its_other_keys(tmp_path: Path) -> None:
+    with pytest.raises(ConfigError) as raised:
+        read_services(written(tmp_path, f"{HEAD}count: 3\nretries: 1"))
+    (problem,) = raised.value.problems
+    assert "2: kind: this is a job" in problem
+    assert "zlayerd job apply" in problem
+
+
+def test_what_is_shown_can_be_declared_again() -> None:
+    job = Job(
+        name="a",
+        python="a:main",
+        count=9,
+        retries=2,
+        timeout=90,
+        priority=-1,
+        backoff={"delay": "250ms"},
+        schedule="@daily",
+        resources={"cpu": "500m"},
+    )
+    spec = job_to_spec(job)
+    assert (spec["kind"], spec["restart"]["delay_ms"]) == ("job", 250)
+    assert (spec["job"]["timeout_ms"], spec["job"]["schedule"]["catch_up_ms"]) == (
+        90_000,
+        3_600_000,
+    )
+    assert Job(**job_declaration_of("a", spec)).model_dump() == job.model_dump()
+
+
+def test_only_a_gang_has_ranks() -> None:
+    words = ["train", "${TASK_INDEX}", "${RANK}"]
+    assert advise(Job(name="a", exec=words, gang=True)) == []
+    (warning,) = advise(Job(name="a", exec=words))
+    assert warning.startswith("exec: ${RANK} is passed on as written")
+
+
+def test_the_file_and_the_core_have_the_same_keys() -> None:
+    assert {field for _, field in _fields()} == JobSpec.__annotations__.keys()
+
+
+def test_the_page_has_every_key_and_its_default(tmp_path: Path) -> None:
+    assert documented("Jobs") == defaults(Job)
+    (example,) = read_jobs(written(tmp_path, PAGE.partition("```yaml\n")[2].partition("```")[0]))
+    assert advise(example) == []

@@ -1,0 +1,80 @@
+"""`volumes`, `route`, `build` and the headers of a probe in the service file."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from zlayer_native.errors import ConfigError
+from zlayer_native.model.jobs.declaration import Job
+from zlayer_native.model.services import Service, normalized, to_spec
+from zlayer_native.model.services.advice import advise
+from zlayer_native.model.workload.private_parts import without_private_parts
+
+WEB = {"name": "web", "exec": ["serve"], "ports": {"http": "auto"}}
+ARTIFACT = {"url": "https://example.com/a.tar", "sha256": "ab" * 32}
+
+
+@pytest.mark.parametrize(
+    ("keys", "told"),
+    [
+        ({"volumes": ["data:/data"]}, "volumes by name"),
+        ({"volumes": {"data": "/data"}}, "volumes by name"),
+        ({"volumes": {"a.b": {}}}, "a name of letters"),
+        ({"volumes": {"a": {"host": "data"}}}, "begins with /"),
+        ({"volumes": {"a": {"host": "/data/../etc"}}}, "without '..'"),
+        ({"volumes": {"a": {"at": "/data"}}}, "image or sandbox"),
+        ({"volumes": {"a": {"hots": "/data"}}}, "host"),
+        ({"route": {"host": "a`) || Host(`b"}}, "route.host"),
+        ({"route": {"host": "https://a.test"}}, "without scheme"),
+        ({"route": {"host": "a.test\n"}}, "route.host"),
+        ({"route": {"host": []}}, "route.host"),
+        ({"route": {"host": "a", "path": "/a`)"}}, "route.path"),
+        ({"route": {"host": "a", "port": "web"}}, "there is no port web"),
+        ({"route": {"host": "a"}, "ports": {}}, "it has none"),
+        ({"health": {"http": "/", "headers": {"A": "b\r\nC: d"}}}, "on one line"),
+        ({"health": {"tcp": True, "headers": {"A": "b"}}}, "http or https"),
+        ({"build": ["make"]}, "artifact beside it"),
+        ({"build": "npm ci", "artifact": ARTIFACT}, "a list"),
+    ],
+)
+def test_bad_input_is_explained(keys: dict[str, Any], told: str) -> None:
+    with pytest.raises(ConfigError, match=told):
+        Service(**WEB | keys)
+
+
+def test_a_job_has_no_named_volume() -> None:
+    with pytest.raises(ConfigError, match="can't have a named volume"):
+        Job(name="a", kind="job", exec=["true"], volumes={"data": {}})
+
+
+@pytest.mark.parametrize(("stop", "delay"), [({}, 5000), ({"unready_first": "0s"}, None)])
+def test_what_is_shown_can_be_declared_again(stop: dict[str, str], delay: int | None) -> None:
+    service = Service(
+        **WEB,
+        artifact=ARTIFACT,
+        build=["make", "KEY=private"],
+        volumes={"data": None, "models": {"host": "/data//models/", "read_only": True}},
+        route={"host": ["Shop.test.", "www.shop.test"], "path": "/api/"},
+        health={"http": "/", "headers": {"X-Key": "private"}},
+        stop=stop,
+    )
+    spec = to_spec(service)
+    assert spec["route"] == {
+        "hosts": ["shop.test", "www.shop.test"],
+        "path": "/api",
+        "port": "http",
+    }
+    assert spec["update"].get("unready_first_ms") == delay
+    assert to_spec(Service(**normalized(service))) == spec
+    assert "private" not in str(without_private_parts(normalized(service)))
+    assert advise(service) == ["volumes.models.read_only is not enforced without image or sandbox"]
+
+
+def test_a_variable_for_the_bundler_that_the_build_lacks_is_pointed_out() -> None:
+    keys = WEB | {"artifact": ARTIFACT, "env": {"VITE_API": "a", "OTHER": "b"}}
+    (told,) = advise(Service(**keys, build=["npm", "run", "build"]))
+    assert told.startswith("build does not get VITE_API")
+    assert advise(Service(**keys, build=["sh", "-c", "VITE_API=$VITE_API npm run build"])) == []
+    assert advise(Service(**keys)) == []

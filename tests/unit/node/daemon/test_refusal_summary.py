@@ -1,0 +1,35 @@
+"""What was turned away is summed up once a minute, and nothing is said about nothing."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+from tests.captured_logs import capture_logs
+from zlayer_native.node.daemon.refusal_summary import summarize_refusals
+
+
+async def test_a_line_a_minute_says_what_was_turned_away() -> None:
+    counts = {"sessions_refused_total_unknown": 5.0, "beats_total": 9.0}
+    minutes = 0
+
+    async def sleep(seconds: float) -> None:
+        nonlocal minutes
+        assert seconds == 60
+        minutes += 1
+        if minutes == 2:
+            counts.update(sessions_refused_total_unknown=8.0, http_closed_total_first_byte=2.0)
+        if minutes == 4:
+            raise asyncio.CancelledError
+
+    with capture_logs() as lines, pytest.raises(asyncio.CancelledError):
+        await summarize_refusals(lambda: counts, sleep)
+    assert lines == [
+        {
+            "event": "refusals in the last minute",
+            "log_level": "info",
+            "sessions_refused_unknown": 3,
+            "http_closed_first_byte": 2,
+        }
+    ]

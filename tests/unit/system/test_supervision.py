@@ -1,0 +1,153 @@
+"""Background tasks: an error is seen when it happens, and what should run goes on."""
+
+from __future__ import annotations
+
+import ast
+import asyncio
+import logging
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+import zlayer_native
+from zlayer_native.errors import CoreStopped, IdentityError
+from zlayer_native.system.supervision import background_tasks, restarted, spawn
+
+PACKAGE = Path(zlayer_native.__file__).parent
+#: The module that may, and the owners that see the ends of their tasks themselves.
+HELPER = PACKAGE / "system/supervision.py"
+GROUPS = {"group"}
+STARTS = {"create_task", "ensure_future", "create_subprocess_exec"}
+
+
+def unowned(path: Path) -> list[str]:
+    """Return the calls that start a task nobody is sure to look at."""
+    found = []
+    for node in ast.walk(ast.parse(path.read_text())):
+        if isinstance(node, ast.Call) and isinstance(node.func, ast.Attribute | ast.Name):
+            name = node.func.attr if isinstance(node.func, ast.Attribute) else node.func.id
+            owner = ast.unparse(node.func).rpartition(".")[0]
+            if name in STARTS and owner not in GROUPS:
+                found.append(f"{path.relative_to(PACKAGE)}:{node.lineno}: {ast.unparse(node.func)}")
+    return found
+
+
+def test_every_task_has_an_owner() -> None:
+    paths = [path for path in PACKAGE.rglob("*.py") if path != HELPER]
+    assert len(paths) > 100
+    assert [call for path in paths for call in unowned(path)] == []
+    assert unowned(HELPER)  # The check can fail.
+
+
+async def test_an_error_in_the_background_is_logged(caplog: pytest.LogCaptureFixture) -> None:
+    async def fail() -> None:
+        raise IdentityError("the clock stepped back")
+
+    async with background_tasks(fail()):
+        await asyncio.sleep(0)
+        await asyncio.sleep(0)
+        (record,) = caplog.records
+        assert record.levelno == logging.ERROR
+        assert "a background task has failed" in record.getMessage()
+        assert "the clock stepped back" in caplog.text
+
+
+async def test_a_task_that_is_cancelled_is_no_failure(caplog: pytest.LogCaptureFixture) -> None:
+    task = spawn(asyncio.Event().wait(), "waiter")
+    task.cancel()
+    await asyncio.wait({task})
+    assert not caplog.records
+
+
+async def test_what_should_run_starts_again_and_says_so(caplog: pytest.LogCaptureFixture) -> None:
+    waited: list[float] = []
+    runs = 0
+
+    async def sleep(seconds: float) -> None:
+        waited.append(seconds)
+
+    @restarted("own session", sleep=sleep)
+    async def work(last: int) -> None:
+        nonlocal runs
+        runs += 1
+        if runs < last:
+            raise IdentityError(f"no certificate, run {runs}")
+
+    await work(9)
+    assert runs == 9
+    assert waited == [1, 2, 4, 8, 16, 32, 60, 60]
+    assert len(caplog.records) == 8
+    assert "own session" in caplog.records[0].getMessage()
+
+
+async def test_a_core_that_has_stopped_ends_it_quietly(caplog: pytest.LogCaptureFixture) -> None:
+    @restarted("own session")
+    async def work() -> None:
+        raise CoreStopped("stopped")
+
+    await work()
+    assert not caplog.records
+
+
+async def test_what_fails_while_it_is_cancelled_does_not_start_again() -> None:
+    begun = asyncio.Event()
+
+    @restarted("own session")
+    async def work() -> None:
+        begun.set()
+        try:
+            await asyncio.Event().wait()
+        finally:
+            raise IdentityError("its end failed, too")
+
+    task = spawn(work(), "own session")
+    await begun.wait()
+    task.cancel()
+    await asyncio.wait({task}, timeout=60)
+    assert task.cancelled()
+
+
+_ENDS_AT_ONCE = """
+import asyncio
+from zlayer_native.system.supervision import start, start_process
+
+async def main(turns):
+    global task
+    task = start(start_process("true", stderr=asyncio.subprocess.PIPE))
+    for _ in range(turns):
+        await asyncio.sleep(0)
+
+for turns in range(6):
+    asyncio.run(main(turns))
+"""
+
+
+def test_a_program_ends_while_a_process_is_being_started() -> None:
+    subprocess.run([sys.executable, "-c", _ENDS_AT_ONCE], check=True, timeout=60)
+
+
+_ENDS_BEFORE_ITS_CHILD = """
+import asyncio, gc, pathlib, sys
+from zlayer_native.replicas import guard_program
+from zlayer_native.system.supervision import start
+
+async def main(begun):
+    holds_the_pipe = f"(sleep 0.2; : >{begun}; while kill -0 $PPID; do sleep 0.1; done) &"
+    guard_program._command = lambda *_: ["sh", "-c", holds_the_pipe]
+    task = start(guard_program.start_guard(begun))
+    while not begun.exists():
+        await asyncio.sleep(0.01)
+    for _ in range(20):  # Its pipes are connected.
+        await asyncio.sleep(0)
+
+asyncio.run(main(pathlib.Path(sys.argv[1])))
+gc.collect()
+"""
+
+
+def test_a_program_that_ends_before_its_child_prints_no_error(tmp_path: Path) -> None:
+    command = [sys.executable, "-c", _ENDS_BEFORE_ITS_CHILD, str(tmp_path / "begun")]
+    ended = subprocess.run(command, capture_output=True, text=True, check=True, timeout=60)
+    assert ended.stderr == ""
