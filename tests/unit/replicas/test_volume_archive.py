@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import errno
 import gzip
 import io
 import os
 import socket
 import stat
+import struct
 import subprocess
 import tarfile
 from pathlib import Path
@@ -78,6 +80,57 @@ def test_tar_reads_an_export_and_writes_what_can_be_imported(source: Path, tmp_p
     for form in ("gnu", "pax"):
         archive = subprocess.check_output(["tar", "-C", source, "-cS", f"--format={form}", "."])
         assert described(unpacked(archive, tmp_path / form)) == described(source)
+
+
+def attributes(folder: Path) -> dict[tuple[str, str], bytes]:
+    paths = (one for one in (folder, *folder.rglob("*")) if not one.is_symlink())
+    return {
+        (str(path.relative_to(folder)), name): os.getxattr(path, name)
+        for path in paths
+        for name in os.listxattr(path)
+        if not name.startswith("security.")
+    }
+
+
+def test_extended_attributes_and_acls_are_kept(source: Path, tmp_path: Path) -> None:
+    # Version 2; then the owner, user 70, the group, the mask and all others.
+    entries = [(1, 6, -1), (2, 4, 70), (4, 0, -1), (16, 4, -1), (32, 0, -1)]
+    acl = struct.pack("<I", 2) + b"".join(struct.pack("<HHi", *one) for one in entries)
+    os.setxattr(source, "system.posix_acl_default", acl)
+    os.setxattr(source, "user.a=b%3D", b"")
+    os.setxattr(source / "holes", "system.posix_acl_access", acl)
+    os.setxattr(source / "holes", "user.sum", bytes(range(256)))
+    os.setxattr(source / ("long" * 40), "user.type", "für\n".encode())
+    copy = unpacked(packed(source), tmp_path / "copy")
+    assert len(attributes(source)) == 5
+    assert (attributes(copy), described(copy)) == (attributes(source), described(source))
+    assert (copy / "holes").stat().st_blocks * 512 < 2 * MIB
+
+    options = ["--xattrs", "--xattrs-include=*", "--warning=no-unknown-keyword"]
+    (by_tar := tmp_path / "by tar").mkdir()
+    subprocess.run(["tar", "-C", by_tar, "-xp", *options], input=packed(source), check=True)
+    assert attributes(source).items() <= attributes(by_tar).items()
+    archive = subprocess.check_output(["tar", "-C", source, "-c", *options, "."])
+    assert attributes(unpacked(archive, tmp_path / "from tar")) == attributes(source)
+
+
+def test_no_capability_is_imported_and_no_attribute_is_lost_in_silence(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def archive_with(name: str) -> bytes:
+        member = tarfile.TarInfo("program")
+        member.pax_headers = {f"SCHILY.xattr.{name}": "\0\0\0\2" + "\1" * 16}
+        return member.tobuf(tarfile.PAX_FORMAT) + END
+
+    for name in ("security.capability", "trusted.overlay.opaque"):
+        assert name not in os.listxattr(unpacked(archive_with(name), tmp_path / name) / "program")
+
+    def unsupported(*_: object) -> None:
+        raise OSError(errno.ENOTSUP, "Operation not supported")
+
+    monkeypatch.setattr(os, "setxattr", unsupported)
+    with pytest.raises(Refused, match=r"attribute 'user\.sum' of 'program' \(Operation not supp"):
+        unpacked(archive_with("user.sum"), tmp_path / "copy")
 
 
 def test_sockets_are_left_out_and_files_may_change(

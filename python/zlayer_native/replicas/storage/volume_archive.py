@@ -1,4 +1,4 @@
-"""A volume as a tar archive, with owners, modes, times and links. Both ways block, and stream.
+"""A volume as a tar archive, with owners, modes, times, links and ACLs. Both ways block.
 
 `tar` itself would follow the archive's wishes for devices and setuid files, and takes an archive
 that is cut between two entries for a whole one.
@@ -14,10 +14,11 @@ import stat
 import tarfile
 from collections.abc import Callable, Generator, Iterator
 from pathlib import Path
-from typing import IO, Any, cast
+from typing import IO, Any, NamedTuple, cast
 
 from zlayer_native.errors import Refused
 from zlayer_native.model.streams.frames import CHUNK_BYTES
+from zlayer_native.replicas.storage import extended_attributes
 from zlayer_native.system.files.folders import Entry, Folder
 
 #: What makes an archive whole. Whoever knows that the copy is good appends it.
@@ -55,7 +56,7 @@ def pack(path: Path) -> Generator[bytes]:
 
 
 def _pieces(folder: Folder) -> Iterator[bytes]:
-    yield _header(_member(".", folder.status()))
+    yield _header(_with_attributes(_member(".", folder.status()), folder))
     linked: dict[tuple[int, int], str] = {}
     for entry in folder.walk():
         if stat.S_IFMT(entry.status.st_mode) in _TYPES:
@@ -67,6 +68,8 @@ def _entry(folder: Folder, entry: Entry, linked: dict[tuple[int, int], str]) -> 
     try:
         if member.issym():
             member.linkname = os.readlink(entry.base, dir_fd=entry.parent)
+        elif member.isdir():
+            _with_attributes(member, folder)
         elif first := linked.get((status.st_dev, status.st_ino)):
             member.type, member.linkname = tarfile.LNKTYPE, first
         file = folder.read(entry.name) if member.isreg() else None
@@ -79,8 +82,9 @@ def _entry(folder: Folder, entry: Entry, linked: dict[tuple[int, int], str]) -> 
         status = os.fstat(file.fileno())
         if status.st_nlink > 1:
             linked[status.st_dev, status.st_ino] = member.name
-        if status.st_blocks * 512 + CHUNK_BYTES <= status.st_size:
-            member.pax_headers = {"comment": _SPARSE}
+        is_sparse = status.st_blocks * 512 + CHUNK_BYTES <= status.st_size
+        headers = extended_attributes.as_headers(file.fileno())
+        member.pax_headers = headers | ({"comment": _SPARSE} if is_sparse else {})
         member.size = left = status.st_size
         yield _header(member)
         while left:
@@ -94,6 +98,16 @@ def _member(name: str, status: os.stat_result) -> tarfile.TarInfo:
     member = tarfile.TarInfo(name)
     member.type, member.mode = _TYPES[stat.S_IFMT(status.st_mode)], stat.S_IMODE(status.st_mode)
     member.uid, member.gid, member.mtime = status.st_uid, status.st_gid, int(status.st_mtime)
+    return member
+
+
+def _with_attributes(member: tarfile.TarInfo, folder: Folder) -> tarfile.TarInfo:
+    """Add the extended attributes of a member that is a folder."""
+    descriptor = folder.open(member.name, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        member.pax_headers = extended_attributes.as_headers(descriptor)
+    finally:
+        os.close(descriptor)
     return member
 
 
@@ -183,14 +197,29 @@ def unpack(pull: Callable[[], bytes], path: Path, owner: tuple[int, int] | None)
         writer.finish()
 
 
+class _Facts(NamedTuple):
+    """What an entry gets once it has its content."""
+
+    uid: int
+    gid: int
+    mode: int
+    mtime: float | None = None
+    attributes: tuple[tuple[str, bytes], ...] = ()
+
+    @classmethod
+    def of(cls, member: tarfile.TarInfo) -> _Facts:
+        mode = member.mode & (0o3777 if member.isdir() else 0o1777)
+        attributes = extended_attributes.of_headers(member.pax_headers)
+        return cls(member.uid, member.gid, mode, member.mtime, attributes)
+
+
 class _Writer:
     """Makes the entries of one archive."""
 
     def __init__(self, folder: Folder, source: _Source, owner: tuple[int, int] | None) -> None:
         self._folder, self._source, self._owner = folder, source, owner
-        #: Owner, mode and time of each folder. They come last: a folder may be read-only.
-        self._folders: dict[str, tuple[int, int, int, float | None]] = {}
-        self._folders[""] = (os.geteuid(), os.getegid(), 0o700, None)
+        #: These come last: a folder may be read-only, or have an ACL that its files would inherit.
+        self._folders = {"": _Facts(os.geteuid(), os.getegid(), 0o700)}
         self._unchecked = 0
 
     def add(self, member: tarfile.TarInfo) -> None:
@@ -198,7 +227,7 @@ class _Writer:
         try:
             self._make_parents(name, member)
             if member.isdir():
-                self._make_folder(name, (member.uid, member.gid, member.mode, member.mtime))
+                self._make_folder(name, _Facts.of(member))
             elif name in self._folders:
                 raise _bad(f"the archive has {member.name!r} as a folder and as a file")
             else:
@@ -220,23 +249,23 @@ class _Writer:
         while (name := name.rpartition("/")[0]) not in self._folders:
             missing.append(name)
         for parent in reversed(missing):
-            self._make_folder(parent, (member.uid, member.gid, 0o755, None))
+            self._make_folder(parent, _Facts(member.uid, member.gid, 0o755))
 
-    def _make_folder(self, name: str, facts: tuple[int, int, int, float | None]) -> None:
+    def _make_folder(self, name: str, facts: _Facts) -> None:
         if name not in self._folders:
             with self._folder.at(name) as (parent, base):
                 os.mkdir(base, 0o700, dir_fd=parent)
         self._folders[name] = facts
 
     def _make(self, name: str, member: tarfile.TarInfo) -> None:
-        facts = (member.uid, member.gid, member.mode & 0o1777, member.mtime)
+        facts = _Facts.of(member)
         with self._folder.at(name) as (parent, base):
             with contextlib.suppress(FileNotFoundError):
                 os.unlink(base, dir_fd=parent)  # Of two entries with one name, the later counts.
             if member.isreg():
                 with self._folder.create(name) as file:
                     self._fill(file, member)
-                    self._set(file.fileno(), *facts)
+                    self._set(file.fileno(), name, facts)
             elif member.islnk():
                 with self._folder.at(self._name(member.linkname)) as (other, first):
                     os.link(first, base, src_dir_fd=other, dst_dir_fd=parent, follow_symlinks=False)
@@ -277,17 +306,26 @@ class _Writer:
             if room.f_bavail * room.f_frsize < _RESERVE_BYTES:
                 raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
 
-    def _set(self, descriptor: int, uid: int, gid: int, mode: int, mtime: float | None) -> None:
+    def _set(self, descriptor: int, name: str, facts: _Facts) -> None:
         if os.geteuid() == 0:
-            os.fchown(descriptor, *(self._owner or (uid, gid)))
-        os.fchmod(descriptor, mode & 0o3777)
-        if mtime is not None:
-            os.utime(descriptor, (mtime, mtime))
+            os.fchown(descriptor, *(self._owner or (facts.uid, facts.gid)))
+        for key, value in facts.attributes:
+            try:
+                os.setxattr(descriptor, key, value)
+            except (OSError, ValueError) as error:
+                why = getattr(error, "strerror", error)
+                raise _bad(
+                    f"this node can't store the extended attribute {key[:200]!r} of"
+                    f" {name[:200] or '.'!r} ({why}): use another node, or an archive without it"
+                ) from None
+        os.fchmod(descriptor, facts.mode)
+        if facts.mtime is not None:
+            os.utime(descriptor, (facts.mtime, facts.mtime))
 
-    def _set_by_name(self, name: str, facts: tuple[int, int, int, float | None]) -> None:
+    def _set_by_name(self, name: str, facts: _Facts) -> None:
         descriptor = self._folder.open(name, os.O_RDONLY | os.O_NONBLOCK)
         try:
-            self._set(descriptor, *facts)
+            self._set(descriptor, name, facts)
         finally:
             os.close(descriptor)
 
