@@ -14,13 +14,16 @@ from typing import Any
 
 import pytest
 
-from tests.harness import Cluster, cluster, end_guards, eventually
+from tests.cluster.inside.test_modes import SingleNode
+from tests.folders import paths_below
+from tests.harness import Cluster, Server, cluster, end_guards, eventually
 from tests.patience import LONG_PATIENCE, PATIENCE
 from tests.programs.programs import Postgres
 from tests.requirements import require
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(900)]
 
+SAME_CLUSTER = ("--same-cluster", "--even-if-reachable")
 START = """
 test -e $VOLUME_DATA/PG_VERSION || initdb --no-sync --auth=trust -D $VOLUME_DATA
 exec postgres -D $VOLUME_DATA -h '' -k $SOCKETS
@@ -28,16 +31,14 @@ exec postgres -D $VOLUME_DATA -h '' -k $SOCKETS
 
 
 class Database:
-    """The service `db` on the workers a and b, with a client that keeps inserting rows."""
+    """The service `db`, with a client that keeps inserting rows."""
 
-    def __init__(self, running: Cluster) -> None:
-        self.cluster, self.committed = running, set[int]()
-        self._sockets = running.root / "sockets"
+    def __init__(self, server: Server, root: Path) -> None:
+        self._server, self.committed = server, set[int]()
+        self._sockets = root / "sockets"
         self._sockets.mkdir()
         shutil.chown(self._sockets, Postgres.user)
         self._numbers = itertools.count()
-        self._workers = {name: running.start_worker(name, running.token()) for name in "ab"}
-        running.wait_placeable("a", "b", within=PATIENCE)
         service = {
             "name": "db",
             "user": Postgres.user,
@@ -49,7 +50,7 @@ class Database:
             "volumes": {"data": {}},
             "stop": {"signal": "SIGINT", "timeout": "5m"},
         }
-        answer = running.client.put("/api/v1/services/db", json=service)
+        answer = server.client.put("/api/v1/services/db", json=service)
         assert answer.is_success, answer.text
         self._query("create table if not exists rows (number int); select 1")
 
@@ -72,7 +73,7 @@ class Database:
         return eventually(ask, within=LONG_PATIENCE, what=self.reason)
 
     def reason(self) -> str:
-        return self.cluster.get("/api/v1/services/db")["verdict"]["reason"]
+        return self._server.get("/api/v1/services/db")["verdict"]["reason"]
 
     def rows(self) -> set[int]:
         return {*map(int, self._query("select -1 union select number from rows").split())} - {-1}
@@ -111,6 +112,25 @@ class Database:
             writer.join()
         self.check()
 
+    def wait_for_advice(self, command: str) -> None:
+        eventually(lambda: command in self.reason(), within=PATIENCE, what=self.reason)
+
+    def lose_machine(self, folder: Path) -> None:
+        """Ends the replicas of a daemon that has been killed."""
+        end_guards(folder)
+        for socket in self._sockets.iterdir():
+            socket.unlink()
+
+
+class DatabaseOnWorkers(Database):
+    """The same on one of the workers a and b."""
+
+    def __init__(self, running: Cluster) -> None:
+        self.cluster = running
+        self._workers = {name: running.start_worker(name, running.token()) for name in "ab"}
+        running.wait_placeable("a", "b", within=PATIENCE)
+        super().__init__(running, running.root)
+
     def node(self) -> str:
         return str(self.cluster.get("/api/v1/volumes")["items"][0]["node"])
 
@@ -121,14 +141,10 @@ class Database:
 
     def lose(self, name: str) -> None:
         self._workers[name].kill()
-        end_guards(self.cluster.root / name)
-        for socket in self._sockets.iterdir():
-            socket.unlink()
+        self.lose_machine(self.cluster.root / name)
 
     def adopt(self) -> None:
-        eventually(
-            lambda: "volume adopt db.0.data" in self.reason(), within=PATIENCE, what=self.reason
-        )
+        self.wait_for_advice("volume adopt db.0.data")
         assert "db.0.data: adopted" in self.cluster.cli("volume", "adopt", "--all")
 
     def restore(self, backup: Path, *options: str) -> None:
@@ -148,20 +164,24 @@ class Database:
 
 
 @pytest.fixture
-def database(root: Path, public_programs: None) -> Iterator[Database]:
+def postgres(public_programs: None) -> None:
     if os.geteuid() != 0:
         pytest.skip("only root can run a replica as postgres")
     require(by="test-programs-setup", **Postgres.commands)
+
+
+@pytest.fixture
+def database(root: Path, postgres: None) -> Iterator[DatabaseOnWorkers]:
     with cluster(root, heartbeat_min_ttl=2, heartbeat_grace=20) as running:
-        yield Database(running)
+        yield DatabaseOnWorkers(running)
 
 
-def move(database: Database) -> None:
+def move(database: DatabaseOnWorkers) -> None:
     database.cluster.cli("volume", "move", "db.0.data", "--yes")
 
 
 def test_rows_survive_a_move_and_the_restore_of_an_older_backup(
-    database: Database, root: Path
+    database: DatabaseOnWorkers, root: Path
 ) -> None:
     cli, first = database.cluster.cli, database.node()
     with database.writing():
@@ -169,7 +189,7 @@ def test_rows_survive_a_move_and_the_restore_of_an_older_backup(
         move(database)
     assert database.node() != first
     with database.writing():
-        database.restore(root / "backup", "--same-cluster", "--even-if-reachable")
+        database.restore(root / "backup", *SAME_CLUSTER)
         database.adopt()
     exported = database.rows()
     cli("volume", "export", "db.0.data", "--stop", "--file", str(root / "db.tar"))
@@ -181,7 +201,7 @@ def test_rows_survive_a_move_and_the_restore_of_an_older_backup(
 
 @pytest.mark.slow
 def test_rows_survive_new_enrolments_a_new_cluster_and_a_lost_disk(
-    database: Database, root: Path
+    database: DatabaseOnWorkers, root: Path
 ) -> None:
     cli = database.cluster.cli
     with database.writing():
@@ -201,11 +221,43 @@ def test_rows_survive_new_enrolments_a_new_cluster_and_a_lost_disk(
 
     lost = database.node()
     database.lose(lost)
-    eventually(
-        lambda: "volume import db.0.data" in database.reason(),
-        within=PATIENCE,
-        what=database.reason,
-    )
+    database.wait_for_advice("volume import db.0.data")
     other = "a" if lost == "b" else "b"
     cli("volume", "import", "db.0.data", "--node", other, "--yes", "--file", str(root / "db.tar"))
     assert exported <= database.rows()
+
+
+@pytest.mark.slow
+def test_rows_survive_the_replacement_of_a_single_node(root: Path, postgres: None) -> None:
+    with contextlib.closing(SingleNode(root, 1)) as nodes:
+        node, backup, export = nodes.form(), str(root / "backup"), str(root / "db.tar")
+        database = Database(node, root)
+
+        def cli(*args: str) -> None:
+            done = node.cli(*args)
+            assert done.returncode == 0, done.stderr
+
+        def replace_machine(old: Path, *copied: str) -> None:
+            node.kill()
+            database.lose_machine(node.root)
+            node.data.rename(old)
+            node.data.mkdir()
+            for name in ("cluster", *copied):
+                subprocess.run(["cp", "-a", old / name, node.data], check=True)
+            where = ("-c", str(nodes.config(node)), "--data-dir", str(node.data))
+            cli("raft", "snapshot", "restore", backup, *where, *SAME_CLUSTER)
+            node.forget_client()
+            nodes.restart(node)
+
+        with database.writing():
+            cli("raft", "snapshot", "save", backup)
+            exported = {*database.committed}
+            cli("volume", "export", "db.0.data", "--stop", "--file", export)
+        with database.writing():
+            replace_machine(root / "first", "services")
+
+        replace_machine(root / "second")
+        database.wait_for_advice("volume import db.0.data")
+        assert not [one for one in paths_below(node.data) if one.name == "PG_VERSION"]
+        cli("volume", "import", "db.0.data", "--yes", "--file", export)
+        assert exported <= database.rows()

@@ -126,6 +126,39 @@ def test_a_volume_moves_is_lost_and_is_found_on_two_nodes(mode: str, tmp_path: P
         assert not folder(other).exists()
 
 
+@pytest.mark.slow
+def test_a_lost_server_with_a_volume_is_removed_only_by_name(tmp_path: Path) -> None:
+    with closing(RaftNodes(tmp_path, 3)) as nodes:
+        leader = nodes.form()
+        lost, spare = nodes.others(leader)
+        assert ask(leader, "PUT", "/api/v1/services/db", json=SERVICE).is_success
+        eventually(
+            lambda: leader.client.get(VOLUME).json().get("node_id"),
+            within=PATIENCE,
+            what="a volume",
+        )
+        if (here := leader.get(VOLUME)["node_id"]) != lost.node_id:
+            wait_for_start(nodes[here], 1)
+            assert ask(leader, "POST", f"{VOLUME}/move", json={"to": str(lost.node_id)}).is_success
+        wait_for_start(lost, starts := 1 if here == lost.node_id else 2)
+        archive = str(tmp_path / "tar")
+        assert leader.cli("volume", "export", "db.0.data", "--file", archive).returncode == 0
+        lost.kill()
+        end_guards(lost.root)
+
+        remove = ("raft", "remove", str(lost.node_id), "--yes")
+        refused = leader.cli(*remove)
+        assert refused.returncode == 1
+        assert "db.0.data" in refused.stderr
+        assert "--abandon-volumes" in refused.stderr
+        done = leader.cli(*remove, "--abandon-volumes")
+        assert done.returncode == 0, done.stderr
+        wait_for_reason(leader, "which was removed")
+        assert [folder(one).exists() for one in (lost, leader, spare)] == [True, False, False]
+        follow(leader, "volume_import", "--yes", NODE=str(spare.node_id), ARCHIVE=archive)
+        wait_for_start(spare, starts + 1)
+
+
 def test_a_single_node_without_its_disk_waits_and_its_advice_works(
     tmp_path: Path,
 ) -> None:
