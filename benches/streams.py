@@ -52,7 +52,7 @@ T = TypeVar("T")
 Report = dict[str, Any]
 
 MIB = 1 << 20
-WORKER = "worker-1"
+WORKER, OTHER_WORKER = "worker-1", "worker-2"
 #: The service that is entered. It prints what is written to a FIFO.
 BOX = "box"
 WAIT_SECS, SAMPLE_SECS = 120.0, 0.02
@@ -168,9 +168,9 @@ class Bench:
         self.daemons = {(names | {self.asked.name: "asked server"})[s.name]: s.pid for s in servers}
         self.daemons |= {"worker": worker.pid, "guard": guards(self.folder)[0].pid}
 
-    def apply(self, name: str, command: list[str], replicas: int) -> None:
+    def apply(self, name: str, command: list[str], replicas: int, **keys: Any) -> None:
         """Run a service, and wait for its replicas."""
-        service = {"name": name, "exec": command, "replicas": replicas}
+        service = {"name": name, "exec": command, "replicas": replicas, **keys}
         change = self.library.services.apply({**service, "update": {"healthy_for": "10ms"}})
         self.library.services.wait(change, WAIT_SECS)
 
@@ -214,22 +214,26 @@ class Bench:
     def transfer(
         self, tools: Mapping[str, Callable[[Path], list[Any]]], copy: Path | None
     ) -> Report:
-        """Compare rates; memory is each process's peak over its peak with a file of 1 MiB."""
-        small, large = ({name: {} for name in tools} for _ in range(2))
+        """Compare commands that read a file, and may write it to `copy`."""
 
-        def once(name: str, mebibytes: int, peaks: Report) -> list[float]:
-            source = self.source(mebibytes)
+        def once(name: str, source: Path, peaks: Report) -> list[float]:
             daemons = self.daemons if name == "zlayerd" else {"sshd": self.sshd.pid}
-            seconds = self.watched(tools[name](source), daemons, peaks[name])
+            seconds = self.watched(tools[name](source), daemons, peaks)
             if copy is not None:
                 self.is_whole &= filecmp.cmp(source, copy, shallow=False)
                 copy.unlink()
-            return [mebibytes / seconds]
+            return [source.stat().st_size / MIB / seconds]
 
+        return self.rates([*tools], once)
+
+    def rates(self, tools: list[str], once: Callable[[str, Path, Report], list[float]]) -> Report:
+        """Compare rates; memory is each process's peak over its peak with a file of 1 MiB."""
+        small, large = ({name: {} for name in tools} for _ in range(2))
         for name in tools:
-            once(name, 1, small)
+            once(name, self.source(1), small[name])
+        source = self.source(self.args.mebibytes)
         rates = self.in_turns(
-            {name: name for name in tools}, lambda name: once(name, self.args.mebibytes, large)
+            {name: name for name in tools}, lambda name: once(name, source, large[name])
         )
         growth = {
             name: {key: round(mib - small[name].get(key, 0), 1) for key, mib in large[name].items()}
@@ -274,6 +278,37 @@ class Bench:
             "in": direction(lambda source: [source, f"{BOX}:{copy}"]),
             "out": direction(lambda source: [f"{BOX}:{source}", copy]),
         }
+
+    def move(self) -> Report:
+        """`volume move` to a second worker and back, beside `tar` through ssh.
+
+        Both sides end with the copy on disk. Ours also stops and starts the replica.
+        """
+        self.cluster.start_workers([OTHER_WORKER])
+        workers = self.cluster.workers
+        wait_settled([*self.cluster.servers.values()], [*workers.values()], WAIT_SECS)
+        daemons = {**self.daemons, "other worker": workers[OTHER_WORKER].pid}
+        self.apply("db", ["sleep", "9999"], 1, volumes={"data": {}})
+        (far := self.folder / "far").mkdir()
+        tar = f'tar -C "$0" -c . | "$@" "tar -C {far} -x && sync -f {far}"'
+
+        def path() -> Path:
+            return Path(self.asked.client.get("/api/v1/volumes/db.0.data").json()["path"], "file")
+
+        def once(name: str, source: Path, peaks: Report) -> list[float]:
+            shutil.copyfile(source, path())
+            os.sync()
+            if name == "zlayerd":
+                command = [*ZLAYERD, "volume", "move", "db.0.data", "--yes"]
+                seconds, copy = self.watched(command, daemons, peaks), path()
+            else:
+                command = ["sh", "-c", tar, str(path().parent), *self.sshd.ssh]
+                seconds, copy = self.watched(command, {"sshd": self.sshd.pid}, peaks), far / "file"
+            self.is_whole &= filecmp.cmp(source, copy, shallow=False)
+            copy.unlink()
+            return [source.stat().st_size / MIB / seconds]
+
+        return self.rates(["zlayerd", "tar and ssh"], once)
 
     def run(self) -> Report:
         """The output of `cat`, beside ssh."""
@@ -398,12 +433,12 @@ class Bench:
         return sum(event.kind in ("suspect", "unreachable") for event in self.library.events())
 
 
-PARTS = ("logs", "echo", "cp", "run", "whole", "busy", "usage")
+PARTS = ("logs", "echo", "cp", "run", "whole", "busy", "usage", "move")
 SIZES = {
     "rounds": (3, "turns of each tool"),
     "lines": (8, "logs: lines in each turn"),
     "keys": (200, "echo: keystrokes in each turn"),
-    "mebibytes": (1024, "cp, run: size of the file"),
+    "mebibytes": (1024, "cp, run, move: size of the file"),
     "output-megabytes": (2000, "whole: size of the output"),
     "streams": (100, "busy: streams at once"),
     "seconds": (12, "busy, usage: length of the measurement"),
