@@ -89,9 +89,14 @@ def test_a_log_keeps_the_end_of_a_flood_that_began_during_a_pause(fleet, tab, tm
 
 
 def test_a_run_shows_what_it_used_and_offers_its_outputs(fleet, tab):
-    fleet.apply_job("sweep", "sleep 0.1; echo $TASK_INDEX > result", count=2, outputs=["result"])
+    fleet.apply_job(
+        "sweep", "sleep 0.1; echo $TASK_INDEX | tee '<b>' > result", count=2, outputs=["result"]
+    )
     tab.sign_in(sign_in_link(fleet.cluster.follower()))
     tab.show("jobs/sweep")
+    expect(tab.main).to_contain_text(re.compile(r"2 files \(4 B\) on .*:\s*<b>"))
+    expect(tab.main).to_contain_text(re.compile(r"zlayerd cp 'sweep\.[01]:<b>' \. --run 1"))
+    assert (tab.violations(), tab.overflow()) == ([], 0)
     tab.page.get_by_role("link", name="Outputs").click()
     expect(tab.row("Outputs", "Task")).to_have_count(2)
     expect(tab.main).to_contain_text(re.compile(r"CPU time\d+ m?sPeak memory [\d.]+ [KM]iB"))

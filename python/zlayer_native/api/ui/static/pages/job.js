@@ -13,7 +13,7 @@ import { Log } from "../parts/log.js";
 import { PAGE_ROWS, Search, Table } from "../parts/table.js";
 import { Usage } from "../parts/usage.js";
 import { jobActions } from "./job_actions.js";
-import { OutputsTab } from "./job_outputs.js";
+import { LeftFiles, OutputsTab } from "./job_outputs.js";
 import { Progress, runTime, taskParts } from "./jobs.js";
 import { Settings } from "./service_versions.js";
 import { ReasonTable } from "./service_why.js";
@@ -78,6 +78,7 @@ function TasksTab({ job }) {
     <${Strip} job=${job} />
     ${job.reasons.length > 0 && html`<${Card} title="Why no more tasks start"><${ReasonTable} reasons=${job.reasons} /><//>`}
     ${job.failures.length > 0 && html`<${Failures} job=${job} />`}
+    <${LeftFiles} job=${job} />
     ${job.avoided?.length > 0 && html`<${Avoided} nodes=${job.avoided} />`}
     ${lanes.length > 0 && html`<${Card} title="Running now" aside=${lanes.length === PAGE_ROWS && html`<span class="muted">The first ${PAGE_ROWS}</span>`}>
       <${Table} label="Running now" columns=${columns} rows=${lanes} rowKey=${({ slot, fence }) => `${slot} ${fence}`} />

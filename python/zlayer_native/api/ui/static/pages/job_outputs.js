@@ -1,11 +1,11 @@
-// The stored outputs of a run's tasks, each an archive to download.
+// The results of a run: its tasks' stored outputs, each an archive to download, and the files that they left on their nodes.
 
 import { Problem, path, send } from "../lib/api.js";
-import { bytes, command } from "../lib/format.js";
+import { bytes, command, counted, dateTime } from "../lib/format.js";
 import { jobsChanged, useResource } from "../lib/resource.js";
 import { html, useState } from "../lib/view.js";
 import { canOperate } from "../parts/action.js";
-import { Card, Loaded, ProblemNotice, SameInCli } from "../parts/basics.js";
+import { Card, Command, Loaded, Notice, ProblemNotice, SameInCli } from "../parts/basics.js";
 import { Pager, Table, pageOf } from "../parts/table.js";
 
 /** Milliseconds that the browser has to begin saving a file. */
@@ -29,6 +29,24 @@ function Download({ sha256, file, onProblem }) {
     setBusy(false);
   }
   return html`<button type="button" disabled=${isBusy} onClick=${save}>${isBusy ? "Downloading…" : "Download"}</button>`;
+}
+
+/** The files that the tasks have left beside their outputs, and how to get them. */
+export function LeftFiles({ job: { name, run } }) {
+  const left = run?.left;
+  const gone = left?.deleted > 0 && html`<${Notice} tone="warn">A node has deleted files that this run's tasks had left, to make room.<//>`;
+  if (!left?.files) return gone || null;
+  const { files, names, nodes, task } = left;
+  const more = files - names.length;
+  return html`
+    ${gone}
+    <${Card} title="Files left on nodes" aside=${run.kept_until_ms && html`<span class="muted">Kept until ${dateTime(run.kept_until_ms)}</span>`}>
+      <p>
+        ${counted(files, "file")} (${bytes(left.bytes)}) on ${nodes.length === 1 ? `node ${nodes[0]}` : `${nodes.length} nodes`}${names.length > 0 && ": "}
+        ${names.map((one, at) => html`${at > 0 && ", "}<code>${one}</code>`)}${names.length > 0 && more > 0 && ` and ${more} more`}
+      </p>
+      <${Command} text=${command("cp", `${name}.${task}:${names[0] ?? "PATH"}`, ".", "--run", run.run)} />
+    <//>`;
 }
 
 export function OutputsTab({ job: { name, run } }) {
