@@ -17,7 +17,9 @@ _PACKAGE = "zlayer_native."
 #: Old and new names below the package. What is below a package has moved with it, unless it has
 #: a row of its own.
 MOVED = {
+    "_bridge.coordination": "model.coordination",
     "_bridge.generated": "model.generated",
+    "_bridge.values": "model.values",
     "_process_bound": "system.process_bound",
     "api.access": "api.security.access",
     "api.actor": "api.security.actor",

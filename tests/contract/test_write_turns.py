@@ -12,8 +12,8 @@ import pytest
 import zlayer_native as zl
 from tests.clusters import configs
 from zlayer_native._bridge.completions import Completions
-from zlayer_native._bridge.values import ValueWrite
 from zlayer_native._bridge.write_queue import WriteQueue
+from zlayer_native.model.values import ValueWrite
 
 
 @pytest.fixture

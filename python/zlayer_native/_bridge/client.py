@@ -7,12 +7,12 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING, Any, cast
 
 from zlayer_native._bridge.requests import Requests
-from zlayer_native._bridge.values import KeyCondition, KeyWrite, StoredValue, ValueWrite, WatchPart
 from zlayer_native._native import ClusterClient
 from zlayer_native.errors import NodeNotFound, NoLeader, RevisionMismatch, WorkerRemoved
+from zlayer_native.model.values import KeyCondition, KeyWrite, StoredValue, ValueWrite, WatchPart
 
 if TYPE_CHECKING:
-    from zlayer_native._bridge.coordination import LockLease
+    from zlayer_native.model.coordination import LockLease
     from zlayer_native.model.generated.client import (
         ClientOptions,
         ClientRequest,

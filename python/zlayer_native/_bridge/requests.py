@@ -12,12 +12,12 @@ from collections.abc import Callable, Sequence
 from typing import Any, Protocol
 
 from zlayer_native._bridge.completions import Completion, Completions
-from zlayer_native._bridge.coordination import LockLease
-from zlayer_native._bridge.values import ValueWrite
 from zlayer_native._bridge.wakeup import Wakeup
 from zlayer_native._bridge.write_queue import WriteQueue
 from zlayer_native.errors import CoreStopped, ZLayerError
+from zlayer_native.model.coordination import LockLease
 from zlayer_native.model.generated.coordination import LockRequest
+from zlayer_native.model.values import ValueWrite
 from zlayer_native.system.supervision import start
 
 #: Completions taken from the core at one wake-up before the loop gets its turn. Chosen.

@@ -15,7 +15,6 @@ from zlayer_native._bridge.limits import TRANSACTION_BYTES_MAX
 from zlayer_native._bridge.requests import DRAIN_MAX, Requests
 from zlayer_native._bridge.settling import once_settled
 from zlayer_native._bridge.threads import in_thread
-from zlayer_native._bridge.values import KeyCondition, KeyWrite, StoredValue, WatchPart
 from zlayer_native._native import ServerNode
 from zlayer_native.errors import CoreStopped, InvalidRequest, RemovedFromCluster
 from zlayer_native.model.generated import admin, commands, jobs, queue, services, views
@@ -47,6 +46,7 @@ from zlayer_native.model.generated.views import (
     Value,
     ValuesPage,
 )
+from zlayer_native.model.values import KeyCondition, KeyWrite, StoredValue, WatchPart
 from zlayer_native.system.time_limits import time_limit_at
 
 #: Most values on one page; the core bounds its bytes, too. Chosen: some milliseconds to read.

@@ -7,8 +7,8 @@ from collections.abc import Callable, Sequence
 from typing import TypeAlias
 
 from zlayer_native._bridge.completions import Completions
-from zlayer_native._bridge.values import ValueWrite
 from zlayer_native.errors import CoreError
+from zlayer_native.model.values import ValueWrite
 
 #: Hands writes to the core by ticket; returns those that it can't read, with the reasons.
 Send: TypeAlias = Callable[[list[tuple[int, ValueWrite]]], Sequence[tuple[int, str]]]

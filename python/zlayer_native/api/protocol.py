@@ -8,11 +8,12 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Protocol
 
+from cryptography import x509
+
 from zlayer_native.api.operations.secret_key import SecretKey
 from zlayer_native.api.stale_proxies import StaleProxies
+from zlayer_native.model.certificates import ShownCertificate
 from zlayer_native.model.generated.admin import MembersView
-from zlayer_native.node.cluster.certificates import ShownCertificate
-from zlayer_native.node.identity.authority import Authority
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -39,6 +40,33 @@ class TokenIssuer(Protocol):
 
     def jti_of(self, line: str) -> str:
         """Return the id of a token that `issue` returned."""
+
+
+class NextCa(Protocol):
+    """The next CA of a rotation, as the control state has it."""
+
+    @property
+    def previous(self) -> str:
+        """Certificate of the present CA, PEM."""
+
+    @property
+    def next(self) -> str:
+        """Certificate of the next one, PEM."""
+
+    @property
+    def sealed_key(self) -> str:
+        """Its private key, sealed."""
+
+
+class Authority(Protocol):
+    """The cluster's CA."""
+
+    @property
+    def certificates(self) -> Sequence[x509.Certificate]:
+        """The trusted CAs; the one that signs is first."""
+
+    def make_next_ca(self) -> NextCa:
+        """Make a CA that can follow this one, and change nothing."""
 
 
 def _no_levels(level: str) -> None:

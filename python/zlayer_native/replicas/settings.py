@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
 
 from zlayer_native.errors import ZLayerError
 from zlayer_native.replicas.account import account_of
@@ -12,9 +11,6 @@ from zlayer_native.replicas.attached.assignment import Handler
 from zlayer_native.replicas.guard_program import find_guard
 from zlayer_native.system.log import get_logger
 from zlayer_native.system.machine.kernel import why_no_pidfd
-
-if TYPE_CHECKING:
-    from zlayer_native.node.config import ServicesConfig
 
 _log = get_logger(__name__)
 
@@ -62,31 +58,6 @@ class ServiceSettings:
     private: tuple[str, ...] = ()
     cache: CacheSettings = field(default_factory=CacheSettings)
     handlers: Mapping[str, Handler] = field(default_factory=dict)
-
-    @classmethod
-    def of(
-        cls, config: ServicesConfig, *, advertise: str | None = None, private: tuple[str, ...] = ()
-    ) -> ServiceSettings | None:
-        """Return the settings that a configuration stands for; None if nothing is to run here."""
-        if not config.enabled:
-            return None
-        first, _, last = config.ports.partition("-")
-        cache = CacheSettings(
-            unpacked_bytes=config.max_unpacked_size,
-            unpacked_files=config.max_unpacked_files,
-            size_bytes=config.cache_size,
-            images_bytes=config.image_cache_size,
-            kept_bytes=config.kept_files_size,
-        )
-        return cls(
-            ports=(int(first), int(last)),
-            stop_secs=config.stop_timeout,
-            cache=cache,
-            user=config.user,
-            refuse=config.refuse,
-            private=private,
-            advertise=advertise,
-        )
 
 
 def runnable(services: ServiceSettings | None) -> ServiceSettings | None:

@@ -10,7 +10,7 @@ from tests.unit.api.api import running_api
 from tests.unit.core_views import node_view
 from zlayer_native.api import Scope
 from zlayer_native.api.routes import certificates
-from zlayer_native.node.cluster.certificates import ShownCertificate
+from zlayer_native.model.certificates import ShownCertificate
 
 PATH = "/api/v1/cluster/certificates"
 END = datetime(2030, 1, 1, tzinfo=UTC)

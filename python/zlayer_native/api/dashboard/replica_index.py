@@ -7,7 +7,7 @@ from typing import NamedTuple, TypedDict, cast
 
 from zlayer_native._bridge.server import Server
 from zlayer_native.api.dashboard.leader_list import LIST_SECS, ServiceList, not_listed, wait_for
-from zlayer_native.client.library.service_watch import services_of_core
+from zlayer_native.api.operations.feeds import services_of_core
 from zlayer_native.model.generated.services import ItemChange, ItemOfServiceReplica, ReplicaState
 from zlayer_native.system.supervision import restarted
 

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, BinaryIO, cast
 
 from zlayer_native._bridge.server import Server
 from zlayer_native.api.operations.artifacts import ArtifactOperations
+from zlayer_native.api.operations.feeds import events_of_core, services_of_core
 from zlayer_native.api.operations.jobs import JobOperations, read_job
 from zlayer_native.api.operations.listing import page_of
 from zlayer_native.api.operations.nodes import NodeOperations
@@ -24,8 +25,7 @@ from zlayer_native.api.operations.volumes import VolumeOperations
 from zlayer_native.client.coordination.lock import owner
 from zlayer_native.client.following.backend import Document, Kind
 from zlayer_native.client.inside.usage import measure
-from zlayer_native.client.library.events import EventsPart, events_of_core
-from zlayer_native.client.library.service_watch import services_of_core
+from zlayer_native.client.library.events import EventsPart
 from zlayer_native.errors import NodeNotFound
 from zlayer_native.model.jobs.declaration import Job
 from zlayer_native.model.jobs.spec import job_declaration_of

@@ -13,8 +13,8 @@ from zlayer_native.api.messages import fields, parsing
 from zlayer_native.api.messages.answers import Json, narrowed
 from zlayer_native.api.messages.consistency import Consistency, wait_until_fresh
 from zlayer_native.api.messages.problem import Problem
+from zlayer_native.api.protocol import Authority
 from zlayer_native.model.generated.commands import CaStage, StartCaRotation
-from zlayer_native.node.identity.authority import Authority
 
 #: Ids of nodes in an answer; their number is always there.
 _NODES_SHOWN = 100

@@ -17,9 +17,8 @@ from zlayer_native._bridge.server import Server
 from zlayer_native.api.handlers import Handlers
 from zlayer_native.api.messages.answers import Json
 from zlayer_native.api.messages.parsing import PAGE_MAX, Page
+from zlayer_native.model.certificates import SERVER_LIFE, WORKER_LIFE, ShownCertificate
 from zlayer_native.model.generated.views import ClientView, Node, NodesQuery, NodeState
-from zlayer_native.node.cluster.certificates import ShownCertificate
-from zlayer_native.node.identity import profiles
 
 _Member = TypeVar("_Member", Node, ClientView)
 
@@ -83,7 +82,7 @@ class Certificates(Handlers):
             renewed_by = "itself"
         elif shown.kind == "ca" and self._options.authority is not None:
             renewed_by = "ca_rotate"
-        renewed = end - profiles.SERVER_LIFE / 2 if end and renewed_by == "itself" else None
+        renewed = end - SERVER_LIFE / 2 if end and renewed_by == "itself" else None
         return {
             "kind": shown.kind,
             "id": shown.server_id,
@@ -139,7 +138,7 @@ def _view(kind: Literal["node", "client"], member: _Member, end_ms: int) -> Cert
         "name": member["name"],
         "not_after_ms": end_ms,
         "renewed_by": "itself",
-        "renewed_ms": end_ms - profiles.WORKER_LIFE // timedelta(milliseconds=1) // 2,
+        "renewed_ms": end_ms - WORKER_LIFE // timedelta(milliseconds=1) // 2,
         "error": "",
     }
 

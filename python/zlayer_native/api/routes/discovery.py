@@ -11,11 +11,11 @@ from starlette.types import Send
 
 from zlayer_native.api.messages import fields, parsing
 from zlayer_native.api.messages.answers import Json, narrowed
+from zlayer_native.api.operations.feeds import services_of_core
 from zlayer_native.api.routes.events import Events, EventStream, accepts_stream, frame, send_chunk
 from zlayer_native.api.routes.services import service_name
 from zlayer_native.api.security import access
 from zlayer_native.client.library import endpoints
-from zlayer_native.client.library.service_watch import services_of_core
 from zlayer_native.errors import InvalidRequest
 from zlayer_native.model.scalars.projects import DEFAULT, local_name, project_of, qualify
 

@@ -20,12 +20,13 @@ from zlayer_native.api.messages.fields import DocumentedAs
 from zlayer_native.api.messages.links import next_page
 from zlayer_native.api.messages.problem import Problem
 from zlayer_native.api.messages.workloads import NoteParameters, read_workload
+from zlayer_native.api.operations.feeds import services_of_core
 from zlayer_native.api.operations.listing import page_of
 from zlayer_native.api.operations.services import ServiceOperations
 from zlayer_native.api.routes.events import Events, EventStream, accepts_stream, frame, send_chunk
 from zlayer_native.api.security import access, actor
 from zlayer_native.api.security.auth import Scope
-from zlayer_native.client.library.service_watch import follow_services, services_of_core
+from zlayer_native.client.library.service_watch import follow_services
 from zlayer_native.errors import VersionNotFound
 from zlayer_native.model.generated.services import (
     PlainVerb,

@@ -10,9 +10,9 @@ from typing import Annotated, Any, cast
 from pydantic import Field
 from starlette.routing import WebSocketRoute
 
-from zlayer_native._bridge.coordination import watch_numbers
 from zlayer_native.api.handlers import Handlers
 from zlayer_native.api.messages import fields, parsing
+from zlayer_native.api.operations.feeds import events_of_core, services_of_core
 from zlayer_native.api.operations.opening import VOLUMES_KIND, open_stream
 from zlayer_native.api.operations.output import run_parts, service_parts
 from zlayer_native.api.routes.jobs import JobLogsParameters, job_name
@@ -22,9 +22,8 @@ from zlayer_native.api.routes.volumes import Volumes
 from zlayer_native.api.security import access, actor, needed_grants
 from zlayer_native.api.security.auth import Scope
 from zlayer_native.api.sockets import Socket, Sockets
-from zlayer_native.client.library.events import events_of_core
-from zlayer_native.client.library.service_watch import services_of_core
 from zlayer_native.errors import InvalidRequest
+from zlayer_native.model.coordination import watch_numbers
 from zlayer_native.model.output.run_part import Position
 from zlayer_native.model.output.service_reader import TAIL_MAX
 from zlayer_native.model.scalars.projects import qualify

@@ -14,15 +14,12 @@ from zlayer_native._bridge.documents import parse
 from zlayer_native._bridge.server import Server
 from zlayer_native.api.messages import fields, parsing
 from zlayer_native.api.messages.answers import Json
+from zlayer_native.api.operations.feeds import services_of_core
 from zlayer_native.api.protocol import ApiOptions
 from zlayer_native.api.security import access
 from zlayer_native.api.server_origins import ServerOrigins
 from zlayer_native.client.library.endpoints import endpoints_of
-from zlayer_native.client.library.service_watch import (
-    ServiceState,
-    follow_services,
-    services_of_core,
-)
+from zlayer_native.client.library.service_watch import ServiceState, follow_services
 from zlayer_native.errors import CoreStopped, NoLeader
 from zlayer_native.model.generated.services import ServicesNews
 from zlayer_native.model.generated.views import RouteView

@@ -12,7 +12,6 @@ from pydantic import Field
 from starlette.requests import Request
 from starlette.types import Send
 
-from zlayer_native._bridge.coordination import watch_numbers
 from zlayer_native._bridge.limits import VALUE_BYTES_MAX
 from zlayer_native._bridge.server import Server
 from zlayer_native.api.messages import compat, fields, parsing
@@ -23,6 +22,7 @@ from zlayer_native.api.messages.resuming import Marks, Resumption
 from zlayer_native.api.routes.events import Events, EventStream, accepts_stream, frame, send_chunk
 from zlayer_native.api.security import access
 from zlayer_native.errors import PASSING
+from zlayer_native.model.coordination import watch_numbers
 from zlayer_native.model.generated.coordination import ValueDocument, ValuesNews
 
 #: Most characters of a value in base64.

@@ -8,10 +8,10 @@ from collections.abc import AsyncIterator
 from types import TracebackType
 from typing import Self
 
-from zlayer_native._bridge.coordination import Coordination
 from zlayer_native._public import public
 from zlayer_native.client.coordination.lock import Duration, Lock
 from zlayer_native.errors import PASSING, LockLost, ZLayerError
+from zlayer_native.model.coordination import Coordination
 from zlayer_native.model.generated.coordination import HeldLock
 from zlayer_native.system.log import get_logger
 from zlayer_native.system.process_bound import ProcessBound, short_traceback

@@ -8,11 +8,11 @@ from collections.abc import AsyncIterator, Mapping
 from dataclasses import dataclass
 from typing import Protocol
 
-from zlayer_native._bridge.coordination import Values, watch_numbers
 from zlayer_native._public import public
 from zlayer_native.client.coordination.known_values import KnownValues
 from zlayer_native.client.coordination.lifetime import Lifetime
 from zlayer_native.errors import WatchCompacted
+from zlayer_native.model.coordination import Values, watch_numbers
 from zlayer_native.model.generated.coordination import Binding, HeldLock, ValueDocument
 from zlayer_native.system.process_bound import ProcessBound
 

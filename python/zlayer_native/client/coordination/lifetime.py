@@ -6,8 +6,8 @@ import asyncio
 import secrets
 from typing import Protocol
 
-from zlayer_native._bridge.coordination import Coordination
 from zlayer_native.client.coordination.lock import Lock
+from zlayer_native.model.coordination import Coordination
 from zlayer_native.model.generated.coordination import Binding
 
 #: Seconds after which the cluster takes a silent process for gone. Chosen: some elections.

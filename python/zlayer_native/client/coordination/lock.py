@@ -17,9 +17,9 @@ import secrets
 from types import TracebackType
 from typing import Any, Self
 
-from zlayer_native._bridge.coordination import Coordination, LockLease
 from zlayer_native._public import public
 from zlayer_native.errors import LockHeld, LockLost, LockTimeout, ZLayerError
+from zlayer_native.model.coordination import Coordination, LockLease
 from zlayer_native.model.generated.coordination import HeldLock
 from zlayer_native.model.scalars.durations import parse_duration
 from zlayer_native.system.process_bound import ProcessBound, check_process

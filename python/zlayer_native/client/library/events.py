@@ -2,20 +2,13 @@
 
 from __future__ import annotations
 
-import json
-from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, TypedDict
 
-from zlayer_native._bridge.server import Server
 from zlayer_native._public import public
 from zlayer_native.model.views.nodes import Node
 from zlayer_native.system.process_bound import short_traceback
-
-#: Events of one read.
-_PAGE = 500
-#: Longest wait for the next event, seconds; then the core is asked again.
-_WAIT_SECS = 60.0
 
 
 @public
@@ -112,7 +105,8 @@ class Event:
     actor: str
 
 
-_KINDS: dict[str, type[NodeEvent]] = {
+#: The class of each kind of event that is about a node.
+NODE_EVENTS: dict[str, type[NodeEvent]] = {
     "joined": NodeJoined,
     "suspect": NodeSuspect,
     "unreachable": NodeUnreachable,
@@ -171,34 +165,8 @@ async def follow(
                 yield event
 
 
-async def events_of_core(core: Server, after: int) -> AsyncGenerator[EventsPart]:
-    """Yield the events above the revision `after`, for as long as the core runs.
-
-    Raises:
-        CoreStopped: the core ended.
-    """
-    while True:
-        page = json.loads(core.events(after, _PAGE))
-        lost = max(0, page["first_kept"] - after - 1)
-        after += lost
-        items = [item for item in page["items"] if item["revision"] > after]
-        for item in items:
-            content = core.node(item["node_id"]) if item["kind"] in _KINDS else None
-            item["node"] = None if content is None else json.loads(content)
-        after = items[-1]["revision"] if items else after
-        if len(page["items"]) < _PAGE:  # The rest is of other projects.
-            after = max(after, page["revision"])
-        if items or lost:
-            yield {"items": items, "revision": after, "lost": lost}
-        while after >= page["revision"] and await core.wait_revision(after, _WAIT_SECS) <= after:
-            if core.failed.done():
-                raise core.failed.result()
-            if core.is_stopped:
-                return
-
-
 def _event(item: Mapping[str, Any]) -> NodeEvent | None:
-    kind = _KINDS.get(item["kind"])
+    kind = NODE_EVENTS.get(item["kind"])
     if kind is None:
         return None  # About tokens or servers.
     if item["node"] is None:

@@ -2,27 +2,18 @@
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import AsyncGenerator, AsyncIterator, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, cast
+from typing import cast
 
 from zlayer_native._public import public
-from zlayer_native.errors import PASSING
 from zlayer_native.model.generated.services import (
     ItemOfService,
     ItemOfServiceReplica,
     ItemOfServiceService,
     ServicesNews,
-    TablePosition,
 )
 from zlayer_native.model.views.replica import Replica
-
-if TYPE_CHECKING:
-    from zlayer_native._bridge.server import Server
-
-#: Seconds until the leader is asked again where none answered. Chosen.
-_RETRY_SECS = 0.2
 
 
 @public
@@ -105,29 +96,3 @@ def _state(name: str, items: dict[int, ItemOfService]) -> ServiceState:
         summary["phase"],
         tuple(in_order),
     )
-
-
-async def services_of_core(
-    core: Server, names: Sequence[str], *, all_projects: bool = False
-) -> AsyncGenerator[ServicesNews]:
-    """Yield the state of these services, or of all, for as long as the core runs.
-
-    With `all_projects`, also those of other projects that the core shows, by qualified names.
-
-    Raises:
-        CoreStopped: the core ended.
-    """
-    core = core if all_projects else core.within(core.project)
-    position: TablePosition = {"table": 0, "change": 0, "begin": 0}
-    while True:
-        try:
-            part = await core.admin_request(
-                {"service_watch": {"after": position, "names": [*names]}}
-            )
-        except PASSING:
-            await asyncio.sleep(_RETRY_SECS)
-            continue
-        position = part["position"]
-        seen = part["changes"]
-        part = {**part, "changes": [one for one in seen if not names or one["service"] in names]}
-        yield part

@@ -8,11 +8,11 @@ import base64
 from collections.abc import AsyncGenerator, Sequence
 from typing import Any, NoReturn
 
-from zlayer_native._bridge.values import KeyCondition, KeyWrite, StoredValue, WatchPart
 from zlayer_native.client.http.backend import query_of
 from zlayer_native.client.http.paths import VALUES, value_path
 from zlayer_native.client.remote.backend import RemoteBackend
 from zlayer_native.errors import ApiError, NotSupported
+from zlayer_native.model.values import KeyCondition, KeyWrite, StoredValue, WatchPart
 from zlayer_native.system.supervision import start
 
 

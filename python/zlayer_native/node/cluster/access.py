@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator, AsyncIterator, Sequence
 
 from zlayer_native._bridge.client import Client
-from zlayer_native._bridge.coordination import watch_numbers
 from zlayer_native._bridge.selector import Selector
 from zlayer_native._public import public
 from zlayer_native.client.coordination.election import Leadership, campaign
@@ -15,6 +14,7 @@ from zlayer_native.client.coordination.lock import Duration, Lock
 from zlayer_native.client.library.endpoints import Endpoint, follow_endpoints, read_endpoints
 from zlayer_native.client.library.events import EventsCompacted, EventsPart, NodeEvent, follow
 from zlayer_native.client.library.service_watch import ServiceState, follow_services
+from zlayer_native.model.coordination import watch_numbers
 from zlayer_native.model.generated.services import ServicesNews
 from zlayer_native.model.views.nodes import Node
 from zlayer_native.system.process_bound import ProcessBound

@@ -6,13 +6,12 @@ import asyncio
 import contextlib
 import ssl
 from collections.abc import Awaitable
-from dataclasses import dataclass
 from datetime import datetime
-from typing import Literal, TypeAlias
 
 from cryptography import x509
 
 from zlayer_native.errors import IdentityError, ZLayerError
+from zlayer_native.model.certificates import Kind, ShownCertificate
 from zlayer_native.model.generated.admin import Member
 from zlayer_native.model.scalars.addresses import split
 from zlayer_native.node.cluster.core import CoreCluster
@@ -23,30 +22,6 @@ from zlayer_native.system.time_limits import time_limit
 
 #: Seconds for another server to show its certificate. Chosen: twice a handshake over a bad network.
 _HANDSHAKE_SECS = 3.0
-
-#: `ca`; of a server: `server` for workers and servers, `join` for enrolment, `http` of its API.
-Kind: TypeAlias = Literal["ca", "server", "join", "http"]
-
-
-@dataclass(frozen=True, kw_only=True)
-class ShownCertificate:
-    """Until when a certificate of the CA or a server is valid, or why that is not known.
-
-    Attributes:
-        kind: what it is for.
-        server_id: whose it is; None for a CA.
-        name: name of the server, or the CA's fingerprint.
-        not_after: end of its validity; None where it was not seen.
-        error: why it was not seen.
-        is_issued: whether the cluster's CA has issued it; for the kind `http`.
-    """
-
-    kind: Kind
-    server_id: int | None
-    name: str
-    not_after: datetime | None = None
-    error: str = ""
-    is_issued: bool = False
 
 
 async def shown_certificates(

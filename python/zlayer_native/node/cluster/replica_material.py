@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING
 
 from zlayer_native._bridge.server import Server
 from zlayer_native.errors import ZLayerError
+from zlayer_native.model.certificates import REPLICA_LIFE
 from zlayer_native.node.identity.authority import Authority
-from zlayer_native.node.identity.profiles import REPLICA_LIFE
 from zlayer_native.system.supervision import restarted
 
 if TYPE_CHECKING:

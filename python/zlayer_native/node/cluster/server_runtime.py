@@ -12,13 +12,13 @@ from typing import TYPE_CHECKING
 from zlayer_native._bridge.server import Server
 from zlayer_native._bridge.version import COMMIT
 from zlayer_native.errors import CoreError, CoreStopped, IdentityError, ZLayerError
+from zlayer_native.model.certificates import CA_LIFE
 from zlayer_native.model.generated.server_options import ServerOptions
 from zlayer_native.node.cluster.port_identity import PortIdentity
 from zlayer_native.node.identity.authority import Authority
 from zlayer_native.node.identity.authority_files import CA_KEY, is_there, read_whole
 from zlayer_native.node.identity.keys import is_sealed
 from zlayer_native.node.identity.passphrase import Passphrase, read_passphrase
-from zlayer_native.node.identity.profiles import CA_LIFE
 from zlayer_native.node.identity.server_certificates import ServerCertificates, check_files
 from zlayer_native.node.identity.validity import BACKDATE
 from zlayer_native.system.files import modes

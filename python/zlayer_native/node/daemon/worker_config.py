@@ -183,9 +183,9 @@ def settings_of(config: Config) -> Settings:
     """
     from zlayer_native.node.config import WorkerTierWorker
     from zlayer_native.node.config.private_paths import private_paths
+    from zlayer_native.node.config.service_settings import service_settings
     from zlayer_native.node.worker.agent import Settings
     from zlayer_native.node.worker.token_source import TokenSource
-    from zlayer_native.replicas.settings import ServiceSettings
 
     cluster = config.cluster
     if cluster.is_worker_tier_server():
@@ -201,7 +201,7 @@ def settings_of(config: Config) -> Settings:
         labels=dict(cluster.labels),
         token=TokenSource(file=cluster.token_file),
         enrol_secs=None,
-        services=ServiceSettings.of(
+        services=service_settings(
             config.services, advertise=config.advertise, private=private_paths(config)
         ),
     )

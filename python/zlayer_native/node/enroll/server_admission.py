@@ -9,6 +9,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 from zlayer_native.errors import FeatureLevelNotSpoken, InvalidRequest
+from zlayer_native.model.certificates import SERVER_LIFE
 from zlayer_native.model.scalars.addresses import is_loopback, parse_dial, split
 from zlayer_native.model.scalars.labels import NAME_EXPECTED, is_name
 from zlayer_native.model.validation.fields import SERVER_ID_MAX
@@ -82,7 +83,7 @@ class ServerAdmission:
         hashed = key_hash(public_key)
         self._tokens.check_key(token, record, hashed)
         serial = profiles.new_serial()
-        not_after = self._authority.worker_not_after(profiles.SERVER_LIFE)
+        not_after = self._authority.worker_not_after(SERVER_LIFE)
         lowest, highest = request.levels
         try:
             outcome = await self._state.propose(

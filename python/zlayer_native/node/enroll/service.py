@@ -20,6 +20,7 @@ from google.protobuf.message import DecodeError, Message
 from zlayer_native._proto.zlayer.cluster.v1 import enrollment_pb2 as pb
 from zlayer_native._proto.zlayer.cluster.v1 import member_pb2
 from zlayer_native.errors import InvalidRequest
+from zlayer_native.model.certificates import WORKER_LIFE
 from zlayer_native.node.enroll import compat
 from zlayer_native.node.enroll.admission import Admission, WorkerJoinRequest
 from zlayer_native.node.enroll.control_state import ControlState
@@ -37,7 +38,7 @@ from zlayer_native.node.enroll.rpc_status import (
 )
 from zlayer_native.node.enroll.server_admission import ServerAdmission, ServerJoinRequest
 from zlayer_native.node.enroll.token_validator import TokenValidator
-from zlayer_native.node.identity import profiles, proof
+from zlayer_native.node.identity import proof
 from zlayer_native.node.identity.authority import Authority
 from zlayer_native.system.log import get_logger
 
@@ -66,7 +67,7 @@ class EnrollmentPolicy:
         in_flight_max: concurrent calls; the worker port forwards no more connections than that.
     """
 
-    certificate_life: timedelta = profiles.WORKER_LIFE
+    certificate_life: timedelta = WORKER_LIFE
     renewal_grace: timedelta = timedelta(days=7)
     requests_per_second: int = 500
     in_flight_max: int = 64

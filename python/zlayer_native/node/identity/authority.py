@@ -25,6 +25,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed25519
 
 from zlayer_native.api.operations.secret_key import SecretKey
 from zlayer_native.errors import IdentityError
+from zlayer_native.model.certificates import REPLICA_LIFE, SERVER_LIFE, WORKER_LIFE
 from zlayer_native.node.identity import profiles
 from zlayer_native.node.identity.authority_files import (
     CA_KEY,
@@ -321,7 +322,7 @@ class Authority:
         validity = Validity(validity.not_before, not_after)
         return profiles.sign_leaf(self._issuer, leaf, public_key, serial=serial, validity=validity)
 
-    def worker_not_after(self, life: timedelta = profiles.WORKER_LIFE) -> datetime:
+    def worker_not_after(self, life: timedelta = WORKER_LIFE) -> datetime:
         """Return the end of a certificate that is signed now: `life` from now, or the CA's own end.
 
         Raises:
@@ -338,7 +339,7 @@ class Authority:
             IdentityError: the clock can't be trusted.
         """
         leaf = profiles.server_leaf(self.cluster_id, node_id)
-        validity = self._validity(profiles.SERVER_LIFE)
+        validity = self._validity(SERVER_LIFE)
         return profiles.sign_leaf(self._issuer, leaf, public_key, serial=serial, validity=validity)
 
     def issue_server(self, node_id: int) -> KeyPair:
@@ -356,7 +357,7 @@ class Authority:
     def issue_replica(self, node_id: int, fence: int) -> KeyPair:
         """Make a new key and certificate for a replica."""
         key, leaf = new_key(), profiles.replica_leaf(self.cluster_id, node_id, fence)
-        validity = self._validity(profiles.REPLICA_LIFE)
+        validity = self._validity(REPLICA_LIFE)
         certificate = profiles.sign_leaf(
             self._issuer, leaf, key.public_key(), serial=profiles.new_serial(), validity=validity
         )
@@ -400,7 +401,7 @@ class Authority:
 
     def _issue(self, leaf: profiles.Leaf) -> KeyPair:
         key = new_key()
-        validity = self._validity(profiles.SERVER_LIFE)
+        validity = self._validity(SERVER_LIFE)
         certificate = profiles.sign_leaf(
             self._issuer, leaf, key.public_key(), serial=profiles.new_serial(), validity=validity
         )

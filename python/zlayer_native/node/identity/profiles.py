@@ -18,7 +18,7 @@ import ipaddress
 import ssl
 from collections.abc import Iterable
 from dataclasses import dataclass
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime
 from functools import cached_property
 
 from cryptography import x509
@@ -27,16 +27,13 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from zlayer_native.errors import IdentityError
+from zlayer_native.model.certificates import CA_LIFE
 from zlayer_native.node.identity.names import join_name, member_uri, server_name
 from zlayer_native.node.identity.validity import Validity
 
 #: Begin of every CA's validity. A clock before it was never set; a CA that was made by a clock that
 #: was ahead is valid all the same once the clock is right.
 EPOCH = datetime(2025, 1, 1, tzinfo=UTC)
-CA_LIFE = timedelta(days=3652)
-SERVER_LIFE = timedelta(days=30)
-WORKER_LIFE = timedelta(hours=24)
-REPLICA_LIFE = timedelta(hours=1)
 
 #: Characters of the cluster id in the CA's subject, enough for people to tell clusters apart.
 _CLUSTER_CHARACTERS = 8

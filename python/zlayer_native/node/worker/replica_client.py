@@ -16,9 +16,9 @@ from zlayer_native.errors import ConfigError, IdentityError, NotGranted, WorkerR
 from zlayer_native.replicas.supplying.identities import IDENTITY_FILE, SERVERS_FILE, VARIABLE
 
 if TYPE_CHECKING:
-    from zlayer_native._bridge.coordination import LockLease
-    from zlayer_native._bridge.values import ValueWrite
+    from zlayer_native.model.coordination import LockLease
     from zlayer_native.model.generated.coordination import LockRequest
+    from zlayer_native.model.values import ValueWrite
 
 #: Seconds between two reads of the files. Chosen: far less than a call waits for a connection.
 _FOLLOW_SECS = 1.0

@@ -8,7 +8,6 @@ from typing import Any
 import pytest
 
 from tests.patience import PATIENCE
-from zlayer_native._bridge.coordination import LockLease
 from zlayer_native.client.coordination.election import campaign
 from zlayer_native.client.coordination.lock import Lock
 from zlayer_native.errors import (
@@ -21,6 +20,7 @@ from zlayer_native.errors import (
     Overloaded,
     ZLayerError,
 )
+from zlayer_native.model.coordination import LockLease
 
 
 class FakeCore:

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Any, cast
 
-from zlayer_native._bridge.coordination import Coordination
-from zlayer_native._bridge.values import ChangedValue, WatchPart
 from zlayer_native.client.coordination.kv import KV
 from zlayer_native.client.coordination.lifetime import NodeLifetime
+from zlayer_native.model.coordination import Coordination
+from zlayer_native.model.values import ChangedValue, WatchPart
 
 
 def _value(key: str, revision: int) -> ChangedValue:

@@ -8,7 +8,8 @@ from tests.unit.api.fake_core import FakeCore
 from tests.unit.cli.fake_state import node_view
 from zlayer_native import Node, NodeChanged, NodeEvent, NodeRemoved
 from zlayer_native._bridge.server import Server
-from zlayer_native.client.library.events import events_of_core, follow
+from zlayer_native.api.operations.feeds import events_of_core
+from zlayer_native.client.library.events import follow
 
 
 class Fleet(FakeCore):

@@ -16,7 +16,8 @@ from tests.unit.addresses import NAME, bad_address, resolve_name
 from tests.unit.cli.certificates import self_signed
 from tests.unit.core_views import server_view
 from zlayer_native._bridge.server import Server
-from zlayer_native.node.cluster.certificates import ShownCertificate, shown_certificates
+from zlayer_native.model.certificates import ShownCertificate
+from zlayer_native.node.cluster.certificates import shown_certificates
 from zlayer_native.node.cluster.core import CoreCluster
 from zlayer_native.node.identity.authority import Authority
 from zlayer_native.node.identity.server_certificates import ServerCertificates

@@ -20,8 +20,9 @@ from zlayer_native.node.cluster.replica_material import serve_replica_material
 from zlayer_native.node.cluster.self_session import is_removed, run_self_session, stop_replicas
 from zlayer_native.node.config import Config
 from zlayer_native.node.config.private_paths import private_paths
+from zlayer_native.node.config.service_settings import service_settings
 from zlayer_native.node.identity.server_certificates import ServerCertificates
-from zlayer_native.replicas.settings import ServiceSettings, runnable
+from zlayer_native.replicas.settings import runnable
 
 _STOP_SECS = 5.0
 
@@ -85,7 +86,7 @@ async def start_peer_node(
             works.append(announce_address(core, own))
         address = config.advertise or await own_address(config, node_id)
         services = runnable(
-            ServiceSettings.of(config.services, advertise=address, private=private_paths(config))
+            service_settings(config.services, advertise=address, private=private_paths(config))
         )
         if services is not None and not others:
             # There is no other node that could take over what runs here.

@@ -8,8 +8,8 @@ from collections.abc import Awaitable, Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
-from zlayer_native._bridge.values import KeyCondition, KeyWrite, StoredValue, WatchPart
 from zlayer_native.model.generated.coordination import LockRequest
+from zlayer_native.model.values import KeyCondition, KeyWrite, StoredValue, WatchPart
 
 #: Numbers for watches.
 watch_numbers = itertools.count(1)

@@ -1,0 +1,71 @@
+"""The core's feeds of events and of services, part after part."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections.abc import AsyncGenerator, Sequence
+
+from zlayer_native._bridge.server import Server
+from zlayer_native.client.library.events import NODE_EVENTS, EventsPart
+from zlayer_native.errors import PASSING
+from zlayer_native.model.generated.services import ServicesNews, TablePosition
+
+#: Events of one read.
+_PAGE = 500
+#: Longest wait for the next event, seconds; then the core is asked again.
+_WAIT_SECS = 60.0
+#: Seconds until the leader is asked again after none has answered.
+_RETRY_SECS = 0.2
+
+
+async def events_of_core(core: Server, after: int) -> AsyncGenerator[EventsPart]:
+    """Yield the events above the revision `after`, for as long as the core runs.
+
+    Raises:
+        CoreStopped: the core ended.
+    """
+    while True:
+        page = json.loads(core.events(after, _PAGE))
+        lost = max(0, page["first_kept"] - after - 1)
+        after += lost
+        items = [item for item in page["items"] if item["revision"] > after]
+        for item in items:
+            content = core.node(item["node_id"]) if item["kind"] in NODE_EVENTS else None
+            item["node"] = None if content is None else json.loads(content)
+        after = items[-1]["revision"] if items else after
+        if len(page["items"]) < _PAGE:  # The rest is of other projects.
+            after = max(after, page["revision"])
+        if items or lost:
+            yield {"items": items, "revision": after, "lost": lost}
+        while after >= page["revision"] and await core.wait_revision(after, _WAIT_SECS) <= after:
+            if core.failed.done():
+                raise core.failed.result()
+            if core.is_stopped:
+                return
+
+
+async def services_of_core(
+    core: Server, names: Sequence[str], *, all_projects: bool = False
+) -> AsyncGenerator[ServicesNews]:
+    """Yield the state of these services, or of all, for as long as the core runs.
+
+    With `all_projects`, also those of other projects that the core shows, by qualified names.
+
+    Raises:
+        CoreStopped: the core ended.
+    """
+    core = core if all_projects else core.within(core.project)
+    position: TablePosition = {"table": 0, "change": 0, "begin": 0}
+    while True:
+        try:
+            part = await core.admin_request(
+                {"service_watch": {"after": position, "names": [*names]}}
+            )
+        except PASSING:
+            await asyncio.sleep(_RETRY_SECS)
+            continue
+        position = part["position"]
+        seen = part["changes"]
+        part = {**part, "changes": [one for one in seen if not names or one["service"] in names]}
+        yield part

@@ -1,0 +1,31 @@
+"""From the block `services` to the settings with which a node runs replicas."""
+
+from __future__ import annotations
+
+from zlayer_native.node.config.document import ServicesConfig
+from zlayer_native.replicas.settings import CacheSettings, ServiceSettings
+
+
+def service_settings(
+    config: ServicesConfig, *, advertise: str | None = None, private: tuple[str, ...] = ()
+) -> ServiceSettings | None:
+    """Return the settings that a configuration stands for; None if nothing is to run here."""
+    if not config.enabled:
+        return None
+    first, _, last = config.ports.partition("-")
+    cache = CacheSettings(
+        unpacked_bytes=config.max_unpacked_size,
+        unpacked_files=config.max_unpacked_files,
+        size_bytes=config.cache_size,
+        images_bytes=config.image_cache_size,
+        kept_bytes=config.kept_files_size,
+    )
+    return ServiceSettings(
+        ports=(int(first), int(last)),
+        stop_secs=config.stop_timeout,
+        cache=cache,
+        user=config.user,
+        refuse=config.refuse,
+        private=private,
+        advertise=advertise,
+    )
