@@ -81,3 +81,34 @@ def test_a_long_election_timeout_spares_a_stalled_leader_and_not_a_killed_one(
             )
         leader.process.close()
         assert running.leader(among=others, within=timeout / 2).status()["term"] > term
+
+
+def test_a_leader_that_resumes_its_term_still_knows_the_replicas(tmp_path: Path) -> None:
+    """Followers that were stalled have seen no change, and so do not repeat their reports."""
+    with servers(tmp_path, election_timeout=2) as running:
+        leader = running.leader()
+        followers = running.others(leader)
+        running.start_worker("w", running.token(), followers[:1])
+        service = {"exec": ["sleep", "600"], "update": {"healthy_for": "0s"}}
+        assert leader.client.put("/api/v1/services/web", json=service).is_success
+
+        def is_healthy() -> bool:
+            replicas = leader.client.get("/api/v1/services/web").json().get("replicas", ())
+            return [one["state"] for one in replicas] == ["healthy"]
+
+        eventually(is_healthy, within=PATIENCE, what="the replica is healthy")
+        leader = running.leader()
+        logged = len(leader.process.text())
+        for follower in running.others(leader):
+            follower.process.signal(signal.SIGSTOP)
+        try:
+            eventually(
+                lambda: "no longer the leader" in leader.process.text()[logged:],
+                within=PATIENCE,
+                what="the leader steps down",
+            )
+            time.sleep(1)  # Its scheduler notices that within half a second.
+        finally:
+            for follower in running.others(leader):
+                follower.process.signal(signal.SIGCONT)
+        eventually(is_healthy, within=PATIENCE, what="the replica is known to be healthy again")

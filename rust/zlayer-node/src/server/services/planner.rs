@@ -103,9 +103,12 @@ impl SharedPlanner {
         work(&mut leading.planner)
     }
 
-    /// Forget everything: another server leads.
-    pub(crate) fn end(&self) {
-        *self.lock() = None;
+    /// Forget everything, unless the leadership is of `open_term`, in which this server may lead again.
+    ///
+    /// A leader that has missed its quorum for a while resumes without an election. Followers that have not noticed do not
+    /// repeat the reports of their workers.
+    pub(crate) fn end(&self, open_term: Option<u64>) {
+        self.lock().take_if(|leading| Some(leading.leader.term) != open_term);
     }
 
     /// Take over again what is placed: somebody else has changed it.

@@ -54,7 +54,8 @@ impl Scheduler {
         loop {
             trim_after_removals(services, &mut peaks);
             let now = services.common.clock.now();
-            let wait = services.planner.next_look().map(|at| Duration::from_millis(at.since(now)));
+            let due = leader(services).and_then(|_| services.planner.next_look());
+            let wait = due.map(|at| Duration::from_millis(at.since(now)));
             let idle = services.common.checks.next(IDLE_INTERVAL);
             let next = wait.map_or(idle, |wait| idle.min(Instant::now() + wait.min(IDLE_INTERVAL)));
             tokio::select! {
@@ -64,7 +65,9 @@ impl Scheduler {
                 () = sleep_until(next) => {}
             }
             let Some(leader) = leader(services) else {
-                services.planner.end();
+                let has_vote = services.sessions.mode.has_common_log();
+                let term = services.leadership.borrow().term;
+                services.planner.end(has_vote.then_some(term));
                 continue;
             };
             let passed = plan(services, move |services| {
