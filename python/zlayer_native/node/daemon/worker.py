@@ -4,11 +4,15 @@ from __future__ import annotations
 
 import asyncio
 import threading
-from collections.abc import Sequence
-from operator import attrgetter
-from typing import TYPE_CHECKING
+from collections.abc import Mapping, Sequence
+from functools import partial
+from typing import TYPE_CHECKING, Any
 
-from zlayer_native.node.daemon.worker_config import WorkerConfig, read_in_subprocess
+from zlayer_native.node.daemon.worker_config import (
+    WorkerConfig,
+    read_in_subprocess,
+    reread_in_subprocess,
+)
 
 if TYPE_CHECKING:
     from zlayer_native.node.daemon.live_config import LiveConfig
@@ -24,17 +28,15 @@ def run_worker(arguments: Sequence[str]) -> None:
     Args:
         arguments: the words after `zlayerd worker`.
     """
-    config = read_in_subprocess(arguments, is_start=True)
+    config = read_in_subprocess(arguments)
     # Not before: `--help` needs none of it.
     from zlayer_native.node.daemon.live_config import LiveConfig
 
-    def read() -> WorkerConfig:
-        return read_in_subprocess(arguments, is_start=False)
-
-    _run(config, LiveConfig(config, config.file, read, attrgetter("values")))
+    reread = partial(reread_in_subprocess, arguments)
+    _run(config, LiveConfig(config.values, config.file, reread, dict))
 
 
-def _run(config: WorkerConfig, live: LiveConfig[WorkerConfig]) -> None:
+def _run(config: WorkerConfig, live: LiveConfig[Mapping[str, Any]]) -> None:
     from zlayer_native.node.daemon import logs, loop, notify
     from zlayer_native.node.identity.hardening import forbid_core_dumps
     from zlayer_native.node.worker.agent import Agent

@@ -16,6 +16,7 @@ import traceback
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
+from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any, NoReturn
 
 from zlayer_native.errors import ConfigError, IdentityError, NotSupported, ZLayerError
@@ -59,21 +60,28 @@ class WorkerConfig:
     values: Mapping[str, Any]
 
 
-def read_in_subprocess(arguments: Sequence[str], *, is_start: bool) -> WorkerConfig:
+def read_in_subprocess(arguments: Sequence[str]) -> WorkerConfig:
     """Return what the words after `zlayerd worker` stand for; advice goes to standard error.
 
     The subprocess has this one's standard input and open pipes: a configuration or a token may come
     through them. `--help` and wrong usage end this process as they end that one.
-
-    Args:
-        arguments: the words.
-        is_start: whether a token that comes through a pipe is read, if one is needed.
 
     Raises:
         ConfigError: with a line for each problem.
         NotSupported: the mode has no workers, or the role is a server's.
         ZLayerError: as `TokenSource.read`; or the subprocess gave no answer.
     """
+    config: WorkerConfig = _ask(arguments, is_start=True)
+    return config
+
+
+def reread_in_subprocess(arguments: Sequence[str]) -> Mapping[str, Any]:
+    """Return the values by key for a reload. Raises as `read_in_subprocess`, but reads no token."""
+    values: Mapping[str, Any] = _ask(arguments, is_start=False).values
+    return values
+
+
+def _ask(arguments: Sequence[str], *, is_start: bool) -> Any:
     paths = [os.path.abspath(path) for path in sys.path]  # noqa: PTH100 - "" is a path too
     answers, writer = os.pipe()
     os.set_inheritable(writer, True)
@@ -100,7 +108,7 @@ def read_in_subprocess(arguments: Sequence[str], *, is_start: bool) -> WorkerCon
         child.wait()
         raise
     if content:
-        answer: WorkerConfig | Exception = pickle.loads(content)  # noqa: S301 - written by `main`
+        answer = pickle.loads(content)  # noqa: S301 - written by `main`
         if isinstance(answer, Exception):
             raise answer
         return answer
@@ -121,7 +129,7 @@ def main() -> NoReturn:
         options = parse_options(arguments)
         output.write(_PARSED)
         output.flush()
-        answer: WorkerConfig | Exception
+        answer: WorkerConfig | SimpleNamespace | Exception
         try:
             answer = _read(options, is_start=is_start == "1")
         except Exception as error:
@@ -133,7 +141,7 @@ def main() -> NoReturn:
     sys.exit(0)
 
 
-def _read(options: Namespace, *, is_start: bool) -> WorkerConfig:
+def _read(options: Namespace, *, is_start: bool) -> WorkerConfig | SimpleNamespace:
     from zlayer_native.node.config.display.plain import to_values
     from zlayer_native.node.daemon.settings import resolved
     from zlayer_native.node.identity.store import IdentityStore
@@ -151,12 +159,13 @@ def _read(options: Namespace, *, is_start: bool) -> WorkerConfig:
     file = Path(options.config) if options.config else None
     config = resolved(file, flags, options.settings, implied=WORKER_DEFAULTS).config
     settings = settings_of(config)
-    identity = None
-    if is_start:
-        settings = _with_piped_token(settings)
-        # What is wrong with it is said by the worker, which has the folder for itself.
-        with files.judged_as_after_start(), contextlib.suppress(IdentityError):
-            identity = IdentityStore(settings.identity_dir).peek()
+    if not is_start:
+        # Plain data: the daemon may be of an earlier release, which lacks today's classes.
+        return SimpleNamespace(values=to_values(config))
+    settings, identity = _with_piped_token(settings), None
+    # What is wrong with it is said by the worker, which has the folder for itself.
+    with files.judged_as_after_start(), contextlib.suppress(IdentityError):
+        identity = IdentityStore(settings.identity_dir).peek()
     return WorkerConfig(settings=settings, identity=identity, file=file, values=to_values(config))
 
 
