@@ -8,47 +8,89 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import signal
+import socket
 import sys
 import threading
 from collections.abc import AsyncGenerator, Awaitable, Coroutine, Generator, Iterator
 from types import FrameType
 from typing import Any, TypeVar
 
-from zlayer_native.client.http.backend import HttpBackend
 from zlayer_native.client.http.client import Api
+from zlayer_native.client.remote.backend import RemoteBackend
 from zlayer_native.model.text import text
 
 _T = TypeVar("_T")
 
+#: The signals that ask a verb to end. Windows has no SIGHUP.
+_ENDING = [
+    getattr(signal, name) for name in ("SIGINT", "SIGTERM", "SIGHUP") if hasattr(signal, name)
+]
 
-def backend_of(api: Api) -> HttpBackend:
+
+def backend_of(api: Api) -> RemoteBackend:
     """Return a backend that says on standard error when the servers are away."""
-    return HttpBackend(api, text.note)
+    return RemoteBackend(api, text.note, translates=False)
+
+
+class _Loop(asyncio.SelectorEventLoop):
+    """An event loop that wakes up when a byte is written to `alarm`.
+
+    Python runs a signal's handler between two instructions of the main thread. Without this, a
+    signal that comes just before the loop waits, or goes to another thread, would not be handled
+    until that wait has ended.
+    """
+
+    def __init__(self) -> None:
+        super().__init__()
+        self._woken, self.alarm = socket.socketpair()
+        self.alarm.setblocking(False)
+        self.add_reader(self._woken, self._woken.recv, 4096)
+
+    def close(self) -> None:
+        super().close()
+        self._woken.close()
+        self.alarm.close()
 
 
 @contextlib.contextmanager
-def _loop() -> Iterator[asyncio.AbstractEventLoop]:
-    with contextlib.closing(asyncio.new_event_loop()) as loop:
+def _loop() -> Iterator[_Loop]:
+    with contextlib.closing(_Loop()) as loop:
         loop.set_exception_handler(lambda *_: None)  # An interrupt leaves errors that nobody takes.
         try:
             yield loop
         finally:
             _end_tasks(loop, sys.exception())
-            loop.run_until_complete(loop.shutdown_asyncgens())
+            _run(loop, loop.shutdown_asyncgens())
 
 
-def _end_tasks(loop: asyncio.AbstractEventLoop, cause: BaseException | None) -> None:
+def _is_main_thread() -> bool:
+    return threading.current_thread() is threading.main_thread()
+
+
+def _run(loop: _Loop, work: Awaitable[_T]) -> _T:
+    """Run the loop until the work ends; a signal wakes it. Verbs nest loops, so this is per run."""
+    if not _is_main_thread():
+        return loop.run_until_complete(work)
+    before = -1
+    try:
+        before = signal.set_wakeup_fd(loop.alarm.fileno(), warn_on_full_buffer=False)
+        return loop.run_until_complete(work)
+    finally:
+        signal.set_wakeup_fd(before)
+
+
+def _end_tasks(loop: _Loop, cause: BaseException | None) -> None:
     for task in (tasks := asyncio.all_tasks(loop)):
         task.cancel()
     while not all(task.done() for task in tasks):
         try:
-            loop.run_until_complete(asyncio.wait(tasks))
+            _run(loop, asyncio.wait(tasks))
         except KeyboardInterrupt as interrupt:
             if interrupt is not cause:  # That one stops the loop again in each task that it passes.
                 raise
 
 
-def _step(loop: asyncio.AbstractEventLoop, work: Awaitable[_T]) -> _T:
+def _step(loop: _Loop, work: Awaitable[_T]) -> _T:
     """Run the loop until the work ends. The first interrupt cancels it, and is raised afterwards.
 
     Raised inside the loop, an interrupt can drop the callback that wakes a task, which then never
@@ -58,9 +100,8 @@ def _step(loop: asyncio.AbstractEventLoop, work: Awaitable[_T]) -> _T:
     interrupts: list[KeyboardInterrupt] = []
     handlers = {
         number: handler
-        for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
-        if callable(handler := signal.getsignal(number))
-        and threading.current_thread() is threading.main_thread()
+        for number in _ENDING
+        if callable(handler := signal.getsignal(number)) and _is_main_thread()
     }
 
     def defer(number: int, frame: FrameType | None) -> None:
@@ -85,7 +126,7 @@ def _step(loop: asyncio.AbstractEventLoop, work: Awaitable[_T]) -> _T:
     try:
         for number in handlers:
             signal.signal(number, defer)
-        return loop.run_until_complete(run())
+        return _run(loop, run())
     finally:
         for number, handler in handlers.items():
             signal.signal(number, handler)

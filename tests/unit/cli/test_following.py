@@ -4,9 +4,11 @@ import asyncio
 import itertools
 import signal
 import sys
+import threading
 
 import pytest
 
+from tests.patience import PATIENCE
 from zlayer_native.cli.following import complete, each
 from zlayer_native.cli.verbs.inside.signals import Signals
 
@@ -76,3 +78,30 @@ def test_a_second_ctrl_c_does_not_wait_for_work_that_blocks():
     finally:
         signal.signal(signal.SIGINT, before)
     assert reached == [1]
+
+
+def test_a_signal_that_does_not_interrupt_the_wait_still_wakes_the_loop():
+    """One that goes to another thread stands for one that comes just before the wait."""
+    is_late = []
+
+    def signal_this_thread():
+        main = threading.main_thread().ident
+        while sys._current_frames()[main].f_code.co_name != "select":
+            threading.Event().wait(0.01)
+        signal.pthread_kill(threading.get_ident(), signal.SIGTERM)
+
+    async def waits():
+        thread.start()
+        began = asyncio.get_running_loop().time()
+        try:
+            await asyncio.sleep(PATIENCE)
+        finally:
+            is_late.append(asyncio.get_running_loop().time() - began >= PATIENCE)
+
+    thread, signals = threading.Thread(target=signal_this_thread), Signals()
+    signals.release()
+    with pytest.raises(SystemExit), signals.handled():
+        complete(waits())
+    thread.join()
+    assert is_late == [False]
+    assert signal.set_wakeup_fd(-1) == -1

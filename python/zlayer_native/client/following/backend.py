@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, BinaryIO, Literal, Protocol, TypeAlias, TypeVar
 
@@ -54,18 +53,6 @@ class Backend(Protocol):
 
     def note(self, text: str) -> None:
         """Tell a person who waits, for example that the servers are away."""
-
-
-async def pause(seconds: float) -> None:
-    """Sleep, also for a backend that runs without an event loop."""
-    import asyncio
-
-    try:
-        asyncio.get_running_loop()
-    except RuntimeError:
-        time.sleep(seconds)  # noqa: ASYNC251 - nothing else runs
-    else:
-        await asyncio.sleep(seconds)
 
 
 def is_passing(error: ZLayerError) -> bool:

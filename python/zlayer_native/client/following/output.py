@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from zlayer_native.client.following.backend import RETRY_SECS, Backend, Kind, Trouble, pause
+from zlayer_native.client.following.backend import RETRY_SECS, Backend, Kind, Trouble
 from zlayer_native.errors import ZLayerError
+from zlayer_native.system.supervision import start
 
 if TYPE_CHECKING:
     from zlayer_native.model.output.lines import Output
@@ -60,16 +62,13 @@ async def _parts(
             if is_unknown or not (follow or (has_begun and not trouble.text)):
                 raise
             trouble.take(error)
-            await pause(RETRY_SECS)
+            await asyncio.sleep(RETRY_SECS)
 
 
 async def merged(
     flows: Sequence[AsyncGenerator[_T]],
 ) -> AsyncGenerator[tuple[int, _T | ZLayerError]]:
     """Yield the items of several flows as they come, and the error that ends one, by its index."""
-    import asyncio  # `zlayerd run` starts without it.
-
-    from zlayer_native.system.supervision import start
 
     async def step(flow: AsyncGenerator[_T]) -> _T | ZLayerError | None:
         try:

@@ -7,6 +7,7 @@ from typing import Any, Protocol, TypeAlias
 
 from zlayer_native.errors import ZLayerError
 from zlayer_native.system.log import get_logger
+from zlayer_native.system.threads import in_thread
 
 #: Takes a `note` for people, or the bytes `done` with the `whole`, which is an estimate or None.
 Tell: TypeAlias = Callable[[Mapping[str, Any]], Awaitable[None]]
@@ -82,22 +83,7 @@ async def move_off(
 
 async def read_chunks(read: Callable[[int], bytes]) -> AsyncIterator[bytes]:
     """Yield what a file has. It is read in a thread that nobody waits for: a pipe may never end."""
-    import asyncio
-    import threading
-    from concurrent.futures import Future
-
-    def run(result: Future[bytes]) -> None:
-        try:
-            result.set_result(read(512 << 10))
-        except Exception as error:
-            result.set_exception(error)
-
-    while True:
-        result: Future[bytes] = Future()
-        result.set_running_or_notify_cancel()
-        threading.Thread(target=run, args=(result,), name="zlayer-read", daemon=True).start()
-        if not (chunk := await asyncio.wrap_future(result)):
-            return
+    while chunk := await in_thread(lambda: read(512 << 10)):
         yield chunk
 
 

@@ -1,22 +1,23 @@
-"""The `Backend` over HTTP. It raises `ApiError`."""
+"""The requests and WebSockets of the backend over HTTP; `RemoteBackend` has the changes."""
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import copy
-import threading
 from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, BinaryIO, Self, TypeVar
 
-from zlayer_native.client.following.backend import RETRY_SECS, Document, Kind, is_passing, pause
+from zlayer_native.client.following.backend import RETRY_SECS, Document, Kind, is_passing
 from zlayer_native.client.http.client import Api, Query
 from zlayer_native.client.http.connection import TIMEOUT_SECS
 from zlayer_native.client.http.paths import ARTIFACTS, NODES, SERVICES, workload_path
 from zlayer_native.errors import ApiError, Unreachable
 from zlayer_native.model.jobs import runs
+from zlayer_native.system.threads import in_thread
 
 if TYPE_CHECKING:
-    from zlayer_native.client.http.socket_base import SocketBase
+    from zlayer_native.client.http.socket import Socket
 
 #: Seconds between two reads of a service's output where there is no WebSocket.
 POLL_SECS = 0.5
@@ -51,7 +52,7 @@ class HttpBackend:
     async def call(self, request: Callable[..., _T], *arguments: Any, **options: Any) -> _T:
         """Make a request."""
         with self.errors():
-            return await self._blocking(lambda: request(*arguments, **options))
+            return await in_thread(lambda: request(*arguments, **options))
 
     async def get(self, path: str, **query: Any) -> Document:
         """Get a document. The API's own timeout may be that of a change, which is long."""
@@ -87,13 +88,13 @@ class HttpBackend:
     async def note_fetched(self, name: str, run: int) -> None:  # noqa: D102 - see Backend
         await self.call(self.api.post, f"{workload_path('jobs', name)}/fetched", {"run": run})
 
-    async def open_stream(self, node_id: int, kind: str, replica: str) -> SocketBase:  # noqa: D102 - see Backend
+    async def open_stream(self, node_id: int, kind: str, replica: str) -> Socket:  # noqa: D102 - see Backend
         with self.errors():
             return await self._open(
                 f"/api/v1/streams/{kind}", {"node": node_id, "replica": replica}
             )
 
-    async def open_socket(self, path: str, query: Mapping[str, Any]) -> SocketBase:
+    async def open_socket(self, path: str, query: Mapping[str, Any]) -> Socket:
         """Open a WebSocket."""
         return await self._open(path, query)
 
@@ -115,9 +116,9 @@ class HttpBackend:
                     if not is_lasting:
                         break
                     if kind == "jobs" and not part["more"]:
-                        await pause(runs.pause(part["run"]))
+                        await asyncio.sleep(runs.pause(part["run"]))
                     elif kind == "services" and not part["items"]:
-                        await pause(POLL_SECS)
+                        await asyncio.sleep(POLL_SECS)
             with socket:
                 while True:
                     yield await socket.receive_part()
@@ -153,15 +154,15 @@ class HttpBackend:
                 except ApiError as error:
                     if not is_passing(error):
                         raise
-                    await pause(RETRY_SECS)
+                    await asyncio.sleep(RETRY_SECS)
 
-    async def _open(self, path: str, query: Mapping[str, Any]) -> SocketBase:
+    async def _open(self, path: str, query: Mapping[str, Any]) -> Socket:
         self.check()
         with contextlib.suppress(OSError):
             await (socket := self._socket(path, query_of(query))).connect()
             return socket
         # A request goes on to a server that answers, or says why none does.
-        await self._blocking(self.api.is_ready)
+        await in_thread(self.api.is_ready)
         try:
             await (socket := self._socket(path, query_of(query))).connect()
             return socket
@@ -169,24 +170,7 @@ class HttpBackend:
             why = f"can't open a WebSocket to {self.api.url}: {error or 'no answer'}"
             raise Unreachable(why, code="stream_broken") from None
 
-    def _socket(self, path: str, query: Query) -> SocketBase:
-        from zlayer_native.client.http.socket import Socket
+    def _socket(self, path: str, query: Query) -> Socket:
+        from zlayer_native.client.http.socket import Socket  # Most verbs open none.
 
         return Socket(self.api, path, query)
-
-    async def _blocking(self, request: Callable[[], _T]) -> _T:
-        """Make a request in a thread, which nobody waits for once the caller is cancelled."""
-        import asyncio
-        from concurrent.futures import Future
-
-        result: Future[_T] = Future()
-
-        def run() -> None:
-            try:
-                result.set_result(request())
-            except Exception as error:
-                result.set_exception(error)
-
-        result.set_running_or_notify_cancel()
-        threading.Thread(target=run, name="zlayer-request", daemon=True).start()
-        return await asyncio.wrap_future(result)

@@ -40,20 +40,30 @@ class Dialler:
         #: Dialled first, so that a command stays with one server while that answers.
         self._last_ip = ""
 
+    @property
+    def has_http_proxy(self) -> bool:
+        """Whether connections are tunnelled through an HTTP or HTTPS proxy."""
+        return bool(self.proxy and self.proxy.startswith("http"))
+
     def dial(self, timeout: float) -> socket.socket:
         """Return a new connection; raises `OSError`."""
-        if self.proxy and self.proxy.startswith("http"):
-            return cast("socket.socket", self._tunnel(urlsplit(self.proxy), timeout))
+        if self.has_http_proxy:
+            return cast("socket.socket", self._tunnel(urlsplit(self.proxy or ""), timeout))
+        plain = self.dial_plain(timeout)
+        if self.tls is None:
+            return plain
+        with plain:
+            return self.tls.wrap_socket(plain, server_hostname=self.host.encode())
+
+    def dial_plain(self, timeout: float) -> socket.socket:
+        """Do what `dial` does, but leave TLS to the caller. It is not for an HTTP proxy."""
         if self.proxy:
             plain: socket.socket = self._over_socks(urlsplit(self.proxy), timeout)
         else:
             host: Any = self._choose(timeout).encode()  # As text, it would load the codec of IDNA.
             plain = socket.create_connection((host, self.port), timeout)
         plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        if self.tls is None:
-            return plain
-        with plain:
-            return self.tls.wrap_socket(plain, server_hostname=self.host.encode())
+        return plain
 
     def _choose(self, timeout: float) -> str:
         """Return the address of the host that answers first."""

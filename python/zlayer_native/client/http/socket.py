@@ -1,16 +1,27 @@
-"""The caller's end of a WebSocket of the API, on an event loop."""
-
-# ruff: noqa: D102 - see SocketBase
+"""The caller's end of a WebSocket of the API."""
 
 from __future__ import annotations
 
 import contextlib
+import json
+from typing import Any
+from urllib.parse import urlencode
 
 from websockets.asyncio.client import connect
-from websockets.exceptions import WebSocketException
+from websockets.exceptions import InvalidStatus, WebSocketException
 
-from zlayer_native.client.http.socket_base import MESSAGE_BYTES_MAX, SILENCE_SECS, SocketBase
+from zlayer_native.client.following.backend import is_passing
+from zlayer_native.client.http.client import Api, Query
+from zlayer_native.client.http.compat import OlderServer
+from zlayer_native.errors import ApiError, Unreachable, ZLayerError
+from zlayer_native.model.streams.stream import Stream
+from zlayer_native.system.threads import in_thread
 from zlayer_native.system.time_limits import time_limit
+
+#: Seconds that a server may be silent: it says something every five.
+SILENCE_SECS = 30.0
+#: Bytes of a message. A part of the output stays below half of this.
+MESSAGE_BYTES_MAX = 32 << 20
 
 
 class _Connect(connect):
@@ -18,34 +29,85 @@ class _Connect(connect):
         return exc  # The secret goes to no other server.
 
 
-class Socket(SocketBase):
-    """A WebSocket."""
+class Socket(Stream):
+    """A WebSocket at the server that is called now.
+
+    After an error that may pass, the API turns to the next server.
+    """
+
+    def __init__(self, api: Api, path: str, query: Query) -> None:
+        self._api, self._way = api, api.way_to()
+        base = self._way.address.url.removeprefix("http")
+        query = {**api.project_query, **query}
+        self._url = f"ws{base}{path}?{urlencode(query, doseq=True)}"
+        self._open_secs = min(api.timeout, SILENCE_SECS)
+        self._ending: ZLayerError | None = None
 
     async def connect(self) -> None:
-        try:
-            self._connection = await _Connect(
-                self._url,
-                additional_headers=self._way.headers,
-                ssl=self._way.dialler.tls,
-                proxy=self._way.dialler.proxy,
-                compression=None,
-                open_timeout=self._open_secs,
-                ping_interval=None,
-                max_size=MESSAGE_BYTES_MAX,
-                max_queue=1,
-            )
-        except WebSocketException as error:
-            raise self._not_opened(error) from None
+        """Open it.
 
-    async def send_frame(self, frame: bytes) -> None:
+        Raises:
+            OSError: there is no connection.
+            ApiError: it was refused.
+        """
+        dialler = self._way.dialler
+        route: dict[str, Any] = {"proxy": dialler.proxy}
+        with contextlib.ExitStack() as unless_open:
+            if not dialler.has_http_proxy:
+                # As a request does: to the address of the host that answers, or through SOCKS.
+                plain = await in_thread(
+                    lambda: dialler.dial_plain(self._open_secs), lambda late: late.close()
+                )
+                route = {"sock": unless_open.enter_context(plain)}
+            try:
+                self._connection = await _Connect(
+                    self._url,
+                    additional_headers=self._way.headers,
+                    ssl=dialler.tls,
+                    compression=None,
+                    open_timeout=self._open_secs,
+                    ping_interval=None,
+                    max_size=MESSAGE_BYTES_MAX,
+                    max_queue=1,
+                    **route,
+                )
+            except WebSocketException as error:
+                raise self._not_opened(error) from None
+            unless_open.pop_all()
+
+    async def send_frame(self, frame: bytes) -> None:  # noqa: D102 - see Stream
         try:
             await self._connection.send(frame)
         except WebSocketException:
             raise self._broken() from None
 
-    def close(self) -> None:
+    async def receive_frame(self) -> bytes:  # noqa: D102 - see Stream
+        if not isinstance(message := await self._receive(), bytes):
+            raise ApiError("the server has sent text in place of data", code="not_our_api")
+        return message
+
+    async def receive_part(self) -> Any:
+        """Wait for the next document. Items that have a `size` get their bytes as `raw`."""
+        part = await self._receive()
+        if sized := [item for item in part.get("items", ()) if "size" in item]:
+            data, at = memoryview(await self.receive_frame()), 0
+            for item in sized:
+                item["raw"] = data[at : (at := at + item.pop("size"))]
+        return part
+
+    def close(self) -> None:  # noqa: D102 - see Stream
         with contextlib.suppress(RuntimeError):  # It has ended with its event loop.
             self._connection.transport.abort()
+
+    def end(self, error: ZLayerError) -> None:
+        """Close it under its users, who get this error."""
+        self._ending = error
+        self.close()
+
+    async def _receive(self) -> Any:
+        while not (message := self._decoded(await self._next_message())):
+            pass
+        return message
 
     async def _next_message(self) -> str | bytes:
         # Twice, since the first time may have passed while this process was suspended.
@@ -58,3 +120,29 @@ class Socket(SocketBase):
             except WebSocketException:
                 break
         raise self._broken()
+
+    def _decoded(self, message: str | bytes) -> Any:
+        found = json.loads(message) if isinstance(message, str) else message
+        if isinstance(found, dict) and (problem := found.get("end")):
+            raise self._problem(problem["status"], json.dumps(problem).encode())
+        return found
+
+    def _not_opened(self, cause: Exception) -> Exception:
+        """Return the error for a handshake that has failed."""
+        if not isinstance(cause, InvalidStatus):
+            return OSError(str(cause))
+        error = self._problem(cause.response.status_code, bytes(cause.response.body))
+        if error.code == "not_our_api" and not is_passing(error):
+            return OlderServer("WebSockets, or a proxy in front of it does not pass them on")
+        return error
+
+    def _problem(self, status: int, content: bytes) -> ApiError:
+        if is_passing(error := self._api.problem(status, content)):
+            self._api.use_next_server(self._way.address)
+        return error
+
+    def _broken(self) -> ZLayerError:
+        if self._ending is not None:
+            return self._ending
+        self._api.use_next_server(address := self._way.address)
+        return Unreachable(f"the connection to {address.url} broke", code="stream_broken")

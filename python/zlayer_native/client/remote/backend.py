@@ -1,4 +1,4 @@
-"""The library's way to a cluster over HTTP."""
+"""The way to a cluster over HTTP, for the command line and for `connect`."""
 
 # ruff: noqa: D102 - see ClusterBackend
 
@@ -9,7 +9,7 @@ import contextlib
 import os
 import time
 import weakref
-from collections.abc import AsyncGenerator, Iterator, Mapping, Sequence
+from collections.abc import AsyncGenerator, Callable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
 from zlayer_native import errors
@@ -18,15 +18,15 @@ from zlayer_native.client.http import artifacts
 from zlayer_native.client.http.backend import HttpBackend, query_of
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.event_stream import EVENTS
-from zlayer_native.client.http.paths import ARTIFACTS, NODES, SECRETS, secret_path, workload_path
+from zlayer_native.client.http.paths import NODES, SECRETS, secret_path, workload_path
 from zlayer_native.client.http.volumes import HttpVolumes
 from zlayer_native.model.scalars.labels import NAME_EXPECTED, is_name
 from zlayer_native.system.process_bound import check_process
 
 if TYPE_CHECKING:
-    from zlayer_native.client.http.socket_base import SocketBase
+    from zlayer_native.client.http.socket import Socket
     from zlayer_native.model.generated.spec import VersionNote
-    from zlayer_native.model.packing.packing import Packed
+    from zlayer_native.model.packing.packing import Contents, Packed
     from zlayer_native.model.workload.workload import Workload
 
 _FRESH = {"consistency": "linearizable"}
@@ -56,16 +56,23 @@ def _translated(error: errors.ApiError) -> errors.ZLayerError:
 
 
 class RemoteBackend(HttpBackend):
-    """A `ClusterBackend`."""
+    """A `ClusterBackend`.
 
-    #: Whether a changed job may cancel the queued runs of other owners.
-    _force = False
+    Args:
+        api: the API.
+        note: is told when the servers are away, and back.
+        translates: raise the errors that a `Cluster` would. The command line wants the API's own,
+            which have its hints and decide its exit codes.
+    """
 
-    def __init__(self, api: Api) -> None:
-        super().__init__(api)
+    def __init__(
+        self, api: Api, note: Callable[[str], None] = lambda _: None, *, translates: bool = True
+    ) -> None:
+        super().__init__(api, note)
+        self._translates = translates
         self.state = "open"
         self._process = os.getpid()
-        self._sockets: weakref.WeakSet[SocketBase] = weakref.WeakSet()
+        self._sockets: weakref.WeakSet[Socket] = weakref.WeakSet()
 
     def close(self) -> None:
         """Close the connections. Calls raise `Closed`, also those that wait on a WebSocket."""
@@ -86,6 +93,8 @@ class RemoteBackend(HttpBackend):
         try:
             yield
         except errors.ApiError as error:
+            if not self._translates:
+                raise
             self._check_meanwhile()
             if (translated := _translated(error)) is not error:
                 raise translated from None
@@ -97,7 +106,7 @@ class RemoteBackend(HttpBackend):
         if self.state != "open":
             raise errors.Closed(is_meanwhile=True) from None
 
-    async def _open(self, path: str, query: Mapping[str, Any]) -> SocketBase:
+    async def _open(self, path: str, query: Mapping[str, Any]) -> Socket:
         socket = await super()._open(path, query)
         if self.state != "open":
             socket.close()
@@ -127,7 +136,7 @@ class RemoteBackend(HttpBackend):
             {
                 "dry_run": dry_run,
                 "if_revision": if_revision,
-                "force": (force or self._force) and declared.noun == "job",
+                "force": force and declared.noun == "job",
                 **(note or {}),
             }
         )
@@ -145,14 +154,13 @@ class RemoteBackend(HttpBackend):
                 self.api.post, f"{workload_path(kind, name)}/{verb}", given, query
             )
 
-    async def admit(self, size: int) -> None:
-        from zlayer_native.model.packing.packing import NO_SHA256
+    async def admit(self, contents: Contents) -> None:
+        await self.call(artifacts.admit, self.api, contents)
 
-        with contextlib.suppress(*errors.PASSING):  # The upload tries other servers.
-            await self.call(self.api.post, f"{ARTIFACTS}/{NO_SHA256}/offer", {"size": size})
-
-    async def store(self, packed: Packed) -> None:
-        await self.call(artifacts.upload, self.api, packed, lambda _: None)
+    async def store(
+        self, packed: Packed, on_progress: Callable[[int], None] = lambda _: None
+    ) -> bool:
+        return await self.call(artifacts.upload, self.api, packed, on_progress)
 
     async def queue(self, **query: Any) -> Any:
         return await self.get("/api/v1/queue", **query)

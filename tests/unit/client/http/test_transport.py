@@ -1,7 +1,8 @@
-"""Requests and blocking WebSockets: kept connections, TLS, and each kind of proxy."""
+"""Requests and WebSockets: kept connections, TLS, and each kind of proxy."""
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import random
 import select
@@ -21,11 +22,9 @@ from tests.patience import PATIENCE
 from tests.unit.addresses import NAME
 from tests.unit.cli.scripted import said, scripted
 from tests.unit.client.http.test_next_address import https
-from zlayer_native.client.http import blocking_socket
-from zlayer_native.client.http.blocking_backend import result_of
-from zlayer_native.client.http.blocking_socket import BlockingSocket
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.connection import Remote
+from zlayer_native.client.http.socket import Socket
 from zlayer_native.errors import Unreachable
 
 
@@ -82,6 +81,24 @@ class Echo(socketserver.BaseRequestHandler):
                 self.request.sendall(b"".join(protocol.data_to_send()))
 
 
+def echoed(api: Api, frames: list[bytes]) -> list[bytes]:
+    """Sends all frames without waiting for any to come back, and returns what does."""
+
+    async def send(own: Socket) -> None:
+        for frame in frames:
+            await own.send_frame(frame)
+
+    async def exchange() -> list[bytes]:
+        await (own := Socket(api, "/", {})).connect()
+        with own:
+            sending = asyncio.create_task(send(own))
+            received = [await own.receive_frame() for _ in frames]
+            await sending
+        return received
+
+    return asyncio.run(exchange())
+
+
 @pytest.mark.parametrize("scheme", ["http", "https", "socks5"])
 def test_through_a_proxy(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, scheme: str) -> None:
     (tmp_path / "proxy").mkdir()
@@ -109,11 +126,8 @@ def test_through_a_proxy(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, scheme
     assert (b"a@b" if scheme == "socks5" else b"Basic YWRhOmFAYg==") in asked[-1]
     assert b"zlat_" not in asked[-1]
     with serving(Echo, tls) as port, api_for(port) as api:
-        result_of((own := BlockingSocket(api, "/", {})).connect())
-        with own:
-            for size in range(1, 200_000, 9973):
-                result_of(own.send_frame(bytes(size)))
-                assert result_of(own.receive_frame()) == bytes(size)
+        frames = [bytes(size) for size in range(1, 200_000, 9973)]
+        assert echoed(api, frames) == frames
 
 
 @pytest.mark.parametrize("scheme", ["http", "https"])
@@ -124,19 +138,16 @@ def test_more_is_sent_than_buffers_hold_while_it_comes_back(tmp_path: Path, sche
         serving(Echo, tls if scheme == "https" else None) as port,
         api_at(f"{scheme}://127.0.0.1:{port}", ca) as api,
     ):
-        result_of((own := BlockingSocket(api, "/", {})).connect())
-        with own:
-            for frame in frames:
-                own.put(frame)
-            assert all(result_of(own.receive_frame()) == frame for frame in frames)
+        assert echoed(api, frames) == frames
 
 
-def test_a_silent_server_ends_a_socket(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(blocking_socket, "SILENCE_SECS", 0.05)
+async def test_a_silent_server_ends_a_socket(monkeypatch: pytest.MonkeyPatch) -> None:
     with serving(Echo) as port, api_at(f"127.0.0.1:{port}") as api:
-        result_of((own := BlockingSocket(api, "/", {})).connect())
+        await (own := Socket(api, "/", {})).connect()
+        monkeypatch.setattr(f"{Socket.__module__}.SILENCE_SECS", 0.05)
         with own, pytest.raises(Unreachable, match="broke"):
-            result_of(own.receive_frame())
+            await own.receive_frame()
+        await asyncio.sleep(0)  # The connection closes, so that the server can end.
 
 
 def test_a_connection_is_kept_until_the_server_closes_it(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -12,7 +12,7 @@ from zlayer_native.cli.verbs.inside import terminal
 from zlayer_native.cli.verbs.inside.signals import Signalled
 from zlayer_native.cli.verbs.job import attached
 from zlayer_native.cli.verbs.job.submitting import Submitted
-from zlayer_native.client.http.blocking_socket import BlockingSocket
+from zlayer_native.client.http.socket import Socket
 from zlayer_native.errors import ApiError
 from zlayer_native.system.processes import exits
 
@@ -82,9 +82,7 @@ def last_part(text="", *, failed=False):
 def test_success_needs_all_of_the_output(monkeypatch, capsys, parts, patience, code, told):
     monkeypatch.setattr(attached, "_PATIENCE_SECS", patience)
     # A server without WebSockets.
-    monkeypatch.setattr(
-        BlockingSocket, "connect", AsyncMock(side_effect=ApiError("no", code="not_found"))
-    )
+    monkeypatch.setattr(Socket, "connect", AsyncMock(side_effect=ApiError("no", code="not_found")))
     api = Mock(get=Mock(side_effect=parts), timeout=1, project_query={})
     assert attached.AttachedRun(api, "one", count=1, label=False).follow(Mock()) == code
     assert api.get.call_count == len(parts)

@@ -2,23 +2,24 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import os
 import select
 import signal
 import termios
 import tty
-from collections.abc import Iterator
-from typing import cast
+from collections.abc import AsyncGenerator, Callable, Iterator
 
+from zlayer_native.cli.following import backend_of, each
 from zlayer_native.cli.verbs.inside.screen_modes import ScreenModes
-from zlayer_native.client.http.blocking_backend import BlockingBackend, result_of
-from zlayer_native.client.http.blocking_socket import BlockingSocket
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.inside import targets
+from zlayer_native.client.inside.commands import Command
 from zlayer_native.errors import Refused
-from zlayer_native.model.streams.frames import CHUNK_BYTES, Head, pack
-from zlayer_native.model.streams.stream import check_request, opened
+from zlayer_native.model.streams.frames import CHUNK_BYTES, Head
+from zlayer_native.model.streams.stream import Stream, check_request
+from zlayer_native.system.supervision import start
 
 
 def converse(
@@ -31,48 +32,51 @@ def converse(
     has_terminal: bool,
 ) -> int:
     """Run a command to its end, and return its exit code."""
-    backend = BlockingBackend(api)
     request: Head = {"argv": argv}
-    if has_terminal:
-        request["terminal"] = {"size": _size(), "term": os.environ.get("TERM", "xterm")}
     check_request(request)
-    found = result_of(targets.find(backend, target)) if isinstance(target, str) else target
-    socket = cast("BlockingSocket", result_of(found.open(backend, kind)))
-    with socket, contextlib.ExitStack() as stack:
-        sources, escape, modes = {0} if has_input else set(), None, None
-        if has_terminal:
-            sources.add(stack.enter_context(_resizes()))
-        if has_terminal and has_input and os.isatty(0):
+    is_raw, code = has_terminal and has_input and os.isatty(0), -1
+
+    async def inputs() -> AsyncGenerator[bytes]:
+        escape = _Escape()
+        while has_input and (data := await _read_input()):
+            yield escape.keys(data) if is_raw else data
+        if has_terminal and not has_input:  # The end of input would be a Ctrl-D there.
+            await asyncio.Event().wait()
+
+    async def session() -> AsyncGenerator[tuple[int, bytes]]:
+        nonlocal code
+        backend, is_resized = backend_of(api), asyncio.Event()
+        found = await targets.find(backend, target) if isinstance(target, str) else target
+        with await found.open(backend, kind) as stream, contextlib.ExitStack() as stack:
+            yield 1, b""  # Errors before this one are printed on a terminal that is not raw.
+            if has_terminal:
+                stack.enter_context(_on_resize(is_resized.set))
+                request["terminal"] = {"size": _size(), "term": os.environ.get("TERM", "xterm")}
+                stack.callback(start(_send_sizes(stream, is_resized)).cancel)
+            command = Command(stream, request, inputs())
+            async for written in command.output():
+                yield written
+            code = command.code
+
+    # The output is written while the event loop stands still, so that a signal interrupts it.
+    with contextlib.closing(each(session())) as output, contextlib.ExitStack() as stack:
+        next(output)
+        modes = None
+        if is_raw:
             stack.enter_context(_raw_terminal())
-            escape = _Escape()
         if has_terminal and os.isatty(1):
             stack.callback(_reset, modes := ScreenModes())
-        socket.put(pack(request))
-        if not sources:
-            socket.put(pack({"eof": True}))
-        while "exit" not in (frame := _next_frame(socket, sources, escape))[0]:
+        for descriptor, data in output:
             if modes is not None:
-                modes.note(frame[1])
-            _write(frame[0]["fd"], memoryview(frame[1]))
-        return int(frame[0]["exit"])
+                modes.note(data)
+            _write(descriptor, memoryview(data))
+    return code
 
 
-def _next_frame(
-    socket: BlockingSocket, sources: set[int], escape: _Escape | None
-) -> tuple[Head, bytes]:
-    """Pass input and window sizes on until a frame arrives that is not empty."""
-    while True:
-        for head, data in map(opened, socket.arrived()):
-            if head:
-                return head, data
-        for source in socket.exchange(*(sources if socket.has_room else ())):
-            if not (data := _read(source)):
-                sources.remove(source)
-                socket.put(pack({"eof": True}))
-            elif source != 0:
-                socket.put(pack({"size": _size()}))
-            else:
-                socket.put(pack({"fd": 0}, escape.keys(data) if escape else data))
+async def _send_sizes(stream: Stream, is_resized: asyncio.Event) -> None:
+    while await is_resized.wait():
+        is_resized.clear()
+        await stream.send({"size": _size()})
 
 
 def _size() -> tuple[int, int]:
@@ -121,20 +125,33 @@ class _Escape:
 
 
 @contextlib.contextmanager
-def _resizes() -> Iterator[int]:
-    """Provide a descriptor that can be read when the window has another size."""
-    counter = os.eventfd(0)
-    before = signal.signal(signal.SIGWINCH, lambda *_: os.eventfd_write(counter, 1))
+def _on_resize(callback: Callable[[], object]) -> Iterator[None]:
+    """Have the event loop call back whenever the window gets another size."""
+    loop = asyncio.get_running_loop()
+    before = signal.signal(signal.SIGWINCH, lambda *_: loop.call_soon_threadsafe(callback))
     try:
-        yield counter
+        yield
     finally:
         signal.signal(signal.SIGWINCH, before)
-        os.close(counter)
 
 
-def _read(descriptor: int) -> bytes:
+async def _read_input() -> bytes:
+    """Wait for standard input; return nothing at its end.
+
+    It is not read before it has data: what is typed after the command's end belongs to the shell.
+    """
+    loop, is_readable = asyncio.get_running_loop(), asyncio.Event()
     try:
-        return os.read(descriptor, CHUNK_BYTES)
+        loop.add_reader(0, is_readable.set)
+    except OSError:  # A file can't be waited for, and never blocks.
+        await asyncio.sleep(0)
+    else:
+        try:
+            await is_readable.wait()
+        finally:
+            loop.remove_reader(0)
+    try:
+        return os.read(0, CHUNK_BYTES)
     except OSError:
         return b""
 

@@ -86,7 +86,7 @@ def _labelled(block: Piece, form: Format) -> Piece:
 
 def parts(api: Api, name: str, reader: RunOutputReader, *, follow: bool) -> Iterator[RunOutput]:
     """Yield each part that the reader asks for; with `follow`, also while servers are away."""
+    from zlayer_native.cli.following import backend_of, each
     from zlayer_native.client.following.output import run_output
-    from zlayer_native.client.http.blocking_backend import BlockingBackend, items_of
 
-    return items_of(run_output(BlockingBackend(api, output.note), name, reader, follow=follow))
+    return each(run_output(backend_of(api), name, reader, follow=follow))

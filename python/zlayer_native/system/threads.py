@@ -1,0 +1,39 @@
+"""Blocking calls beside an event loop, which never hold up a cancellation or the program's end."""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+from collections.abc import Callable
+from concurrent.futures import Future
+from typing import TypeVar
+
+_T = TypeVar("_T")
+
+
+async def in_thread(work: Callable[[], _T], discard: Callable[[_T], object] | None = None) -> _T:
+    """Do what `asyncio.to_thread` does, in a thread that nobody waits for after a cancellation.
+
+    Args:
+        work: the blocking call.
+        discard: gets the result if the caller has been cancelled, for example to close it.
+    """
+    result: Future[_T] = Future()
+
+    def run() -> None:
+        try:
+            result.set_result(work())
+        except BaseException as error:
+            result.set_exception(error)
+
+    def abandon(done: Future[_T]) -> None:
+        if discard is not None and done.exception() is None:
+            discard(done.result())
+
+    result.set_running_or_notify_cancel()
+    threading.Thread(target=run, name="zlayer-request", daemon=True).start()
+    try:
+        return await asyncio.wrap_future(result)
+    except asyncio.CancelledError:
+        result.add_done_callback(abandon)
+        raise
