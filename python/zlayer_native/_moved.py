@@ -49,7 +49,7 @@ MOVED = {
     "bench.settling": "node.temporary.settling",
     "bench.waiting": "node.temporary.waiting",
     "cluster": "node.cluster",
-    "cluster.application": "client.library.application",
+    "cluster.application": "model.views.applied",
     "cluster.backend": "client.library.backend",
     "cluster.connection": "client.library.connection",
     "cluster.election": "client.coordination.election",

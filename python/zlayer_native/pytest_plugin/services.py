@@ -9,11 +9,11 @@ from typing import Any
 
 from zlayer_native.blocking.remote import RemoteConnection
 from zlayer_native.client.http.client import Api
-from zlayer_native.client.library.application import Applied
 from zlayer_native.client.remote import connection
 from zlayer_native.errors import ApiError, ConfigError, RolloutTimeout, ZLayerError
 from zlayer_native.model.applications.sources import Sources
 from zlayer_native.model.services import Service, read_services
+from zlayer_native.model.views.applied import Applied
 from zlayer_native.model.views.jobs import JobView
 from zlayer_native.model.views.services import ServiceChange, ServiceView
 from zlayer_native.pytest_plugin.daemons import Daemons

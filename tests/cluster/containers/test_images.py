@@ -75,6 +75,8 @@ def test_nginx_without_a_shell(rig: Rig, tmp_path: Path) -> None:
     assert (
         "covers the image's VOLUME /cache, so" in rig.api.services.get("nginx").replicas[0].detail
     )
+    again = rig.api.services.apply(rig.api.services.get("nginx").declared, dry_run=True)
+    assert "covers the image's VOLUME /cache, so" in again.notes[-1]
     assert b"successful" in rig.api.exec("nginx", ["nginx", "-t"]).stderr
     rig.api.cp("nginx:/etc/passwd", str(tmp_path))
     assert (tmp_path / "passwd").read_bytes() == accounts["/etc/passwd"]

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import os
 import re
 import subprocess
 import sys
@@ -121,11 +120,7 @@ def test_the_life_of_an_application(
     assert cluster.apply(shop).versions[0].commit == commit
     expect("migrate one", "web one {db}")
 
-    # With nothing to do, the command loads no models.
-    command = [sys.executable, "-X", "importtime", "-m", "zlayer_native.cli", "apply", "-f", shop]
-    done = subprocess.run(command, env=os.environ, capture_output=True, text=True, check=True)
-    assert done.stdout.count("unchanged") == 3
-    assert "pydantic" not in done.stderr
+    assert cluster.zlayerd("apply", "-f", str(shop)).count("unchanged") == 3
 
     diff = cluster.zlayerd("apply", "-f", str(shop), "--var", "release=two", "--dry-run")
     assert "\n-- one\n+- two\n" in diff
@@ -265,3 +260,68 @@ def test_an_address_that_a_need_does_not_give_is_pointed_out(
 def test_the_fixture_reports_a_refused_service_as_an_api_error(cluster: TemporaryCluster):
     with pytest.raises(ApiError, match="there is no service or job gone"):
         cluster.apply({"name": "lone", "exec": ["a"], "needs": ["gone"]})
+
+
+def test_no_verb_calls_the_result_of_another_a_change(
+    cluster: TemporaryCluster, remote: zl.blocking.Connection, tmp_path: Path
+):
+    declared = "name: {}\nartifact: .\nenv_file: a.env\nexec: [a]\nreplicas: 0\n".format
+    file = written(tmp_path, declared("packed")) / "app.yaml"
+    folder = file.parent
+    (folder / "other.yaml").write_text(declared("packed-too"))
+    (folder / "a.env").write_text("A=1")
+    (folder / "main.py").write_text("1")
+
+    def state() -> tuple[int, int | None]:
+        found = remote.services.get("packed")
+        return found.version, found.declared.artifact and found.declared.artifact.size
+
+    remote.apply(folder)
+    _, without_sources = state()
+    assert cluster.zlayerd("service", "diff", "-f", str(file)) == ""
+    cluster.zlayerd("service", "apply", "-f", str(file))
+    remote.services.apply(file)
+    remote.services.apply(zl.read_services(str(file))[0])
+    assert [one.action for one in remote.apply(file)] == ["unchanged"]
+    assert state() == (1, without_sources)
+
+    # A new version has the files that its verb has always shipped.
+    file.write_text(declared("packed") + "env: {B: 2}")
+    remote.services.apply(file)
+    _, whole = state()
+    assert whole == without_sources + 3 * 1024
+    assert {one.action for one in remote.apply(folder)} == {"unchanged"}
+    assert state() == (2, whole)
+    (folder / "main.py").write_text("2")
+    assert {one.action for one in remote.apply(folder)} == {"updated"}
+    assert state() == (3, without_sources)
+
+
+def test_job_apply_leaves_a_job_of_apply_alone(
+    cluster: TemporaryCluster, remote: zl.blocking.Connection, tmp_path: Path
+):
+    folder = written(tmp_path, "name: once\nkind: job\nartifact: .\nexec: ['false']\nretries: 0")
+    (folder / "main.py").touch()
+    (first,) = remote.apply(folder)
+    remote.jobs.wait(first, LONG_PATIENCE, check=False)
+    ended = remote.jobs.get("once").run
+    assert "version 1, run 1" in cluster.zlayerd("job", "apply", "-f", str(folder))
+    assert remote.jobs.get("once").run == ended
+    assert [one.action for one in remote.apply(folder)] == ["retried"]
+
+
+def test_service_apply_checks_all_before_it_changes_any(
+    cluster: TemporaryCluster, remote: zl.blocking.Connection
+):
+    files = "name: fine\nexec: [a]\n---\nname: needy\nexec: [a]\nenv_from_secret: {A: gone}"
+    with pytest.raises(subprocess.CalledProcessError) as refused:
+        cluster.zlayerd("service", "apply", "-f", "-", input=files)
+    assert ":6: env_from_secret.A: there is no secret gone" in refused.value.stderr
+    assert "fine" not in [one.name for one in remote.services.list()]
+
+
+def test_service_apply_hands_a_route_over(cluster: TemporaryCluster):
+    plain = "---\nname: {}\nexec: [a]\nreplicas: 0\nports: {{http: auto}}\n".format
+    route = "route: {host: shop.example.com}\n"
+    for files in (plain("giver") + route, plain("giver") + plain("taker") + route):
+        cluster.zlayerd("service", "apply", "-f", "-", "--wait", input=files)

@@ -7,7 +7,7 @@ from __future__ import annotations
 import asyncio
 import json
 import shutil
-from collections.abc import AsyncGenerator, AsyncIterator, Iterator, Mapping, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, BinaryIO, cast
 
 from zlayer_native._bridge.server import Server
@@ -26,16 +26,17 @@ from zlayer_native.client.coordination.lock import owner
 from zlayer_native.client.following.backend import Document, Kind
 from zlayer_native.client.inside.usage import measure
 from zlayer_native.client.library.events import EventsPart
-from zlayer_native.errors import NodeNotFound
+from zlayer_native.errors import ArtifactError, NodeNotFound
 from zlayer_native.model.jobs.declaration import Job
 from zlayer_native.model.jobs.spec import job_declaration_of
 from zlayer_native.model.services import declaration_of
 from zlayer_native.model.streams.stream import Stream
+from zlayer_native.model.text import text
 
 if TYPE_CHECKING:
     from zlayer_native.api.operations.secret_key import SecretKey
     from zlayer_native.model.generated.spec import VersionNote
-    from zlayer_native.model.packing.packing import Packed
+    from zlayer_native.model.packing.packing import Contents, Packed
 
 
 class LocalBackend:
@@ -123,15 +124,25 @@ class LocalBackend:
     async def usage(self, names: Sequence[str], *, all_projects: bool = False) -> Sequence[Any]:
         return await measure(self, names, all_projects=all_projects)
 
-    async def admit(self, size: int) -> None:
+    async def admit(self, contents: Contents) -> None:
         from zlayer_native.model.packing.packing import NO_SHA256
 
-        await ArtifactOperations(self._core, NO_SHA256).offer(size)
+        try:
+            await ArtifactOperations(self._core, NO_SHA256).offer(contents.size)
+        except ArtifactError as error:
+            if error.reason == "too_large":
+                largest = contents.largest(text.size)
+                raise ArtifactError(f"{error}; {largest}", reason=error.reason) from None
 
-    async def store(self, packed: Packed) -> None:
+    async def store(
+        self, packed: Packed, on_progress: Callable[[int], None] = lambda _: None
+    ) -> bool:
         artifact = ArtifactOperations(self._core, packed.sha256)
-        if not await artifact.offer(packed.size):
-            await artifact.store(packed.size, _read_in_thread(packed.chunks()))
+        if await artifact.offer(packed.size):
+            return False
+        await artifact.store(packed.size, _read_in_thread(packed.chunks()))
+        on_progress(packed.size)
+        return True
 
     async def download(self, sha256: str, file: BinaryIO) -> None:
         with (await ArtifactOperations(self._core, sha256).file()).open("rb") as stored:

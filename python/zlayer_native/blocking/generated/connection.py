@@ -15,8 +15,8 @@ from zlayer_native.blocking.generated.values import KV
 from zlayer_native.blocking.generated.volumes import ClusterVolumes
 from zlayer_native.blocking.loop import EventLoopThread
 from zlayer_native.client.inside.ports import PortForward
-from zlayer_native.client.library.application import Applied
 from zlayer_native.client.library.events import Event, EventsCompacted, NodeEvent
+from zlayer_native.model.views.applied import Applied
 from zlayer_native.model.views.health import ClusterHealth
 from zlayer_native.model.views.nodes import ExecResult, Node, Usage
 from zlayer_native.model.views.queue import OwnerUsage, QueueEntry
@@ -48,6 +48,7 @@ class Connection(ProcessBound):
         dry_run: bool = False,
         wait: bool = False,
         timeout: float | None = None,
+        force: bool = False,
     ) -> list[Applied]:
         """Apply services and jobs as `zlayerd apply` does; return them in order of needs."""
         return self._loop.run(
@@ -59,6 +60,7 @@ class Connection(ProcessBound):
                 dry_run=dry_run,
                 wait=wait,
                 timeout=timeout,
+                force=force,
             )
         )
 

@@ -9,9 +9,9 @@ from typing import Any
 import zlayer_native.client.library.jobs as original
 from zlayer_native._public import public_blocking
 from zlayer_native.blocking.loop import EventLoopThread
-from zlayer_native.client.library.application import Applied
 from zlayer_native.client.library.service_output import OutputLine
 from zlayer_native.model.jobs.declaration import Job
+from zlayer_native.model.views.applied import Applied
 from zlayer_native.model.views.jobs import JobChange, JobSummary, JobView
 from zlayer_native.system.process_bound import ProcessBound
 

@@ -10,11 +10,11 @@ import zlayer_native.client.library.services as original
 from zlayer_native._public import public_blocking
 from zlayer_native.blocking.loop import EventLoopThread
 from zlayer_native.client.coordination.lock import Duration
-from zlayer_native.client.library.application import Applied
 from zlayer_native.client.library.endpoints import Endpoint
 from zlayer_native.client.library.service_output import OutputLine
 from zlayer_native.client.library.service_watch import ServiceState
 from zlayer_native.model.services import Service
+from zlayer_native.model.views.applied import Applied
 from zlayer_native.model.views.services import (
     PlacementReason,
     ServiceChange,

@@ -5,17 +5,15 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Protocol
 
-from zlayer_native.client.following.backend import Backend, Document, Kind
+from zlayer_native.client.apply.backend import ApplyBackend
+from zlayer_native.client.following.backend import Document
 
 if TYPE_CHECKING:
     from zlayer_native.client.following.volumes import VolumeBackend
     from zlayer_native.client.library.events import EventsPart
-    from zlayer_native.model.generated.spec import VersionNote
-    from zlayer_native.model.packing.packing import Packed
-    from zlayer_native.model.workload.workload import Workload
 
 
-class ClusterBackend(Backend, Protocol):
+class ClusterBackend(ApplyBackend, Protocol):
     """A `Backend` that raises the library's errors. Verbs and bodies are those of the HTTP API."""
 
     @property
@@ -31,26 +29,6 @@ class ClusterBackend(Backend, Protocol):
 
     def everywhere(self) -> ClusterBackend:
         """Return a backend for one call that ignores a chosen project."""
-
-    async def apply(
-        self,
-        declared: Workload,
-        dry_run: bool,
-        if_revision: int | None,
-        note: VersionNote | None = None,
-        *,
-        force: bool = False,
-    ) -> Any:
-        """Create or update a service or job."""
-
-    async def change(self, kind: Kind, name: str, verb: str, **body: Any) -> Any:
-        """Change a service or job, such as by `scale` or `remove`."""
-
-    async def admit(self, size: int) -> None:
-        """Raise `ArtifactError` unless an artifact of this size would be accepted."""
-
-    async def store(self, packed: Packed) -> None:
-        """Make sure that the cluster has an artifact."""
 
     async def secrets(self, *, all_projects: bool = False) -> Sequence[Any]:
         """Return the secrets, without their values."""

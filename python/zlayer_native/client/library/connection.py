@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import os
 import time
@@ -12,13 +11,14 @@ from typing import Any
 
 from zlayer_native._bridge.selector import Selector
 from zlayer_native._public import public
+from zlayer_native.client.apply.applying import apply_all
+from zlayer_native.client.apply.parts import How, of_application
 from zlayer_native.client.coordination.kv import KV
 from zlayer_native.client.following.volumes import logged, move_off
 from zlayer_native.client.following.waits import Late, busy_nodes, first
 from zlayer_native.client.inside import targets
 from zlayer_native.client.inside.commands import Command, inputs_of
 from zlayer_native.client.inside.ports import PortForward, forward
-from zlayer_native.client.library.application import Applied, apply_all
 from zlayer_native.client.library.backend import ClusterBackend
 from zlayer_native.client.library.events import Event, EventsCompacted, NodeEvent
 from zlayer_native.client.library.events import follow as follow_nodes
@@ -35,12 +35,14 @@ from zlayer_native.errors import (
 )
 from zlayer_native.model.applications.sources import Sources
 from zlayer_native.model.jobs.queue import joined, page_windows
+from zlayer_native.model.views.applied import Applied
 from zlayer_native.model.views.health import ClusterHealth
 from zlayer_native.model.views.nodes import ExecResult, Node, Usage
 from zlayer_native.model.views.queue import OwnerUsage, QueueEntry
 from zlayer_native.model.views.replica import of_view
 from zlayer_native.system.log import get_logger
 from zlayer_native.system.process_bound import ProcessBound
+from zlayer_native.system.threads import in_thread
 from zlayer_native.system.time_limits import time_limit
 
 _PAGE = 1000
@@ -83,6 +85,7 @@ class Connection(ProcessBound):
         dry_run: bool = False,
         wait: bool = False,
         timeout: float | None = None,
+        force: bool = False,
     ) -> list[Applied]:
         """Apply services and jobs as `zlayerd apply` does; return them in order of needs.
 
@@ -95,6 +98,7 @@ class Connection(ProcessBound):
             wait: wait until services are ready and jobs have succeeded. Then it raises as
                 `services.wait` and `jobs.wait` do.
             timeout: seconds for each of those waits; None waits indefinitely.
+            force: let a changed job cancel queued runs of other owners.
 
         Raises:
             ConfigError: with a line for each problem; nothing was changed.
@@ -102,10 +106,12 @@ class Connection(ProcessBound):
         if not paths or isinstance(var_files, str) or (dry_run and wait):
             raise TypeError("apply takes paths, a list as var_files, and either dry_run or wait")
         files, of_vars = [os.fspath(one) for one in paths], [os.fspath(one) for one in var_files]
-        sources = await asyncio.to_thread(Sources, files, vars or {}, of_vars)
+        sources = await in_thread(lambda: Sources(files, vars or {}, of_vars))
         for warning in sources.warnings:
             get_logger("zlayer_native.cluster.services").warning(warning)
-        done = [one async for one in apply_all(self._backend, sources, message, dry_run=dry_run)]
+        parts = await in_thread(lambda: of_application(sources, message))
+        how = How(dry_run=dry_run, force=force, converges=True)
+        done = [one.applied async for one in apply_all(self._backend, parts, how)]
         for one in done if wait else ():
             if one.kind == "service":
                 await self.services.wait(one, timeout)

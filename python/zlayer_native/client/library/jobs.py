@@ -9,7 +9,6 @@ from typing import Any
 
 from zlayer_native._public import public
 from zlayer_native.client.following.waits import Late, first, job_states
-from zlayer_native.client.library.application import Applied
 from zlayer_native.client.library.backend import ClusterBackend
 from zlayer_native.client.library.service_output import OutputLine, read_task_lines
 from zlayer_native.client.library.workloads import applied, listed
@@ -17,6 +16,7 @@ from zlayer_native.errors import InvalidRequest, JobFailed, JobTimeout
 from zlayer_native.model.jobs import runs
 from zlayer_native.model.jobs.declaration import Job
 from zlayer_native.model.output.run_reader import RunOutputReader
+from zlayer_native.model.views.applied import Applied
 from zlayer_native.model.views.jobs import JobChange, JobSummary, JobView
 from zlayer_native.system.log import get_logger
 from zlayer_native.system.process_bound import ProcessBound

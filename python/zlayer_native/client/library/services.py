@@ -9,7 +9,6 @@ from typing import Any
 from zlayer_native._public import public
 from zlayer_native.client.coordination.lock import Duration, seconds
 from zlayer_native.client.following.waits import Late, first, service_states
-from zlayer_native.client.library.application import Applied
 from zlayer_native.client.library.backend import ClusterBackend
 from zlayer_native.client.library.endpoints import Endpoint, follow_endpoints, read_endpoints
 from zlayer_native.client.library.service_output import OutputLine, read_lines
@@ -17,6 +16,7 @@ from zlayer_native.client.library.service_watch import ServiceState, follow_serv
 from zlayer_native.client.library.workloads import applied, listed
 from zlayer_native.errors import RolloutFailed, RolloutTimeout
 from zlayer_native.model.services import Service, rollout
+from zlayer_native.model.views.applied import Applied
 from zlayer_native.model.views.services import (
     PlacementReason,
     ServiceChange,

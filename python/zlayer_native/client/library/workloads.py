@@ -1,22 +1,21 @@
-"""What services and jobs share in the library: applying them with their files, and listing them."""
+"""What services and jobs share in the library: applying one of them, and listing them."""
 
 from __future__ import annotations
 
-import asyncio
 import os
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
+from zlayer_native.client.apply import parts
+from zlayer_native.client.apply.applying import apply_one
 from zlayer_native.client.following.backend import Document, Kind
 from zlayer_native.client.library.backend import ClusterBackend
-from zlayer_native.errors import ArtifactError, ConfigError
-from zlayer_native.model.documents.local_files import resolve, resolve_inputs
-from zlayer_native.model.services.reading import read_declared
-from zlayer_native.model.workload.workload import W, Workload
+from zlayer_native.model.workload.workload import W
 from zlayer_native.system.log import get_logger
+from zlayer_native.system.threads import in_thread
 
 if TYPE_CHECKING:
-    from zlayer_native.model.packing.packing import Contents
+    from zlayer_native.model.packing.packing import Packed
 
 _PAGE = 500
 
@@ -42,46 +41,12 @@ async def applied(
     *,
     force: bool = False,
 ) -> Document:
-    """Read the local files of a service or job, store its artifact, and apply it."""
-    declared, inputs = await asyncio.to_thread(lambda: resolve_inputs(_declared(model, given)))
-    declared, packed = await asyncio.to_thread(resolve, declared, admitting(backend))
-    for warning in (warnings := packed.warnings if packed else ()):
-        _log.warning(warning, **{model.noun: declared.name})
-    for upload in () if dry_run else filter(None, (packed, inputs)):
-        await backend.store(upload)
-    answer = await backend.apply(declared, dry_run, if_revision, force=force)
-    return {**answer, "notes": [*warnings, *answer["notes"]]}
+    """Read a service or job, and apply it. Warnings about its files are logged."""
 
+    def warn(name: str, packed: Packed) -> None:
+        for warning in packed.warnings:
+            _log.warning(warning, **{model.noun: name})
 
-def admitting(backend: ClusterBackend) -> Callable[[Contents], None]:
-    """Return the check of an artifact's size, for the thread that packs it."""
-    loop = asyncio.get_running_loop()
-    return lambda found: asyncio.run_coroutine_threadsafe(_admit(backend, found), loop).result()
-
-
-async def _admit(backend: ClusterBackend, contents: Contents) -> None:
-    """Raise if an artifact is too large. Other faults are left to the upload."""
-    try:
-        await backend.admit(contents.size)
-    except ArtifactError as error:
-        if error.reason == "too_large":
-            largest = contents.largest("{} bytes".format)
-            raise ArtifactError(f"{error}; {largest}", reason=error.reason) from None
-
-
-def _declared(model: type[W], given: W | Mapping[str, Any] | str | os.PathLike[str]) -> W:
-    if isinstance(given, model):
-        return given
-    if isinstance(given, Workload):
-        raise ConfigError(f"{given.name} is a {given.noun}: use cluster.{given.noun}s.apply")
-    if isinstance(given, Mapping):
-        return model(**given)
-    path = os.fspath(given)
-    found = [one.service for one in read_declared([path], model)]
-    if len(found) > 1:
-        names = ", ".join(one.name for one in found)
-        raise ConfigError(
-            f"{path} has several {model.noun}s ({names}): use `cluster.apply`, or load them with"
-            f" `read_{model.noun}s` and apply each one"
-        )
-    return found[0]
+    part = await in_thread(lambda: parts.of_one(given, model))
+    how = parts.How(dry_run=dry_run, force=force, if_revision=if_revision, on_packed=warn)
+    return await apply_one(backend, part, how)

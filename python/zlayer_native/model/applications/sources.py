@@ -1,12 +1,11 @@
-"""The files of an application, read without the models: those take long to load."""
+"""The files of an application: its documents, with their variables filled in."""
 
 from __future__ import annotations
 
 import os
 import re
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from zlayer_native.errors import ConfigError
 from zlayer_native.model.applications.recognition import is_declaration, may_declare
@@ -22,9 +21,6 @@ from zlayer_native.model.documents.file_vars import (
 from zlayer_native.model.reporting.origins import Layer, Origin
 from zlayer_native.model.reporting.problems import ConfigProblem, report, shown
 
-if TYPE_CHECKING:
-    from zlayer_native.model.packing.packing import Contents, Packed
-
 
 class Sources:
     """The documents of files and folders, with their variables filled in.
@@ -39,6 +35,8 @@ class Sources:
         problems: of the others, and of the variables.
         warnings: for the user.
         skipped: the files in folders that declare no service or job.
+        files: real paths of the files that were used. They are left out of artifacts, since editing
+            one would otherwise restart all that share the folder.
 
     Raises:
         ConfigError: a file can't be read, or a path declares nothing.
@@ -52,9 +50,9 @@ class Sources:
         self.warnings: list[str] = []
         self.skipped: list[str] = []
         self._what = ", ".join(map(documents.name_of, paths))
-        self._packed: dict[Path, Packed] = {}
         values, origins = self._values(given, var_files)
         variables, taken = FileVars(values), {*map(os.path.realpath, var_files)}
+        read: list[Document] = []
         for path in paths:
             if not (found := [*self._read(path, taken)]):
                 told = f"{documents.name_of(path)}: contains no service or job"
@@ -63,8 +61,9 @@ class Sources:
                 raise ConfigError(told)
             for one in found:
                 self._add(one, variables)
-        own = (str(file) for one in self.documents for file in (one.path, *one.env_files))
-        self._files = taken | {*map(os.path.realpath, own)}
+            read += (one for one in found if isinstance(one, Document))
+        own = (str(file) for one in read for file in (one.path, *one.env_files))
+        self.files = frozenset(taken.union(map(os.path.realpath, own)))
         unused = [] if self.problems else [name for name in values if name not in variables.used]
         for name, suggested in suggestions(unused, variables.declared).items():
             told = f"no document declares this variable{suggested}"
@@ -75,14 +74,6 @@ class Sources:
     def error(self, problems: Sequence[ConfigProblem]) -> ConfigError:
         """Return the report of problems that have their origins."""
         return report(problems, Layer(), what=self._what)
-
-    def pack(self, source: Path, admit: Callable[[Contents], None] | None) -> Packed:
-        """Pack an artifact once, without these sources: editing one would restart all its users."""
-        from zlayer_native.model.packing.packing import pack
-
-        if (key := source.resolve() if source.is_dir() else source) not in self._packed:
-            self._packed[key] = pack(source, admit, without=self._files)
-        return self._packed[key]
 
     def _add(self, one: Document | ConfigProblem, variables: FileVars) -> None:
         if isinstance(one, ConfigProblem):

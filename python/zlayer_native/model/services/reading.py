@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import itertools
 import os
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Generic, NamedTuple
 
@@ -23,18 +23,16 @@ from zlayer_native.model.reporting.problems import (
     report,
 )
 from zlayer_native.model.services.declaration import Service
-from zlayer_native.model.workload.files import secret_uses
 from zlayer_native.model.workload.messages import problems_of
 from zlayer_native.model.workload.workload import W
 
-_CREATE = "one that exists: create it with `zlayerd secret put {}`"
-
 
 class Declared(NamedTuple, Generic[W]):
-    """A service or job, and the place of each of its keys."""
+    """A service or job, the place of each of its keys, and its file and `env_file`s."""
 
     service: W
     places: Mapping[KeyPath, Origin]
+    files: Sequence[str]
 
     @property
     def origin(self) -> Origin:
@@ -91,27 +89,6 @@ def read_declared(paths: Sequence[str], model: type[W]) -> list[Declared[W]]:
     return list(found.values())
 
 
-def check_secrets(declared: Sequence[Declared[W]], existing: Callable[[], set[str]]) -> None:
-    """Check that the secrets that these services name exist. `existing` is called only if needed.
-
-    Raises:
-        ConfigError: with a line for each one that is missing.
-    """
-    uses = [
-        (name, key, one.places.get(key))
-        for one in declared
-        for name, key in secret_uses(one.service.env_from_secret, one.service.files)
-    ]
-    known = existing() if uses else set()
-    problems = [
-        ConfigProblem(key, f"there is no secret {name}", _CREATE.format(name), origin=origin)
-        for name, key, origin in uses
-        if name not in known
-    ]
-    if problems:
-        raise report(problems, Layer(), what=declared[0].origin.name)
-
-
 def declared_twice(again: Declared[W], first: Origin) -> ConfigProblem:
     """Return the problem of a name that an earlier document has."""
     is_above = first.name == again.origin.name and first.line < again.origin.line
@@ -131,7 +108,7 @@ def _read(path: str, model: type[W]) -> Iterator[Declared[W] | ConfigProblem]:
 
 def checked(document: Document, model: type[W]) -> Iterator[Declared[W] | ConfigProblem]:
     """Yield the service of an expanded document, or its problems."""
-    data, places, path, unread, _ = document
+    data, places, path, unread, env_files = document
     if model.noun == "job" and is_null(data.get("kind")):
         expected = "kind: job; use `zlayerd service apply` for a service"
         yield ConfigProblem(("kind",), "missing", expected, origin=places[()])
@@ -144,4 +121,5 @@ def checked(document: Document, model: type[W]) -> Iterator[Declared[W] | Config
         yield from (problem for problem in found if problem.path not in unread)
     else:
         whole = anchored(service, Path(path).parent, places)
-        yield whole if isinstance(whole, ConfigProblem) else Declared(whole, places)
+        files = (path, *map(str, env_files))
+        yield whole if isinstance(whole, ConfigProblem) else Declared(whole, places, files)

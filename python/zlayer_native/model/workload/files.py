@@ -109,17 +109,6 @@ def file_errors(
         yield ("files",), field_error(f"they have {size} bytes", TOO_LARGE)
 
 
-def secret_uses(
-    variables: Mapping[str, str], files: Files
-) -> Iterator[tuple[str, tuple[str, str]]]:
-    """Yield each secret that is named, with the key that names it."""
-    for name, secret in variables.items():
-        yield secret, ("env_from_secret", name)
-    for name, source in files.items():
-        if "secret" in source:
-            yield source["secret"], ("files", name)
-
-
 def check_resolved(files: Files) -> None:
     """Refuse a path, which only `apply` replaces with the file's content.
 

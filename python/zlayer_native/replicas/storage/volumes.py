@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from zlayer_native.model.generated.session import AssignedVolume, NewReplica
+from zlayer_native.model.workload.image_volumes import uncovered_warning
 from zlayer_native.model.workload.variables import volume_variable
 from zlayer_native.replicas.account import Ids
 from zlayer_native.replicas.assigned import slot_of
@@ -63,20 +64,10 @@ def prepare_volumes(replica: NewReplica, folder: Path, ids: Ids | None) -> dict[
 
 def uncovered(replica: NewReplica, image: Mapping[str, Any]) -> str:
     """Return the warning for an image's `VOLUME` paths that no volume covers; empty for none."""
-    declared = replica["spec"].get("volumes", {}).values()
-    places = [Path(at) for one in declared if (at := one.get("at"))]
-    paths = [
-        path
-        for path in map(Path, sorted(image.get("Volumes") or ()))
-        if not any(path.is_relative_to(at) or at.is_relative_to(path) for at in places)
-    ]
-    if not paths or replica.get("lane") is not None:
+    if replica.get("lane") is not None:
         return ""
-    named = "".join(filter(str.isprintable, ", ".join(map(str, paths))))[:100]
-    return (
-        f"warning: no volume covers the image's VOLUME {named}, so what is written there is lost"
-        " at each restart: add a volume with that path as its `at`"
-    )
+    declared = replica["spec"].get("volumes", {}).values()
+    return uncovered_warning(image.get("Volumes") or (), (one.get("at") for one in declared))
 
 
 def _claim_named(replica: NewReplica, folder: Path, ids: Ids | None) -> None:

@@ -11,7 +11,7 @@ import yaml
 
 from tests.unit.cli.fake_cluster import FakeCluster
 from tests.unit.cli.running import ZLAYERD, Zlayerd
-from tests.unit.cli.scripted import SILENCE, said, scripted
+from tests.unit.cli.scripted import SILENCE, problem, said, scripted
 from tests.unit.cli.terminal import terminal
 from tests.unit.model.services.fake_services import FakeServices
 from zlayer_native.cli.verbs.service import file as service_file
@@ -27,6 +27,7 @@ TWO = "name: web\nexec: [web]\n---\nname: mail\npython: shop.mail:main\nreplicas
 def services(cluster: FakeCluster) -> FakeServices:
     """The cluster's services: `web`, as it is declared above."""
     cluster.state.services.add("web", dict(to_spec(parse_service(WEB))))
+    cluster.state.services.waits_for_change = True
     return cluster.state.services
 
 
@@ -129,7 +130,10 @@ def test_a_file_is_applied_in_its_order(
 ) -> None:
     services.notes = ["order: stop_first, because a fixed port can't be used twice"]
     done = zlayerd("service", "apply", "-f", file)
-    assert [change["name"] for change in services.changes] == ["web", "mail"]
+    assert [(change["name"], change["dry_run"]) for change in services.changes] == [
+        *(("web", True), ("mail", True)),
+        *(("web", False), ("mail", False)),
+    ]
     assert done.out.startswith("web: version 2, 2 wanted, 1 to start, 0 to stop, 1 pending\n")
     assert "mail (new): version 1, 4 wanted" in done.out
     assert "mail: order: stop_first" in done.err
@@ -239,7 +243,7 @@ def test_wait_outlasts_an_election(
     ask, elections = services.ask, [1, 2]
 
     def in_an_election(request: dict[str, Any]) -> dict[str, Any]:
-        if "service" in request and elections:
+        if "service" in request and elections and services.is_changed:
             elections.pop()
             raise NoLeader("no server leads")
         return ask(request)
@@ -283,7 +287,8 @@ def test_wait_tells_of_a_server_that_is_paused(zlayerd: Zlayerd, file: Path) -> 
     file.write_text("name: web\nexec: [web]\n")
     counts = dict.fromkeys(("version", "wanted", "start", "stop", "move", "pending"), 1)
     changed = {"name": "web", "revision": 7, "is_new": True, "reasons": [], "notes": [], **counts}
-    with scripted([said(changed), SILENCE]) as server:
+    missing = problem(404, "service_not_found", "there is no service web")
+    with scripted([missing, said(changed), said(changed), SILENCE]) as server:
         addr = f"http://127.0.0.1:{server.port}"
         apply = ("service", "apply", "-f", file, "--wait", "--timeout", "1s", "--addr", addr)
         told = zlayerd(*apply, code=1).err

@@ -20,6 +20,7 @@ APPLY = ("service", "apply", "-f", "-", "--wait")
 def services(cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch) -> FakeServices:
     monkeypatch.setattr(rollout, "QUIET_SECS", 0)
     cluster.state.services.add("web", dict(to_spec(parse_service({"name": "a", "exec": ["web"]}))))
+    cluster.state.services.waits_for_change = True
     return cluster.state.services
 
 

@@ -49,8 +49,10 @@ class FakeServices:
         self.specs: dict[str, dict[int, Any]] = {}
         #: Changes that were asked for.
         self.changes: list[dict[str, Any]] = []
-        #: What further looks at a service find changed, first come, first served.
+        #: What further reads of a service find changed, in order.
         self.progress: list[dict[str, Any]] = []
+        #: Whether `progress` begins only with the first change that is no dry run.
+        self.waits_for_change = False
         #: Whether a watch begins with all services, as requests for endpoints need it.
         self.lists_replicas = False
         self.notes: list[str] = []
@@ -88,6 +90,10 @@ class FakeServices:
             **fields,
         }
         self.specs[name] = {1: spec or {"run": {"exec": ["web"]}}}
+
+    @property
+    def is_changed(self) -> bool:
+        return not all(change["dry_run"] for change in self.changes)
 
     def ask(self, request: dict[str, Any]) -> Any:
         request = json.loads(json.dumps(request))
@@ -138,7 +144,7 @@ class FakeServices:
     def _show(self, name: str, why: bool) -> dict[str, Any]:
         view = self._view(name)
         self.reads += 1
-        if self.progress:
+        if self.progress and (self.is_changed or not self.waits_for_change):
             view.update(self.progress.pop(0))
         node = {"node_id": 1003, "node_name": "w03", "reason": "memory", "text": REASON["text"]}
         return {

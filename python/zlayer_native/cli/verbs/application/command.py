@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import math
-from collections.abc import Iterable
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
 import typer
 
@@ -17,14 +16,11 @@ from zlayer_native.errors import ZLayerError
 from zlayer_native.model.text import text
 from zlayer_native.system.processes import exits
 
-if TYPE_CHECKING:
-    from zlayer_native.model.applications.sources import Sources
-
 app = options.new_app()
 
 #: Seconds that `--wait` gives a service by default, as `zlayerd service apply` does.
 _SERVICE_SECS = 300
-#: Lines of a failed task that are shown, and characters of each. Chosen: as for a replica.
+#: Lines of a failed task that are shown, and characters of each, as for a replica.
 _LINES_MAX, _LINE_CHARACTERS_MAX = 10, 400
 
 
@@ -85,6 +81,8 @@ def command(
         zlayerd apply -f shop/ --wait -m "Fix the cart"
         zlayerd apply -f shop/ --var-file staging.yaml --dry-run
     """
+    from zlayer_native.cli.verbs.service.applying import outcomes
+    from zlayer_native.client.apply.parts import How, of_application
     from zlayer_native.model.applications.sources import Sources
 
     limit = None if timeout is None else options.seconds(timeout, "--timeout")
@@ -95,12 +93,12 @@ def command(
         output.note(f"warning: {warning}")
     if sources.skipped:
         output.note(f"skipped, with no service or job: {', '.join(sources.skipped)}")
-    done = []
+    parts, done = of_application(sources, message), list[dict[str, Any]]()
     with remote.connect() as api:
         try:
-            for one in _applied(api, sources, message, dry_run=dry_run, force=force):
-                done.append(one)
-                _show(form, one, dry_run)
+            for outcome in outcomes(api, parts, How(dry_run=dry_run, force=force, converges=True)):
+                done.append({**vars(outcome.applied), "notes": [*outcome.applied.notes]})
+                _show(form, done[-1], dry_run)
         finally:
             if output.is_document(form) and done:
                 output.document(form, {"items": done})
@@ -108,23 +106,13 @@ def command(
             _wait(api, done, limit)
 
 
-def _applied(api: Api, sources: Sources, message: str, **how: bool) -> Iterable[dict[str, Any]]:
-    from zlayer_native.cli.verbs.application.unchanged import if_unchanged
-
-    if unchanged := if_unchanged(api, sources):
-        return unchanged
-    from zlayer_native.cli.verbs.application.changing import changes
-
-    return changes(api, sources, message, **how)
-
-
 def _show(form: Format, one: dict[str, Any], dry_run: bool) -> None:
     if output.is_document(form):
         return
     would = "would be " * (dry_run and one["action"] != "unchanged")
     run = "" if one["run"] is None else f", run {one['run']}"
-    told = f"{one['name']}: {would}{one['action']}, version {one['version']}{run}"
-    for line in [one["name"]] if form is Format.NAME else [told, *one["diff"].splitlines()]:
+    summary = f"{one['name']}: {would}{one['action']}, version {one['version']}{run}"
+    for line in [one["name"]] if form is Format.NAME else [summary, *one["diff"].splitlines()]:
         output.plain_line(line)
     for note in one["notes"]:
         if one["action"] != "unchanged" or not note.startswith("order: "):

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any, cast
 
 import typer
 
@@ -20,15 +20,14 @@ from zlayer_native.cli.verbs.job.lookup import (
     path_of,
     time_limit,
 )
-from zlayer_native.cli.verbs.service.file import apply_each, unsplit
+from zlayer_native.cli.verbs.service.file import unsplit
 from zlayer_native.client.http.client import Api
-from zlayer_native.errors import ApiError, ConfigError
-from zlayer_native.model.applications.order import Cycle, in_order
+from zlayer_native.errors import ApiError
 from zlayer_native.model.text import text
 
 if TYPE_CHECKING:
+    from zlayer_native.client.apply.applying import Outcome
     from zlayer_native.model.jobs.declaration import Job
-    from zlayer_native.model.services.reading import Declared
 
 _Force = Annotated[
     bool, typer.Option("--force", help="Also if this affects the runs of other owners.")
@@ -61,7 +60,7 @@ def apply(
     """Create or update the jobs in FILE, and start a run of each that has no schedule.
 
     An unchanged job runs again only if one that it needs has run; see `trigger`. A changed job
-    cancels its runs that have not started, and says so. All files are validated first.
+    cancels its runs that have not started, and says so. All are checked before any is changed.
 
     With --wait, each job starts after the one before it has succeeded. The exit code is 0 when all
     have succeeded, 3 if a run failed or was cancelled, and 1 on timeout.
@@ -70,23 +69,20 @@ def apply(
         zlayerd job apply -f shards.yaml --wait
         zlayerd job apply -f nightly.yaml --dry-run
     """
+    from zlayer_native.cli.verbs.service.applying import one_after_another
+    from zlayer_native.client.apply.parts import How, of_files
+    from zlayer_native.model.jobs.declaration import Job
+
     limit = time_limit(timeout)
     if dry_run and wait:
         raise typer.BadParameter("--dry-run can't be combined with --wait")
-    read = _read_in_order(file)
-    started: set[str] = set()
+    parts = of_files(file, Job)
 
-    def follow_up(api: Api, job: Job, answer: dict[str, Any]) -> None:
-        is_same = job.schedule is None and (answer["version"], answer["run"]) == known[job.name]
-        if is_same and dry_run and started.intersection(job.needs):
-            # The servers can't know that its need would have run.
-            is_same, answer["run"] = False, answer["run"] + 1
-            answer.pop("up_to_date", None)
-        if job.schedule is None and not is_same:
-            started.add(job.name)
+    def follow_up(outcome: Outcome) -> None:
+        job, answer = cast("Job", outcome.part.workload), outcome.answer
         if not output.is_document(form):
             display.change(form, answer, _applied(api, job, answer, dry_run))
-            if is_same:
+            if job.schedule is None and outcome.applied.action == "unchanged":
                 output.note(
                     f"{job.name}: unchanged; `zlayerd job trigger {job.name}` runs it again"
                 )
@@ -94,51 +90,7 @@ def apply(
             waiting.wait_for_success(api, job.name, answer["run"], limit, answer["notes"])
 
     with remote.connect() as api:
-        _check_schedules(api, read, force)
-        known = {job.name: _newest(api, job.name) for job, _ in read}
-        apply_each(api, read, path_of, follow_up, dry_run=dry_run, form=form, force=force)
-
-
-def _read_in_order(paths: list[str]) -> list[Declared[Job]]:
-    """Read jobs, each after those that it needs."""
-    from zlayer_native.model.jobs.declaration import Job
-    from zlayer_native.model.services.reading import read_declared
-
-    read = {one.service.name: one for one in read_declared(paths, Job)}
-    try:
-        return [read[name] for name in in_order({job.name: job.needs for job, _ in read.values()})]
-    except Cycle as cycle:
-        _, places = read[cycle.names[0]]
-        raise ConfigError(f"{places[('name',)]}: needs: {cycle}") from None
-
-
-def _check_schedules(api: Api, read: list[Declared[Job]], force: bool) -> None:
-    """Have the servers check each schedule before anything is applied."""
-    for job, places in read:
-        if job.schedule is None:
-            continue
-        probe = {"exec": ["true"], "schedule": job.schedule.model_dump(mode="json")}
-        try:
-            api.put(
-                path_of(job.name), probe, {"dry_run": "true"} | ({"force": "true"} if force else {})
-            )
-        except ApiError as error:
-            if error.code != "invalid_request":
-                raise
-            key = tuple(str(error).partition(":")[0].split("."))
-            origin = places.get(key) or places.get(key[:1]) or places[("name",)]
-            raise ConfigError(f"{origin}: {error}") from None
-
-
-def _newest(api: Api, name: str) -> tuple[int, int] | None:
-    """Return the newest version and run of a job; None if there is no such job."""
-    try:
-        job = api.get(path_of(name), {"max_lanes": 0})
-    except ApiError as error:
-        if error.code != "job_not_found":
-            raise
-        return None
-    return job["version"], max((one["run"] for one in job["runs"]), default=0)
+        one_after_another(api, parts, How(dry_run=dry_run, force=force), form, follow_up)
 
 
 def _applied(api: Api, job: Job, answer: dict[str, Any], dry_run: bool) -> str:

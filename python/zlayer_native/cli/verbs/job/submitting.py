@@ -43,6 +43,7 @@ class Submitted(NamedTuple):
 
 def uploaded(api: Api, name: str, path: Path, *, dry_run: bool) -> dict[str, Any]:
     """Pack an artifact, and upload it or list its files; return its key."""
+    from zlayer_native.cli.following import complete
     from zlayer_native.cli.verbs.service import uploading
     from zlayer_native.client.http.artifacts import admit
     from zlayer_native.model.packing.packing import pack
@@ -52,7 +53,7 @@ def uploaded(api: Api, name: str, path: Path, *, dry_run: bool) -> dict[str, Any
     if dry_run:
         uploading.show_files(name, packed)
     else:
-        uploading.upload(api, name, packed)
+        complete(uploading.upload(api, name, packed))
     return {"sha256": packed.sha256, "size": packed.size, "name": packed.name}
 
 

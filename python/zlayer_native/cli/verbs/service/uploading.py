@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from zlayer_native.cli import output
+from zlayer_native.cli.following import backend_of
 from zlayer_native.cli.output.transfer import transfer_bar
-from zlayer_native.client.http import artifacts
 from zlayer_native.client.http.client import Api
 from zlayer_native.model.text import text
 
@@ -44,14 +44,14 @@ def show_files(label: str, packed: Packed) -> None:
         output.plain_line(f"{text.size(one['size']):>8}  {one['path']}")
 
 
-def upload(api: Api, label: str, packed: Packed) -> None:
-    """Upload an artifact unless the cluster has it; raises as `artifacts.upload`."""
+async def upload(api: Api, label: str, packed: Packed) -> None:
+    """Upload an artifact unless the cluster has it, and say so."""
     with transfer_bar() as show:
 
         def on_progress(sent: int) -> None:
             show(f"{label}: {'uploading' if sent < packed.size else 'storing'}", sent, packed.size)
 
-        was_sent = artifacts.upload(api, packed, on_progress)
+        was_sent = await backend_of(api).store(packed, on_progress)
     if was_sent:
         size, short = text.size(packed.size), packed.sha256[:12]
         output.note(f"{label}: uploaded {packed.source} ({size}, sha256 {short})")

@@ -1,0 +1,58 @@
+"""Runs the client's `apply` for `zlayerd apply`, `service apply` and `job apply`.
+
+Importing this loads the models of the files, so verbs do that only when they run.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+from collections.abc import Callable, Generator, Sequence
+from dataclasses import replace
+
+import typer
+
+from zlayer_native.cli import output
+from zlayer_native.cli.following import backend_of, each
+from zlayer_native.cli.output import Format
+from zlayer_native.cli.verbs.service import uploading
+from zlayer_native.client.apply.applying import Outcome, apply_all, not_applied
+from zlayer_native.client.apply.parts import How, Part
+from zlayer_native.client.http.client import Api
+from zlayer_native.errors import ZLayerError
+
+
+def outcomes(api: Api, parts: Sequence[Part], how: How) -> Generator[Outcome]:
+    """Yield each part once it is applied. Uploads have a progress bar."""
+    how = replace(how, store=functools.partial(uploading.upload, api))
+    return each(apply_all(backend_of(api), parts, how))
+
+
+def one_after_another(
+    api: Api, parts: Sequence[Part], how: How, form: Format, follow_up: Callable[[Outcome], None]
+) -> None:
+    """Apply parts, and print the document of the cluster's answers if `form` is one.
+
+    `follow_up` gets each outcome before the next part is applied. If it fails, the parts that are
+    left are named.
+    """
+    answers = []
+    try:
+        with contextlib.closing(
+            outcomes(api, parts, replace(how, on_packed=uploading.warn))
+        ) as applied:
+            for outcome in applied:
+                answers.append(outcome.answer)
+                if how.dry_run and (packed := outcome.part.shipment.artifact):
+                    outcome.answer["artifact"] = uploading.described(packed)
+                    if not output.is_document(form) and form is not Format.NAME:
+                        uploading.show_files(outcome.part.name, packed)
+                try:
+                    follow_up(outcome)
+                except (ZLayerError, typer.Exit):
+                    if outcome.left and not how.dry_run:
+                        output.note(not_applied(outcome.left))
+                    raise
+    finally:
+        if output.is_document(form) and answers:
+            output.document(form, {"items": answers})

@@ -1,0 +1,8 @@
+"""The one `apply`, behind `zlayerd apply`, `service apply`, `job apply` and their Python methods.
+
+parts      what is applied, and how
+shipping   packs the local files of each part
+checks     orders the parts, and has the cluster check each one
+applying   runs these steps, uploads, and makes the changes
+diff       compares a part with the cluster
+"""

@@ -1,0 +1,199 @@
+"""Applies services and jobs. All are checked before any is changed.
+
+They are only sent in the order of their needs. The cluster does the waiting.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, Sequence
+from typing import NamedTuple
+
+from zlayer_native.client.apply import checks
+from zlayer_native.client.apply.backend import ApplyBackend, find
+from zlayer_native.client.apply.diff import diff_lines
+from zlayer_native.client.apply.parts import How, Part, error_of
+from zlayer_native.client.apply.shipping import Shipper, local_folder
+from zlayer_native.client.following.backend import Document
+from zlayer_native.errors import ZLayerError
+from zlayer_native.model.reporting.problems import PROBLEMS_MAX
+from zlayer_native.model.services.declaration import Service
+from zlayer_native.model.views.applied import Action, Applied
+
+#: Services and jobs that a message names.
+_NAMED_MAX = 10
+
+
+class Outcome(NamedTuple):
+    """What was done to one part, or would be done."""
+
+    part: Part
+    applied: Applied
+    #: The cluster's answer, with the part's warnings among its notes.
+    answer: Document
+    #: The parts whose turn has not come yet.
+    left: Sequence[Part]
+
+
+async def apply_all(
+    backend: ApplyBackend, given: Sequence[Part], how: How
+) -> AsyncGenerator[Outcome]:
+    """Check parts from files, upload their files, and then yield each part once it is applied.
+
+    The next part is not sent until the caller asks for it, so the caller may wait in between.
+
+    Raises:
+        ConfigError: with a line for each problem; nothing was changed.
+    """
+    parts = await _checked(backend, given, how)
+    await _upload(backend, parts, how)
+    started: set[str] = set()
+    for at, part in enumerate(parts):
+        follows, left = not started.isdisjoint(part.workload.needs), parts[at + 1 :]
+        try:
+            if at and not how.converges:  # An upload that nothing uses may expire during a wait.
+                await _store(backend, [part], how)
+            action, answer = await _carry_out(backend, part, how, follows=follows)
+            applied = await _described(backend, part, how, action, answer)
+        except ZLayerError as error:
+            if parts[1:]:
+                error.add_note(f"stopped at {part.name}{f'; {not_applied(left)}' * bool(left)}")
+            raise
+        if applied.run is not None and action != "unchanged":
+            started.add(part.name)
+        yield Outcome(part, applied, answer, left)
+
+
+async def apply_one(backend: ApplyBackend, part: Part, how: How) -> Document:
+    """Apply a single part, and return the cluster's answer. A refusal is raised as it is.
+
+    The change is atomic, so it needs no check beforehand.
+    """
+    if local_folder(part) or (part.kind == "services" and part.workload.image):
+        part.current = await find(backend, part.kind, part.name)
+    await Shipper(backend).prepare(part)
+    if part.if_changed is not None:
+        await checks.dry_run(backend, part, how, {})
+    await _upload(backend, [part], how)
+    answer = await _send(backend, part, how)
+    notes = [*_packing_warnings(part), *answer["notes"], *checks.volume_warnings(part)]
+    return {**answer, "notes": notes}
+
+
+def not_applied(left: Sequence[Part]) -> str:
+    """Name the parts that were left after a failure."""
+    more = f" and {len(left) - _NAMED_MAX} more" * (len(left) > _NAMED_MAX)
+    return f"not applied: {', '.join(part.name for part in left[:_NAMED_MAX])}{more}"
+
+
+async def _checked(backend: ApplyBackend, given: Sequence[Part], how: How) -> list[Part]:
+    """Return the parts in order, packed, and with the answers to their dry runs."""
+    checks.check_routes(given)
+    by_name = {part.name: part for part in given}
+    parts = await checks.in_order_of_needs(backend, by_name)
+    shipper, earlier, problems = Shipper(backend), set[str](), []
+    for part in parts:
+        part.current = await find(backend, part.kind, part.name)
+        await shipper.prepare(part)
+        if problem := await checks.plan(backend, part, how, earlier):
+            problems.append(problem)
+        if len(problems) > PROBLEMS_MAX:
+            break
+        earlier.add(part.name)
+    if problems:
+        raise error_of(problems)
+    for part in parts:
+        part.warnings += await checks.address_warnings(backend, by_name, part)
+    return parts
+
+
+async def _upload(backend: ApplyBackend, parts: Sequence[Part], how: How) -> None:
+    for part in parts:
+        if part.shipment.artifact is not None:
+            how.on_packed(part.name, part.shipment.artifact)
+    await _store(backend, parts, how)
+
+
+async def _store(backend: ApplyBackend, parts: Sequence[Part], how: How) -> None:
+    """Store the files, also those of unchanged parts: a restored cluster may lack them."""
+    stored: set[str] = set()
+    for part in () if how.dry_run else parts:
+        for packed in filter(None, (part.shipment.inputs, part.shipment.artifact)):
+            if packed.sha256 not in stored:
+                stored.add(packed.sha256)
+                await (how.store(part.name, packed) if how.store else backend.store(packed))
+
+
+async def _send(backend: ApplyBackend, part: Part, how: How) -> Document:
+    answer: Document = await backend.apply(
+        part.workload, how.dry_run, how.if_revision, part.note, force=how.force
+    )
+    return answer
+
+
+async def _carry_out(
+    backend: ApplyBackend, part: Part, how: How, *, follows: bool
+) -> tuple[Action, Document]:
+    """Apply a part. `follows`: a job that it needs has just got a run, or would get one."""
+    answer = part.planned
+    if not (how.dry_run or (how.converges and answer.get("up_to_date") and not follows)):
+        answer = await _send(backend, part, how)
+    action = _action(part, answer, retries=how.converges)
+    if action == "retried" and not how.dry_run:
+        answer = await backend.change("jobs", part.name, "retry", run=answer["run"])
+    elif action == "unchanged" and how.dry_run and follows and answer.get("run") is not None:
+        # The servers can't know that its need would have run.
+        action, answer = "rerun", {**answer, "run": answer["run"] + 1}
+        answer.pop("up_to_date", None)
+    warnings = [*(part.warnings if action != "unchanged" else ()), *checks.volume_warnings(part)]
+    return action, {**answer, "notes": [*answer["notes"], *warnings]}
+
+
+def _action(part: Part, answer: Document, *, retries: bool) -> Action:
+    if (current := part.current) is None:
+        return "created"
+    if answer["version"] != current["version"]:
+        return "updated"
+    if isinstance(part.workload, Service):
+        is_scaled = part.workload.replicas not in (None, current["wanted"])
+        is_dropped = current.get("waiting", current)["version"] != answer["version"]
+        return "updated" if is_scaled or is_dropped or current["intent"] != "run" else "unchanged"
+    if answer["run"] is None or (last := current["run"]) is None:
+        return "unchanged"
+    if answer["run"] != last["run"]:
+        return "rerun"
+    has_failed = last["ended_ms"] and last["succeeded"] < last["count"]
+    return "retried" if retries and has_failed else "unchanged"
+
+
+async def _described(
+    backend: ApplyBackend, part: Part, how: How, action: Action, answer: Document
+) -> Applied:
+    notes, diff = [*_packing_warnings(part), *answer["notes"]], ""
+    if how.dry_run:  # It was judged without the changes before it.
+        notes = [note for note in notes if not _is_about_needs(note, part.workload.needs)]
+    notes += [f"node {one} gets the change when it is back" for one in answer.get("partial", ())]
+    if action == "unchanged" and part.current and part.current.get("phase") == "held":
+        notes += [verdict["reason"]] if (verdict := part.current.get("verdict")) else ()
+    if how.dry_run and how.converges and action in ("created", "updated"):
+        diff = "".join(f"{line}\n" for line in await diff_lines(backend, part, with_defaults=False))
+    return Applied(
+        name=part.name,
+        kind="job" if part.kind == "jobs" else "service",
+        action=action,
+        version=answer["version"],
+        revision=answer["revision"],
+        run=answer.get("run"),
+        notes=tuple(notes),
+        diff=diff,
+    )
+
+
+def _packing_warnings(part: Part) -> Sequence[str]:
+    return part.shipment.artifact.warnings if part.shipment.artifact else ()
+
+
+def _is_about_needs(note: str, needs: tuple[str, ...]) -> bool:
+    is_state = note.startswith(
+        ("version ", "waiting for ", "run ", "there is no ", "the update of ")
+    )
+    return is_state and not {*needs}.isdisjoint(note.replace(",", "").split())

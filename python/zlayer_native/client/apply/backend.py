@@ -1,0 +1,50 @@
+"""What `apply` needs of its way to a cluster."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any, Protocol
+
+from zlayer_native.client.following.backend import Backend, Document, Kind, code_of
+from zlayer_native.errors import ZLayerError
+
+if TYPE_CHECKING:
+    from zlayer_native.model.generated.spec import VersionNote
+    from zlayer_native.model.packing.packing import Contents, Packed
+    from zlayer_native.model.workload.workload import Workload
+
+
+class ApplyBackend(Backend, Protocol):
+    """A `Backend` that changes services and jobs. Verbs and bodies are those of the HTTP API."""
+
+    async def apply(
+        self,
+        declared: Workload,
+        dry_run: bool,
+        if_revision: int | None,
+        note: VersionNote | None = None,
+        *,
+        force: bool = False,
+    ) -> Any:
+        """Create or update a service or job."""
+
+    async def change(self, kind: Kind, name: str, verb: str, **body: Any) -> Any:
+        """Change a service or job, such as by `scale` or `remove`."""
+
+    async def admit(self, contents: Contents) -> None:
+        """Raise if an artifact is too large. Other faults are left to the upload."""
+
+    async def store(
+        self, packed: Packed, on_progress: Callable[[int], None] = lambda _: None
+    ) -> bool:
+        """Make sure that the cluster has an artifact; return whether it had to be sent."""
+
+
+async def find(backend: Backend, kind: Kind, name: str) -> Document | None:
+    """Return a service or job; None if the cluster has none of that name."""
+    try:
+        return await backend.show(kind, name, **({"max_lanes": 0} if kind == "jobs" else {}))
+    except ZLayerError as error:
+        if code_of(error) not in ("service_not_found", "job_not_found"):
+            raise
+        return None

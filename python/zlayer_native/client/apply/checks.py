@@ -1,0 +1,140 @@
+"""What is found out about the parts before any of them is applied."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Mapping, Sequence
+from typing import Any
+
+from zlayer_native.client.apply.backend import ApplyBackend, find
+from zlayer_native.client.apply.parts import How, Part, error_of
+from zlayer_native.client.following.backend import code_of
+from zlayer_native.errors import ZLayerError
+from zlayer_native.model.applications.order import Cycle, in_order
+from zlayer_native.model.documents.file_vars import suggestions
+from zlayer_native.model.reporting.problems import PROBLEMS_MAX, ConfigProblem
+from zlayer_native.model.workload.image_volumes import uncovered_warning, warned_paths
+from zlayer_native.model.workload.variables import address_warning, addresses_used
+
+
+def check_routes(parts: Sequence[Part]) -> None:
+    """Compare the routes of the parts: a dry run sees only those that the cluster has."""
+    owners: dict[str, str] = {}
+    if problems := [
+        part.problem("route.host", f"{host}{route.path} is also the route of {first}: change one")
+        for part in parts
+        if (route := getattr(part.workload, "route", None))
+        for host in route.host
+        if (first := owners.setdefault(host + route.path, part.name)) != part.name
+    ]:
+        raise error_of(problems)
+
+
+async def in_order_of_needs(backend: ApplyBackend, parts: Mapping[str, Part]) -> list[Part]:
+    """Sort the parts, taking into account what their needs in the cluster need in turn.
+
+    Raises:
+        ConfigError: a need does not exist, or the needs form a cycle.
+    """
+    needs = {name: part.workload.needs for name, part in parts.items()}
+    named = {name for names in needs.values() for name in names} - needs.keys()
+    wanted, missing = named.copy(), set[str]()
+    while wanted and len(missing) <= PROBLEMS_MAX:  # A report lists no more.
+        name = wanted.pop()
+        found = await find(backend, "services", name) or await find(backend, "jobs", name)
+        if found is None or found.get("removing") or found.get("intent") == "remove":
+            missing |= {name} & named
+        needs[name] = found["spec"].get("needs", ()) if found else ()
+        wanted.update(other for other in needs[name] if other not in needs)
+    text = "there is no service or job {} in these files or in the cluster{}"
+    in_files = (name for one in parts.values() for name in one.workload.needs)
+    suggested = suggestions((name for name in in_files if name in missing), parts)
+    if problems := [
+        part.problem("needs", text.format(name, suggested[name]))
+        for part in parts.values()
+        for name in missing.intersection(part.workload.needs)
+    ]:
+        raise error_of(problems)
+    try:
+        return [parts[name] for name in in_order(needs) if name in parts]
+    except Cycle as cycle:
+        part = next(parts[name] for name in (*cycle.names, *parts) if name in parts)
+        raise error_of([part.problem("needs", str(cycle))]) from None
+
+
+async def plan(
+    backend: ApplyBackend, part: Part, how: How, earlier: Collection[str]
+) -> ConfigProblem | None:
+    """Have the cluster check a part; return its problem, if it has one.
+
+    Args:
+        backend: the cluster.
+        part: gets the answer as `planned`.
+        how: the options.
+        earlier: names of the parts that are applied before it.
+    """
+    postponed: dict[str, Any] = {}
+    while True:
+        try:
+            await dry_run(backend, part, how, postponed)
+        except ZLayerError as error:
+            key, _, text = str(error).partition(": ")
+            if code_of(error) not in ("invalid", "invalid_request") or " " in key:
+                error.add_note(f"{part.origin}: {part.name} was not accepted; nothing has changed")
+                raise
+            holder = re.search(r" leads to service (\S+): ", text)
+            if text.startswith("a cycle") and "needs" not in postponed:
+                # The files reverse an order. That cycle is gone by the time of this part's turn.
+                postponed["needs"] = ()
+            elif holder and holder[1] in earlier and not how.converges and "route" not in postponed:
+                # With `service apply --wait`, the holder has given the route up by then.
+                postponed["route"] = None
+            else:
+                return part.problem(key, text)
+        else:
+            if postponed:
+                part.planned.pop("up_to_date", None)
+            return None
+
+
+async def dry_run(backend: ApplyBackend, part: Part, how: How, keys: Mapping[str, Any]) -> None:
+    """Set a part's `planned`, with these keys replaced, and settle which artifact it ships."""
+    while True:
+        declared = part.workload.model_copy(update=keys)
+        part.planned = await backend.apply(
+            declared, True, how.if_revision, part.note, force=how.force
+        )
+        is_same = part.current and part.planned["version"] == part.current["version"]
+        if part.if_changed is None or is_same:
+            return
+        part.shipment, part.if_changed = part.if_changed, None
+
+
+async def address_warnings(
+    backend: ApplyBackend, parts: Mapping[str, Part], part: Part
+) -> list[str]:
+    """Warn of addresses that a part's needs won't give once all parts are applied."""
+    own, warnings = part.workload, []
+    for need in (name for name in own.needs if addresses_used(own, name)):
+        other = parts.get(need)
+        found = other.current if other else await find(backend, "services", need)
+        needed = {"kind": "job", "ports": {}, **(found["spec"] if found else {})}
+        if other:  # Without `replicas`, a service keeps its number.
+            needed |= other.workload.model_dump(include={"kind", "ports"})
+            needed |= other.workload.model_dump(include={"replicas"}, exclude_none=True)
+        if warning := address_warning(own, need, needed):
+            warnings.append(warning)
+    return warnings
+
+
+def volume_warnings(part: Part) -> list[str]:
+    """Warn of the `VOLUME` paths that replicas have reported, if they stay uncovered.
+
+    An image's configuration is known only to a node that has pulled it.
+    """
+    own, current = part.workload, part.current
+    if not (own.image and current and current["spec"].get("image") == own.image):
+        return []
+    replicas = (one for one in current.get("replicas", ()) if one["version"] == current["version"])
+    paths = {path for one in replicas for path in warned_paths(one["detail"])}
+    return [*filter(None, [uncovered_warning(paths, (one.at for one in own.volumes.values()))])]

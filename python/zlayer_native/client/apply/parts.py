@@ -1,0 +1,167 @@
+"""The services and jobs of one `apply`, as they are read from files or given by a program."""
+
+from __future__ import annotations
+
+import functools
+import os
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from zlayer_native.client.following.backend import Document, Kind
+from zlayer_native.errors import ConfigError
+from zlayer_native.model.applications.sources import Sources
+from zlayer_native.model.jobs.declaration import Job
+from zlayer_native.model.packing.repository import commit_of
+from zlayer_native.model.reporting.origins import Layer, Origin
+from zlayer_native.model.reporting.origins import Path as KeyPath
+from zlayer_native.model.reporting.problems import PROBLEMS_MAX, ConfigProblem, report
+from zlayer_native.model.services.declaration import Service
+from zlayer_native.model.services.reading import Declared, checked, declared_twice, read_declared
+from zlayer_native.model.workload.workload import Workload
+
+if TYPE_CHECKING:
+    from zlayer_native.model.generated.spec import VersionNote
+    from zlayer_native.model.packing.packing import Packed
+
+
+class Shipment(NamedTuple):
+    """A declaration that names no local path, and the files that the cluster needs for it."""
+
+    workload: Workload
+    artifact: Packed | None = None
+    inputs: Packed | None = None
+
+
+@dataclass
+class Part:
+    """A service or job on its way into the cluster."""
+
+    #: At first as it was declared; `shipping.prepare` replaces its local paths.
+    shipment: Shipment
+    #: The line of each key; empty unless it comes from a file.
+    places: Mapping[KeyPath, Origin] = field(default_factory=dict)
+    #: The file that declares it, and then its `env_file`s.
+    files: Sequence[str] = ()
+    #: Real paths of the files that this verb leaves out of the artifact.
+    left_out: frozenset[str] = frozenset()
+    note: VersionNote | None = None
+    #: What the cluster has under its name; None if nothing.
+    current: Document | None = None
+    #: This verb's own shipment, while `shipment` has the artifact as another verb has packed it.
+    if_changed: Shipment | None = None
+    #: The answer to its dry run.
+    planned: Document = field(default_factory=dict)
+    warnings: list[str] = field(default_factory=list)
+
+    @property
+    def workload(self) -> Workload:
+        """The declaration."""
+        return self.shipment.workload
+
+    @property
+    def name(self) -> str:
+        """The name of the service or job."""
+        return self.workload.name
+
+    @property
+    def kind(self) -> Kind:
+        """Where the API has it."""
+        return "jobs" if isinstance(self.workload, Job) else "services"
+
+    @property
+    def origin(self) -> Origin:
+        """The place of its name. Only a part from a file has one."""
+        return self.places[("name",)]
+
+    def problem(self, key: str, text: str) -> ConfigProblem:
+        """Return a problem at the line of a key such as `route.host`."""
+        if key == "message":
+            return ConfigProblem((key,), text)
+        path = (*key.split(".", 1),) if key.startswith("files.") else (*key.split("."),)
+        origin = self.places.get(path) or self.places.get(path[:1]) or self.origin
+        return ConfigProblem(path, text, origin=origin)
+
+
+@dataclass(frozen=True)
+class How:
+    """The options of an `apply`.
+
+    Attributes:
+        dry_run: change nothing.
+        force: a changed job may cancel the queued runs of other owners.
+        if_revision: the revision that the service or job must have; 0 if it must not exist.
+        converges: as `zlayerd apply` does, send nothing for a part that is up to date, and retry
+            an unchanged job whose last run did not succeed.
+        on_packed: gets the name of each part that has a local artifact, before any upload.
+        store: uploads a file for a part, in place of the backend's `store`.
+    """
+
+    dry_run: bool = False
+    force: bool = False
+    if_revision: int | None = None
+    converges: bool = False
+    on_packed: Callable[[str, Packed], None] = lambda *_: None
+    store: Callable[[str, Packed], Awaitable[object]] | None = None
+
+
+def error_of(problems: Sequence[ConfigProblem]) -> ConfigError:
+    """Return the report of problems that have their origins."""
+    files = dict.fromkeys(one.origin.name for one in problems if one.origin)
+    return report(problems, Layer(), what=", ".join(files) or "apply")
+
+
+def of_application(sources: Sources, message: str) -> list[Part]:
+    """Return the services and jobs of `zlayerd apply`, whose own files are in no artifact.
+
+    Raises:
+        ConfigError: with a line for each problem.
+    """
+    parts: dict[str, Part] = {}
+    problems, commit = [*sources.problems], functools.cache(commit_of)
+    for document in sources.documents:
+        if len(problems) > PROBLEMS_MAX:
+            break
+        model: Any = Job if document.data.get("kind") == "job" else Service
+        for one in checked(document, model):
+            if isinstance(one, ConfigProblem):
+                problems.append(one)
+            elif first := parts.get(one.service.name):
+                problems.append(declared_twice(one, first.origin))
+            else:
+                parts[one.service.name] = part = _part(one)
+                part.left_out = sources.files
+                part.note = {"message": message, "commit": commit(Path(document.path).parent)}
+    if problems:
+        raise sources.error(problems)
+    return [*parts.values()]
+
+
+def of_files(paths: Sequence[str], model: type[Workload]) -> list[Part]:
+    """Return the services, or the jobs, of files and folders; raises as `of_application`."""
+    return [*map(_part, read_declared(paths, model))]
+
+
+def of_one(
+    given: Workload | Mapping[str, Any] | str | os.PathLike[str], model: type[Workload]
+) -> Part:
+    """Return the one service or job that a program has given; raises as `of_application`."""
+    if isinstance(given, model):
+        return Part(Shipment(given))
+    if isinstance(given, Workload):
+        raise ConfigError(f"{given.name} is a {given.noun}: use cluster.{given.noun}s.apply")
+    if isinstance(given, Mapping):
+        return Part(Shipment(model(**given)))
+    first, *others = of_files([path := os.fspath(given)], model)
+    if others:
+        names = ", ".join(one.name for one in (first, *others))
+        raise ConfigError(
+            f"{path} has several {model.noun}s ({names}): use `cluster.apply`, or load them with"
+            f" `read_{model.noun}s` and apply each one"
+        )
+    return first
+
+
+def _part(declared: Declared[Any]) -> Part:
+    return Part(Shipment(declared.service), declared.places, declared.files)
